@@ -413,19 +413,29 @@ function isConflict(error: unknown): error is AnkyloError {
 }
 
 /** Options with the time at which a call ends. */
-type Timed = Call & { readonly endsAt?: number };
+export type Timed = Call & { readonly endsAt?: number };
 
-/** A request with all its tries. */
-interface Request<Answer> {
+/** A request for a route of the HTTP API, with all its tries. */
+export interface RouteRequest<Answer> {
+  /** Path and query. */
   readonly path: string;
+  /** POST with a body and GET without, if left out. */
   readonly method?: string;
-  readonly body?: string;
+  /** Headers in lower case, in place of those for JSON. */
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: string | Uint8Array<ArrayBuffer>;
+  /** Gives the request an `Idempotency-Key`, unless it has one. */
   readonly isWrite?: boolean;
   /** Asks this node and no other. */
   readonly url?: string;
   readonly options: Timed;
   /** Reads the answer; the JSON in it by default. If that fails, there is another try. */
   readonly read?: (answer: Response) => Answer | Promise<Answer>;
+  /**
+   * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
+   * without a time limit, a session or a search for the leader.
+   */
+  readonly isLast?: (failure: AnkyloError, tryCount: number) => boolean;
 }
 
 /** A part of the answer to `GET /v1/cluster`. */
@@ -436,11 +446,17 @@ interface ClusterView {
   readonly members: readonly { readonly name: string; readonly url: string | null }[];
 }
 
+const jsonHeaders = {
+  "content-type": "application/json",
+  // Programs are near: to compress takes longer than to send. Browsers do not let this through.
+  "accept-encoding": "identity",
+};
+
 /** The session of a client that has seen nothing. */
 const noSession = "0".repeat(20);
 
-/** The nodes, and all that this client knows of them. */
-class Connection {
+/** The nodes, and all that a client knows of them. Tools call any route through it. */
+export class Connection {
   /** Highest version seen. */
   session: string;
   /** Aborted when the client is closed. */
@@ -480,20 +496,16 @@ class Connection {
   }
 
   /** Sends a request to node after node, until one answers or the time is over. */
-  async send<Answer>(request: Request<Answer>): Promise<Answer> {
-    const { path, body, method = body && "POST", isWrite, read, options } = request;
+  async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
+    const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
     // Any node can answer these as well as the leader.
-    const isStale = /consistency|watch|cluster/.test(path);
+    const isStale = isLast || /consistency|watch|cluster/.test(path);
     const { signal } = options;
     const endsAt = this.endOf(options);
     const { token, fetch = globalThis.fetch } = this.#options;
-    const headers: Record<string, string> = {
-      "content-type": "application/json",
-      // Programs are near: to compress takes longer than to send. Browsers do not let this through.
-      "accept-encoding": "identity",
-    };
+    const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     if (token) headers.authorization = `Bearer ${token}`;
-    if (isWrite) headers["idempotency-key"] = `${this.#name}-${this.#writeCount++}`;
+    if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
     if (!isStale && now() > this.#searchAt) {
       this.#searchAt = now() + 10_000;
       this.search = this.#findLeader().catch(() => {});
@@ -504,10 +516,12 @@ class Connection {
       const url = request.url || (!isStale && !tryCount && this.#leader) || this.#nextUrl;
       // A node that is gone must not take all the time, nor a slow line end each try.
       const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, 6e5));
-      const late = alarm(tryMs, signal);
-      headers["ankylo-session"] = this.session;
-      // The node gives up first, and can tell that nothing was applied.
-      headers["ankylo-timeout"] = `${Math.ceil(tryMs * 0.9)}ms`;
+      const late = alarm(isLast ? Infinity : tryMs, signal);
+      if (!isLast) {
+        headers["ankylo-session"] = this.session;
+        // The node gives up first, and can tell that nothing was applied.
+        headers["ankylo-timeout"] = `${Math.ceil(tryMs * 0.9)}ms`;
+      }
       try {
         const answer = await fetch(url + path, {
           method,
@@ -525,17 +539,17 @@ class Connection {
         signal?.throwIfAborted();
         const error = cause instanceof AnkyloError ? cause : new AnkyloError(
           isWrite ? "unknown" : "unavailable",
-          `Cannot reach ${url}: ${cause}`,
+          `Cannot reach ${url}: ${(cause as Error).cause ?? cause}`,
           undefined,
           cause,
         );
         if (isFinal(error)) throw error;
-        if (error.code === "unknown") doubt = error;
+        if (error.code === "unknown") doubt ??= error;
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         this.#leader = undefined;
         await pauseBefore(tryCount);
-        if (now() >= endsAt) throw doubt ?? error;
+        if (isLast?.(error, tryCount + 1) ?? now() >= endsAt) throw doubt ?? error;
       } finally {
         late.clear();
       }
@@ -1004,28 +1018,21 @@ async function* follow(
       try {
         let isWhole = version === null;
         const start = isWhole ? { initial: true } : { from: version };
-        const body = await connection.send({
+        const answer = await connection.send({
           path: pathOf("/v1/watch", { ...range, ...start }),
           options: { ...options, signal },
-          read: ({ body }) => body as ReadableStream<Uint8Array>,
+          read: (answer) => answer,
         });
         isOpen = true;
-        let changes: WatchEvent[] = [];
-        for await (const [, type, id, data] of eventsOf(body, signal)) {
-          const fields = JSON.parse(data);
-          if (fields.reason === "vacuumed") {
-            throw errorOf({ ...fields, status: 410, code: fields.reason });
-          }
-          if (fields.key) changes.push({ ...fields, type });
-          // Only the last change of a commit has an id, and the end of the state with which a watch begins:
-          // what is cut comes again whole.
-          if (!id) continue;
+        for await (const { id, events } of commitsOf(answer, signal)) {
+          const changes = events.map(({ type, data }) => ({ ...JSON.parse(data), type })).filter((
+            { key },
+          ) => key);
           version = id;
           // News that there was none is nothing that reads could fall behind.
           if (changes.length > 0) connection.saw(id);
           yield { changes, isWhole };
           isWhole = false;
-          changes = [];
         }
       } catch (error) {
         options.signal?.throwIfAborted();
@@ -1040,27 +1047,47 @@ async function* follow(
   }
 }
 
-/** Reads the events of a stream. Ends if nothing comes for long: the node may be gone unheard. */
-async function* eventsOf(
-  body: ReadableStream<Uint8Array>,
-  signal: AbortSignal,
-): AsyncGenerator<RegExpExecArray> {
-  const reader = body.getReader();
+/** Events of one commit, or of the state with which a watch begins; none if nothing has changed. */
+export interface Commit {
+  /** Version after which the watch can go on. */
+  readonly id: string;
+  /** `data` is JSON as it came. */
+  readonly events: readonly {
+    readonly type: string;
+    readonly id?: string;
+    readonly data: string;
+  }[];
+}
+
+/**
+ * Reads the answer of `/v1/watch`. Ends if nothing comes for long: the node may be gone unheard.
+ *
+ * @throws {AnkyloError} after a reset, with its reason as the code of the problem.
+ */
+export async function* commitsOf({ body }: Response, signal: AbortSignal): AsyncGenerator<Commit> {
+  const reader = (body as ReadableStream<Uint8Array>).getReader();
+  const events = [];
   const decoder = new TextDecoder();
   const end = () => void reader.cancel().catch(() => {});
   signal.addEventListener("abort", end);
   try {
-    for (let text = "";;) {
+    for (let text = ""; !signal.aborted;) {
       // There is news every 5 s, if only that there is none.
       const timer = setTimeout(end, 15_000);
       const { done, value } = await reader.read().finally(() => clearTimeout(timer));
       if (done) return;
       text += decoder.decode(value, { stream: true });
-      const events = text.split("\n\n");
-      text = events.pop() ?? "";
-      for (const event of events) {
-        const fields = /event: (\w+)\n(?:id: (\w+)\n)?data: (.+)/s.exec(event);
-        if (fields) yield fields;
+      const parts = text.split("\n\n");
+      text = parts.pop() ?? "";
+      for (const part of parts) {
+        const [, type, id, data] = /event: (\w+)\n(?:id: (\w+)\n)?data: (.+)/s.exec(part) ?? [];
+        if (type === "reset") {
+          const { reason: code, ...fields } = JSON.parse(data);
+          throw errorOf({ ...fields, code, status: code === "vacuumed" ? 410 : 503 });
+        }
+        if (type && type !== "progress") events.push({ type, id, data });
+        // Only the last event of a commit has an id: what is cut comes again whole.
+        if (id) yield { id, events: events.splice(0) };
       }
     }
   } finally {

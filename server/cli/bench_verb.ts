@@ -9,11 +9,11 @@
 import { type Command, Option } from "commander";
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import { SeededRandom, SystemClock } from "../../storage/env/mod.ts";
-import type { ApiClient } from "./api_client.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { deleteRange } from "./delete_verb.ts";
 import { grouped, printJson, printPairs, Progress } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
   type ServerVerbOptions,
@@ -88,7 +88,7 @@ async function runBench(io: CliIo, given: BenchOptions): Promise<void> {
   }
 }
 
-async function measure(io: CliIo, client: ApiClient, options: Load): Promise<void> {
+async function measure(io: CliIo, client: ServerCalls, options: Load): Promise<void> {
   if (options.mode !== "put") await fillKeys(io, client, options);
   const clock = new SystemClock();
   const run: Run = {
@@ -111,7 +111,7 @@ async function measure(io: CliIo, client: ApiClient, options: Load): Promise<voi
 async function drive(
   io: CliIo,
   load: {
-    readonly client: ApiClient;
+    readonly client: ServerCalls;
     readonly options: Load;
     readonly run: Run;
     readonly clock: SystemClock;
@@ -166,7 +166,7 @@ async function drive(
 }
 
 /** Returns a function that makes the bytes of the next request. */
-function requestMaker(client: ApiClient, options: Load, index: number): () => Uint8Array {
+function requestMaker(client: ServerCalls, options: Load, index: number): () => Uint8Array {
   const random = new SeededRandom(index + 1);
   const { host, pathname } = new URL(client.urls[index % client.urls.length]);
   const base = pathname === "/" ? "" : pathname;
@@ -200,7 +200,7 @@ function requestMaker(client: ApiClient, options: Load, index: number): () => Ui
   return options.mode === "scan" ? scan : () => random.below(5) === 0 ? put() : get();
 }
 
-async function fillKeys(io: CliIo, client: ApiClient, options: Load): Promise<void> {
+async function fillKeys(io: CliIo, client: ServerCalls, options: Load): Promise<void> {
   const valueBase64 = new Uint8Array(options.valueSize).fill(0x78).toBase64();
   const progress = new Progress(io, { unit: "keys", total: options.keys });
   // A batch stays well below the limit of a request.

@@ -1,10 +1,11 @@
 /**
- * The terminal of a verb, so that tests can run verbs without a process.
+ * The terminal and the input of a verb, so that tests can run verbs without a process.
  *
  * @module
  */
 import process from "node:process";
 import { resolve } from "node:path";
+import { CliError } from "./cli_error.ts";
 
 /** A stream for progress bars. */
 export interface TerminalStream {
@@ -80,5 +81,36 @@ function readVariable(name: string): string | undefined {
     // Without permission the variable counts as missing.
     if (error instanceof Deno.errors.NotCapable) return undefined;
     throw error;
+  }
+}
+
+/** The longest accepted line: the largest value as base64, and some room. */
+const lineLengthMax = 67_108_864;
+
+/**
+ * Yields the lines of a stream without their line breaks. The last line needs none.
+ *
+ * @throws {CliError} for a line that is too long, and for bytes that are not UTF-8.
+ */
+export async function* readLines(stream: ReadableStream<Uint8Array>): AsyncGenerator<string> {
+  const decoder = new TextDecoder("utf-8", { fatal: true });
+  let rest = "";
+  for await (const chunk of stream) {
+    const lines = (rest + decode(decoder, chunk)).split("\n");
+    rest = lines.pop() ?? "";
+    if (rest.length > lineLengthMax) {
+      throw new CliError("invalid_line", `Cannot read a line of over ${lineLengthMax} characters`);
+    }
+    yield* lines;
+  }
+  rest += decode(decoder);
+  if (rest !== "") yield rest;
+}
+
+function decode(decoder: TextDecoder, chunk?: Uint8Array): string {
+  try {
+    return chunk === undefined ? decoder.decode() : decoder.decode(chunk, { stream: true });
+  } catch (error) {
+    throw new CliError("invalid_line", "Cannot read a line: it is not UTF-8", { cause: error });
   }
 }

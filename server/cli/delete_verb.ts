@@ -8,12 +8,12 @@
  */
 import type { Command } from "commander";
 import { rangeDeleteKeyCountMax } from "../wire/limits.ts";
-import type { ApiClient } from "./api_client.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { keyBehind, keyBytes, keyPath, queryOf } from "./key_argument.ts";
 import { quoted } from "./key_verbs.ts";
 import { grouped, printJson, Progress } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
 interface DeleteOptions extends ServerVerbOptions {
@@ -73,7 +73,7 @@ async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Pr
 /** Deletes all keys with a prefix. @param range.total The expected number, for the progress bar. */
 export async function deleteRange(
   io: CliIo,
-  client: ApiClient,
+  client: ServerCalls,
   { prefix, total }: { readonly prefix: Uint8Array; readonly total: number },
 ): Promise<{ deletedCount: number; versionstamp: unknown }> {
   const progress = new Progress(io, { unit: "keys", total });
@@ -109,7 +109,7 @@ function confirmDeletion(io: CliIo, count: number): void {
 
 /** Returns the end of the next step, or `undefined` if it is the last one. */
 async function endOfStep(
-  client: ApiClient,
+  client: ServerCalls,
   left: { readonly prefix: Uint8Array; readonly start: Uint8Array | undefined },
 ): Promise<Uint8Array | undefined> {
   const limit = String(rangeDeleteKeyCountMax);

@@ -6,11 +6,10 @@
  * @module
  */
 import type { Command } from "commander";
-import type { ApiClient } from "./api_client.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { keyBytes, queryOf } from "./key_argument.ts";
-import { streamLines } from "./line_stream.ts";
 import { grouped, Progress } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import {
   atHelp,
   clientOf,
@@ -70,7 +69,7 @@ async function runExport(
 }
 
 interface Source {
-  readonly client: ApiClient;
+  readonly client: ServerCalls;
   readonly path: string;
   readonly progress: Progress;
 }
@@ -97,7 +96,7 @@ async function copyEntries(
 ): Promise<number> {
   let entryCount = 0;
   let piece = "";
-  for await (const line of streamLines(source.client, source.path)) {
+  for await (const line of source.client.lines(source.path)) {
     entryCount++;
     piece += line + "\n";
     if (piece.length < pieceLengthMax) continue;

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
+import { readLines } from "./cli_io.ts";
 import { type LineFailure, readImportLine } from "./import_line.ts";
-import { readLines } from "./line_stream.ts";
 
 /** The lines of one request. */
 export interface ImportBatch {

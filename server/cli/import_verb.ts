@@ -12,12 +12,12 @@
 import type { Command } from "commander";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
 import { batchOperationCountMax } from "../wire/limits.ts";
-import type { ApiClient } from "./api_client.ts";
 import { CliError, oneLine } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { type ImportBatch, importBatches, LinesDone } from "./import_batches.ts";
 import type { LineFailure } from "./import_line.ts";
 import { grouped, printJson, Progress } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
   type ServerVerbOptions,
@@ -179,11 +179,11 @@ interface OperationResult {
 
 /** Sends batches to one server. */
 export class ImportSender {
-  readonly #client: ApiClient;
+  readonly #client: ServerCalls;
   readonly #clock: Clock;
   readonly #runId = crypto.randomUUID();
 
-  constructor(client: ApiClient, clock: Clock = new SystemClock()) {
+  constructor(client: ServerCalls, clock: Clock = new SystemClock()) {
     this.#client = client;
     this.#clock = clock;
   }

@@ -6,10 +6,10 @@
  * @module
  */
 import { SystemClock } from "../../storage/env/mod.ts";
-import type { ApiClient } from "./api_client.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { Progress } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 
 /** A job to start. */
 export interface JobRequest {
@@ -30,11 +30,11 @@ const pollMs = 200;
 /**
  * Runs a job, draws its progress and returns its result.
  *
- * @throws {CliError} `<name>_failed` if the job fails, and as {@linkcode ApiClient.send}.
+ * @throws {CliError} `<name>_failed` if the job fails, and as {@linkcode ServerCalls.send}.
  */
 export async function runJob(
   io: CliIo,
-  client: ApiClient,
+  client: ServerCalls,
   request: JobRequest,
 ): Promise<Record<string, unknown>> {
   const { path, name, body } = request;

@@ -6,7 +6,6 @@
 import type { Command } from "commander";
 import type { CliIo } from "./cli_io.ts";
 import { keyBytes, queryOf } from "./key_argument.ts";
-import { streamLines } from "./line_stream.ts";
 import { printJson, printTable, shorten } from "./output.ts";
 import {
   atHelp,
@@ -94,7 +93,7 @@ async function runList(
     keys_only: options.keysOnly === true ? "true" : undefined,
   });
   if (options.all === true) {
-    const lines = streamLines(client, `/v1/kv${query}`);
+    const lines = client.lines(`/v1/kv${query}`);
     if (options.output === "json") return await printPage(io, lines);
     for await (const line of lines) await io.write(encoder.encode(line + "\n"));
     return;

@@ -4,10 +4,10 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import type { ApiClient } from "./api_client.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { printJson, printTable } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
   duration,
@@ -141,7 +141,7 @@ async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
   }
 }
 
-async function readEvents(client: ApiClient, query: string): Promise<readonly EventRow[]> {
+async function readEvents(client: ServerCalls, query: string): Promise<readonly EventRow[]> {
   const answer = await client.json(`/v1/events${query}`);
   return (answer as unknown as { events: readonly EventRow[] }).events;
 }
@@ -277,7 +277,7 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
 
 /** Returns the part of the output that names the leaders. Waits while a leadership is on its way. */
 async function leaderAfter(
-  client: ApiClient,
+  client: ServerCalls,
   { mayLead }: Order,
   answer: OrderAnswer,
 ): Promise<string> {

@@ -16,14 +16,13 @@ import { archivedKeys, type StoredEntry } from "../../sharding/mod.ts";
 import { DenoDisk, latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../wire/limits.ts";
 import { durationText, parseTime, versionstampText } from "../wire/times.ts";
-import type { ApiClient } from "./api_client.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import { CliError } from "./cli_error.ts";
-import type { CliIo } from "./cli_io.ts";
+import { type CliIo, readLines } from "./cli_io.ts";
 import { readImportLine } from "./import_line.ts";
 import { prefixText, queryOf } from "./key_argument.ts";
-import { readLines, streamLines } from "./line_stream.ts";
 import { grouped, printJson, printTable, Progress, visible } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions } from "./verb_options.ts";
 
 /** Options of a restore into the running cluster. */
@@ -129,7 +128,7 @@ async function writeDifferences(
   { archive, moment, client, options, folder }: {
     readonly archive: OpenArchive;
     readonly moment: FoundMoment;
-    readonly client: ApiClient;
+    readonly client: ServerCalls;
     readonly options: PrefixOptions;
     readonly folder: string;
   },
@@ -230,11 +229,11 @@ function compared(
 
 /** Yields the keys of the running cluster with a prefix, all at one version. */
 async function* currentEntries(
-  client: ApiClient,
+  client: ServerCalls,
   prefix: string,
 ): AsyncGenerator<CurrentEntry, void, undefined> {
   const query = queryOf({ prefix: latin1Bytes(prefix), exact: "true" });
-  for await (const line of streamLines(client, `/v1/kv${query}`)) {
+  for await (const line of client.lines(`/v1/kv${query}`)) {
     const { versionstamp, expiresAt } = JSON.parse(line) as {
       readonly versionstamp: string;
       readonly expiresAt: string | null;
@@ -286,7 +285,7 @@ async function writeBack(
   io: CliIo,
   path: string,
   { client, wanted, total }: {
-    readonly client: ApiClient;
+    readonly client: ServerCalls;
     readonly wanted: ReadonlySet<ChangeKind>;
     readonly total: number;
   },
@@ -336,7 +335,7 @@ async function writeBack(
 
 /** Writes some keys in one transaction, without those that have changed since the difference was taken. */
 async function commitStep(
-  client: ApiClient,
+  client: ServerCalls,
   step: readonly Difference[],
 ): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | undefined }> {
   const left: string[] = [];

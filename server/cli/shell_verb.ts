@@ -9,9 +9,9 @@
 import type { Command } from "commander";
 import process from "node:process";
 import { createInterface } from "node:readline";
-import type { ApiClient } from "./api_client.ts";
 import { CliError, exitCodes } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
 /** Runs a command line and returns its exit code. */
@@ -98,7 +98,7 @@ export function wordsOf(line: string): string[] | undefined {
 export async function completionsOf(
   line: string,
   { client, verbs }: {
-    readonly client: Pick<ApiClient, "json">;
+    readonly client: Pick<ServerCalls, "json">;
     readonly verbs: readonly string[];
   },
 ): Promise<[string[], string]> {

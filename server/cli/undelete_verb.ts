@@ -10,12 +10,12 @@
  */
 import type { Command } from "commander";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
-import type { ApiClient } from "./api_client.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { historyPages, historyPath } from "./history_pages.ts";
+import { historyPages, historyPath } from "./history_verb.ts";
 import { keyBytes, keyPath } from "./key_argument.ts";
 import { printJson } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
   moment,
@@ -72,7 +72,7 @@ async function runUndelete(io: CliIo, text: string, options: UndeleteOptions): P
 }
 
 /** Returns the entity tag of a key's value, if it has one. */
-async function currentTag(client: ApiClient, key: Uint8Array): Promise<string | undefined> {
+async function currentTag(client: ServerCalls, key: Uint8Array): Promise<string | undefined> {
   const response = await client.send(keyPath(key), { method: "HEAD", accepted: [404] });
   return response.ok ? response.headers.get("etag") ?? undefined : undefined;
 }
@@ -82,7 +82,7 @@ async function currentTag(client: ApiClient, key: Uint8Array): Promise<string | 
  * back than the server can read.
  */
 async function versionBeforeEnd(
-  client: ApiClient,
+  client: ServerCalls,
   key: Uint8Array,
   text: string,
 ): Promise<string> {

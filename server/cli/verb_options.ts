@@ -6,10 +6,10 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseSize } from "../config/values.ts";
 import { parseDurationMs, parseMoment } from "../wire/times.ts";
-import { ApiClient } from "./api_client.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import type { OutputForm } from "./output.ts";
+import { ServerCalls } from "./server_calls.ts";
 
 /** The default address of the server. */
 export const defaultUrl = "http://127.0.0.1:4512";
@@ -52,15 +52,15 @@ export function withServer(command: Command): Command {
  *
  * @throws {CliError} `invalid_usage`.
  */
-export function clientOf(io: CliIo, options: ServerVerbOptions): ApiClient {
+export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   const address = {
     url: options.url ?? io.environment("ANKYLO_URL") ?? defaultUrl,
     token: options.token ?? io.environment("ANKYLO_TOKEN"),
   };
   const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");
-  if (caPath === undefined || caPath === "") return new ApiClient(address);
+  if (caPath === undefined || caPath === "") return new ServerCalls(address);
   try {
-    return new ApiClient({ ...address, ca: Deno.readTextFileSync(givenPath(io, caPath)) });
+    return new ServerCalls({ ...address, ca: Deno.readTextFileSync(givenPath(io, caPath)) });
   } catch (error) {
     if (error instanceof CliError) throw error;
     const found = oneLine(error instanceof Error ? error.message : String(error));

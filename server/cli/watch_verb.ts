@@ -4,13 +4,13 @@
  * @module
  */
 import { type Command, Option } from "commander";
+import { AnkyloError, type Commit, commitsOf } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
-import type { ApiClient } from "./api_client.ts";
 import { CliError, oneLine } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { EventStream, type ServerEvent } from "./event_stream.ts";
 import { keyBytes, queryOf } from "./key_argument.ts";
 import { type OutputForm, shorten, visible } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
   moment,
@@ -72,28 +72,30 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     initial: options.initial === true ? "true" : undefined,
     prev: options.prev === true ? "true" : undefined,
   });
-  const follower = new WatchFollower(clientOf(io, options), new SystemClock());
-  const stop = () => follower.stop();
+  const stopping = new AbortController();
+  const stop = () => stopping.abort();
+  const commits = watchedCommits(clientOf(io, options), {
+    path: `/v1/watch${query}`,
+    from: options.from,
+    signal: stopping.signal,
+    clock: new SystemClock(),
+    onCut: (reason) => io.writeError(`connecting again: ${reason}\n`),
+  });
   let left = options.count ?? Infinity;
   Deno.addSignalListener("SIGINT", stop);
   try {
-    await follower.follow({
-      path: `/v1/watch${query}`,
-      from: options.from,
-      take: async (events) => {
-        const shown = events.slice(0, left);
-        left -= shown.length;
-        await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
-        return left > 0;
-      },
-      onCut: (reason) => io.writeError(`connecting again: ${reason}\n`),
-    });
+    for await (const { events } of commits) {
+      const shown = events.slice(0, left);
+      left -= shown.length;
+      await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
+      if (left === 0) break;
+    }
   } finally {
     Deno.removeSignalListener("SIGINT", stop);
   }
 }
 
-function lineOf({ kind, id, data }: ServerEvent, output: OutputForm): string {
+function lineOf({ type: kind, id, data }: Commit["events"][number], output: OutputForm): string {
   if (output === "json") {
     // The data stays unparsed: its numbers may have more digits than JavaScript's.
     const lead = id === undefined ? "" : `"id":${JSON.stringify(id)},`;
@@ -117,97 +119,54 @@ const retryMsMin = 100;
 const retryMsMax = 5_000;
 
 /** A watch to follow. */
-export interface FollowRequest {
+interface FollowRequest {
   /** Path and query, without `from`. */
   readonly path: string;
   /** Start after this versionstamp or time (default the newest). */
   readonly from?: string;
-  /** Takes the events of a commit. @returns `false` to end. */
-  take(events: readonly ServerEvent[]): Promise<boolean>;
+  /** Ends the watch. */
+  readonly signal: AbortSignal;
+  readonly clock: Clock;
   /** Called with the reason after each lost connection. */
   onCut(reason: string): void;
 }
 
-/** Follows a watch over several connections. */
-export class WatchFollower {
-  readonly #client: ApiClient;
-  readonly #clock: Clock;
-  readonly #stopped = Promise.withResolvers<void>();
-  #stream: EventStream | undefined;
-  #isStopped = false;
-  #lastId: string | undefined;
-  /** Set once an event has come on the current connection. */
-  #hasHeard = false;
-
-  constructor(client: ApiClient, clock: Clock) {
-    this.#client = client;
-    this.#clock = clock;
-  }
-
-  /** Ends the watch. The promise of `follow` resolves soon after. */
-  stop(): void {
-    this.#isStopped = true;
-    this.#stopped.resolve();
-    // This fails if the connection is lost already.
-    this.#stream?.cancel().catch(() => {});
-  }
-
-  /**
-   * Follows until `stop` is called or `take` returns `false`.
-   *
-   * @throws {CliError} after a reset, after a failed first attempt, and for errors that a new attempt cannot
-   * solve.
-   */
-  async follow(request: FollowRequest): Promise<void> {
-    this.#lastId = request.from;
-    let isFirst = true;
-    for (let retryMs = retryMsMin; !this.#isStopped;) {
-      this.#hasHeard = false;
-      let reason: string;
-      try {
-        if (await this.#listen(request)) return;
-        reason = "the server has ended the stream";
-      } catch (error) {
-        if (!isPassing(error) || (isFirst && !this.#hasHeard)) throw error;
-        reason = oneLine(error instanceof Error ? error.message : String(error));
-      }
-      if (this.#isStopped) return;
-      if (this.#hasHeard) {
-        request.onCut(reason);
-        retryMs = retryMsMin;
-      }
-      isFirst = false;
-      await Promise.race([this.#clock.sleep(retryMs), this.#stopped.promise]);
-      retryMs = Math.min(retryMs * 2, retryMsMax);
-    }
-  }
-
-  /** Reads one connection. @returns `false` if it has ended and the watch has not. */
-  async #listen(request: FollowRequest): Promise<boolean> {
-    const headers: Record<string, string> = { accept: "text/event-stream" };
-    if (this.#lastId !== undefined) headers["last-event-id"] = this.#lastId;
-    const answer = this.#client.send(request.path, { headers });
-    const response = await Promise.race([answer, this.#stopped.promise]);
-    if (response === undefined || response.body === null) return this.#isStopped;
-    const stream = new EventStream(response.body);
-    this.#stream = stream;
+/**
+ * Yields the commits of a watch, over as many connections as it takes.
+ *
+ * @throws {CliError} after a reset, after a failed first attempt, and for errors that a new attempt cannot
+ * solve.
+ */
+export async function* watchedCommits(
+  client: Pick<ServerCalls, "send">,
+  { path, from, signal, clock, onCut }: FollowRequest,
+): AsyncGenerator<Commit> {
+  const stopped = new Promise((resolve) => signal.addEventListener("abort", resolve));
+  const headers: Record<string, string> = { accept: "text/event-stream" };
+  if (from !== undefined) headers["last-event-id"] = from;
+  let wasOpen = false;
+  for (let retryMs = retryMsMin; !signal.aborted; retryMs = Math.min(retryMs * 2, retryMsMax)) {
+    let hasHeard = false;
+    let reason = "the stream has ended";
     try {
-      let commit: ServerEvent[] = [];
-      for (;;) {
-        const event = await stream.next();
-        if (event === undefined || this.#isStopped) return this.#isStopped;
-        this.#hasHeard = true;
-        if (event.kind === "reset") throw resetError(event);
-        if (event.kind !== "progress") commit.push(event);
-        if (event.id === undefined) continue;
-        this.#lastId = event.id;
-        if (commit.length > 0 && !await request.take(commit)) return true;
-        commit = [];
+      const answer = await client.send(path, { headers, signal });
+      wasOpen = true;
+      for await (const commit of commitsOf(answer, signal)) {
+        hasHeard = true;
+        headers["last-event-id"] = commit.id;
+        if (commit.events.length > 0) yield commit;
       }
-    } finally {
-      this.#stream = undefined;
-      await stream.cancel().catch(() => {});
+    } catch (error) {
+      if (error instanceof AnkyloError) throw resetError(error);
+      if (!signal.aborted && !(wasOpen && isPassing(error))) throw error;
+      reason = oneLine(error instanceof Error ? error.message : String(error));
     }
+    if (signal.aborted) return;
+    if (hasHeard) {
+      onCut(reason);
+      retryMs = retryMsMin;
+    }
+    await Promise.race([clock.sleep(retryMs), stopped]);
   }
 }
 
@@ -218,10 +177,8 @@ function isPassing(error: unknown): boolean {
   return error.code === "unreachable" || problem?.retryable === true;
 }
 
-function resetError({ data }: ServerEvent): CliError {
-  const { reason, oldest, resume, detail } = JSON.parse(data) as Record<string, unknown>;
-  const text = `${
-    oneLine(String(detail))
-  }; events up to ${resume} were delivered, and versions from ${oldest} on are kept`;
-  return new CliError(String(reason), text);
+function resetError({ message, problem }: AnkyloError): CliError {
+  const kept =
+    `events up to ${problem?.resume} were delivered, and versions from ${problem?.oldest} on are kept`;
+  return new CliError(String(problem?.code), `${oneLine(message)}; ${kept}`);
 }

@@ -13,7 +13,7 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's writes have no name by which a node knows them again",
     file,
-    find: 'if (isWrite) headers["idempotency-key"] =',
+    find: 'if (isWrite) headers["idempotency-key"] ??=',
     replace: 'if (isWrite) headers["x-request-id"] =',
     tests,
   },
@@ -41,8 +41,8 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's watch loses the rest of a commit that was cut",
     file,
-    find: "          if (!id) continue;\n          version = id;",
-    replace: "          version = id ?? fields.versionstamp;",
+    find: "if (id) yield { id, events",
+    replace: "if (data) yield { id: id ?? JSON.parse(data).versionstamp, events",
     tests,
   },
 ];

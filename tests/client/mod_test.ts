@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { AnkyloError, type Client, connect, keys } from "../../client/mod.ts";
+import { AnkyloError, type Client, commitsOf, connect, keys } from "../../client/mod.ts";
 import { memory } from "../../client/memory.ts";
 import { createServer, readConfig, type Server } from "../../server/mod.ts";
 import { silentLogger } from "../../storage/env/mod.ts";
@@ -289,6 +289,21 @@ Deno.test("a commit that is cut off comes again whole, and once", async () => {
     "/v1/watch?prefix=",
     "/v1/watch?prefix=&from=1",
   ]);
+});
+
+Deno.test("commitsOf() gives whole commits, however the bytes are cut", async () => {
+  const bytes = new TextEncoder().encode(
+    'retry: 1000\n\n: a comment\n\nevent: set\ndata: {"key":"ä"}\n\n' +
+      "event: progress\nid: 07\ndata: {}\n\nevent: set\ndata: {}\n\nevent: set\nid: 08\ndata: {}\n",
+  );
+  for (const size of [1, 7, bytes.length]) {
+    const pieces = [];
+    for (let at = 0; at < bytes.length; at += size) pieces.push(bytes.slice(at, at + size));
+    const answer = new Response(ReadableStream.from(pieces));
+    deepEqual(await Array.fromAsync(commitsOf(answer, new AbortController().signal)), [
+      { id: "07", events: [{ type: "set", id: undefined, data: '{"key":"ä"}' }] },
+    ]);
+  }
 });
 
 const problems: [status: number, code: string, retryable: boolean, want: string, isRead?: true][] =

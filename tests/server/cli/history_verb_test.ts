@@ -1,4 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import type { ServerCalls } from "../../../server/cli/server_calls.ts";
+import { historyPages } from "../../../server/cli/history_verb.ts";
 import { cli, withNode, withStub } from "./harness.ts";
 
 const page = {
@@ -90,3 +92,26 @@ for (const args of misused) {
     equal((await cli(args)).exitCode, 2);
   });
 }
+
+/** A client whose pages have two versions each, without end. */
+function endless(paths: string[]): ServerCalls {
+  return {
+    json: (path: string) => {
+      paths.push(path);
+      return Promise.resolve({ versions: [{}, {}], cursor: `c${paths.length}` });
+    },
+  } as unknown as ServerCalls;
+}
+
+Deno.test("historyPages() stops once the limit is reached, and passes each cursor on", async () => {
+  const paths: string[] = [];
+  const request = { key: new TextEncoder().encode("k"), withValues: true, limit: 5 };
+  let count = 0;
+  for await (const page of historyPages(endless(paths), request)) count += page.versions.length;
+  deepEqual(paths, [
+    "/v1/history/k?limit=5",
+    "/v1/history/k?limit=3&cursor=c1",
+    "/v1/history/k?limit=1&cursor=c2",
+  ]);
+  deepEqual(count, 6);
+});

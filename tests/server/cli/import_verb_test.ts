@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { ApiClient } from "../../../server/cli/api_client.ts";
+import { ServerCalls } from "../../../server/cli/server_calls.ts";
 import { ImportSender } from "../../../server/cli/import_verb.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { cli, withNode } from "./harness.ts";
@@ -101,7 +101,7 @@ async function sendTo(answer: (seen: readonly Seen[]) => Response) {
     return answer(seen);
   });
   const url = `http://127.0.0.1:${server.addr.port}`;
-  const sender = new ImportSender(new ApiClient({ url }), new ImpatientClock());
+  const sender = new ImportSender(new ServerCalls({ url }), new ImpatientClock());
   const batch = {
     firstLine: 1,
     lastLine: 3,

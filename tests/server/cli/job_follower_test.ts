@@ -1,17 +1,17 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import type { ApiClient } from "../../../server/cli/api_client.ts";
+import type { ServerCalls } from "../../../server/cli/server_calls.ts";
 import { CliError } from "../../../server/cli/cli_error.ts";
 import { runJob } from "../../../server/cli/job_follower.ts";
 import { fakeIo } from "./harness.ts";
 
 /** A client that answers in turn. */
-function answering(answers: Record<string, unknown>[], paths: string[] = []): ApiClient {
+function answering(answers: Record<string, unknown>[], paths: string[] = []): ServerCalls {
   return {
     json: (path: string) => {
       paths.push(path);
       return Promise.resolve(answers.shift() ?? {});
     },
-  } as unknown as ApiClient;
+  } as unknown as ServerCalls;
 }
 
 Deno.test("runJob() looks until the work is done, and draws how far it is", async () => {

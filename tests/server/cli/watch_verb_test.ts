@@ -1,8 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { ApiClient, type ApiRequest } from "../../../server/cli/api_client.ts";
+import type { ApiRequest } from "../../../server/cli/server_calls.ts";
 import { CliError } from "../../../server/cli/cli_error.ts";
-import type { ServerEvent } from "../../../server/cli/event_stream.ts";
-import { WatchFollower } from "../../../server/cli/watch_verb.ts";
+import { watchedCommits } from "../../../server/cli/watch_verb.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { cli, withNode, withStub } from "./harness.ts";
 
@@ -95,16 +94,15 @@ class SleeplessClock extends ManualClock {
 }
 
 /** A client whose answers a test has written down. */
-class ScriptedClient extends ApiClient {
+class ScriptedClient {
   readonly lastIds: (string | undefined)[] = [];
   readonly #script: (string | Error)[];
 
   constructor(script: (string | Error)[]) {
-    super({ url: "http://127.0.0.1:1" });
     this.#script = script;
   }
 
-  override send(_path: string, request: ApiRequest = {}): Promise<Response> {
+  send(_path: string, request: ApiRequest = {}): Promise<Response> {
     this.lastIds.push(request.headers?.["last-event-id"]);
     const next = this.#script.shift();
     if (next === undefined) return Promise.resolve(new Response(new ReadableStream()));
@@ -119,24 +117,23 @@ const event = (kind: string, key: string, id?: number) =>
 function followed(script: (string | Error)[], from?: string) {
   const client = new ScriptedClient(script);
   const clock = new SleeplessClock();
-  const follower = new WatchFollower(client, clock);
+  const stopping = new AbortController();
   const commits: string[][] = [];
   const cuts: string[] = [];
-  const ended = follower.follow({
-    path: "/v1/watch",
-    from,
-    take: (events: readonly ServerEvent[]) => {
+  const onCut = (reason: string) => cuts.push(reason);
+  const request = { path: "/v1/watch", from, signal: stopping.signal, clock, onCut };
+  const ended = (async () => {
+    for await (const { events } of watchedCommits(client, request)) {
       commits.push(events.map(({ data }) => JSON.parse(data).key));
-      return Promise.resolve(commits.at(-1)?.[0] !== "end");
-    },
-    onCut: (reason) => cuts.push(reason),
-  });
-  return { client, clock, follower, commits, cuts, ended };
+      if (commits.at(-1)?.[0] === "end") break;
+    }
+  })();
+  return { client, clock, stopping, commits, cuts, ended };
 }
 
 const unreachable = () => new CliError("unreachable", "Cannot reach it");
 
-Deno.test("WatchFollower comes again behind the last whole commit, and hands on none twice", async () => {
+Deno.test("watchedCommits() comes again behind the last whole commit, and hands on none twice", async () => {
   const { client, commits, cuts, ended } = followed([
     event("progress", "", 1) + event("set", "a") + event("set", "b", 2) + event("set", "torn"),
     event("set", "torn") + event("set", "c", 3),
@@ -148,7 +145,7 @@ Deno.test("WatchFollower comes again behind the last whole commit, and hands on 
   equal(cuts.length, 2);
 });
 
-Deno.test("WatchFollower waits longer each time, and anew once it has heard something", async () => {
+Deno.test("watchedCommits() waits longer each time, and anew once it has heard something", async () => {
   const { clock, cuts, ended } = followed([
     event("progress", "", 1),
     unreachable(),
@@ -161,15 +158,15 @@ Deno.test("WatchFollower waits longer each time, and anew once it has heard some
   equal(cuts.length, 2);
 });
 
-Deno.test("WatchFollower fails at once where the first attempt does, later where it never can", async () => {
+Deno.test("watchedCommits() fails at once where the first attempt does, later where it never can", async () => {
   await rejects(followed([unreachable()]).ended, /Cannot reach it/);
   const refusal = new CliError("unauthorized", "No", { cause: { retryable: false } });
   await rejects(followed([event("progress", "", 1), refusal]).ended, /No/);
-  const stopping = new CliError("stopping", "Wait", { cause: { retryable: true } });
-  await followed([event("progress", "", 1), stopping, event("set", "end", 2)]).ended;
+  const passing = new CliError("stopping", "Wait", { cause: { retryable: true } });
+  await followed([event("progress", "", 1), passing, event("set", "end", 2)]).ended;
 });
 
-Deno.test("WatchFollower fails with the reason of a reset", async () => {
+Deno.test("watchedCommits() fails with the reason of a reset", async () => {
   const data = { reason: "vacuumed", oldest: "05", resume: "02", detail: "Cannot go on" };
   const { ended } = followed([`event: reset\ndata: ${JSON.stringify(data)}\n\n`]);
   await rejects(ended, (error) => {
@@ -178,11 +175,11 @@ Deno.test("WatchFollower fails with the reason of a reset", async () => {
   });
 });
 
-Deno.test("WatchFollower.stop() ends it where it waits for the next event", async () => {
-  const { follower, ended, client } = followed([]);
+Deno.test("watchedCommits() ends with its signal where it waits for the next event", async () => {
+  const { stopping, ended, client } = followed([]);
   while (client.lastIds.length === 0) await Promise.resolve();
   for (let turn = 0; turn < 20; turn++) await Promise.resolve();
-  follower.stop();
+  stopping.abort();
   await ended;
   equal(client.lastIds.length, 1);
 });

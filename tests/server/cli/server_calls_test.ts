@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
-import { ApiClient, problemError } from "../../../server/cli/api_client.ts";
+import { ServerCalls } from "../../../server/cli/server_calls.ts";
+import { withStub } from "./harness.ts";
 
 interface Seen {
   readonly line: string;
@@ -41,51 +42,51 @@ async function hangUp(
 
 const put = { method: "PUT", body: "x" };
 
-Deno.test("ApiClient.send() repeats a write under one identity, its own or the user's", async () => {
+Deno.test("ServerCalls.send() repeats a write under one identity, its own or the user's", async () => {
   await hangUp(async (url, writes) => {
-    await new ApiClient({ url: `${url},${url}` }).json("/v1/kv/a", put);
+    await new ServerCalls({ url: `${url},${url}` }).json("/v1/kv/a", put);
     equal(writes.length, 2);
-    match(writes[0].idempotencyKey ?? "", /^[0-9a-f-]{36}$/);
+    match(writes[0].idempotencyKey ?? "", /^(\d+-){4}0$/);
     equal(writes[1].idempotencyKey, writes[0].idempotencyKey);
   }, "200 OK");
   await hangUp(async (url, writes) => {
     const headers = { "idempotency-key": "k" };
-    await new ApiClient({ url: `${url},${url}` }).json("/v1/kv/a", { ...put, headers });
+    await new ServerCalls({ url: `${url},${url}` }).json("/v1/kv/a", { ...put, headers });
     deepEqual(writes.map(({ idempotencyKey }) => idempotencyKey), ["k", "k"]);
   }, "200 OK");
 });
 
-Deno.test("ApiClient.send() never says that a write was not done behind an attempt that may have been", async () => {
+Deno.test("ServerCalls.send() never says that a write was not done behind an attempt that may have been", async () => {
   for (const answer of [undefined, "503 Unavailable", "504 Timeout", "429 Too Many"]) {
     await hangUp(async (url) => {
-      const client = new ApiClient({ url: `${url},${url}` });
+      const client = new ServerCalls({ url: `${url},${url}` });
       await rejects(() => client.send("/v1/kv/a", put), { code: "outcome_unknown" }, answer);
     }, answer);
   }
   await hangUp(async (url) => {
-    const client = new ApiClient({ url: `${url},${url}` });
+    const client = new ServerCalls({ url: `${url},${url}` });
     await rejects(() => client.send("/v1/kv/a", put), { code: "http_412" });
   }, "412 Precondition Failed");
 });
 
-Deno.test("ApiClient.send() sends an order once", async () => {
+Deno.test("ServerCalls.send() sends an order once", async () => {
   await hangUp(async (url, writes) => {
-    const client = new ApiClient({ url: `${url},${url}` });
+    const client = new ServerCalls({ url: `${url},${url}` });
     const order = () => client.send("/v1/admin/cluster/remove", { method: "POST", body: "{}" });
     await rejects(order, { code: "outcome_unknown" });
     deepEqual(writes, [{ line: "POST /v1/admin/cluster/remove", idempotencyKey: undefined }]);
   });
 });
 
-Deno.test("ApiClient.send() says that nobody is there before it sends a write", async () => {
+Deno.test("ServerCalls.send() says that nobody is there before it sends a write", async () => {
   const gone = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const { port } = gone.addr;
   gone.close();
-  const client = new ApiClient({ url: `http://127.0.0.1:${port}` });
+  const client = new ServerCalls({ url: `http://127.0.0.1:${port}` });
   await rejects(() => client.send("/v1/kv/a", put), { code: "unreachable" });
 });
 
-Deno.test("ApiClient.send() asks the next server where one refuses the connection or answers 503", async () => {
+Deno.test("ServerCalls.send() asks the next server where one refuses the connection or answers 503", async () => {
   const paths: string[] = [];
   const serve = (status: number) =>
     Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, (request) => {
@@ -100,30 +101,51 @@ Deno.test("ApiClient.send() asks the next server where one refuses the connectio
   const ready = serve(200);
   try {
     const url = [port, busy.addr.port, ready.addr.port].map((each) => `http://127.0.0.1:${each}`);
-    const client = new ApiClient({ url: url.join(",") });
+    const client = new ServerCalls({ url: url.join(",") });
     deepEqual(await client.json("/a", { method: "PUT", body: "x" }), {});
     await client.json("/a");
     deepEqual(paths, ["503 PUT", "200 PUT", "200 GET"]);
-    const alone = new ApiClient({ url: url[1] });
+    const alone = new ServerCalls({ url: url[1] });
     await rejects(() => alone.send("/a"), { code: "http_503" });
   } finally {
     await Promise.all([busy.shutdown(), ready.shutdown()]);
   }
 });
 
-Deno.test("ApiClient refuses what is no URL", () => {
+Deno.test("ServerCalls refuses what is no URL", () => {
   for (const url of ["", ",", "localhost:1", "ftp://a", "http://a?b", "http://"]) {
-    throws(() => new ApiClient({ url }), { code: "invalid_usage" }, url);
+    throws(() => new ServerCalls({ url }), { code: "invalid_usage" }, url);
   }
-  deepEqual(new ApiClient({ url: "http://a:1/ , https://b/x/" }).urls, [
+  deepEqual(new ServerCalls({ url: "http://a:1/ , https://b/x/" }).urls, [
     "http://a:1",
     "https://b/x",
   ]);
 });
 
-Deno.test("problemError() reads problems, and answers that are none", async () => {
-  const problem = await problemError(Response.json({ code: "c", detail: "a\nb" }, { status: 400 }));
-  deepEqual([problem.code, problem.message, problem.exitCode], ["c", "a b", 1]);
-  const other = await problemError(new Response("<html>", { status: 502 }));
-  deepEqual([other.code, other.message], ["http_502", "The server answers 502"]);
+Deno.test("ServerCalls.send() reads problems, and answers that are none", async () => {
+  const answers = [
+    Response.json({ code: "c", detail: "a\nb" }, { status: 400 }),
+    new Response("<html>", { status: 502 }),
+  ];
+  for (const [index, line] of ["c: a b", "http_502: The server answers 502"].entries()) {
+    await withStub(() => answers[index], async (run, sent) => {
+      const { stderr, exitCode } = await run(["get", "a"]);
+      deepEqual([stderr, exitCode], [`ankylo: ${line}\n`, 1]);
+      deepEqual([...sent[0].headers.keys()].filter((name) => name.startsWith("ankylo")), []);
+    });
+  }
+});
+
+Deno.test("ServerCalls.lines() fails where the answer ends in the middle", async () => {
+  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  const serve = async () => {
+    using connection = await listener.accept();
+    await connection.read(new Uint8Array(1_000));
+    const head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
+    await connection.write(new TextEncoder().encode(`${head}2\r\na\n\r\n`));
+  };
+  const serving = serve();
+  const client = new ServerCalls({ url: `http://127.0.0.1:${listener.addr.port}` });
+  await rejects(() => Array.fromAsync(client.lines("/")), { code: "stream_cut" });
+  await serving;
 });

@@ -1,0 +1,194 @@
+/**
+ * Calls of verbs, on the client's `Connection`: the rules for another try, and failures as `CliError`.
+ *
+ * A person waits, so a verb does not try until a time is over. It asks each URL once while nodes answer 503.
+ * After a broken connection:
+ *
+ * | request              | is repeated, because                                              |
+ * | -------------------- | ----------------------------------------------------------------- |
+ * | read                 | it has no effect                                                  |
+ * | write of data        | it has an `Idempotency-Key`, the user's or a new one              |
+ * | order (`/v1/admin/`) | never; nor does the host, as it gets a connection of its own      |
+ *
+ * The host's `fetch` may send a request again by itself, and then reports the second failure only. So even
+ * "connection refused" does not mean that a write was not done. The first write therefore follows a read that
+ * finds a server, and a failure after that is `outcome_unknown`.
+ *
+ * @module
+ */
+import { AnkyloError, Connection } from "../../client/mod.ts";
+import { trustingFetch } from "../wire/trusting_fetch.ts";
+import { CliError, oneLine, usageError } from "./cli_error.ts";
+import { readLines } from "./cli_io.ts";
+
+/** A request of a verb. */
+export interface ApiRequest {
+  readonly method?: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: string | Uint8Array<ArrayBuffer>;
+  /** Error statuses that the verb handles itself. */
+  readonly accepted?: readonly number[];
+  /** Ends the request. */
+  readonly signal?: AbortSignal;
+}
+
+/** The servers and the credentials. */
+export interface ApiAddress {
+  /** One URL or several, separated by commas. */
+  readonly url: string;
+  readonly token?: string;
+  /** PEM of an authority that signs the servers' certificates, beside those that the system trusts. */
+  readonly ca?: string;
+}
+
+const unavailableStatus = 503;
+const orderPrefix = "/v1/admin/";
+/** Tries at each URL for a write whose answers get lost: only an answer tells what became of it. */
+const lostWriteTryCount = 5;
+
+/** Calls the routes of one of several servers. */
+export class ServerCalls {
+  /** The URLs, without a final slash. */
+  readonly urls: readonly string[];
+  readonly token: string | undefined;
+  readonly ca: string | undefined;
+  readonly #connection: Connection;
+  #hasAnswer = false;
+
+  /** @throws {CliError} for a wrong URL. @throws {TypeError} for a wrong certificate. */
+  constructor({ url, token, ca }: ApiAddress) {
+    this.urls = parseUrls(url);
+    this.token = token === "" ? undefined : token;
+    this.ca = ca;
+    // Its connections end with the process.
+    const pooled = trustingFetch(ca);
+    this.#connection = new Connection(this.urls, {
+      token,
+      fetch: async (url, given) => {
+        const init: RequestInit = { ...given as RequestInit, redirect: "manual" };
+        const mayRepeat = isRead(init) || new Headers(init.headers).has("idempotency-key");
+        const answer =
+          await (mayRepeat ? pooled.fetch(`${url}`, init) : this.#fetchOnce(`${url}`, init));
+        this.#hasAnswer = true;
+        return answer;
+      },
+    });
+  }
+
+  /** The `Authorization` header, if there is a token. */
+  get authorization(): string | undefined {
+    return this.token === undefined ? undefined : `Bearer ${this.token}`;
+  }
+
+  /**
+   * Sends a request and returns the answer.
+   *
+   * @throws {CliError} with the problem's code, `unreachable`, or `outcome_unknown`.
+   */
+  send(path: string, request: ApiRequest = {}): Promise<Response> {
+    return this.#call(path, { ...request, read: (answer) => answer });
+  }
+
+  /** Sends a request and returns the answer's JSON. @throws {CliError} as `send`. */
+  json(path: string, request: ApiRequest = {}): Promise<Record<string, unknown>> {
+    const headers = { accept: "application/json", ...request.headers };
+    return this.#call(path, { ...request, headers, read: (answer) => answer.json() });
+  }
+
+  /**
+   * Yields the entries of a streamed list.
+   *
+   * @throws {CliError} if the stream breaks off. The entries before are right, but incomplete.
+   */
+  async *lines(path: string): AsyncGenerator<string> {
+    const response = await this.send(path, { headers: { accept: "application/x-ndjson" } });
+    if (response.body === null) return;
+    try {
+      for await (const line of readLines(response.body)) {
+        refuseProblem(line);
+        yield line;
+      }
+    } catch (error) {
+      if (error instanceof CliError) throw error;
+      const found = oneLine(error instanceof Error ? error.message : String(error));
+      throw new CliError("stream_cut", `Cannot read on: the stream was cut off: ${found}`);
+    }
+  }
+
+  async #call<Answer>(
+    path: string,
+    request: ApiRequest & { read(answer: Response): Answer | Promise<Answer> },
+  ): Promise<Answer> {
+    const { method = "GET", headers = {}, body, accepted = [], signal, read } = request;
+    const isOrder = !isRead(request) && path.startsWith(orderPrefix);
+    const isWrite = !isRead(request) && !isOrder;
+    if (!isRead(request) && !this.#hasAnswer) await (await this.send("/livez")).body?.cancel();
+    const isLast = ({ problem }: AnkyloError, tryCount: number) => {
+      const roundCount = tryCount / this.urls.length;
+      if (problem !== undefined) return problem.status !== unavailableStatus || roundCount >= 1;
+      return isOrder || roundCount >= (isWrite ? lostWriteTryCount : 1);
+    };
+    try {
+      const options = { signal };
+      return await this.#connection.send({
+        path,
+        method,
+        headers,
+        body,
+        isWrite,
+        options,
+        read,
+        isLast,
+      });
+    } catch (error) {
+      const problem = error instanceof AnkyloError ? error.problem : undefined;
+      if (problem === undefined) {
+        const found = oneLine(error instanceof Error ? error.message : String(error));
+        if (isRead(request)) throw new CliError("unreachable", found, { cause: error });
+        const message = `Cannot tell whether it happened: ${found}`;
+        throw new CliError("outcome_unknown", message, { cause: error });
+      }
+      const status = Number(problem.status);
+      if (accepted.includes(status)) return await read(Response.json(problem, { status }));
+      // The answer of a proxy has nothing but its status.
+      const detail = problem.detail ?? problem.title ?? `The server answers ${status}`;
+      throw new CliError(problem.code || `http_${status}`, oneLine(String(detail)), {
+        cause: problem,
+      });
+    }
+  }
+
+  /** Sends an order on a connection of its own, and reads the whole answer. */
+  async #fetchOnce(url: string, init: RequestInit): Promise<Response> {
+    const { fetch, close } = trustingFetch(this.ca, { isPooled: false });
+    try {
+      const response = await fetch(url, init);
+      const bytes = await response.bytes();
+      return new Response(bytes.length === 0 ? null : bytes, response);
+    } finally {
+      close();
+    }
+  }
+}
+
+function isRead({ method = "GET" }: { readonly method?: string }): boolean {
+  return method === "GET" || method === "HEAD";
+}
+
+/** Throws for a line with a problem: so the server ends a stream that it cannot finish. */
+function refuseProblem(line: string): void {
+  if (!line.startsWith('{"type":')) return;
+  const { code, detail } = JSON.parse(line) as { code?: unknown; detail?: unknown };
+  throw new CliError(String(code), `Cannot read on: ${oneLine(String(detail))}`);
+}
+
+function parseUrls(text: string): string[] {
+  const urls = text.split(",").map((part) => part.trim()).filter((part) => part !== "");
+  if (urls.length === 0) throw usageError("Cannot use --url: it names no server");
+  return urls.map((url) => {
+    if (!/^https?:\/\/[^/?#\s]+(\/[^?#\s]*)?$/.test(url) || !URL.canParse(url)) {
+      throw usageError(`Cannot use --url ${url}: it is http://HOST:PORT or https://HOST:PORT`);
+    }
+    return url.replace(/\/+$/, "");
+  });
+}
