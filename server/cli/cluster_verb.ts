@@ -62,7 +62,7 @@ async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
       Promise.all(nodes.map(({ ready }) => ready)).then(() => true),
       stopped.asked.then(() => false),
     ]);
-    if (isReady) await io.write(`ready\n\n${hints(nodes)}`);
+    if (isReady) await io.write(`ready\n\n${hints(io, nodes)}`);
     await Promise.all(nodes.map((node) => tellEnd(io, node, stopped)));
     if (!stopped.isAsked()) {
       throw new CliError("node_failed", "Cannot go on: all nodes have ended");
@@ -165,7 +165,11 @@ function stopAll(nodes: readonly LocalNode[]): void {
   }
 }
 
-function hints(nodes: readonly LocalNode[]): string {
+function hints(io: CliIo, nodes: readonly LocalNode[]): string {
+  // Only the tasks set it.
+  const ankylo = io.environment("ANKYLO_CALLER_FOLDER") === undefined
+    ? "ankylo"
+    : "deno task ankylo";
   const first = nodes[0].url;
   const last = nodes[nodes.length - 1].url;
   return [
@@ -175,9 +179,9 @@ function hints(nodes: readonly LocalNode[]): string {
     "",
     `  curl -X PUT ${first}/v1/kv/greeting -d hello`,
     `  curl ${last}/v1/kv/greeting`,
-    `  deno task ankylo members --url ${first}`,
-    `  deno task ankylo transfer --url ${first}`,
-    `  deno task ankylo events --url ${first}`,
+    `  ${ankylo} members --url ${first}`,
+    `  ${ankylo} transfer --url ${first}`,
+    `  ${ankylo} events --url ${first}`,
     "",
     "Kill one of the processes and go on writing. Ctrl-C stops all nodes.",
     "",

@@ -1,5 +1,7 @@
 /**
- * `ankylo completions`: prints scripts with which a shell completes verbs and options.
+ * `ankylo completions`: prints scripts with which a shell completes verbs, options and values.
+ *
+ * Verbs and options stand in the script. For values it asks `ankylo complete`.
  *
  * @module
  */
@@ -18,7 +20,7 @@ interface Verb {
 export function addCompletions(program: Command, io: CliIo): void {
   const command = program
     .command("completions")
-    .description("print a script that completes verbs and options in a shell")
+    .description("print a script that completes verbs, options and values in a shell")
     .addArgument(new Argument("<shell>", "which shell").choices(["bash", "zsh", "fish"]));
   withExamples(command, [
     "completions bash > /etc/bash_completion.d/ankylo",
@@ -30,7 +32,7 @@ export function addCompletions(program: Command, io: CliIo): void {
 
 /** Returns the script for a shell. */
 export function completionScript(program: Command, shell: string): string {
-  const verbs = program.commands.map((command) => ({
+  const verbs = program.createHelp().visibleCommands(program).map((command) => ({
     name: command.name(),
     description: command.description(),
     flags: [...new Set([command, ...command.commands].flatMap(flagsOf)), "--help"],
@@ -65,10 +67,26 @@ ${cases.join("\n")}
   fi
   case "$current" in
     -*) COMPREPLY=($(compgen -W "$words" -- "$current")) ;;
-    *) COMPREPLY=($(compgen -f -- "$current")) ;;
+    *) _ankylo_values ;;
   esac
 }
-complete -o filenames -F _ankylo ankylo
+_ankylo_values() {
+  local line="\${COMP_LINE:0:COMP_POINT}" values value
+  COMPREPLY=()
+  if ! values=$(ankylo complete -- "$line" 2>/dev/null); then
+    compopt -o default 2>/dev/null
+    return
+  fi
+  # Bash replaces only what stands behind the last colon or equals sign.
+  local word="\${line##* }"
+  local kept="\${word%"\${word##*[:=]}"}"
+  # Not by compgen, which would run a key such as $(reboot).
+  while IFS= read -r value; do
+    [ -z "$value" ] || { printf -v value %q "\${value#"$kept"}"; COMPREPLY+=("$value"); }
+  done <<<"$values"
+  [[ $values != */ ]] || compopt -o nospace 2>/dev/null
+}
+complete -F _ankylo ankylo
 `;
 }
 
@@ -90,7 +108,10 @@ ${names.join("\n")}
     (( CURRENT == 3 )) && case $words[2] in
 ${parts.join("\n")}
     esac
-    _files
+    local -a values
+    values=(\${(f)"$(ankylo complete -- "\${words[1,CURRENT-1]} $PREFIX" 2>/dev/null)"}) || _files
+    compadd -S '' -- \${(M)values:#*/}
+    compadd -- \${values:#*/}
     return
   fi
   case $words[2] in
@@ -111,7 +132,14 @@ function fishScript(verbs: readonly Verb[]): string {
       `complete -c ankylo -n '__fish_seen_subcommand_from ${name}' -l ${flag.replace(/^-+/, "")}`
     ),
   ]);
-  return `# fish completion for ankylo\n${lines.join("\n")}\n`;
+  return `# fish completion for ankylo
+function __ankylo_values
+  ankylo complete -- (commandline -cp) 2>/dev/null; or __fish_complete_path (commandline -ct)
+end
+complete -c ankylo -f
+complete -c ankylo -n 'not __fish_use_subcommand' -a '(__ankylo_values)'
+${lines.join("\n")}
+`;
 }
 
 function quote(text: string): string {

@@ -32,7 +32,7 @@ export function addDelete(program: Command, io: CliIo): void {
     .option("--key-base64", "key or prefix is given as base64")
     .option("-p, --prefix <prefix>", "delete all keys with this prefix, in steps of 10,000")
     .option("--if-match <versionstamp>", "only if this is the key's newest version")
-    .option("--idempotency-key <key>", "name of this write; a repetition has no effect")
+    .option("--idempotency-key <text>", "name of this write; a repetition has no effect")
     .option("-y, --yes", "delete a prefix without asking");
   withExamples(withServer(command), ["del greeting", "del --prefix city/AT/ --yes"]);
   command.action(async (key: string | undefined, options: DeleteOptions) => {

@@ -63,7 +63,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     .option("--ttl <duration>", "time after which the value expires (default never)", ttl)
     .option("--if-match <versionstamp>", "only if this is the key's newest version")
     .option("--if-absent", "only if the key has no value")
-    .option("--idempotency-key <key>", "name of this write; a repetition has no effect");
+    .option("--idempotency-key <text>", "name of this write; a repetition has no effect");
   withExamples(withServer(put), [
     "put greeting hello",
     `put user/1 '{"name":"Ada"}' --content-type application/json`,

@@ -183,7 +183,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
   const remove = program
     .command("remove")
     .description("remove a member; it can come back only as a new one")
-    .argument("<name>", "the member")
+    .argument("<member>", "name of the member")
     .option("--force", "even if the rest has no living majority");
   withExamples(withServer(remove), ["remove node3"]);
   remove.action((name: string, options: ServerVerbOptions & { force?: boolean }) =>
@@ -197,7 +197,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
   const promote = program
     .command("promote")
     .description("make a learner a voter")
-    .argument("<name>", "the member");
+    .argument("<member>", "name of the member");
   withExamples(withServer(promote), ["promote node4"]);
   promote.action((name: string, options: ServerVerbOptions) =>
     run(io, options, { verb: "promote", body: { name } })
@@ -224,7 +224,7 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
   const transfer = program
     .command("transfer")
     .description("hand the leadership over; no request fails")
-    .option("--to <name>", "the next leader (default the member with the most entries)");
+    .option("--to <member>", "the next leader (default the member with the most entries)");
   withExamples(withServer(transfer), ["transfer", "transfer --to node2"]);
   transfer.action((options: ServerVerbOptions & { to?: string }) =>
     run(io, options, {
@@ -237,7 +237,7 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
   const failover = program
     .command("failover")
     .description("give a member the leadership by force, without the leader's consent")
-    .requiredOption("--to <name>", "the next leader");
+    .requiredOption("--to <member>", "the next leader");
   withExamples(withServer(failover), ["failover --to node2"]);
   failover.action((options: ServerVerbOptions & { to: string }) =>
     run(io, options, {
@@ -250,7 +250,7 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
   const drain = program
     .command("drain")
     .description("take all leaderships from a member, so that it can be stopped without a gap")
-    .argument("<name>", "the member")
+    .argument("<member>", "name of the member")
     .option("--undo", "let it lead again");
   withExamples(withServer(drain), ["drain node1", "drain node1 --undo"]);
   drain.action((name: string, options: ServerVerbOptions & { undo?: boolean }) =>

@@ -18,7 +18,7 @@ export function addTransaction(program: Command, io: CliIo): void {
     .command("txn")
     .description("run a transaction: checks, reads and mutations, all or nothing")
     .argument("<file>", "a file with the JSON body, or - for stdin")
-    .option("--idempotency-key <key>", "name of this transaction; a repetition has no effect");
+    .option("--idempotency-key <text>", "name of this transaction; a repetition has no effect");
   withExamples(withServer(command), [
     "txn transfer.json",
     `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],` +

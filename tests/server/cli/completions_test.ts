@@ -28,3 +28,12 @@ Deno.test("completions zsh and fish name every verb", async () => {
   match((await cli(["completions", "fish"])).stdout, /from retention' -a remove\n/);
   equal((await cli(["completions", "tcsh"])).exitCode, 2);
 });
+
+Deno.test("completions bash quotes values, and never runs one", async () => {
+  const script = `${(await cli(["completions", "bash"])).stdout}
+    ankylo() { printf '%s\\n' 'a:b c' 'a:$(echo ran)'; }
+    COMP_LINE='ankylo get a:' COMP_POINT=13 COMP_WORDS=(ankylo get a :) COMP_CWORD=3
+    _ankylo; printf '%s|' "\${COMPREPLY[@]}"`;
+  const { stdout } = await new Deno.Command("bash", { args: ["-u", "-c", script] }).output();
+  equal(new TextDecoder().decode(stdout), "b\\ c|\\$\\(echo\\ ran\\)|");
+});

@@ -1,0 +1,89 @@
+/**
+ * `ankylo gen`: prints files for other programs, from the members of a running cluster.
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { isIPv4 } from "node:net";
+import { parseHostPort } from "../config/values.ts";
+import { CliError } from "./cli_error.ts";
+import { type CliIo, givenPath } from "./cli_io.ts";
+import {
+  type ClusterShape,
+  composeFile,
+  dnsFile,
+  haproxyFile,
+  keepalivedFile,
+  prometheusFile,
+} from "./gen_files.ts";
+import type { MemberRow } from "./members_verb.ts";
+import { printJson } from "./output.ts";
+import {
+  clientOf,
+  duration,
+  type ServerVerbOptions,
+  wholeNumber,
+  withExamples,
+  withServer,
+} from "./verb_options.ts";
+
+export function addGen(program: Command, io: CliIo): void {
+  const command = program
+    .command("gen")
+    .description("print a file for HAProxy, keepalived, DNS, Prometheus or Compose")
+    .helpCommand(false);
+  withExamples(command, [
+    "gen haproxy --listen 0.0.0.0:4500 > /etc/haproxy/haproxy.cfg",
+    "gen keepalived --node node1 --address 10.0.0.100 > /etc/keepalived/keepalived.conf",
+    "gen prometheus > /etc/prometheus/prometheus.yml",
+  ]);
+  const part = <Options>(name: string, fileOf: (shape: ClusterShape, options: Options) => string) =>
+    withServer(command.command(name)).action(async (options: Options & ServerVerbOptions) => {
+      const text = fileOf(await readShape(io, options), options);
+      await (options.output === "json" ? printJson(io, { text }) : io.write(text));
+    });
+  part("haproxy", haproxyFile)
+    .description("one address: writes go to the leader, reads to all copies")
+    .option("--listen <host:port>", "address for clients", hostPort, "127.0.0.1:4500")
+    .addOption(
+      new Option("--balance <method>", "way to spread reads")
+        .choices(["leastconn", "roundrobin"]).default("leastconn"),
+    )
+    .option("--max-lag <duration>", "lag beyond which a copy gets no reads", duration, "2s");
+  part("keepalived", keepalivedFile)
+    .description("an IP address that follows the leader; one file for each data node")
+    .requiredOption("--node <member>", "the member on whose machine the file is used")
+    .requiredOption("--address <ip>", "a free IPv4 address in the network of the nodes", ipAddress)
+    .option("--interface <device>", "network device of that machine", "eth0")
+    .option("--router-id <n>", "VRRP number, unique in the network", wholeNumber(1, 255), 45);
+  part("dns", dnsFile).description("a name that follows the leader, for the name server gdnsd");
+  part("prometheus", prometheusFile).description("all members as targets, with role and zone");
+  part("compose", composeFile)
+    .description("an empty cluster of the same shape on one machine, to rehearse on");
+}
+
+async function readShape(io: CliIo, options: ServerVerbOptions): Promise<ClusterShape> {
+  const client = clientOf(io, options);
+  const { members, removed } = await client.json("/v1/cluster") as unknown as {
+    members: readonly MemberRow[];
+    removed: string | null;
+  };
+  if (removed !== null) throw new CliError("removed", `${removed}: ask another node`);
+  const { count } = await client.json("/v1/shards?limit=1");
+  const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");
+  return {
+    members: members.filter(({ state }) => state !== "expected" && state !== "removed"),
+    shardCount: Number(count),
+    caPath: caPath ? givenPath(io, caPath) : undefined,
+  };
+}
+
+function hostPort(text: string): string {
+  if (parseHostPort(text)?.port) return text;
+  throw new InvalidArgumentError("Use HOST:PORT, such as 0.0.0.0:4500");
+}
+
+function ipAddress(text: string): string {
+  if (isIPv4(text)) return text;
+  throw new InvalidArgumentError("Use an address such as 10.0.0.100");
+}
