@@ -1,0 +1,22 @@
+import { deepEqual, equal, throws } from "node:assert/strict";
+import project from "../../deno.json" with { type: "json" };
+import { relocated } from "../../deploy/pack.ts";
+
+Deno.test("relocated() points at packed files, and refuses others", () => {
+  const url = (path: string) => `new URL("${path}", import.meta.url)`;
+  equal(relocated(url("../main.ts")), url("./main.mjs"));
+  equal(relocated(url("./thread_worker.ts")), url("./thread_worker.mjs"));
+  throws(() => relocated(url("./other.ts")), /Cannot pack \.\/other\.ts/);
+});
+
+Deno.test("relocated() names no folder of the machine that packs", () => {
+  const code = "// ../ada/.cache/deno/npm/registry.example/@colors/colors/1.5.0/safe.js";
+  equal(relocated(code), "// @colors/colors@1.5.0/safe.js");
+});
+
+Deno.test("an installed ankylo has the permissions of the task", () => {
+  const flagsOf = (text: string) => text.match(/--(allow|v8)-\S+/g);
+  const script = Deno.readTextFileSync(new URL("../../deploy/npm/ankylo", import.meta.url));
+  deepEqual(flagsOf(script), flagsOf(project.tasks.ankylo));
+  deepEqual(flagsOf(project.tasks.install), flagsOf(project.tasks.ankylo));
+});
