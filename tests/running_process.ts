@@ -1,5 +1,5 @@
 /**
- * A process of Deno that a test has started.
+ * A process that a test has started.
  *
  * Deno itself is started, not npx, which does not pass signals on.
  *
@@ -7,6 +7,16 @@
  */
 const root = new URL("../", import.meta.url);
 const lineCountMax = 400;
+
+/** Options of a process. */
+export interface ProcessOptions {
+  /** Deno, if left out. */
+  readonly program?: string;
+  /** Lines of earlier processes, which this one continues. */
+  readonly lines?: string[];
+  /** Sends a signal to what the process stands for, such as a container. @returns False if it cannot. */
+  readonly pass?: (signal: Deno.Signal) => boolean;
+}
 
 /** A process that prints a line beginning with `ready` once it serves. */
 export class RunningProcess {
@@ -17,14 +27,15 @@ export class RunningProcess {
   /** The exit code, once all output has been read. */
   readonly ended: Promise<number>;
   readonly #child: Deno.ChildProcess;
+  readonly #pass: ProcessOptions["pass"];
   readonly #ready = Promise.withResolvers<string | undefined>();
 
-  /** @param lines Lines of earlier processes, which this one continues. */
-  constructor(args: readonly string[], lines: string[] = []) {
+  constructor(args: readonly string[], { program, lines = [], pass }: ProcessOptions = {}) {
+    this.#pass = pass;
     this.lines = lines;
     this.ready = this.#ready.promise;
     // Not through `node:child_process`, which forgets the exit code after a signal.
-    this.#child = new Deno.Command(Deno.execPath(), {
+    this.#child = new Deno.Command(program ?? Deno.execPath(), {
       args: [...args],
       cwd: root,
       stdin: "null",
@@ -42,10 +53,16 @@ export class RunningProcess {
   /** Sends a signal; does nothing after the end of the process. */
   signal(signal: Deno.Signal): void {
     try {
-      this.#child.kill(signal);
+      if (this.#pass?.(signal) !== true) this.#child.kill(signal);
     } catch (error) {
       if (!(error instanceof TypeError)) throw error;
     }
+  }
+
+  /** Asks it to stop, and waits until it has. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.signal("SIGTERM");
+    await this.ended;
   }
 
   async #readToEnd(): Promise<number> {

@@ -1,115 +1,148 @@
 /**
- * One chaos run: a cluster of real processes, clients, and a nemesis that kills, pauses, cuts off,
- * restarts and changes members by chance; in the end everything is mended and all that clients were
- * told is held against what is there.
+ * One chaos run: a cluster of real processes, clients, and a nemesis that strikes by chance. In the end
+ * everything is mended, and all that clients were told is held against what is there.
  *
  * @module
  */
-import { ok } from "node:assert/strict";
 import { SeededRandom } from "../../storage/env/mod.ts";
-import type { Random } from "../../storage/env/mod.ts";
-import { type ChaosNotes, type ChaosStage, noNotes, runChaosClient } from "./chaos_clients.ts";
+import {
+  addToCounter,
+  addToSet,
+  type ChaosNotes,
+  type ChaosStage,
+  moveBetweenAccounts,
+  noNotes,
+  sleep,
+  type Step,
+  sumAccounts,
+  useRegister,
+} from "./chaos_clients.ts";
 import { judgeChaos } from "./chaos_judge.ts";
-import { ClusterProcesses } from "./cluster_processes.ts";
-import { type FaultCounts, mend, type Nemesis, strike } from "./chaos_nemesis.ts";
+import { appendToLists, makeRing, readOwnWrite, useRing, watchLists } from "./chaos_lists.ts";
+import { drawFaults, memtableSizeBytes, type Nemesis, strike } from "./chaos_nemesis.ts";
+import { type ChaosReport, type Span, windowsOf } from "./chaos_report.ts";
+import { until } from "./cluster_life.ts";
+import { type ClusterOptions, ClusterProcesses } from "./cluster_processes.ts";
+import type { NodeProcess } from "./node_process.ts";
 
 /** Options of a run. */
-export interface ChaosOptions {
+export interface ChaosOptions
+  extends Pick<ClusterOptions, "directory" | "nodeCount" | "shardCount" | "machines"> {
   readonly seed: number;
-  readonly directory: string;
-  readonly nodeCount: number;
-  readonly shardCount?: number;
   readonly clientCount: number;
+  /** Pause of a client between two steps. */
+  readonly pauseMs?: number;
   readonly durationMs: number;
-  /** Ends the run once so many nodes were killed, even before its time. */
-  readonly killCountMax?: number;
-  readonly keyCount?: number;
-  onStep?(text: string): void;
+  readonly hasArchive?: boolean;
+  /** Leaves out the faults whose names do not match. */
+  readonly only?: RegExp;
+  /** Called ten times a second. */
+  onProgress?(step: string, requestCount: number): void;
 }
 
-/** Result of a run. */
-export interface ChaosReport {
-  readonly faults: FaultCounts;
-  readonly operationCount: number;
-  readonly notes: ChaosNotes;
-}
+/** The work of clients, each kind as often as it stands here. */
+const workloads: readonly ((stage: ChaosStage, step: Step) => Promise<void>)[] = [
+  ...Array.from({ length: 7 }, () => useRegister),
+  ...[addToSet, addToSet, addToCounter, moveBetweenAccounts, sumAccounts],
+  ...[appendToLists, appendToLists, useRing, readOwnWrite],
+];
 
-/** Time for a cluster to recover once everything is repaired. */
-const mendedMsMax = 30_000;
+const probeMs = 100;
 
-/** Runs it. Rejects where anything is not as it should be. */
+/** Runs it. All that goes wrong once the cluster serves is a verdict of the report. */
 export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
-  const { seed, directory, nodeCount, shardCount, clientCount, durationMs } = options;
-  const random: Random = new SeededRandom(seed);
-  const cluster = await ClusterProcesses.start({ directory, nodeCount, shardCount });
+  const { seed, directory, nodeCount, shardCount = 1, hasArchive = false } = options;
+  const cluster = await ClusterProcesses.start({
+    ...options,
+    hasShim: true,
+    arguments: [
+      ...["--memtable-size", String(memtableSizeBytes)],
+      ...(hasArchive ? ["--archive", `file://${directory}/archive`] : []),
+    ],
+  });
+  const random = new SeededRandom(seed);
+  const nemesis: Nemesis = { cluster, hasArchive, random: random.fork("nemesis") };
   const notes = noNotes();
-  const stage: ChaosStage = {
-    nodes: () => cluster.active,
-    notes,
-    keyCount: options.keyCount ?? 6,
-    below: (bound) => random.below(bound),
-    isOver: false,
-  };
-  const nemesis: Nemesis = {
-    cluster,
-    random: random.fork("nemesis"),
-    faults: new Map(),
-    onStep: options.onStep ?? (() => {}),
-  };
+  const stage: ChaosStage = { nodes: () => cluster.active, notes, random, isOver: false };
+  const watching = new AbortController();
+  let watch: Promise<void> | undefined;
+  let step = "start";
+  const requestCount = () => [...notes.statuses.values()].reduce((sum, count) => sum + count, 0);
+  const timer = setInterval(() => options.onProgress?.(step, requestCount()), 100);
   try {
-    await cluster.leader();
+    let from = "";
+    await until("the first write", async () => (from = await makeRing(stage) ?? "") !== "");
+    watch = watchLists(stage, { from, signal: watching.signal });
+    const startMs = performance.now();
+    const nowMs = () => Math.round(performance.now() - startMs);
+    const servedMs: number[] = [];
     const clients = Array.from(
-      { length: clientCount },
-      (_, client) => runChaosClient(stage, client),
+      { length: options.clientCount },
+      (_, client) => runClient(stage, { client, pauseMs: options.pauseMs }),
     );
-    const endMs = performance.now() + durationMs;
-    const kills = () => nemesis.faults.get("kill") ?? 0;
-    while (performance.now() < endMs && kills() < (options.killCountMax ?? Infinity)) {
-      await strike(nemesis);
+    clients.push(probe(stage, () => servedMs.push(nowMs())));
+    const faults: Span[] = [];
+    try {
+      // However slow the machine is, the faults find every kind of work under way.
+      await until("the clients to begin", () => Promise.resolve(hasBegun(notes)));
+      for (step of drawFaults(nemesis, options.only)) {
+        const span = { fault: step, startMs: nowMs() };
+        await strike(nemesis, step).finally(() => faults.push({ ...span, endMs: nowMs() }));
+        if (nowMs() >= options.durationMs) break;
+      }
+    } catch (error) {
+      notes.wrongs.push(["service", `${step}: ${String(error)}`]);
     }
-    await mend(nemesis);
-    // The clients' last requests are answered by a cluster that is well.
+    step = "judge";
     stage.isOver = true;
+    const durationMs = nowMs();
     await Promise.all(clients);
-    await serves(cluster);
-    await judgeChaos(cluster, notes);
-    ok(notes.wrongs.length === 0, notes.wrongs.join("\n"));
-    return { faults: nemesis.faults, operationCount: countOf(notes), notes };
-  } catch (error) {
-    const lines = cluster.nodes.map(({ setting, lines }) =>
-      `--- ${setting.name}\n${lines.slice(-60).join("\n")}`
-    );
-    throw new Error(
-      `seed ${seed}: deno task chaos --seed ${seed}\n${String(error)}\n${lines.join("\n")}`,
-      { cause: error },
-    );
+    const verdicts = await judgeChaos({ cluster, notes, hasArchive });
+    const hasFailed = verdicts.some(({ failure }) => failure !== null);
+    return {
+      ...{ seed, nodeCount, shardCount, durationMs, faults, verdicts },
+      statuses: Object.fromEntries(notes.statuses),
+      windows: windowsOf(servedMs, { faults, durationMs }),
+      logs: hasFailed
+        ? Object.fromEntries(
+          cluster.nodes.map(({ setting, lines }) => [setting.name, lines.slice(-60)]),
+        )
+        : {},
+    };
   } finally {
+    clearInterval(timer);
+    watching.abort();
+    await watch;
     await cluster.remove();
   }
 }
 
-/** Resolves once every node answers a linearizable read and takes a write. */
-async function serves(cluster: ClusterProcesses): Promise<void> {
-  const endMs = performance.now() + mendedMsMax;
-  for (const node of cluster.running) {
-    for (;;) {
-      try {
-        const signal = AbortSignal.timeout(5_000);
-        const path = `${node.url}/v1/kv/chaos/mended`;
-        const { status, body } = await fetch(path, { method: "PUT", body: "x", signal });
-        await body?.cancel();
-        if (status === 200) break;
-      } catch {
-        // Asked again.
-      }
-      if (performance.now() > endMs) throw new Error(`${node.setting.name} does not serve again`);
-      await new Promise((resolve) => setTimeout(resolve, 100));
-    }
+function hasBegun({ looks, added, counted, watched }: ChaosNotes): boolean {
+  return Math.min(...Object.values(looks), added.size, counted, watched.length) >= 5;
+}
+
+/** Asks one thing at a time, until the stage is over. */
+async function runClient(
+  stage: ChaosStage,
+  { client, pauseMs }: { readonly client: number; readonly pauseMs?: number },
+): Promise<void> {
+  for (let count = 0; !stage.isOver; count++) {
+    await workloads[stage.random.below(workloads.length)](stage, { client, count })
+      .catch((error) => stage.notes.wrongs.push(["answers", String(error)]));
+    if (pauseMs) await sleep(pauseMs);
   }
 }
 
-function countOf(notes: ChaosNotes): number {
-  let count = 0;
-  for (const times of notes.statuses.values()) count += times;
-  return count;
+/** Writes through each node by itself: all clients may wait for one that hangs, while others serve. */
+async function probe(stage: ChaosStage, onServed: () => void): Promise<void> {
+  const asked = new Map<NodeProcess, Promise<void>>();
+  const write = async (node: NodeProcess) => {
+    if (await node.takesWrite()) onServed();
+    asked.delete(node);
+  };
+  while (!stage.isOver) {
+    for (const node of stage.nodes()) if (!asked.has(node)) asked.set(node, write(node));
+    await sleep(probeMs);
+  }
+  await Promise.all(asked.values());
 }

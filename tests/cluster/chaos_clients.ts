@@ -1,7 +1,7 @@
 /**
  * Clients that ask a cluster over HTTP, each one thing at a time, and note what they were told.
  *
- * Four kinds of work, each with its own judgement:
+ * Four kinds of work, each with its own judgement (`chaos_lists.ts` has more):
  *
  *  - registers: read, write, compare and set, delete of a few hot keys, every value unique;
  *  - a set: every client adds keys of its own, and what was acknowledged must be there in the end;
@@ -14,6 +14,8 @@
  *
  * @module
  */
+import type { Random } from "../../storage/env/mod.ts";
+import type { AppendEvent } from "../sim/shards/list_append.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 /** One thing that a client asked of a register. Times are of one monotonic clock. */
@@ -31,6 +33,21 @@ export interface RegisterEvent {
   readonly endMs: number;
 }
 
+/** The subject of a rule. */
+export type Subject =
+  | "service"
+  | "answers"
+  | "registers"
+  | "set"
+  | "counter"
+  | "accounts"
+  | "ring"
+  | "sessions"
+  | "lists"
+  | "watch"
+  | "copies"
+  | "archive";
+
 /** Notes of all clients. */
 export interface ChaosNotes {
   readonly registers: RegisterEvent[];
@@ -44,16 +61,19 @@ export interface ChaosNotes {
   /** Count of each status; 0 is a broken connection. */
   readonly statuses: Map<number, number>;
   /** Answers that no cluster should give. */
-  readonly wrongs: string[];
+  readonly wrongs: [Subject, string][];
+  /** Answers that clients have judged by themselves. */
+  readonly looks: Record<"accounts" | "ring" | "sessions", number>;
+  readonly appends: AppendEvent[];
+  /** Commits to the lists, as the watch has told them. */
+  readonly watched: { version: number; lists: Record<string, string> }[];
 }
 
 /** State that all clients share. */
 export interface ChaosStage {
   readonly nodes: () => readonly NodeProcess[];
   readonly notes: ChaosNotes;
-  readonly keyCount: number;
-  /** Draws from [0, bound). */
-  readonly below: (bound: number) => number;
+  readonly random: Random;
   isOver: boolean;
 }
 
@@ -63,6 +83,7 @@ export const counterKey = "chaos/counter";
 export const setPrefix = "chaos/set/";
 const accountPrefix = "chaos/account/";
 const accountCount = 8;
+const registerCount = 6;
 
 const timeoutText = "4s";
 const requestMsMax = 6_000;
@@ -77,6 +98,9 @@ export function noNotes(): ChaosNotes {
     perhapsCounted: 0,
     statuses: new Map(),
     wrongs: [],
+    looks: { accounts: 0, ring: 0, sessions: 0 },
+    appends: [],
+    watched: [],
   };
 }
 
@@ -87,26 +111,15 @@ interface Answered {
   readonly code: string;
 }
 
-/** Asks until the stage is over. */
-export async function runChaosClient(stage: ChaosStage, client: number): Promise<void> {
-  for (let count = 0; !stage.isOver; count++) {
-    const choice = stage.below(12);
-    if (choice < 7) await useRegister(stage, { client, count });
-    else if (choice < 9) await addToSet(stage, { client, count });
-    else if (choice < 10) await moveBetweenAccounts(stage, { client, count });
-    else if (choice < 11) await sumAccounts(stage);
-    else await addToCounter(stage, { client, count });
-  }
-}
-
-interface Step {
+/** A step of a client. No other has the same numbers. */
+export interface Step {
   readonly client: number;
   readonly count: number;
 }
 
-async function useRegister(stage: ChaosStage, { client, count }: Step): Promise<void> {
-  const key = `chaos/register/${stage.below(stage.keyCount)}`;
-  const choice = stage.below(10);
+export async function useRegister(stage: ChaosStage, { client, count }: Step): Promise<void> {
+  const key = `chaos/register/${stage.random.below(registerCount)}`;
+  const choice = stage.random.below(10);
   const value = `${client}.${count}`;
   if (choice < 4) {
     await read(stage, client, key);
@@ -161,7 +174,7 @@ async function change(
   stage.notes.registers.push({ client, key, operation, outcome, startMs, endMs });
 }
 
-async function addToSet(stage: ChaosStage, { client, count }: Step): Promise<void> {
+export async function addToSet(stage: ChaosStage, { client, count }: Step): Promise<void> {
   const key = `${setPrefix}${client}.${count}`;
   const outcome = outcomeOf(await ask(stage, "PUT", key, { body: "x" }));
   if (outcome === "done") stage.notes.added.add(key);
@@ -169,7 +182,7 @@ async function addToSet(stage: ChaosStage, { client, count }: Step): Promise<voi
 }
 
 /** Retries with the same key until it is told: a failover in between must not count twice. */
-async function addToCounter(stage: ChaosStage, { client, count }: Step): Promise<void> {
+export async function addToCounter(stage: ChaosStage, { client, count }: Step): Promise<void> {
   const headers = {
     "idempotency-key": `chaos-${client}-${count}`,
     "content-type": "application/json",
@@ -187,9 +200,12 @@ async function addToCounter(stage: ChaosStage, { client, count }: Step): Promise
   }
 }
 
-async function moveBetweenAccounts(stage: ChaosStage, { client, count }: Step): Promise<void> {
-  const from = stage.below(accountCount);
-  const to = (from + 1 + stage.below(accountCount - 1)) % accountCount;
+export async function moveBetweenAccounts(
+  stage: ChaosStage,
+  { client, count }: Step,
+): Promise<void> {
+  const from = stage.random.below(accountCount);
+  const to = (from + 1 + stage.random.below(accountCount - 1)) % accountCount;
   const mutations = [
     { op: "add", key: `${accountPrefix}${from}`, value: -1 },
     { op: "add", key: `${accountPrefix}${to}`, value: 1 },
@@ -202,29 +218,30 @@ async function moveBetweenAccounts(stage: ChaosStage, { client, count }: Step): 
   const { status } = await ask(stage, "POST", "", { body, headers, path: "/v1/txn" });
   // Nobody else writes them, so only the cluster can refuse.
   if (status >= 400 && status < 500) {
-    stage.notes.wrongs.push(`A move between accounts was answered ${status}`);
+    stage.notes.wrongs.push(["accounts", `A move between accounts was answered ${status}`]);
   }
 }
 
-async function sumAccounts(stage: ChaosStage): Promise<void> {
+export async function sumAccounts(stage: ChaosStage): Promise<void> {
   const { status, body } = await ask(stage, "GET", "", { path: `/v1/kv?prefix=${accountPrefix}` });
   if (status !== 200) return;
   const { entries } = JSON.parse(body) as { entries: { value: number }[] };
   const sum = entries.reduce((total, { value }) => total + value, 0);
-  if (sum !== 0) stage.notes.wrongs.push(`The accounts have ${sum}: ${body}`);
+  stage.notes.looks.accounts++;
+  if (sum !== 0) stage.notes.wrongs.push(["accounts", `The accounts have ${sum}: ${body}`]);
 }
 
-async function ask(
+export async function ask(
   stage: ChaosStage,
   method: string,
   key: string,
   given: { body?: string; headers?: Record<string, string>; path?: string },
 ): Promise<Answered> {
   const nodes = stage.nodes();
-  const node = nodes[stage.below(nodes.length)];
+  const node = nodes[stage.random.below(nodes.length)];
   const path = given.path ?? `/v1/kv/${key}`;
   try {
-    const response = await fetch(node.url + path, {
+    const response = await node.ask(path, {
       method,
       body: given.body,
       headers: { ...given.headers, "ankylo-timeout": timeoutText },
@@ -234,17 +251,22 @@ async function ask(
     const { status } = response;
     note(stage, status);
     if (status >= 500 && ![503, 504, 507].includes(status)) {
-      stage.notes.wrongs.push(`${method} ${path}: ${status} ${body}`);
+      stage.notes.wrongs.push(["answers", `${method} ${path}: ${status} ${body}`]);
     }
+    // A node that refuses at once would get most of the requests.
+    if (status >= 500) await sleep(100);
     const code = status >= 400 ? codeOf(body) : "";
     return { status, body, etag: response.headers.get("etag"), code };
-  } catch (error) {
+  } catch {
     note(stage, 0);
-    // A node that is down refuses: nothing was sent.
-    const isRefused = String(error).includes("Connection refused");
-    if (isRefused) await new Promise((resolve) => setTimeout(resolve, 20));
-    return { status: isRefused ? 503 : 0, body: "", etag: null, code: "" };
+    // Even a refused connection may be the second one that `fetch` has tried.
+    await sleep(100);
+    return { status: 0, body: "", etag: null, code: "" };
   }
+}
+
+export function sleep(durationMs: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, durationMs));
 }
 
 function note({ notes: { statuses } }: ChaosStage, status: number): void {

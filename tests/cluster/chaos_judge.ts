@@ -3,71 +3,174 @@
  *
  * @module
  */
-import { equal, ok } from "node:assert/strict";
-import { type ChaosNotes, counterKey, type RegisterEvent, setPrefix } from "./chaos_clients.ts";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { runCommand } from "../command_process.ts";
+import { type Lists, whyNotSerializable } from "../sim/shards/list_append.ts";
+import { whyNotWatched } from "../sim/shards/watch_order.ts";
+import { type ChaosNotes, counterKey, setPrefix, type Subject } from "./chaos_clients.ts";
+import { listPrefix, type Page, versionOf } from "./chaos_lists.ts";
+import type { Verdict } from "./chaos_report.ts";
+import { until } from "./cluster_life.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
 import type { NodeProcess } from "./node_process.ts";
 import { whyNotLinearizable } from "./register_check.ts";
 
+/** A run whose faults have ended. */
+interface Run {
+  readonly cluster: ClusterProcesses;
+  readonly notes: ChaosNotes;
+  readonly hasArchive: boolean;
+}
+
+/** A rule, and its check: that throws, or returns how many things it has judged. */
+type Rule = readonly [text: string, check: (run: Run) => number | Promise<number>];
+
 /** Of so many operations at least one was done; else nothing was shown. */
 const doneShare = 4;
 
-/** Judges a run whose cluster is well again. @throws where anything is not as it should be. */
-export async function judgeChaos(cluster: ClusterProcesses, notes: ChaosNotes): Promise<void> {
-  for (const node of cluster.running) await judgeSet(node, notes);
-  await judgeCounter(cluster.running, notes);
-  judgeRegisters(notes.registers);
-  const done = notes.registers.filter(({ outcome }) => outcome === "done").length;
-  ok(
-    done * doneShare >= notes.registers.length,
-    `Only ${done} of ${notes.registers.length} operations were done`,
-  );
-}
+/** In the order in which they are checked. Clients check some by themselves, and note what is wrong. */
+const rules: Readonly<Record<Subject, Rule>> = {
+  service: ["no node ends by itself, and each serves again", judgeService],
+  answers: ["no request fails but for want of a leader, time or room", countAnswers],
+  registers: ["reads and writes of a key are linearizable", judgeRegisters],
+  set: ["each acknowledged key is on every node, and none that was refused", judgeSet],
+  counter: ["each acknowledged addition counts once", judgeCounter],
+  accounts: ["accounts have the same sum in every list", ({ notes }) => notes.looks.accounts],
+  ring: ["a ring over many keys is whole over all pages", ({ notes }) => notes.looks.ring],
+  sessions: ["a session reads its own writes on any node", ({ notes }) => notes.looks.sessions],
+  lists: ["transactions have one order, which agrees with real time", judgeLists],
+  watch: ["a watch tells whole transactions, in order, without a gap", judgeWatch],
+  copies: ["all nodes have the same keys, values and versions", judgeCopies],
+  archive: ["the archive is sound, and restores what the cluster has", judgeArchive],
+};
 
-/** Everything acknowledged is there, and nothing that nobody added. */
-async function judgeSet(node: NodeProcess, notes: ChaosNotes): Promise<void> {
-  const found = new Set<string>();
-  let cursor: string | null = null;
-  do {
-    const query = new URLSearchParams({ prefix: setPrefix, keys_only: "true", limit: "10000" });
-    if (cursor !== null) query.set("cursor", cursor);
-    const response = await fetch(`${node.url}/v1/kv?${query}`);
-    const body = await response.text();
-    equal(response.status, 200, body);
-    const page: { entries: { key: string }[]; cursor: string | null } = JSON.parse(body);
-    for (const { key } of page.entries) found.add(key);
-    cursor = page.cursor;
-  } while (cursor !== null);
-  const lost = [...notes.added].filter((key) => !found.has(key));
-  ok(lost.length === 0, `${node.setting.name} has lost ${lost.length}: ${lost.slice(0, 5)}`);
-  const strange = [...found].filter((key) => !notes.added.has(key) && !notes.perhapsAdded.has(key));
-  ok(strange.length === 0, `${node.setting.name} has ${strange.slice(0, 5)}, which nobody added`);
-}
-
-/** No acknowledged addition is lost, and none counts twice. */
-async function judgeCounter(nodes: readonly NodeProcess[], notes: ChaosNotes): Promise<void> {
-  for (const node of nodes) {
-    const response = await fetch(`${node.url}/v1/kv/${counterKey}`);
-    const text = await response.text();
-    const value = response.status === 404 ? 0 : Number(text);
-    const most = notes.counted + notes.perhapsCounted;
-    ok(
-      value >= notes.counted && value <= most,
-      `The counter is ${value}, and it should be ${notes.counted} to ${most}`,
-    );
+/** Returns a verdict for each rule. */
+export async function judgeChaos(run: Run): Promise<Verdict[]> {
+  const verdicts: Verdict[] = [];
+  for (const [subject, [rule, check]] of Object.entries(rules)) {
+    if (subject === "archive" && !run.hasArchive) continue;
+    const failures = [];
+    let count = 0;
+    try {
+      count = await check(run);
+    } catch (error) {
+      failures.push(String(error));
+    }
+    for (const [about, text] of run.notes.wrongs) if (about === subject) failures.push(text);
+    verdicts.push({ subject, rule, count, failure: failures.slice(0, 10).join("\n") || null });
   }
+  return verdicts;
 }
 
-/** Judges the registers, key by key. @throws where one is not linearizable. */
-export function judgeRegisters(events: readonly RegisterEvent[]): void {
-  const byKey = new Map<string, RegisterEvent[]>();
-  for (const event of events) {
-    const list = byKey.get(event.key);
-    if (list === undefined) byKey.set(event.key, [event]);
-    else list.push(event);
+async function judgeService({ cluster }: Run): Promise<number> {
+  for (const node of cluster.active) {
+    deepEqual(node.crashCodes, [], `${node.setting.name} has ended with ${node.crashCodes}`);
+    await until(`${node.setting.name} to serve again`, () => node.takesWrite());
   }
-  for (const list of byKey.values()) {
-    const why = whyNotLinearizable(list);
+  return cluster.active.length;
+}
+
+function countAnswers({ notes }: Run): number {
+  return [...notes.statuses].reduce((sum, [status, count]) => status === 0 ? sum : sum + count, 0);
+}
+
+function judgeRegisters({ notes: { registers } }: Run): number {
+  for (const events of Map.groupBy(registers, ({ key }) => key).values()) {
+    const why = whyNotLinearizable(events);
     ok(why === undefined, why);
   }
+  const done = registers.filter(({ outcome }) => outcome === "done").length;
+  const enough = done > 0 && done * doneShare >= registers.length;
+  ok(enough, `Only ${done} of ${registers.length} operations were done`);
+  return done;
+}
+
+async function judgeSet({ cluster, notes: { added, perhapsAdded } }: Run): Promise<number> {
+  for (const node of cluster.running) {
+    const found = new Set((await readAll(node, `prefix=${setPrefix}`)).map(({ key }) => key));
+    const lost = [...added.difference(found)];
+    ok(lost.length === 0, `${node.setting.name} has lost ${lost.length}: ${lost.slice(0, 5)}`);
+    const strange = [...found.difference(added).difference(perhapsAdded)];
+    ok(strange.length === 0, `${node.setting.name} has ${strange.slice(0, 5)}, which nobody added`);
+  }
+  return added.size;
+}
+
+async function judgeCounter({ cluster, notes: { counted, perhapsCounted } }: Run): Promise<number> {
+  const most = counted + perhapsCounted;
+  for (const node of cluster.running) {
+    const value = Number((await readAll(node, `prefix=${counterKey}`)).at(0)?.value ?? 0);
+    ok(value >= counted && value <= most, `The counter is ${value}, not ${counted} to ${most}`);
+  }
+  return counted;
+}
+
+async function judgeLists(run: Run): Promise<number> {
+  const { appends } = run.notes;
+  const startMs = performance.now();
+  const { lists: reads } = await lastLists(run);
+  const last = { client: -1, reads, appends: {}, startMs, endMs: performance.now() };
+  const why = whyNotSerializable([...appends, { ...last, outcome: "done" }]);
+  ok(why === undefined, why);
+  return appends.filter(({ outcome }) => outcome === "done").length;
+}
+
+async function judgeWatch(run: Run): Promise<number> {
+  const { appends: events, watched } = run.notes;
+  const { lists, version: to } = await lastLists(run);
+  await until("the watch to catch up", () => Promise.resolve((watched.at(-1)?.version ?? 0) >= to));
+  const commits = watched.filter(({ version }) => version <= to);
+  const why = whyNotWatched({ from: 0, to, commits }, { events, lists });
+  ok(why === undefined, why);
+  return commits.length;
+}
+
+/** Each node answers from its own copy. */
+async function judgeCopies({ cluster }: Run): Promise<number> {
+  const [first, ...others] = cluster.running;
+  const query = `at=${(await readPage(first, "limit=1")).versionstamp}`;
+  const entries = await readAll(first, query);
+  for (const node of others) deepEqual(await readAll(node, query), entries);
+  return entries.length;
+}
+
+async function judgeArchive({ cluster }: Run): Promise<number> {
+  const [node] = cluster.running;
+  // After a start of all nodes, the archiver looks for over a minute whether another cluster writes there.
+  await until("the archive to protect the cluster", async () => {
+    const { archives } = await (await node.ask("/v1/overview")).json();
+    return archives[0]?.protected === true;
+  }, { waitMsMax: 240_000, pollMs: 1_000 });
+  const server = ["--url", node.url, "--token", node.setting.token ?? ""];
+  for (const verb of ["verify", "drill"]) await runCommand("backup", verb, ...server);
+  return 1;
+}
+
+/** Returns all lists that anybody has tried to append to, and the version of the last change. */
+async function lastLists({ cluster, notes }: Run): Promise<{ lists: Lists; version: number }> {
+  const entries = await readAll(cluster.running[0], `prefix=${listPrefix}`);
+  const empty = notes.appends.flatMap(({ appends }) =>
+    Object.keys(appends).map((key) => [key, ""])
+  );
+  return {
+    lists: Object.fromEntries([...empty, ...entries.map(({ key, value }) => [key, value])]),
+    version: Math.max(0, ...entries.map(({ versionstamp }) => versionOf(versionstamp))),
+  };
+}
+
+async function readAll(node: NodeProcess, query: string): Promise<Page["entries"]> {
+  let page = await readPage(node, `${query}&limit=10000`);
+  const entries = [...page.entries];
+  while (page.cursor !== null) {
+    page = await readPage(node, `cursor=${page.cursor}`);
+    entries.push(...page.entries);
+  }
+  return entries;
+}
+
+async function readPage(node: NodeProcess, query: string): Promise<Page> {
+  const response = await node.ask(`/v1/kv?${query}`, { headers: { "ankylo-timeout": "30s" } });
+  const body = await response.text();
+  equal(response.status, 200, body);
+  return JSON.parse(body);
 }

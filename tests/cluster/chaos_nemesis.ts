@@ -1,154 +1,165 @@
 /**
- * The faults of a chaos run, on real processes.
+ * The faults of a chaos run, on real processes. A new fault is one entry of `faults`.
  *
  * @module
  */
+import { ok } from "node:assert/strict";
 import type { Random } from "../../storage/env/mod.ts";
+import { sleep } from "./chaos_clients.ts";
 import { until } from "./cluster_life.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
-import type { NodeProcess } from "./node_process.ts";
-
-/** Count of each fault. */
-export type FaultCounts = Map<string, number>;
+import type { HostFaults, NodeProcess } from "./node_process.ts";
 
 /** Dependencies of a nemesis. */
 export interface Nemesis {
   readonly cluster: ClusterProcesses;
   readonly random: Random;
-  readonly faults: FaultCounts;
-  onStep(text: string): void;
+  readonly hasArchive: boolean;
 }
 
-/** A fault: it begins, lasts, and ends by itself. */
-type Fault = (nemesis: Nemesis) => Promise<void>;
+/** A fault: it begins and lasts. Then `mend` ends what it has left. */
+interface Fault {
+  (nemesis: Nemesis): Promise<void>;
+  readonly isPossible?: (nemesis: Nemesis) => boolean;
+}
 
+/** Small, so that a short run has flushes. */
+export const memtableSizeBytes = 1_048_576;
 /** Nodes of a run in all. Each has ports and a folder. */
 const nodeCountMax = 20;
 
 /** All faults by name, so that a table shows what never happened. */
 export const faults: Readonly<Record<string, Fault>> = {
-  "kill the leader": async (nemesis) => {
-    const leader = await nemesis.cluster.leader();
-    await killFor(nemesis, [leader], 300 + nemesis.random.below(2_000));
-  },
-  "kill a node": async (nemesis) => {
-    await killFor(nemesis, [anyNode(nemesis)], 100 + nemesis.random.below(2_000));
-  },
-  "kill a minority": async (nemesis) => {
-    await killFor(nemesis, minority(nemesis), 200 + nemesis.random.below(2_000));
-  },
-  "kill all": async (nemesis) => {
-    await killFor(nemesis, nemesis.cluster.active, nemesis.random.below(500));
-  },
-  "pause the leader": async (nemesis) => {
-    await pauseFor(await nemesis.cluster.leader(), 300 + nemesis.random.below(3_000));
-  },
-  "pause a node": async (nemesis) => {
-    await pauseFor(anyNode(nemesis), 100 + nemesis.random.below(4_000));
-  },
-  "cut off the leader": async (nemesis) => {
-    const leader = await nemesis.cluster.leader();
-    await cutFor(nemesis, isolated(nemesis, [leader]));
-  },
-  "cut off a minority": async (nemesis) => {
-    await cutFor(nemesis, isolated(nemesis, minority(nemesis)));
-  },
+  "kill the leader": async ({ cluster, random }) =>
+    killFor([await cluster.leader()], 300 + random.below(2_000)),
+  "kill a node": (nemesis) => killFor([anyNode(nemesis)], 100 + nemesis.random.below(2_000)),
+  "kill a minority": (nemesis) => killFor(minority(nemesis), 200 + nemesis.random.below(2_000)),
+  "kill all": ({ cluster, random }) => killFor(cluster.active, random.below(500)),
+  "pause the leader": async ({ cluster, random }) =>
+    pauseFor(await cluster.leader(), 300 + random.below(3_000)),
+  "pause a node": (nemesis) => pauseFor(anyNode(nemesis), 100 + nemesis.random.below(4_000)),
+  "cut off the leader": async (nemesis) =>
+    cutFor(nemesis, around([await nemesis.cluster.leader()])),
+  "cut off a minority": (nemesis) => cutFor(nemesis, around(minority(nemesis))),
+  "cut all apart": (nemesis) => cutFor(nemesis, () => true),
   "cut one way": async (nemesis) => {
     const leader = await nemesis.cluster.leader();
-    const cuts = isolated(nemesis, [leader]);
-    const place = nemesis.cluster.nodes.indexOf(leader);
     const isFrom = nemesis.random.below(2) === 0;
-    await cutFor(
-      nemesis,
-      cuts.filter((way) => way.startsWith(`${place}>`) === isFrom),
-    );
+    await cutFor(nemesis, (from, to) => (isFrom ? from : to) === leader);
   },
-  "cut into a bridge": async (nemesis) => {
-    // Only one node sees both sides.
-    const count = nemesis.cluster.nodes.length;
-    const bridge = nemesis.random.below(count);
-    const cuts: string[] = [];
-    for (let from = 0; from < count; from++) {
-      for (let to = 0; to < count; to++) {
-        const isAcross = (from < bridge) !== (to < bridge);
-        if (from !== to && from !== bridge && to !== bridge && isAcross) cuts.push(`${from}>${to}`);
-      }
-    }
-    await cutFor(nemesis, cuts);
+  "cut into a bridge": (nemesis) => {
+    // Only the node in the middle sees both sides.
+    const row = shuffled(nemesis.random, nemesis.cluster.active);
+    const side = (node: NodeProcess) => row.indexOf(node) - Math.floor(row.length / 2);
+    return cutFor(nemesis, (from, to) => side(from) * side(to) < 0);
   },
+  "cut into a chain": (nemesis) => {
+    const row = shuffled(nemesis.random, nemesis.cluster.active);
+    return cutFor(nemesis, (from, to) => Math.abs(row.indexOf(from) - row.indexOf(to)) > 1);
+  },
+  "cut any ways": (nemesis) => cutFor(nemesis, () => nemesis.random.below(3) === 0),
   "flap": async (nemesis) => {
-    const cuts = isolated(nemesis, [anyNode(nemesis)]);
-    for (let round = 0; round < 5; round++) {
-      for (const way of cuts) nemesis.cluster.cuts.add(way);
-      await sleep(300);
-      for (const way of cuts) nemesis.cluster.cuts.delete(way);
+    const ways = waysOf(nemesis, around([anyNode(nemesis)]));
+    for (let round = 0; round < 10; round++) {
+      await nemesis.cluster.cut(round % 2 === 0 ? ways : []);
       await sleep(300);
     }
   },
-  "transfer": async (nemesis) => {
-    const leader = await nemesis.cluster.leader();
-    const others = nemesis.cluster.running.filter((node) => node !== leader);
-    if (others.length === 0) return;
-    const target = others[nemesis.random.below(others.length)];
-    await admin(leader, "transfer", { to: target.setting.name });
+  "lose packets": onlyIf(({ cluster }) => cluster.machines !== undefined, async (nemesis) => {
+    await nemesis.cluster.machines?.lose(waysOf(nemesis, () => true), 5 + nemesis.random.below(26));
+    await last(nemesis);
+  }),
+  "slow the leader's disk": async (nemesis) => {
+    const syncMs = 100 + nemesis.random.below(1_900);
+    await afflict(nemesis, { nodes: [await nemesis.cluster.leader()], syncMs });
   },
-  "replace a member": async ({ cluster, random }) => {
-    const through = cluster.running.at(0);
-    if (through === undefined || cluster.nodes.length >= nodeCountMax) return;
-    const joined = await cluster.join(through);
-    const { name } = joined.setting;
-    await until(`${name} to vote`, async () => {
-      const members = (await cluster.picture(joined))?.members ?? [];
-      return members.find((member) => member.name === name)?.state === "voter";
-    });
+  "slow all disks": (nemesis) =>
+    afflict(nemesis, { nodes: nemesis.cluster.active, syncMs: 20 + nemesis.random.below(280) }),
+  "fill the leader's disk": async (nemesis) => fill(nemesis, [await nemesis.cluster.leader()]),
+  "fill all disks": (nemesis) => fill(nemesis, nemesis.cluster.active),
+  "set the leader's clock": async (nemesis) =>
+    afflict(nemesis, { nodes: [await nemesis.cluster.leader()], clockOffsetMs: jumpMs(nemesis) }),
+  "set a minority's clocks": (nemesis) =>
+    afflict(nemesis, { nodes: minority(nemesis), clockOffsetMs: jumpMs(nemesis) }),
+  "transfer": async ({ cluster, random }) => {
     const leader = await cluster.leader();
-    const others = cluster.running.filter((node) => node !== joined && node !== leader);
-    const removed = others[random.below(others.length)];
-    await until(`${removed.setting.name} to be removed`, async () => {
-      const status = await admin(joined, "remove", { name: removed.setting.name });
-      return status === 200 || status === 404;
-    });
-    await cluster.retire(removed);
+    const [target] = shuffled(random, cluster.active.filter((node) => node !== leader));
+    await admin(leader, "cluster/transfer", { to: target.setting.name });
   },
-  "rolling restart": async (nemesis) => {
-    for (const node of nemesis.cluster.active) {
-      if (node.state !== "running") continue;
+  "replace a member": onlyIf(({ cluster }) => cluster.nodes.length < nodeCountMax, replaceMember),
+  "rolling restart": async ({ cluster }) => {
+    for (const node of cluster.active) {
       await node.stop();
       node.start();
       await node.whenReady();
     }
   },
+  "back up, and kill a node": onlyIf(({ hasArchive }) => hasArchive, async (nemesis) => {
+    const [type] = shuffled(nemesis.random, ["full", "incremental", "differential"]);
+    await admin(anyNode(nemesis), `backups?type=${type}`);
+    await sleep(nemesis.random.below(500));
+    await anyNode(nemesis).kill();
+  }),
 };
 
-const names = Object.keys(faults);
+/** Yields the names of faults without end. None comes again before all others have come. */
+export function* drawFaults(nemesis: Nemesis, only = /./): Generator<string> {
+  for (;;) {
+    const names = Object.keys(faults)
+      .filter((name) => only.test(name) && faults[name].isPossible?.(nemesis) !== false);
+    ok(names.length > 0, `No fault that is possible here matches ${only}`);
+    yield* shuffled(nemesis.random, names);
+  }
+}
 
-/** Makes one fault by chance, waits for its end, and leaves the cluster a moment. */
-export async function strike(nemesis: Nemesis): Promise<void> {
-  const name = names[nemesis.random.below(names.length)];
-  note(nemesis, name);
-  nemesis.onStep(name);
+/** Makes a fault, mends it, and leaves the cluster a moment. */
+export async function strike(nemesis: Nemesis, name: string): Promise<void> {
   try {
     await faults[name](nemesis);
   } finally {
-    nemesis.cluster.cuts.clear();
+    await mend(nemesis);
   }
   await sleep(200 + nemesis.random.below(1_000));
 }
 
-/** Ends all faults: every node runs, and nothing is cut. */
-export async function mend({ cluster }: Pick<Nemesis, "cluster">): Promise<void> {
-  cluster.cuts.clear();
+/** Ends all faults: every node runs on a sound host, and nothing is cut. */
+async function mend({ cluster }: Nemesis): Promise<void> {
+  await cluster.cut([]);
   for (const node of cluster.active) {
+    node.setFaults({});
     node.resume();
     if (node.state === "down") node.start();
   }
   await Promise.all(cluster.active.map((node) => node.whenReady()));
 }
 
-/** Asks a node for an administrator's work. @returns The status. */
-export async function admin(node: NodeProcess, verb: string, body: unknown): Promise<number> {
+function onlyIf(isPossible: Fault["isPossible"], fault: Fault): Fault {
+  return Object.assign(fault, { isPossible });
+}
+
+async function replaceMember({ cluster, random }: Nemesis): Promise<void> {
+  const joined = await cluster.join(cluster.active[0]);
+  const { name } = joined.setting;
+  await until(`${name} to vote`, async () => {
+    const members = (await cluster.picture(joined))?.members ?? [];
+    return members.find((member) => member.name === name)?.state === "voter";
+  });
+  const leader = await cluster.leader();
+  const removed = shuffled(random, cluster.active).find((node) =>
+    node !== joined && node !== leader
+  );
+  ok(removed);
+  await until(`${removed.setting.name} to be removed`, async () => {
+    const status = await admin(joined, "cluster/remove", { name: removed.setting.name });
+    return status === 200 || status === 404;
+  });
+  await cluster.retire(removed);
+}
+
+/** Posts to a path below `/v1/admin/`. @returns The status; 0 without an answer. */
+async function admin(node: NodeProcess, path: string, body?: object): Promise<number> {
   try {
-    const response = await fetch(`${node.url}/v1/admin/cluster/${verb}`, {
+    const response = await node.ask(`/v1/admin/${path}`, {
       method: "POST",
       body: JSON.stringify(body),
       headers: { "content-type": "application/json" },
@@ -161,59 +172,68 @@ export async function admin(node: NodeProcess, verb: string, body: unknown): Pro
   }
 }
 
-async function killFor(
-  nemesis: Nemesis,
-  nodes: readonly NodeProcess[],
-  durationMs: number,
-): Promise<void> {
+async function killFor(nodes: readonly NodeProcess[], durationMs: number): Promise<void> {
   await Promise.all(nodes.map((node) => node.kill()));
-  nemesis.faults.set("kill", (nemesis.faults.get("kill") ?? 0) + nodes.length);
   await sleep(durationMs);
-  for (const node of nodes) node.start();
-  await Promise.all(nodes.map((node) => node.whenReady()));
 }
 
 async function pauseFor(node: NodeProcess, durationMs: number): Promise<void> {
   node.pause();
   await sleep(durationMs);
-  node.resume();
 }
 
-async function cutFor(nemesis: Nemesis, ways: readonly string[]): Promise<void> {
-  for (const way of ways) nemesis.cluster.cuts.add(way);
-  await sleep(500 + nemesis.random.below(4_000));
+async function afflict(
+  nemesis: Nemesis,
+  { nodes, ...hostFaults }: HostFaults & { readonly nodes: readonly NodeProcess[] },
+): Promise<void> {
+  for (const node of nodes) node.setFaults(hostFaults);
+  await last(nemesis);
 }
 
-/** Returns the ways between some nodes and all others. */
-function isolated({ cluster }: Nemesis, some: readonly NodeProcess[]): string[] {
-  const ways: string[] = [];
-  cluster.nodes.forEach((from, fromPlace) =>
-    cluster.nodes.forEach((to, toPlace) => {
-      if (some.includes(from) !== some.includes(to)) ways.push(`${fromPlace}>${toPlace}`);
-    })
+/** Takes all room, and writes more than a memtable holds: a node notices nothing before it needs a file. */
+async function fill(nemesis: Nemesis, nodes: readonly NodeProcess[]): Promise<void> {
+  for (const node of nodes) node.setFaults({ isDiskFull: true });
+  const value = "x".repeat(memtableSizeBytes / 4);
+  for (let count = 0; count < 10 && await nodes[0].takesWrite(value); count++);
+  await last(nemesis);
+}
+
+/** Tells whether the way from one node to another is cut. */
+type Shape = (from: NodeProcess, to: NodeProcess) => boolean;
+
+async function cutFor(nemesis: Nemesis, shape: Shape): Promise<void> {
+  await nemesis.cluster.cut(waysOf(nemesis, shape));
+  await last(nemesis);
+}
+
+function around(some: readonly NodeProcess[]): Shape {
+  return (from, to) => some.includes(from) !== some.includes(to);
+}
+
+function waysOf({ cluster: { nodes, active } }: Nemesis, shape: Shape): string[] {
+  return active.flatMap((from) =>
+    active.filter((to) => to !== from && shape(from, to))
+      .map((to) => `${nodes.indexOf(from)}>${nodes.indexOf(to)}`)
   );
-  return ways;
+}
+
+function last({ random }: Nemesis): Promise<void> {
+  return sleep(500 + random.below(4_000));
+}
+
+function jumpMs({ random }: Nemesis): number {
+  return [1_000, 60_000, 3_600_000][random.below(3)] * (random.below(2) === 0 ? 1 : -1);
 }
 
 function anyNode({ cluster, random }: Nemesis): NodeProcess {
-  const { active } = cluster;
-  return active[random.below(active.length)];
+  return shuffled(random, cluster.active)[0];
 }
 
-function minority({ cluster, random }: Nemesis): NodeProcess[] {
-  const nodes = [...cluster.active];
-  const count = Math.floor((nodes.length - 1) / 2);
-  const chosen: NodeProcess[] = [];
-  for (let index = 0; index < count; index++) {
-    chosen.push(...nodes.splice(random.below(nodes.length), 1));
-  }
-  return chosen;
+function minority({ cluster: { active }, random }: Nemesis): NodeProcess[] {
+  return shuffled(random, active).slice(0, Math.floor((active.length - 1) / 2));
 }
 
-function note({ faults: counts }: Nemesis, name: string): void {
-  counts.set(name, (counts.get(name) ?? 0) + 1);
-}
-
-function sleep(durationMs: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, durationMs));
+function shuffled<Item>(random: Random, items: readonly Item[]): Item[] {
+  const left = [...items];
+  return items.flatMap(() => left.splice(random.below(left.length), 1));
 }

@@ -8,11 +8,12 @@ import type { ClusterPicture } from "./cluster_processes.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
 import type { NodeProcess } from "./node_process.ts";
 
-const pollMs = 50;
-const waitMsMax = 40_000;
-
 /** Asks over and over until the answer is yes. @throws where it never is. */
-export async function until(what: string, ask: () => Promise<boolean>): Promise<void> {
+export async function until(
+  what: string,
+  ask: () => Promise<boolean>,
+  { waitMsMax = 40_000, pollMs = 50 } = {},
+): Promise<void> {
   const endMs = performance.now() + waitMsMax;
   while (!await ask()) {
     if (performance.now() > endMs) throw new Error(`Cannot wait longer for ${what}`);

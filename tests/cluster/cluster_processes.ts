@@ -2,11 +2,12 @@
  * A cluster of real processes on loopback, each node's peer port behind a relay that can be cut.
  *
  * The nodes know each other by the addresses of the relays, so a cut between two of them needs no
- * rights on the machine.
+ * rights on the machine. With `machines` each node has an address of its own instead.
  *
  * @module
  */
 import { freePorts } from "../free_ports.ts";
+import type { Machines } from "./machines.ts";
 import { NodeProcess } from "./node_process.ts";
 import { Relay, type RelayCuts } from "./relay.ts";
 
@@ -22,7 +23,13 @@ export interface ClusterOptions {
   readonly argumentsOf?: (index: number) => readonly string[];
   /** Without relays nodes speak to each other directly: for measuring. */
   readonly isDirect?: boolean;
+  readonly machines?: Machines;
+  /** Set if clocks and disks are to fail. */
+  readonly hasShim?: boolean;
 }
+
+/** Token and cluster secret: beyond loopback a node wants both. */
+const secret = "only-for-the-machines-of-a-test";
 
 /** The used part of the answer of `/v1/cluster`. */
 export interface ClusterPicture {
@@ -40,6 +47,7 @@ export interface ClusterPicture {
 export class ClusterProcesses {
   readonly nodes: NodeProcess[] = [];
   readonly #relays: Relay[] = [];
+  readonly #places: { host: string; apiPort: number; peerPort: number; address: string }[] = [];
   readonly #options: ClusterOptions;
   readonly #retired = new Set<NodeProcess>();
   /** Connections that are cut, by the places of their nodes. */
@@ -52,19 +60,11 @@ export class ClusterProcesses {
   /** Starts all nodes and waits until each answers. */
   static async start(options: ClusterOptions): Promise<ClusterProcesses> {
     const cluster = new ClusterProcesses(options);
-    const ports = freePorts(2 * options.nodeCount);
-    const addresses: string[] = [];
-    for (let index = 0; index < options.nodeCount; index++) {
-      addresses.push(cluster.#addressOf(index, ports[2 * index + 1]));
-    }
-    const list = addresses.map((address, index) => `${nameOf(index)}=${address}`).join(",");
-    for (let index = 0; index < options.nodeCount; index++) {
-      cluster.#add(index, {
-        apiPort: ports[2 * index],
-        peerPort: ports[2 * index + 1],
-        address: addresses[index],
-        way: ["--cluster", list, "--shards", String(options.shardCount ?? 1)],
-      });
+    const places = cluster.#places;
+    while (places.length < options.nodeCount) await cluster.#addPlace();
+    const list = places.map(({ address }, index) => `${nameOf(index)}=${address}`).join(",");
+    for (const index of places.keys()) {
+      cluster.#add(index, ["--cluster", list, "--shards", String(options.shardCount ?? 1)]);
     }
     try {
       for (const node of cluster.nodes) node.start();
@@ -78,16 +78,22 @@ export class ClusterProcesses {
 
   /** Adds a node that joins through another one, and starts it. */
   async join(through: NodeProcess, more: readonly string[] = []): Promise<NodeProcess> {
-    const index = this.nodes.length;
-    const [apiPort, peerPort] = freePorts(2);
-    const address = this.#addressOf(index, peerPort);
-    const target = this.#relays[this.nodes.indexOf(through)]?.address ??
-      `127.0.0.1:${through.setting.peerPort}`;
-    const way = ["--join", target, ...more];
-    const node = this.#add(index, { apiPort, peerPort, address, way });
+    const { address } = this.#places[this.nodes.indexOf(through)];
+    const node = this.#add(await this.#addPlace(), ["--join", address, ...more]);
     node.start();
     await node.whenReady();
     return node;
+  }
+
+  get machines(): Machines | undefined {
+    return this.#options.machines;
+  }
+
+  /** Cuts some ways, such as `1>3`, and mends all others. */
+  async cut(ways: readonly string[]): Promise<void> {
+    this.cuts.clear();
+    for (const way of ways) this.cuts.add(way);
+    await this.machines?.lose(ways, 100);
   }
 
   /** The nodes that belong to the cluster, running or not. */
@@ -109,7 +115,7 @@ export class ClusterProcesses {
   /** Returns what a node says of the cluster; undefined where it does not answer. */
   async picture(node: NodeProcess): Promise<ClusterPicture | undefined> {
     try {
-      const response = await fetch(`${node.url}/v1/cluster`, {
+      const response = await node.ask("/v1/cluster", {
         signal: AbortSignal.timeout(2_000),
       });
       const body = await response.text();
@@ -145,26 +151,43 @@ export class ClusterProcesses {
     Deno.removeSync(this.#options.directory, { recursive: true });
   }
 
-  #addressOf(index: number, peerPort: number): string {
-    if (this.#options.isDirect === true) return `127.0.0.1:${peerPort}`;
-    const relay = new Relay({ index, peerPort, cuts: this.cuts });
-    this.#relays.push(relay);
-    return relay.address;
+  /** Finds ports and an address for one more node. @returns Its place. */
+  async #addPlace(): Promise<number> {
+    const index = this.#places.length;
+    const { machines, isDirect } = this.#options;
+    const [apiPort, peerPort] = machines === undefined ? freePorts(2) : [4_512, 4_513];
+    const host = machines?.hostOf(index) ?? "127.0.0.1";
+    if (machines === undefined && isDirect !== true) {
+      this.#relays.push(new Relay({ index, peerPort, cuts: this.cuts }));
+    }
+    const address = this.#relays.at(index)?.address ?? `${host}:${peerPort}`;
+    this.#places.push({ host, apiPort, peerPort, address });
+    await machines?.add(index);
+    return index;
   }
 
-  #add(
-    index: number,
-    given: { apiPort: number; peerPort: number; address: string; way: readonly string[] },
-  ): NodeProcess {
-    const { apiPort, peerPort, address, way } = given;
+  #add(index: number, way: readonly string[]): NodeProcess {
+    const { host, apiPort, peerPort, address } = this.#places[index];
+    const { directory, machines, hasShim } = this.#options;
+    const secretPath = `${directory}/secret`;
+    if (machines !== undefined && index === 0) Deno.writeTextFileSync(secretPath, secret);
     const node = new NodeProcess({
       name: nameOf(index),
-      dataDirectory: `${this.#options.directory}/${nameOf(index)}`,
+      dataDirectory: `${directory}/${nameOf(index)}`,
       apiPort,
       peerPort,
+      hasShim,
+      ...(machines && {
+        token: secret,
+        machine: {
+          host,
+          start: (args, lines) => machines.start(index, { args, lines, directory }),
+        },
+      }),
       arguments: [
         ...way,
-        ...["--peer-advertise", address, "--advertise", `http://127.0.0.1:${apiPort}`],
+        ...["--peer-advertise", address, "--advertise", `http://${host}:${apiPort}`],
+        ...(machines ? ["--access-token", secret, "--cluster-secret-file", secretPath] : []),
         ...this.#options.arguments ?? [],
         ...this.#options.argumentsOf?.(index) ?? [],
       ],

@@ -1,53 +1,91 @@
 /**
- * `deno task chaos --seed N --minutes M [--nodes N] [--shards N] [--clients N]`: chaos on real processes, run
- * after run, until the time is up or one fails.
+ * `deno task chaos`: chaos on real processes, run after run, until the time is up or one fails. The report is
+ * written after each run.
  *
  * @module
  */
-import { parseArgs } from "node:util";
+import { Command, Option } from "commander";
+import { dirname } from "node:path";
+import { wholeNumber } from "../../server/cli/verb_options.ts";
+import { canRunApart, isApart, runApart } from "../programs.ts";
 import { runChaos } from "./chaos.ts";
+import { faults } from "./chaos_nemesis.ts";
+import { type ChaosReport, failureText, reportPage, summaryOf, tableText } from "./chaos_report.ts";
+import { startDocker } from "./docker_engine.ts";
+import { Machines } from "./machines.ts";
 
-const root = new URL("../../", import.meta.url);
+const temporary = new URL("../../.tmp/", import.meta.url).pathname;
 const runMs = 60_000;
-const encoder = new TextEncoder();
+const isLive = Deno.stdout.isTerminal();
+const clearLine = isLive ? "\r\x1b[K" : "";
 
-function print(text: string): void {
-  Deno.stdout.writeSync(encoder.encode(`${text}\n`));
+const program = new Command("deno task chaos")
+  .option("--seed <n>", "seed of the first run; it repeats the faults", wholeNumber(0), 1)
+  .option("--minutes <n>", "time under faults", Number, 1)
+  .option("--nodes <n>", "nodes (default 3, and 5 in every third run)", wholeNumber(3, 9))
+  .option("--shards <n>", "shards", wholeNumber(1, 64), 1)
+  .option("--clients <n>", "clients", wholeNumber(1), 12)
+  .option("--pause <ms>", "pause of a client between two steps", wholeNumber(0), 0)
+  .addOption(
+    new Option("--network <kind>", "netns and docker take root, and nftables")
+      .choices(["loopback", "netns", "docker"]).default("loopback"),
+  )
+  .option("--only <pattern>", "only the faults whose names match", (text) => new RegExp(text))
+  .option("--no-archive", "without an archive and backups")
+  .option("--report <path>", "path of the report, without .json and .html", ".tmp/chaos");
+
+function print(text: string, end = "\n"): void {
+  const bytes = new TextEncoder().encode(clearLine + text + end);
+  for (let at = 0; at < bytes.length;) at += Deno.stdout.writeSync(bytes.subarray(at));
 }
 
-if (import.meta.main) {
-  const { values } = parseArgs({
-    args: Deno.args,
-    options: {
-      seed: { type: "string", default: "1" },
-      minutes: { type: "string", default: "1" },
-      nodes: { type: "string" },
-      shards: { type: "string", default: "1" },
-      clients: { type: "string", default: "12" },
-    },
-  });
-  const temporary = new URL(".tmp/", root).pathname;
-  Deno.mkdirSync(temporary, { recursive: true });
-  const endMs = performance.now() + Number(values.minutes) * 60_000;
-  const totals = new Map<string, number>();
-  let operationCount = 0;
-  for (let seed = Number(values.seed); performance.now() < endMs; seed++) {
-    const nodeCount = values.nodes === undefined ? (seed % 3 === 0 ? 5 : 3) : Number(values.nodes);
-    print(`seed ${seed}, ${nodeCount} nodes`);
-    const report = await runChaos({
-      seed,
-      nodeCount,
-      shardCount: Number(values.shards),
-      directory: Deno.makeTempDirSync({ dir: temporary, prefix: "chaos_" }),
-      clientCount: Number(values.clients),
-      durationMs: Math.min(runMs, endMs - performance.now()),
-      onStep: (text) => print(`  ${text}`),
-    });
-    for (const [name, count] of report.faults) totals.set(name, (totals.get(name) ?? 0) + count);
-    operationCount += report.operationCount;
-    const statuses = [...report.notes.statuses].map(([status, count]) => `${status}: ${count}`);
-    print(`  ${report.operationCount} requests: ${statuses.join(", ")}`);
+/** @returns The exit code. */
+async function main(): Promise<number> {
+  const options = program.parse(Deno.args, { from: "user" }).opts();
+  const { network, minutes, report: path } = options;
+  if (!(minutes > 0)) program.error("Cannot use --minutes: it is a number above 0");
+  if (network !== "loopback" && !isApart) {
+    if (!await canRunApart()) program.error("Cannot make a network namespace: that takes root");
+    return await runApart(["run", "-A", "--no-prompt", import.meta.url, ...Deno.args]);
   }
-  print(`\n${operationCount} requests, no violation`);
-  for (const [name, count] of [...totals].sort()) print(`${name.padEnd(24)} ${count}`);
+  await using _engine = network === "docker" ? await startDocker() : undefined;
+  const machines = network === "loopback" ? undefined : await Machines.open(network);
+  for (const folder of [temporary, dirname(path)]) Deno.mkdirSync(folder, { recursive: true });
+  const command = [program.name(), ...Deno.args].join(" ");
+  const runs: ChaosReport[] = [];
+  const summary = () => summaryOf(runs, Object.keys(faults));
+  let failure = "";
+  for (let { seed } = options, leftMs = minutes * 60_000; leftMs > 0 && failure === ""; seed++) {
+    let lastStep = "";
+    const run = await runChaos({
+      seed,
+      machines,
+      nodeCount: options.nodes ?? (seed % 3 === 0 ? 5 : 3),
+      shardCount: options.shards,
+      directory: Deno.makeTempDirSync({ dir: temporary, prefix: "chaos_" }),
+      clientCount: options.clients,
+      pauseMs: options.pause,
+      hasArchive: options.archive,
+      only: options.only,
+      durationMs: Math.min(runMs, leftMs),
+      onProgress(step, requestCount) {
+        const time = new Date(performance.now()).toISOString().slice(11, 19);
+        const line = `${time}  seed ${seed}  ${requestCount} requests  ${step}`;
+        if (isLive || step !== lastStep) print(line, isLive ? "" : "\n");
+        lastStep = step;
+      },
+    });
+    runs.push(run);
+    leftMs -= run.durationMs;
+    failure = failureText(run);
+    print(failure || `seed ${seed}, ${run.nodeCount} nodes, ${run.faults.length} faults: all held`);
+    const report = { command, summary: summary(), runs };
+    Deno.writeTextFileSync(`${path}.json`, JSON.stringify(report, null, 2));
+    Deno.writeTextFileSync(`${path}.html`, reportPage(report));
+  }
+  for (const table of Object.values(summary())) print(`\n${tableText(table)}`);
+  print(`\nThe report: ${path}.html, ${path}.json`);
+  return failure === "" ? 0 : 1;
 }
+
+if (import.meta.main) Deno.exit(await main());

@@ -14,6 +14,22 @@ export interface NodeSetting {
   readonly peerPort: number;
   /** More arguments of `ankylo serve`. */
   readonly arguments: readonly string[];
+  /** Set to load `host_shim.ts`, which `setFaults` needs. */
+  readonly hasShim?: boolean;
+  readonly token?: string;
+  /** A machine of its own, if it does not run on loopback. */
+  readonly machine?: {
+    readonly host: string;
+    start(args: readonly string[], lines: string[]): RunningProcess;
+  };
+}
+
+/** Faults of the clock and the disk of a node. */
+export interface HostFaults {
+  readonly clockOffsetMs?: number;
+  /** Time that each sync takes longer. */
+  readonly syncMs?: number;
+  readonly isDiskFull?: boolean;
 }
 
 /** A node, running or not. */
@@ -21,16 +37,47 @@ export class NodeProcess {
   readonly setting: NodeSetting;
   /** The last lines that it printed, over all its lives. */
   readonly lines: string[] = [];
+  /** Exit codes of the lives that nobody has ended. */
+  readonly crashCodes: number[] = [];
+  #isEnding = false;
   #process: RunningProcess | undefined;
   #isPaused = false;
 
   constructor(setting: NodeSetting) {
     this.setting = setting;
+    if (setting.hasShim) this.setFaults({});
   }
 
   /** The base of its URLs. */
   get url(): string {
-    return `http://127.0.0.1:${this.setting.apiPort}`;
+    return `http://${this.setting.machine?.host ?? "127.0.0.1"}:${this.setting.apiPort}`;
+  }
+
+  /** Sends a request, with the token if there is one. */
+  ask(path: string, init: RequestInit = {}): Promise<Response> {
+    const headers = new Headers(init.headers);
+    if (this.setting.token) headers.set("authorization", `Bearer ${this.setting.token}`);
+    return fetch(this.url + path, { ...init, headers });
+  }
+
+  /** Tries one write. */
+  async takesWrite(body = ""): Promise<boolean> {
+    try {
+      const signal = AbortSignal.timeout(5_000);
+      const headers = { "idempotency-key": crypto.randomUUID() };
+      const response = await this.ask("/v1/kv/probe", { method: "PUT", body, headers, signal });
+      await response.bytes();
+      return response.ok;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Replaces the faults of its host. */
+  setFaults(faults: HostFaults): void {
+    const path = `${this.setting.dataDirectory}.faults`;
+    Deno.writeTextFileSync(`${path}.new`, JSON.stringify(faults));
+    Deno.renameSync(`${path}.new`, path);
   }
 
   get state(): "down" | "running" | "paused" {
@@ -47,17 +94,24 @@ export class NodeProcess {
   /** Starts it; `whenReady` tells when it serves. */
   start(more: readonly string[] = []): void {
     if (this.#process !== undefined) throw new Error(`${this.setting.name} runs already`);
-    const { name, dataDirectory, apiPort, peerPort, arguments: own } = this.setting;
+    const { name, dataDirectory, apiPort, peerPort, arguments: own, hasShim, machine } =
+      this.setting;
     Deno.mkdirSync(dataDirectory, { recursive: true });
-    const process = new RunningProcess([
+    const host = machine === undefined ? "127.0.0.1" : "0.0.0.0";
+    const args = [
       ...["run", "--v8-flags=--max-semi-space-size=8", "-A", "--no-prompt", "--no-check"],
+      ...(hasShim ? ["--preload", "./tests/cluster/host_shim.ts"] : []),
       ...["server/main.ts", "serve", "--name", name, "--data-dir", dataDirectory],
-      ...["--listen", `127.0.0.1:${apiPort}`, "--peer-listen", `127.0.0.1:${peerPort}`],
+      ...["--listen", `${host}:${apiPort}`, "--peer-listen", `${host}:${peerPort}`],
       ...[...own, ...more],
-    ], this.lines);
+    ];
+    const { lines } = this;
+    const process = machine?.start(args, lines) ?? new RunningProcess(args, { lines });
     this.#process = process;
     this.#isPaused = false;
-    process.ended.then(() => {
+    this.#isEnding = false;
+    process.ended.then((code) => {
+      if (!this.#isEnding) this.crashCodes.push(code);
       if (this.#process === process) this.#process = undefined;
     });
   }
@@ -95,6 +149,7 @@ export class NodeProcess {
 
   async #end(signal: Deno.Signal): Promise<number> {
     const process = this.#process;
+    this.#isEnding = true;
     process?.signal(signal);
     return await process?.ended ?? 0;
   }
