@@ -53,6 +53,21 @@ Deno.test("commands in deploy/ have verbs and flags that exist", () => {
   deepEqual(wrong, []);
 });
 
+Deno.test("each command of a runbook stands in a trial, unless it needs systemd or Kubernetes", () => {
+  const trials = ["runbooks", "docker"]
+    .map((name) => Deno.readTextFileSync(`${root}tests/deploy/${name}_trial.ts`)).join("");
+  const commands = [...files].filter(([path]) => path.includes("/runbooks/")).flatMap(([, text]) =>
+    text.replaceAll(/\\\n */g, "").split("```").flatMap((part, index) =>
+      index % 2 === 1 ? part.split("\n") : part.split("`").filter((_, place) => place % 2 === 1)
+    )
+  ).map((text) => text.trim()).filter((text) => /^[a-z]+ /.test(text));
+  ok(commands.length > 40, `${commands.length} commands`);
+  const untried = commands.filter((text) =>
+    !trials.includes(`"${text}"`) && !trials.includes(`'${text}'`)
+  );
+  deepEqual(untried.filter((text) => !/^(systemctl|timedatectl|kubectl) /.test(text)), []);
+});
+
 Deno.test("metrics in deploy/ exist", () => {
   const endings = {
     counter: ["_total"],

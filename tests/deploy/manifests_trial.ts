@@ -1,0 +1,33 @@
+/**
+ * The files for Kubernetes and systemd, as far as they can be checked without running them.
+ *
+ * @module
+ */
+import { equal, rejects } from "node:assert/strict";
+import { parseAllDocuments } from "npm:yaml@2.9.1";
+import { sh } from "../programs.ts";
+import { root, tell, trial } from "./trials.ts";
+
+trial("the objects for Kubernetes fit its schema", ["npm"], async ({ folder }) => {
+  await sh("npm init -y && npm install --ignore-scripts kubernetes-models@5.1.0", { cwd: folder });
+  const validate = (text: string) => {
+    const objects = parseAllDocuments(text, { merge: true }).map((document) => document.toJS());
+    const lines = objects.map((object) =>
+      `new (await import("kubernetes-models/${object.apiVersion}/${object.kind}")).${object.kind}` +
+      `(${JSON.stringify(object)}).validate();`
+    );
+    Deno.writeTextFileSync(`${folder}/check.mjs`, lines.join("\n"));
+    return sh("node check.mjs", { cwd: folder });
+  };
+  const text = Deno.readTextFileSync(`${root}deploy/kubernetes/ankylo.yaml`);
+  await validate(text);
+  await rejects(validate(text.replace("replicas: 3", "replicas: three")), /replicas/);
+});
+
+trial("systemd has no complaint about the service", ["systemd-analyze"], async ({ folder }) => {
+  const unit = Deno.readTextFileSync(`${root}deploy/systemd/ankylo.service`);
+  const path = `${folder}/ankylo.service`;
+  Deno.writeTextFileSync(path, unit.replace("=/usr/local/bin/deno", `=${Deno.execPath()}`));
+  equal(await sh(`systemd-analyze verify ${path} 2>&1`), "");
+  tell(await sh(`systemd-analyze security --offline=true ${path} | tail -1`));
+});

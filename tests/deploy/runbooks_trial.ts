@@ -1,0 +1,185 @@
+/**
+ * The runbooks, followed word for word. `deploy_test.ts` finds a command of theirs that no trial has.
+ *
+ * @module
+ */
+import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
+import { get, put, untilState } from "../cluster/cluster_life.ts";
+import { sh } from "../programs.ts";
+import { RunningProcess } from "../running_process.ts";
+import { eventually, root, type Trial, trial } from "./trials.ts";
+
+const ankylo = `${Deno.execPath()} run -A ${root}server/main.ts`;
+
+/** Returns a shell in the folder of a trial. @param words Examples of the runbooks, and what they are here. */
+function operator({ folder, stack }: Trial, words: Record<string, string>) {
+  const localized = (line: string) =>
+    Object.entries(words).reduce((text, [word, here]) => text.replaceAll(word, here), line)
+      .replace(/^ankylo/, ankylo);
+  return {
+    run: (line: string) =>
+      sh(localized(line), { cwd: folder, env: { ANKYLO_URL: localized("http://127.0.0.1:4512") } }),
+    async serve(line: string) {
+      const args = ["-c", `cd ${folder} && exec ${localized(line)}`];
+      const node = stack.use(new RunningProcess(args, { program: "sh" }));
+      ok(await node.ready, node.lines.join("\n"));
+      return node;
+    },
+  };
+}
+
+/** Starts three nodes that have a key. */
+async function threeNodes(given: Trial) {
+  const cluster = await given.startCluster({ hasShim: true });
+  const [first] = cluster.nodes;
+  await put(first, "user/1", "Ada");
+  const words = {
+    "http://127.0.0.1:4512": first.url,
+    "10.0.0.1:4513": `127.0.0.1:${first.setting.peerPort}`,
+    "/var/lib/ankylo": `${given.folder}/new`,
+    DIR: cluster.nodes[1].setting.dataDirectory,
+    node1: "n1",
+    node2: "n2",
+  };
+  const untilIs = (name: string, state?: string) => untilState(cluster, first, { name, state });
+  return { cluster, first, words, untilIs, ...operator(given, words) };
+}
+
+trial("replace a node, then lose the majority", ["curl"], async (given) => {
+  const { cluster, first, words, untilIs, run, serve } = await threeNodes(given);
+  await cluster.nodes[1].kill();
+  await eventually(async () => match(await run("ankylo members"), /n2 .* no /));
+  await run("ankylo check --data-dir DIR");
+  const added = await serve(
+    "ankylo serve --name node4 --join 10.0.0.1:4513 --data-dir /var/lib/ankylo",
+  );
+  await untilIs("node4", "voter");
+  await run("ankylo remove node2");
+
+  added.signal("SIGKILL");
+  await cluster.nodes[2].kill();
+  await eventually(async () =>
+    match(await run("curl http://127.0.0.1:4512/readyz"), /no_leader.*n3/)
+  );
+  await first.stop();
+  words["/var/lib/ankylo"] = first.setting.dataDirectory;
+  match(await run("ankylo recover-quorum --data-dir /var/lib/ankylo"), /Nothing was changed/);
+  await run("ankylo recover-quorum --data-dir /var/lib/ankylo --yes");
+  await serve(
+    `ankylo serve --name node1 --data-dir /var/lib/ankylo --listen ${new URL(first.url).host}`,
+  );
+  equal(await get(first, "user/1"), "Ada");
+});
+
+trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given) => {
+  const { cluster, first, untilIs, run, serve } = await threeNodes(given);
+  const readiness = async () => (await first.ask("/readyz")).text();
+  first.setFaults({ clockOffsetMs: 60_000 });
+  await eventually(async () => match(await readiness(), /clock/));
+  await eventually(async () => match(await run("ankylo events"), /clock.* n1 /));
+  first.setFaults({});
+  await eventually(async () => equal(await readiness(), '{"ready":true}'));
+
+  await run("ankylo drain node1");
+  await eventually(async () => notEqual(await cluster.leader(), first));
+  equal(await first.stop(), 0);
+  const [, protocol] = /ANKYLO_PEER_PROTOCOL\D+(\d+)/.exec(await run("ankylo help config")) ?? [];
+  first.start(["--peer-protocol", protocol]);
+  await first.whenReady();
+  await run("ankylo drain node1 --undo");
+
+  await run("ankylo status");
+  await run("ankylo drain node2");
+  await run("ankylo hot");
+
+  await serve(
+    "ankylo serve --name node4 --zone west --role learner --join 10.0.0.1:4513 --data-dir /var/lib/ankylo",
+  );
+  await untilIs("node4", "learner");
+  await run("ankylo promote node4");
+  await untilIs("node4", "voter");
+  await run("ankylo remove node2");
+  await run("ankylo drain node4");
+  const servers = (await run("ankylo gen haproxy")).match(/(?<=use-server )\w+/g);
+  deepEqual(servers, ["n1", "n3", "node4"]);
+  match(await run("ankylo gen prometheus"), /zone: "west"/);
+});
+
+trial("restore a prefix, and everything", [], async (given) => {
+  const words = {
+    "s3://bucket/shop": `file://${given.folder}/archive`,
+    '"14:05"': "",
+    KEY: "user/1",
+  };
+  const { run, serve } = operator(given, words);
+  const node = await serve("ankylo serve --archive s3://bucket/shop");
+  await eventually(() => Promise.try(() => match(node.lines.join(), /"protected"/)));
+  await run("ankylo put user/1 Ada");
+  await run("ankylo del user/1");
+  await run("ankylo restore-point create before-upgrade");
+  const found = await run("ankylo archive find --prefix user/ --op delete");
+  words['"14:05"'] = /--to (\w+)/.exec(found)?.[1] ?? found;
+  match(await run('ankylo restore --to "14:05" --prefix user/ --diff'), /user\/1/);
+  match(await run('ankylo restore --to "14:05" --prefix user/'), /restored 1 key/);
+  await run("ankylo del user/1");
+  await run("ankylo undelete KEY");
+  await run("ankylo archive status");
+  await run("ankylo archive check");
+  await run("ankylo backup verify");
+  await run("ankylo backup full");
+  await run("ankylo backup drill");
+  await node[Symbol.asyncDispose]();
+
+  const without = await serve("ankylo serve");
+  await run("ankylo archive forget s3://bucket/shop");
+  await without[Symbol.asyncDispose]();
+
+  await serve("ankylo serve --data-dir new");
+  await run("ankylo restore --from s3://bucket/shop --to latest");
+  match(await run("ankylo get user/1"), /^Ada/);
+});
+
+trial("a full disk is mended from inside", [], async (given) => {
+  const disk = "/run/disk";
+  await sh(`mkdir ${disk} && mount -t tmpfs -o size=200m none ${disk}`);
+  const { run, serve } = operator(given, { "/var/lib/ankylo": `${disk}/data`, "2GiB": "48MiB" });
+  await serve(
+    "ankylo serve --data-dir /var/lib/ankylo --memtable-size 1MiB --log-segment-size 32MiB --retention 0s",
+  );
+  await run("ankylo reserve make 2GiB --data-dir /var/lib/ankylo");
+  await sh(`! cat /dev/zero > ${disk}/other`);
+  const write = async () => {
+    const init = { method: "PUT", body: new Uint8Array(500_000) };
+    return (await fetch(`http://127.0.0.1:4512/v1/kv/tmp/${crypto.randomUUID()}`, init)).status;
+  };
+  await eventually(async () => equal(await write(), 507));
+  await run("ankylo reserve free --data-dir /var/lib/ankylo");
+  await run("ankylo del --prefix tmp/ --yes");
+  await run("ankylo vacuum");
+  equal(await write(), 200);
+  await run("ankylo vacuum --report");
+  await run("ankylo vacuum --holders");
+  await run("ankylo retention set audit/ 1d");
+  match(await run("ankylo retention"), /audit\//);
+});
+
+trial("certificates are made and renewed", ["openssl"], async (given) => {
+  const { run, serve } = operator(given, { "10.0.0.1": "127.0.0.1" });
+  await run(
+    'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3650 -subj "/CN=ankylo authority" -keyout ca.key -out ca.pem',
+  );
+  await run(
+    'openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj "/CN=node1" -addext "subjectAltName=DNS:node1.example,IP:10.0.0.1" -keyout node1.key -out node1.csr',
+  );
+  const sign =
+    "openssl x509 -req -in node1.csr -CA ca.pem -CAkey ca.key -CAcreateserial -copy_extensions copy -days 365 -out node1.pem";
+  await run(sign);
+  const node = await serve("ankylo serve --tls-cert node1.pem --tls-key node1.key");
+  await run("ankylo status --url https://10.0.0.1:4512 --tls-ca ca.pem");
+  const end = () =>
+    run("openssl s_client -connect 10.0.0.1:4512 </dev/null | openssl x509 -noout -enddate");
+  const before = await end();
+  await run(sign.replace("365", "400"));
+  node.signal("SIGHUP");
+  await eventually(async () => notEqual(await end(), before));
+});
