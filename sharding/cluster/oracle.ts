@@ -101,6 +101,8 @@ const versionsKind: CallKind<VersionQuestion, number> = {
 };
 
 const renewMs = 100;
+/** Versions that a window has room for while they are ahead of the time: enough until it is renewed. */
+const roomCountMin = 10_000;
 /** Time for which the window is renewed after the last question. */
 const wantedMs = 2_000;
 const askMsMax = 1_000;
@@ -203,8 +205,12 @@ export class Oracle implements VersionGiver {
 
   /** Commits a window with room for a question. Those who wait for one share it. */
   async #commitWindow(meta: OracleGroup, { count, above }: VersionQuestion): Promise<void> {
-    const lengthMicros = buggify("oracle_window_short") ? 1 : givenWindowMicros;
-    const end = this.#nextAbove(above) + count + lengthMicros;
+    const needed = this.#nextAbove(above) + count;
+    // Counted from the last version, the windows of leaders that follow each other quickly would add up.
+    const usualEnd = this.#config.time.wallMicros() + givenWindowMicros;
+    const end = buggify("oracle_window_short")
+      ? needed + 1
+      : Math.max(needed + roomCountMin, usualEnd);
     const deadlineMs = this.#config.clock.monotonicMs() + askMsMax;
     this.#committing ??= meta.commitWindow(end, { deadlineMs }).finally(() => {
       this.#committing = undefined;

@@ -13,7 +13,7 @@
  * Invariants:
  *
  *  1. Each version is above all earlier ones and above the window of the previous leader.
- *  2. The end of the window never falls. It is at most `windowMicros` above the last version.
+ *  2. The end of the window never falls. It is the last version, or at most `windowMicros` ahead of the time.
  *  3. No version is at or below a closed one, and closed versions never fall. After a restart this
  *     holds as far as the limit of `close` was the end of a window in the log.
  *
@@ -25,7 +25,7 @@
 import type { Clock } from "../env/mod.ts";
 import { buggify, invariant } from "../env/mod.ts";
 
-/** The length of a window beyond the last version: 200 ms. */
+/** The length of a window beyond the time: 200 ms. */
 export const windowMicros = 200_000;
 
 /** The versions of one batch. */
@@ -72,10 +72,12 @@ export class VersionClock implements VersionSource {
 
   take(count: number): VersionRun {
     invariant(Number.isSafeInteger(count) && count >= 1, () => `A run has 1 or more: ${count}`);
-    const base = Math.max(this.#time.wallMicros(), this.#last + 1);
+    const nowMicros = this.#time.wallMicros();
+    const base = Math.max(nowMicros, this.#last + 1);
     this.#last = base + count - 1;
     const lengthMicros = buggify("window_short") ? 1 : windowMicros;
-    this.#windowEnd = Math.max(this.#windowEnd, this.#last + lengthMicros);
+    // Counted from the last version, the windows of leaders that follow each other quickly would add up.
+    this.#windowEnd = Math.max(this.#windowEnd, this.#last, nowMicros + lengthMicros);
     invariant(Number.isSafeInteger(this.#windowEnd), () => `Versions end: ${this.#windowEnd}`);
     return { base, windowEnd: this.#windowEnd };
   }

@@ -30,6 +30,13 @@ export const clusterBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/node/repair_test.ts"],
   },
   {
+    name: "the windows of leaders that follow each other quickly add up",
+    file: "storage/mvcc/version_clock.ts",
+    find: "nowMicros + lengthMicros",
+    replace: "this.#last + lengthMicros",
+    tests: ["tests/storage/mvcc/version_clock_test.ts"],
+  },
+  {
     name: "each change of leader moves the time ahead",
     file: "storage/mvcc/version_clock.ts",
     find: "reached?.(version - windowMicros);",

@@ -204,8 +204,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "versions follow a wall clock that went back",
     file: "storage/mvcc/version_clock.ts",
-    find: "const base = Math.max(this.#time.wallMicros(), this.#last + 1);",
-    replace: "const base = this.#time.wallMicros();",
+    find: "const base = Math.max(nowMicros, this.#last + 1);",
+    replace: "const base = nowMicros;",
     tests: ["tests/storage/mvcc/version_clock_test.ts"],
   },
   {

@@ -34,6 +34,12 @@ export const shardBugs: readonly PlantedBug[] = [
   },
   {
     ...oracle,
+    name: "the windows of oracles that follow each other quickly add up",
+    find: "needed + roomCountMin",
+    replace: "needed + givenWindowMicros",
+  },
+  {
+    ...oracle,
     name: "an oracle answers after its lease",
     find: "if (!group.holdsLease()) await group.confirmRead({ deadlineMs });",
     replace: "",

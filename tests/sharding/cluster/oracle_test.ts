@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { Oracle } from "../../../sharding/cluster/oracle.ts";
+import { givenWindowMicros } from "../../../sharding/shard/given_versions.ts";
 import { CallFixture, type CallingNode } from "../shard/call_fixture.ts";
 
 /** The windows that the meta group has committed, and the oracles of three nodes over it. */
@@ -66,6 +67,17 @@ Deno.test("Oracle gives versions that rise over all nodes and leaders", async ()
     ok(base > (drawn.at(-1) ?? 0), `${base} follows ${drawn.at(-1)}`);
     drawn.push(base + count - 1);
     equal(members.oracles[turn % 3].known, base + count - 1);
+  }
+});
+
+Deno.test("Oracle stays within a window of the time, though its leader changes sooner than that", async () => {
+  await using members = await open();
+  const { clock } = members.fixture;
+  for (let turn = 0; turn < 20; turn++) {
+    members.lead(1 + turn % 3);
+    const aheadMicros = await members.oracles[turn % 3].draw(1) - clock.wallMicros();
+    ok(aheadMicros <= givenWindowMicros, `${aheadMicros} µs after ${turn} changes`);
+    await clock.sleep(20);
   }
 });
 

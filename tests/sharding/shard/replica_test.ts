@@ -36,7 +36,7 @@ Deno.test("Replica.apply() commits index, versions, horizons and window in one s
   const { applied } = driven.engine;
   deepEqual([applied.index, applied.term, applied.lastVersion], [1, 1, header.base + 1]);
   equal(decodeMachineState(applied.machine).windowEnd, header.windowEnd);
-  equal(header.windowEnd, header.base + 1 + windowMicros);
+  equal(header.windowEnd, header.base + windowMicros);
   equal(applied.horizons.requestVersion, requestHorizon(header.base + 1));
   deepEqual([driven.replica.appliedIndex, driven.replica.appliedTerm], [1, 1]);
   equal(driven.replica.durableIndex, 0);

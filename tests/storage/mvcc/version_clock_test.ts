@@ -28,7 +28,7 @@ Deno.test("VersionClock.take() follows the wall clock", () => {
 Deno.test("VersionClock.take() returns a run, and the next run follows its last version", () => {
   const versions = new VersionClock(new HandClock(100));
   equal(versions.take(10).base, 100);
-  deepEqual(versions.take(2), { base: 110, windowEnd: 111 + windowMicros });
+  deepEqual(versions.take(2), { base: 110, windowEnd: 100 + windowMicros });
   equal(versions.take(1).base, 112);
 });
 
@@ -39,9 +39,9 @@ Deno.test("VersionClock moves no time ahead, however often the leader changes", 
     wallMicros: () => hand.nowMicros + aheadMicros,
     reached: (micros) => aheadMicros = Math.max(aheadMicros, micros - hand.nowMicros),
   });
-  for (let count = 0; count < 10; count++) {
+  for (let count = 0; count < 20; count++) {
     versions.startAbove(versions.take(1).windowEnd);
-    hand.nowMicros += 2 * windowMicros;
+    hand.nowMicros += count < 10 ? 2 * windowMicros : windowMicros / 10;
   }
   equal(aheadMicros, 0);
 });
