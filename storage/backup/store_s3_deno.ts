@@ -5,6 +5,9 @@
  * stalls holds nobody up for ever. Puts carry the MD5 of their bytes: the store refuses what was changed on
  * the way, and buckets with an object lock demand it.
  *
+ * A status alone proves nothing: a proxy whose store is gone answers 404, or 200 with a page of its own. Taken
+ * for a success, that would let the log go, and it would be nowhere.
+ *
  * @module
  */
 import { createHash } from "node:crypto";
@@ -172,11 +175,17 @@ export class S3Store implements ObjectStore {
     for (let attempt = 1;; attempt++) {
       const answer = await this.#attempt(request, digest);
       const { status, headers, bytes } = answer;
-      if (status >= 200 && status < 300) return answer;
+      const isSuccess = status >= 200 && status < 300;
+      if (isSuccess && isConfirmed(request, answer)) return answer;
       const text = new TextDecoder().decode(bytes);
       const code = fieldOf(text, "Code");
-      if (status === 404 && code !== "NoSuchBucket" && request.name !== undefined) return answer;
-      const mayPass = status === 0 || status === 408 || status === 429 || status >= 500 ||
+      if (
+        status === 404 && code === "NoSuchKey" && request.name !== undefined &&
+        request.body === undefined
+      ) return answer;
+      const isStrange = isSuccess || (status === 404 && code === "");
+      const mayPass = isStrange || status === 0 || status === 408 || status === 429 ||
+        status >= 500 ||
         passingCodes.has(code);
       if (mayPass && attempt < attemptCountMax) {
         await clock.sleep(firstPauseMs * 2 ** (attempt - 1) * (0.5 + random.fraction()));
@@ -185,6 +194,8 @@ export class S3Store implements ObjectStore {
       const region = headers.get("x-amz-bucket-region") ?? fieldOf(text, "Region");
       const advice = region !== "" && region !== this.#options.region
         ? `the bucket is in another region: write ?region=${region}`
+        : isStrange
+        ? "that is no answer of S3: look at the endpoint, and at proxies before it"
         : adviceOf[code];
       const found = status === 0 ? text : `${status} ${code} ${fieldOf(text, "Message")}`.trim();
       throw new ArchiveError(
@@ -239,6 +250,12 @@ export class S3Store implements ObjectStore {
     }
     return hash.digest("base64");
   }
+}
+
+/** Tells whether a put or a listing was answered as S3 does. Objects that are read have checksums. */
+function isConfirmed({ name, body }: S3Request, { headers, bytes }: S3Answer): boolean {
+  if (body !== undefined) return headers.has("etag") && bytes.length === 0;
+  return name !== undefined || /<\/ListBucket\w*>\s*$/.test(new TextDecoder().decode(bytes));
 }
 
 /** Returns the text of the first XML element of a name, or "". Names of objects need no decoding. */

@@ -123,6 +123,18 @@ export const archiveBugs: readonly PlantedBug[] = [
   },
   {
     ...source("store_s3_deno"),
+    name: "the page of a proxy counts as a put that is stored",
+    find: "isSuccess && isConfirmed(request, answer)",
+    replace: "isSuccess",
+  },
+  {
+    ...source("store_s3_deno"),
+    name: "the 404 of a proxy counts as an answer of the store",
+    find: 'code === "NoSuchKey" &&',
+    replace: "",
+  },
+  {
+    ...source("store_s3_deno"),
     name: "a bucket's listing ends with its first page",
     find: 'if (fieldOf(text, "IsTruncated") !== "true") {',
     replace: 'if (fieldOf(text, "IsTruncated") !== "yes") {',

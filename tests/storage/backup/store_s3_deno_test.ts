@@ -118,7 +118,8 @@ async function withAnswers(
 }
 
 const xml = (code: string, more = "") => `<Error><Code>${code}</Code>${more}</Error>`;
-const fine = () => new Response();
+const etag = '"1"';
+const fine = () => new Response(null, { headers: { etag } });
 const broken = () => {
   const half = new ReadableStream({
     start: (to) => {
@@ -143,6 +144,19 @@ Deno.test("S3Store makes a call again after answers that may pass, with growing 
   });
 });
 
+Deno.test("S3Store takes no answer of a proxy for that of the store", async () => {
+  const isStrange = failsWith("store_unavailable", "no answer of S3");
+  const lost = () => new Response("404 page not found", { status: 404 });
+  const page = () => new Response("<html>Please sign in</html>", { headers: { etag } });
+  for (const answer of [lost, page, () => new Response()]) {
+    await withAnswers([answer], async (store) => {
+      await rejects(store.put("a", new Uint8Array(9)), isStrange);
+      await rejects(store.list(""), isStrange);
+      if (answer === lost) await rejects(store.get("a"), isStrange);
+    });
+  }
+});
+
 Deno.test("S3Store gives up after five attempts, as unavailable", async () => {
   await withAnswers([() => new Response("", { status: 500 })], async (store, _clock, seen) => {
     await rejects(store.delete("a"), failsWith("store_unavailable", "500"));
@@ -159,9 +173,10 @@ Deno.test("S3Store waits no longer than it may for a store that stalls", async (
   const halfway = () =>
     new Response(new ReadableStream({ start: (to) => to.enqueue(new Uint8Array(1)) }), { headers });
   const answers = [() => ended.promise, halfway];
-  await withAnswers(answers, async (store, _clock, seen) => {
+  await withAnswers(answers, async (store, { sleptMs }) => {
     await rejects(store.get("a"), failsWith("store_unavailable", "no answer for"));
-    equal(seen.length, 5);
+    // On a busy machine an attempt may end before the server has seen it.
+    equal(sleptMs.length, 4);
     ended.resolve(new Response());
   }, { answerMsMax: 20 });
 });
@@ -169,7 +184,7 @@ Deno.test("S3Store waits no longer than it may for a store that stalls", async (
 Deno.test("S3Store.list() asks until it has all pages", async () => {
   const page = (key: string, more: string) => () =>
     new Response(
-      `<R>${more}<Contents><Key>db/${key}</Key><Size>${key}</Size></Contents></R>`,
+      `<ListBucketResult>${more}<Contents><Key>db/${key}</Key><Size>${key}</Size></Contents></ListBucketResult>`,
     );
   const more = "<IsTruncated>true</IsTruncated><NextContinuationToken>t+/=</NextContinuationToken>";
   await withAnswers([page("1", more), page("2", "")], async (store, _clock, seen) => {
@@ -195,7 +210,7 @@ Deno.test("S3Store names the region of the bucket", async () => {
 Deno.test("S3Store.put() sends the MD5 of the bytes, and remarks on versions and lifecycle rules", async () => {
   const bytes = new Uint8Array(3_000_000).fill(7);
   const digest = createHash("md5").update(bytes).digest("base64");
-  const headers = { "x-amz-version-id": "v1", "x-amz-expiration": 'rule-id="tidy"' };
+  const headers = { etag, "x-amz-version-id": "v1", "x-amz-expiration": 'rule-id="tidy"' };
   const answer = async (request: Request) => {
     equal(request.headers.get("content-md5"), digest);
     deepEqual(await request.bytes(), bytes);
