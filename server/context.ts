@@ -44,7 +44,12 @@ export interface NodeView {
 }
 
 /** Nodes that answer bounded and eventual reads: this one, or data nodes chosen by a rule. */
-export type ReadPolicy = "local" | "round-robin" | "least-outstanding" | "nearest-zone";
+export type ReadPolicy =
+  | "local"
+  | "round-robin"
+  | "least-outstanding"
+  | "least-latency"
+  | "nearest-zone";
 
 /** The part of an archive that `expire` leaves. */
 export interface KeepTerms {

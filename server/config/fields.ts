@@ -244,9 +244,9 @@ const clusterFields: readonly ConfigField[] = [
     shape: "POLICY",
     description:
       "target of bounded and eventual reads: this node if it has data, or all data nodes in turn, the " +
-      "least busy one, or one of the same zone",
+      "least busy one, the fastest one, or one of the same zone",
     default: "local",
-    choices: ["local", "round-robin", "least-outstanding", "nearest-zone"],
+    choices: ["local", "round-robin", "least-outstanding", "least-latency", "nearest-zone"],
   },
   {
     name: "peerProtocol",

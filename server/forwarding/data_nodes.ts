@@ -16,6 +16,10 @@ const viewMsMax = 250;
 const suspectMs = 1_000;
 /** A node that lacks more entries is catching up: its reads would be too old. */
 const lagEntriesMax = 10_000;
+/** Time after which the latency of a node is forgotten, so that a slow one is tried again. */
+const latencyAgeMsMax = 1_000;
+/** Part that a new measurement has in the mean. */
+const latencyWeight = 0.2;
 
 /** The nodes with data, as this node knows them. */
 export class DataNodes {
@@ -24,6 +28,8 @@ export class DataNodes {
   readonly #suspects = new Map<NodeId, number>();
   /** Requests that wait for their answers. */
   readonly #outstanding = new Map<NodeId, number>();
+  /** Mean time of the last reads, and when the last one was answered. */
+  readonly #latencies = new Map<NodeId, { readonly meanMs: number; readonly atMs: number }>();
   #view: ClusterView | undefined;
   #viewedAtMs = -Infinity;
   #viewing: Promise<void> | undefined;
@@ -64,9 +70,16 @@ export class DataNodes {
       const near = nodes.filter((node) => node.zone === zone);
       if (near.length > 0) nodes = near;
     } else if (readPolicy === "least-outstanding") {
-      const counts = nodes.map(({ nodeId }) => this.#outstanding.get(nodeId) ?? 0);
-      const least = Math.min(...counts);
-      nodes = nodes.filter((_, place) => counts[place] === least);
+      nodes = cheapest(nodes, ({ nodeId }) => this.#outstanding.get(nodeId) ?? 0);
+    } else if (readPolicy === "least-latency") {
+      // One that was not measured counts as the fastest, but only as long as it answers.
+      const known = nodes.flatMap(({ nodeId }) => this.#latencyMsOf(nodeId) ?? []);
+      const bestMs = known.length === 0 ? 1 : Math.min(...known);
+      nodes = cheapest(
+        nodes,
+        ({ nodeId }) =>
+          (this.#latencyMsOf(nodeId) ?? bestMs) * (1 + (this.#outstanding.get(nodeId) ?? 0)),
+      );
     }
     return nodes[this.#turn++ % nodes.length];
   }
@@ -88,9 +101,32 @@ export class DataNodes {
     };
   }
 
+  /** Notes that a node has answered a get. @param sentAtMs On the monotonic clock. */
+  answered({ nodeId }: DataNode, sentAtMs: number): void {
+    const atMs = this.#context.clock.monotonicMs();
+    const tookMs = atMs - sentAtMs;
+    const beforeMs = this.#latencyMsOf(nodeId) ?? tookMs;
+    this.#latencies.set(nodeId, { meanMs: beforeMs + (tookMs - beforeMs) * latencyWeight, atMs });
+  }
+
+  #latencyMsOf(nodeId: NodeId): number | undefined {
+    const { meanMs, atMs = -Infinity } = this.#latencies.get(nodeId) ?? {};
+    return this.#context.clock.monotonicMs() - atMs < latencyAgeMsMax ? meanMs : undefined;
+  }
+
   #isSuspect(nodeId: NodeId): boolean {
     return (this.#suspects.get(nodeId) ?? -Infinity) > this.#context.clock.monotonicMs();
   }
+}
+
+/** Returns all nodes with the least cost. */
+function cheapest(
+  nodes: readonly MemberView[],
+  costOf: (node: MemberView) => number,
+): MemberView[] {
+  const costs = nodes.map(costOf);
+  const least = Math.min(...costs);
+  return nodes.filter((_, place) => costs[place] === least);
 }
 
 function isUsable({ role, state, isAlive, lagEntries = 0 }: MemberView): boolean {

@@ -201,11 +201,15 @@ export class Proxy {
     if (node === undefined) throw new ShardError("no_leader", "Cannot answer: no node has data");
     if (node.name === nodeName) return undefined;
     const onEnd = this.#nodes.begin(node);
+    const sentAtMs = clock.monotonicMs();
     const answering = requests.send(node.nodeId, exchange, { body, name, onEnd });
     try {
       const isReplaceable = leader !== undefined && effect !== "once";
       const answer =
         await (isReplaceable ? untilReplaced(cluster.leader, node.nodeId, answering) : answering);
+      // Other requests differ too much in their work, and a refusal is no sign of speed.
+      const isTimed = operation === "getKey" && (answer.ok || answer.status === 404);
+      if (isTimed && waitMsIn(exchange.query) === 0) this.#nodes.answered(node, sentAtMs);
       const isLate = clock.monotonicMs() >= exchange.deadlineMs;
       if (answer.status !== 503 || isLate) return answer;
       throw new ShardError("no_leader", "it cannot answer now");

@@ -101,3 +101,23 @@ Deno.test("least-outstanding takes the node that has the fewest requests to answ
   begin(3);
   equal(await next(), "node2");
 });
+
+Deno.test("least-latency takes the fastest node until that is busy, and tries slow ones again", async () => {
+  const { clock, nodes, three } = setUp({ readPolicy: "least-latency" });
+  const took = (name: string, tookMs: number) =>
+    nodes.answered(memberView(name), clock.monotonicMs() - tookMs);
+  const chosen = async () => [...new Set(await three())];
+  deepEqual(await chosen(), ["node1", "node2", "node3"]);
+  took("node1", 50);
+  took("node2", 2);
+  took("node3", 5);
+  took("node2", 10);
+  deepEqual(await chosen(), ["node2"], "one slow answer changes nothing");
+  const end = nodes.begin(memberView("node2"));
+  deepEqual(await chosen(), ["node3"]);
+  end();
+  clock.advance(1_000);
+  took("node2", 2);
+  nodes.begin(memberView("node3"));
+  deepEqual(await chosen(), ["node1", "node2"], "node3 has not answered its trial");
+});

@@ -154,6 +154,16 @@ Deno.test("a node with data spreads them where it is told to, and answers its ow
   equal(given.sent.length, 4);
 });
 
+Deno.test("a witness with least-latency leaves a node alone that has answered slowly", async () => {
+  await using given: Forwarding = await Forwarding.open(async ({ to }) => {
+    await given.clock.sleep(to === "node2" ? 100 : 1);
+    return ok(to);
+  }, { config: { readPolicy: "least-latency" } });
+  const get = async () => await (await given.app.request("/v1/kv/a?consistency=eventual")).text();
+  deepEqual([await get(), await get()].sort(), ["node2", "node3"]);
+  deepEqual([await get(), await get(), await get()], ["node3", "node3", "node3"]);
+});
+
 Deno.test("a job is asked for at the node that its id names, with or without data here", async () => {
   for (const holdsData of [true, false]) {
     await using given = await Forwarding.open(() => ok("job"), { holdsData });

@@ -54,7 +54,7 @@ const oldShare = 6;
 
 /** Longest turns that work leaves to others, one drawn for each: mostly there is nothing else to do. */
 const yieldsMsMax = [...Array<number>(50).fill(1), ...Array<number>(8).fill(20), 400];
-const readPolicies = ["local", "round-robin", "least-outstanding"] as const;
+const readPolicies = ["local", "round-robin", "least-outstanding", "least-latency"] as const;
 
 /** A process that runs. */
 interface Process {
