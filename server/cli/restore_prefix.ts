@@ -216,7 +216,7 @@ function compared(
   const now = current?.versionstamp ?? null;
   if (old === undefined) return { kind: "new", then: null, now };
   const then = versionstampText(old.version);
-  if (then === now) return undefined;
+  // Equal versions prove nothing: under another prefix it is another key, perhaps of the same commit.
   const value = { valueBase64: old.bytes.toBase64(), contentType: old.contentType };
   const { expiresAt } = old;
   const isSame = current?.valueBase64 === value.valueBase64 &&

@@ -85,6 +85,12 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   io.writeError(
     `the state of ${localTimeText(version)}, out of ${past.folder || archive.target}\n`,
   );
+  if (version === past.reach.at(-1)?.to && past.logEnd > version) {
+    io.writeError(
+      `the cluster went on until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
+        "later writes are not restored\n",
+    );
+  }
   const aheadMs = (past.reach.at(-1)?.to ?? 0) / 1_000 - Date.now();
   if (aheadMs > aheadMsMax) {
     const note = `its versions ran ahead of this clock, by ${ageText(aheadMs)} at the end`;

@@ -35,6 +35,8 @@ export interface SurveyedPast {
   readonly backups: readonly SurveyedBackup[];
   /** All versions that can be restored, oldest first. */
   readonly reach: readonly Span[];
+  /** The newest version in the log; 0 without one. Beyond the reach if a gap lies before it. */
+  readonly logEnd: number;
   /** Objects of the log. */
   readonly logCount: number;
   readonly logSizeBytes: number;
@@ -91,7 +93,8 @@ export async function surveyArchive(
       .sort((left, right) => left.piece.to - right.piece.to);
     const usable = backups.filter(({ flaw }) => flaw === undefined).map(({ piece }) => piece);
     const reach = reachOf([...usable, ...log]);
-    return { folder, backups, reach, logCount: log.length, logSizeBytes };
+    const logEnd = log.reduce((end, { to }) => Math.max(end, to), 0);
+    return { folder, backups, reach, logEnd, logCount: log.length, logSizeBytes };
   });
 }
 

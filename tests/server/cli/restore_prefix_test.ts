@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { parseVersionstamp } from "../../../server/wire/times.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
 import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
 import { type RunVerb, withNode, withStub } from "./harness.ts";
@@ -43,6 +44,21 @@ async function valuesOf(run: RunVerb, prefix = ""): Promise<string[]> {
   return stdout.trim().split("\n").map((line) => JSON.parse(line))
     .map(({ key, value }) => `${key} ${value}`);
 }
+
+Deno.test("restore --into-prefix replaces a key that was written in one commit with the restored one", async () => {
+  await withNode(async (run, _server, folder) => {
+    const put = await run(["put", "b/key", "other", "--output", "json"]);
+    const version = parseVersionstamp(JSON.parse(put.stdout).versionstamp) ?? NaN;
+    const archive = new HandArchive({ disk: new DenoDisk(), directory: folder });
+    await archive.full(
+      [write("a/key", version, "wanted"), write("b/key", version, "other")],
+      version,
+    );
+    const from = ["--from", `file://${folder}/archive`, "--to", "latest"];
+    await run(["restore", ...from, "--prefix", "a/", "--into-prefix", "b/"]);
+    deepEqual(await valuesOf(run), ["b/key wanted"]);
+  });
+});
 
 const before = ["city/changed now", "city/new now", "city/same same"];
 

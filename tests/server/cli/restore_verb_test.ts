@@ -98,3 +98,14 @@ Deno.test("restore refuses options that do not go together, before it looks at t
     deepEqual([refused.exitCode, refused.stdout], [2, ""], args.join(" "));
   }
 });
+
+Deno.test("restore --to latest says so if newer writes lie behind a gap", async () => {
+  await withArchive(async (restore, folder) => {
+    const told = async () => (await restore("--to", "latest", "--dry-run")).stderr;
+    equal((await told()).includes("gap"), false);
+    const end = start + 9 * minute;
+    const archive = new HandArchive({ disk: new DenoDisk(), directory: folder });
+    await archive.log([write("a", end, "3")], start + 4 * minute, end);
+    equal((await told()).includes(`until ${localTimeText(end)}, but the log has a gap`), true);
+  });
+});
