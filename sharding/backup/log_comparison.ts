@@ -32,7 +32,7 @@ export async function compareLog(
   work: ComparedWork,
   { pieces, from }: { readonly pieces: readonly Piece[]; readonly from: number },
 ): Promise<number | string> {
-  const to = Math.max(from, ...pieces.map((piece) => piece.to));
+  const to = pieces.reduce((end, piece) => Math.max(end, piece.to), from);
   const { steps, reached } = findRoute(pieces, { from, to });
   if (reached < to) return `lacks a piece of the log after ${timeOf(reached)}`;
   try {

@@ -90,12 +90,13 @@ export async function listPast(
   folder: string,
   { above = 0 }: { readonly above?: number } = {},
 ): Promise<ListedPast> {
-  const objects: StoredObject[] = [];
+  let objects: readonly StoredObject[] = [];
   for (const kind of ["backup/", "log/"]) {
     const prefix = folder + kind;
     // Names begin with the end of their piece, and "~" is behind all that may follow it.
     const after = above === 0 ? undefined : `${prefix}${versionName(above)}~`;
-    objects.push(...await store.list(prefix, { after }));
+    // Two days of log that was not gathered are more than a call takes as arguments.
+    objects = objects.concat(await store.list(prefix, { after }));
   }
   const sizes = new Map<string, number>();
   for (const { name, sizeBytes } of objects) {
@@ -186,7 +187,7 @@ export async function followRoute(
       const name = pieceName(piece);
       const begun = begin(piece);
       // A backup fetches several tables at once by itself.
-      const backup = ahead.findIndex(({ job }) => job !== undefined);
+      const backup = ahead.slice(0, fetchCountMax).findIndex(({ job }) => job !== undefined);
       const logCount = Math.min(fetchCountMax - 1, backup < 0 ? Infinity : backup);
       if (piece.job === undefined) ahead.slice(0, logCount).forEach(begin);
       try {

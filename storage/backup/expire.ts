@@ -93,7 +93,8 @@ export async function dropPast(
   const objects = (await store.list(`${past}/`))
     .filter(({ name }) => !name.startsWith(`${past}/kept/`));
   if (objects.length === 0) throw refuse("there is no such one");
-  const newest = Math.max(...objects.map(({ name }) => parsePieceName(name)?.piece.to ?? 0));
+  const newest = objects.map(({ name }) => parsePieceName(name)?.piece.to ?? 0)
+    .reduce((newest, to) => Math.max(newest, to));
   if (!past.includes("/kept/") && newest > clock.wallMicros() - liveMicros) {
     throw refuse("a cluster has written into it in the last ten minutes");
   }

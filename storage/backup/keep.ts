@@ -61,21 +61,16 @@ export async function keepMoment(request: KeepRequest): Promise<KeptMoment> {
     const message = `Cannot keep ${name}: the name is taken by ${versionName(taken.version)}`;
     throw new ArchiveError("invalid_archive", message);
   }
-  let { pieces } = await listPast(store, `${past}/`);
   const copied = new Set<string>();
   for (const lost = new Set<string>();;) {
+    // A piece that was lost may have become part of a larger one meanwhile.
+    const { pieces } = await listPast(store, `${past}/`);
     const usable = pieces.filter((piece) => !lost.has(pieceName(piece)));
     const { steps, reached } = findRoute(usable, { from: 0, to: version });
     if (reached !== version) throw notCovered(version, reached);
-    const next = steps.find((piece) => !copied.has(pieceName(piece)));
-    if (next === undefined) break;
-    if (await copyPiece(next, { ...request, folder })) {
-      copied.add(pieceName(next));
-    } else {
-      lost.add(pieceName(next));
-      // It may have become part of a larger one meanwhile.
-      ({ pieces } = await listPast(store, `${past}/`));
-    }
+    const damaged = await copyRoute(steps, { ...request, folder, copied });
+    if (damaged === undefined) break;
+    lost.add(pieceName(damaged));
   }
   await putPoint(store, folder, { name, version });
   const sizeBytes = (await store.list(folder)).reduce((sum, object) => sum + object.sizeBytes, 0);
@@ -94,6 +89,19 @@ async function findMoment(
     nearest = Math.max(nearest, reached);
   }
   throw notCovered(at, nearest);
+}
+
+/** Copies the pieces that are not among `copied`, and adds them. Returns the first one that is damaged. */
+async function copyRoute(
+  steps: readonly Piece[],
+  request: KeepRequest & { readonly folder: string; readonly copied: Set<string> },
+): Promise<Piece | undefined> {
+  for (const piece of steps) {
+    if (request.copied.has(pieceName(piece))) continue;
+    if (!await copyPiece(piece, request)) return piece;
+    request.copied.add(pieceName(piece));
+  }
+  return undefined;
 }
 
 /** Copies a piece and reads the copy back. False if it is damaged: then no copy stays. */

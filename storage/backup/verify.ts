@@ -91,7 +91,7 @@ export async function verifyArchive(
     const access = { ...request, piece, onBytes };
     const { problems } = piece.job === undefined
       ? await verifyLog({ ...access, scratch })
-      : await verifyBackup(access);
+      : await verifyBackup({ ...access, mayOnlyRead: true });
     if (problems.length > 0) damaged.set(piece, problems);
   });
   if (damaged.size > 0) {
@@ -118,9 +118,14 @@ export async function verifyArchive(
   };
 }
 
-/** Reads a backup back, and marks it if it is whole. @throws {ArchiveError} As the store, and `key_missing`. */
+/**
+ * Reads a backup back, and marks it if it is whole.
+ *
+ * @param request.mayOnlyRead Set if the result counts also where the store refuses the mark.
+ * @throws {ArchiveError} As the store, and `key_missing`.
+ */
 export async function verifyBackup(
-  request: VerifyAccess & { readonly piece: Piece },
+  request: VerifyAccess & { readonly piece: Piece; readonly mayOnlyRead?: boolean },
 ): Promise<{ readonly problems: readonly Damage[] }> {
   const { store, clock, signal, piece, onBytes } = request;
   const folder = pieceName(piece);
@@ -142,8 +147,13 @@ export async function verifyBackup(
     });
   });
   const mark = `${folder}verified`;
-  if (problems.length === 0) await store.put(mark, new Uint8Array(0));
-  else await store.delete(mark);
+  try {
+    if (problems.length === 0) await store.put(mark, new Uint8Array(0));
+    else await store.delete(mark);
+  } catch (error) {
+    const isRefused = error instanceof ArchiveError && error.code === "store_refused";
+    if (!isRefused || request.mayOnlyRead !== true) throw error;
+  }
   return { problems };
 }
 

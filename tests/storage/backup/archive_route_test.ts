@@ -105,3 +105,13 @@ Deno.test("planRoute() reads no table, and leaves out a damaged manifest", async
   deepEqual(after.steps, [old, logs[0]]);
   equal(after.leftOut.length, 1);
 });
+
+Deno.test("listPast() takes a listing of any length", async () => {
+  const { archive: { store } } = await archiveOfFour();
+  const { pieces } = await listPast(store, folder);
+  const list = store.list.bind(store);
+  store.list = async (
+    prefix,
+  ) => [...Array(200_000).fill({ name: "", sizeBytes: 0 }), ...await list(prefix)];
+  deepEqual((await listPast(store, folder)).pieces, pieces);
+});

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { ArchiveError } from "../../../storage/backup/object_store.ts";
 import { parsePieceName, pieceName } from "../../../storage/backup/piece.ts";
 import { verifyArchive, verifyBackup } from "../../../storage/backup/verify.ts";
 import { folder, TestArchive, write } from "./archive_fixture.ts";
@@ -97,4 +98,14 @@ Deno.test("verifyBackup() takes the mark off a backup that has gone bad", async 
   await archive.store.put(`${pieceName(piece)}0-000001.sst`, new Uint8Array(3));
   equal((await verifyBackup({ ...archive, piece })).problems.length, 1);
   ok(!(await namesOf(archive)).includes(mark));
+});
+
+Deno.test("verifyArchive() needs no right to write", async () => {
+  const archive = await filled();
+  const { store } = archive;
+  const [table] = await namesOf(archive);
+  await store.delete(table);
+  store.put = store.delete = () =>
+    Promise.reject(new ArchiveError("store_refused", "Cannot write"));
+  deepEqual((await verifyArchive(archive)).problems.map(({ name }) => name), [table]);
 });
