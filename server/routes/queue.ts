@@ -25,7 +25,7 @@ import { runCommand } from "./commands.ts";
 import { identityOfWrite, readNewValue } from "./key.ts";
 import { inTime } from "./key_wait.ts";
 import { itemName, newSerial, parseItemName } from "./queue_item.ts";
-import { keepItem, QueueLine, type TakenItem, type Taker } from "./queue_line.ts";
+import { keepItem, presentVersion, QueueLine, type TakenItem, type Taker } from "./queue_line.ts";
 
 const pathPrefix = "/v1/queue/";
 const takeEnding = "/take";
@@ -71,7 +71,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         const value = await readNewValue(exchange);
         const { bytes: body, contentType } = value;
         const request = identityOfWrite(exchange, { pathPrefix, key: prefix, contentType, body });
-        const now = await context.database.fresh({ deadlineMs });
+        const now = await presentVersion(context.database, { deadlineMs });
         // Items of one moment keep their order.
         lastDue = Math.max(lastDue + 1, now);
         const due = lastDue + delayMs * 1_000;

@@ -19,6 +19,8 @@ import {
   latin1Decode,
   MalformedBytesError,
 } from "../../storage/env/mod.ts";
+import { parseType } from "../wire/entries.ts";
+import { keySizeBytesMax, queueDelayMsMax, transactionSizeBytesMax } from "../wire/limits.ts";
 
 /** The parts of an item's name. */
 export interface ItemName {
@@ -40,6 +42,8 @@ export interface ItemTerms {
 
 const namePattern = /^([0-9a-f]{16})-([0-9a-f]{8})-(\d\d)$/;
 const itemType = "application/x-ankylo-item";
+/** A name has two digits for the tries. */
+const pauseCountMax = 98;
 const termsDefault: ItemTerms = { pausesMs: [100, 1_000, 5_000, 30_000, 60_000], undelivered: [] };
 
 /** Returns the name of an item. */
@@ -80,20 +84,30 @@ export function openItem(
   try {
     const reader = new ByteReader(bytes);
     const { contentType, pausesMs, undelivered } = JSON.parse(reader.latin1Prefixed());
-    return {
-      value: { bytes: reader.bytes(reader.remaining), contentType },
-      terms: {
-        pausesMs,
-        undelivered: undelivered.map((key: string) => {
-          const bytes = Uint8Array.fromBase64(key);
-          return latin1Decode(bytes, 0, bytes.length);
-        }),
-      },
-    };
+    const value = { bytes: reader.bytes(reader.remaining), contentType };
+    const keys: string[] = undelivered.map((key: string) => {
+      const bytes = Uint8Array.fromBase64(key);
+      return latin1Decode(bytes, 0, bytes.length);
+    });
+    const isSound = typeof contentType === "string" && parseType(contentType) !== undefined &&
+      pausesMs.length <= pauseCountMax && pausesMs.every(isPause) && keys.every(isKey);
+    if (!isSound) return plain;
+    // If no transaction takes all its copies, the item would stay the first of its queue for ever.
+    const sizeBytes = keys.length * (keySizeBytesMax + value.bytes.length);
+    const isTooMuch = sizeBytes > transactionSizeBytesMax;
+    return { value, terms: { pausesMs, undelivered: isTooMuch ? [] : keys } };
   } catch (error) {
     // Anybody may put bytes of this type.
     if (error instanceof MalformedBytesError || error instanceof SyntaxError) return plain;
     if (error instanceof TypeError) return plain;
     throw error;
   }
+}
+
+function isPause(pauseMs: number): boolean {
+  return Number.isInteger(pauseMs) && pauseMs >= 0 && pauseMs <= queueDelayMsMax;
+}
+
+function isKey(key: string): boolean {
+  return key.length >= 1 && key.length <= keySizeBytesMax;
 }

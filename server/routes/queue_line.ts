@@ -17,7 +17,13 @@
  *
  * @module
  */
-import type { Mutation, StoredEntry, StoredValue } from "../../sharding/mod.ts";
+import {
+  type Database,
+  type Mutation,
+  ShardError,
+  type StoredEntry,
+  type StoredValue,
+} from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { refusalOf } from "./commands.ts";
 import { type ItemName, itemName, openItem, parseItemName } from "./queue_item.ts";
@@ -64,6 +70,21 @@ const deadFolder = "dead/";
 const lateMicros = 10_000_000;
 /** After that time all keys are looked at again: a write of an old leader may have come late. */
 const wholeMs = 30_000;
+/** A version that is older does not count as the time. */
+const ageMicrosMax = 50_000;
+/** Shortest wait for an item: the time of this node may be ahead of the leader's. */
+const dueMsMin = 5;
+
+/** Returns a version that tells the time. That of a read stands still while nobody writes. */
+export async function presentVersion(
+  database: Database,
+  options: { readonly deadlineMs: number },
+): Promise<number> {
+  const version = await database.fresh(options);
+  if (database.versionNow - version <= ageMicrosMax) return version;
+  await moveOn(database, version, options);
+  return await database.fresh(options);
+}
 
 /**
  * Gives a worker more time for its item, which gets another id by that.
@@ -77,12 +98,12 @@ export async function keepItem(
 ): Promise<Pick<TakenItem, "id" | "version" | "until"> | undefined> {
   const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
   const range = { start: key, end: `${key}\0` };
-  const { entries: [entry], version } = await database.scan(range, { deadlineMs, limit: 1 });
+  const { entries: [entry] } = await database.scan(range, { deadlineMs, limit: 1 });
   const prefix = key.slice(0, key.lastIndexOf("/") + 1);
   const name = parseItemName(key.slice(prefix.length));
   if (entry === undefined || name === undefined) return undefined;
   const { pausesMs } = openItem(entry).terms;
-  const until = version + heldMicros;
+  const until = await presentVersion(database, { deadlineMs }) + heldMicros;
   const id = itemName({ ...name, due: until + (pausesMs[name.tryCount - 1] ?? 0) * 1_000 });
   const { bytes, contentType } = entry;
   const result = await database.run({
@@ -143,7 +164,7 @@ export class QueueLine {
     while (this.#takers.length > 0) {
       this.#call = Promise.withResolvers();
       const asking = [...this.#takers];
-      const look = await this.#look();
+      const look = await this.#lookNow();
       if (look.items.length > 0) {
         await this.#give(look);
         continue;
@@ -157,6 +178,17 @@ export class QueueLine {
   #refuseAll(error: unknown): void {
     this.#isServing = false;
     for (const taker of this.#takers.splice(0)) taker.reject(error);
+  }
+
+  /** Looks at the queue, at a version that tells the time if something is due. Otherwise nothing is written for it. */
+  async #lookNow(): Promise<Look> {
+    const { clock, database } = this.#context;
+    const look = await this.#look();
+    const { items, version, nextDue = Infinity } = look;
+    const validUntil = items.length > 0 ? version + ageMicrosMax : nextDue;
+    if (database.versionNow < validUntil) return look;
+    await moveOn(database, version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault });
+    return await this.#look();
   }
 
   /** Reads the items that are due, as many as there are workers. */
@@ -245,7 +277,7 @@ export class QueueLine {
   }
 
   /** Waits until something may be due, or another worker comes. */
-  async #news({ version, nextDue }: Look): Promise<void> {
+  async #news({ version, nextDue = Infinity }: Look): Promise<void> {
     const { clock, database } = this.#context;
     await database.reach(version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault });
     const watch = database.watch({
@@ -255,14 +287,27 @@ export class QueueLine {
       progressMs: 2 * waitMsMax,
       owner: "queue",
     });
-    const timer = nextDue === undefined
-      ? undefined
-      : clock.setTimer((nextDue - version) / 1_000 + 1, this.#call.resolve);
+    const dueMs = Math.max((nextDue - database.versionNow) / 1_000 + 1, dueMsMin);
+    const timer = clock.setTimer(Math.min(dueMs, wholeMs), this.#call.resolve);
     try {
       await Promise.race([this.#call.promise, watch.next()]);
     } finally {
-      timer?.cancel();
+      timer.cancel();
       watch.close();
     }
+  }
+}
+
+/** Has reads follow the leader's time again, if they stand still at a version. */
+async function moveOn(
+  database: Database,
+  version: number,
+  options: { readonly deadlineMs: number },
+): Promise<void> {
+  try {
+    await database.reach(version + 1, options);
+  } catch (error) {
+    // Then it is the leader's time already.
+    if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
   }
 }

@@ -42,6 +42,10 @@ export class MergedReplica implements ReplicaView {
     return closed;
   }
 
+  get versionNow(): number {
+    return this.#replicas[0].versionNow;
+  }
+
   get watermark(): number {
     return Math.max(...this.#replicas.map(({ watermark }) => watermark));
   }

@@ -36,6 +36,11 @@ export type { Check } from "./commands/transaction.ts";
 export interface Database {
   /** The versions that a restore has given up, if there was one. All calls refuse them. */
   readonly abandoned: AbandonedSpan | undefined;
+  /**
+   * The time as versions have it, by this node; on a standby, that of its data. The version of a read is no clock: it
+   * may stand still while nobody writes.
+   */
+  readonly versionNow: number;
   /** Reads one key. */
   get(key: string, options: ReadOptions): Promise<GetResult>;
   /**

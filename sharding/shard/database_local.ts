@@ -105,6 +105,11 @@ export class LocalDatabase implements Database {
     return this.#replica.abandoned;
   }
 
+  get versionNow(): number {
+    const replica = this.#replica;
+    return replica.isFollowing ? replica.closedVersion : replica.versionNow;
+  }
+
   get(key: string, options: ReadOptions): Promise<GetResult> {
     return this.#attempt(
       options,

@@ -15,6 +15,8 @@ export interface ReplicaView {
   readonly store: ReadStore;
   /** Nothing changes at or below it any more. */
   readonly closedVersion: number;
+  /** The time as versions have it, on this node. */
+  readonly versionNow: number;
   /** The oldest version that may be read if no rule says otherwise. */
   readonly watermark: number;
   /** Retention of keys without a rule, in microseconds of versions. */

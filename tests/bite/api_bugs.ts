@@ -80,4 +80,25 @@ export const apiBugs: readonly PlantedBug[] = [
     replace: "return operationCodes[op] > 99;",
     tests: ["tests/sharding/node/node_test.ts"],
   },
+  {
+    name: "a queue takes the version of an idle database for the time",
+    file: "server/routes/queue_line.ts",
+    find: "await this.#lookNow()",
+    replace: "await this.#look()",
+    tests: line,
+  },
+  {
+    name: "a delay counts from the last write",
+    file: "server/routes/queue_line.ts",
+    find: "database.versionNow - version <= ageMicrosMax",
+    replace: "version >= 0",
+    tests: line,
+  },
+  {
+    name: "the terms of an item may name a key that cannot be",
+    file: "server/routes/queue_item.ts",
+    find: "keys.every(isKey)",
+    replace: "true",
+    tests: line,
+  },
 ];

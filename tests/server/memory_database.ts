@@ -201,6 +201,10 @@ export class MemoryDatabase implements Database {
     return hold;
   }
 
+  get versionNow(): number {
+    return this.#clock.wallMicros();
+  }
+
   fresh(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<number> {
     return this.#attempt(options, () => this.#readVersion(options));
   }

@@ -30,3 +30,17 @@ Deno.test("openItem() undoes withTerms(), and takes other bytes as they are", ()
   }
   deepEqual(openItem(value).terms.pausesMs, [100, 1_000, 5_000, 30_000, 60_000]);
 });
+
+Deno.test("openItem() takes no terms that cannot be kept", () => {
+  const value = { bytes: new Uint8Array(65_536), contentType: "image/png" };
+  const terms = { pausesMs: [5], undelivered: ["k"] };
+  const changes: object[] = [
+    ...[null, "1", [0.5], [-1], [1e30], ["1"], Array(99).fill(1)].map((pausesMs) => ({ pausesMs })),
+    ...["", "k".repeat(2_049)].map((key) => ({ undelivered: [key] })),
+  ];
+  const items = changes.map((change) => withTerms(value, { ...terms, ...change }));
+  items.push(withTerms({ ...value, contentType: "a\nb" }, terms));
+  for (const item of items) equal(openItem(item).value.contentType, item.contentType);
+  const many = withTerms(value, { ...terms, undelivered: Array(500).fill("k") });
+  deepEqual(openItem(many), { value, terms: { ...terms, undelivered: [] } });
+});

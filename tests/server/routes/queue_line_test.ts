@@ -3,10 +3,12 @@
  *
  * @module
  */
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { buildApp } from "../../../server/app.ts";
 import { RequestServer } from "../../../server/middleware/serve.ts";
-import { harness, problem } from "../harness.ts";
+import { hourMicros, TestNode } from "../../sharding/test_node.ts";
+import { type Harness, harness, problem } from "../harness.ts";
+import { ManualClock } from "../manual_clock.ts";
 import { itemName, newSerial, withTerms } from "../../../server/routes/queue_item.ts";
 import { add, end, settled, take } from "../queue_client.ts";
 
@@ -145,4 +147,73 @@ Deno.test("an item with terms of its own goes to its keys after its last try", a
     ["lost/1", "bad"],
     ["lost/2", "bad"],
   ]);
+});
+
+/** Returns an application over a real database, whose versions stand still while nobody writes. */
+function harnessOver({ database, clock }: TestNode): Harness {
+  const h = harness();
+  // No deadline passes, however slow the machine is.
+  const ahead = new ManualClock();
+  ahead.advance(clock.monotonicMs() + 24 * hourMicros / 1_000);
+  const server = new RequestServer({ ...h.server.context, database, clock: ahead });
+  const app = buildApp(server.context, server);
+  const send: Harness["send"] = async (method, path, init) =>
+    await app.fetch(new Request(`http://127.0.0.1${path}`, { ...init, method }));
+  return { ...h, send };
+}
+
+Deno.test("a worker has all of its time, though nobody has written for long", async () => {
+  await using node = await TestNode.open();
+  const h = harnessOver(node);
+  await add(h, "a");
+  node.clock.pass(hourMicros);
+  const item = await take(h, "?for=30m");
+  equal(await take(h), undefined);
+  node.clock.pass(hourMicros / 3);
+  equal((await h.send("PUT", `/v1/queue/jobs/${item?.id}?for=15m`)).status, 200);
+  equal(await take(h), undefined);
+});
+
+Deno.test("a delay counts from now, though nobody has written for long", async () => {
+  await using node = await TestNode.open();
+  const h = harnessOver(node);
+  await add(h, "a", "?delay=30m");
+  equal(await take(h), undefined);
+});
+
+Deno.test("an item gets due while nobody writes", async () => {
+  await using node = await TestNode.open();
+  const h = harnessOver(node);
+  await add(h, "a");
+  await take(h, "?for=30m");
+  node.clock.pass(hourMicros);
+  equal((await take(h))?.tries, 2);
+});
+
+Deno.test("the longest delay sets no timer that the host would fire at once", async () => {
+  const h = harness();
+  const delaysMs: number[] = [];
+  const setTimer = h.clock.setTimer.bind(h.clock);
+  h.clock.setTimer = (delayMs, fire) => {
+    delaysMs.push(delayMs);
+    return setTimer(delayMs, fire);
+  };
+  await add(h, "a", "?delay=30d");
+  const waiting = take(h, "?wait=1s");
+  await settled();
+  h.clock.advance(2_000);
+  equal(await waiting, undefined);
+  ok(Math.max(...delaysMs) < 2 ** 31);
+});
+
+Deno.test("an item with made-up terms neither ends the node nor blocks its queue", async () => {
+  await using node = await TestNode.open();
+  const h = harnessOver(node);
+  const value = { bytes: Uint8Array.of(1), contentType: "text/plain" };
+  const { bytes, contentType } = withTerms(value, { pausesMs: [], undelivered: [""] });
+  await add(h, new TextDecoder().decode(bytes), "", { "content-type": contentType });
+  await take(h, "?for=30m");
+  await node.passAnHour();
+  const { status } = await h.send("POST", "/v1/queue/jobs/take");
+  deepEqual([status, h.fatal], [200, []]);
 });
