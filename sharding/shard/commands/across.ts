@@ -201,6 +201,7 @@ function lockedKeys(
   commit: Commit,
 ): LockedKey[] {
   const keys = new Map<string, LockedKey>();
+  const read = new Set(reads);
   for (const key of [...reads, ...writes]) keys.set(key, { key, kind: LockKind.read });
   for (const [key, envelope] of effects) {
     if (envelope === undefined) {
@@ -208,7 +209,8 @@ function lockedKeys(
       continue;
     }
     const due = valueExpiry(envelope, 0, envelope.length);
-    const before = due === Infinity ? undefined : commit.get(key)?.bytes;
+    // Only a value that was read can pass its expiry on, and only then does the commit come before it.
+    const before = due !== Infinity && read.has(key) ? commit.get(key)?.bytes : undefined;
     const isKept = before !== undefined && valueExpiry(before, 0, before.length) === due;
     const kind = due === Infinity || isKept ? LockKind.set : LockKind.setForTime;
     keys.set(key, { key, kind, envelope });
