@@ -184,6 +184,12 @@ export class Locks {
     return this.#isUnread || (this.#attempts.size > 0 && this.#isWritten(key, ""));
   }
 
+  /** Returns the version above which an attempt may write a key; `Infinity` if none is known to. */
+  writtenAbove(key: string): number {
+    const writer = this.#holders.get(key)?.find((held) => held.keys.get(key) !== LockKind.read);
+    return writer?.version ?? Infinity;
+  }
+
   /** Resolves once an attempt has ended, or `tell` was called. */
   whenChanged(): Promise<void> {
     return new Promise((resolve) => this.#waiting.push(resolve));

@@ -57,7 +57,7 @@ export interface GateGroup {
 export interface ReadGateConfig {
   readonly replica:
     & Pick<Replica, "closedVersion" | "newestVersion" | "appliedIndex" | "marked">
-    & { readonly locks: Pick<Locks, "isWritten"> };
+    & { readonly locks: Pick<Locks, "isWritten" | "writtenAbove"> };
   readonly group: GateGroup;
   readonly leader: Pick<Leader, "readIndex" | "isClear" | "clear">;
   readonly calls: Pick<GroupCalls, "retry">;
@@ -213,8 +213,12 @@ export class ReadGate {
       { deadlineMs, effect: "read" },
     );
     const { replica } = this.#config;
-    // A transaction that holds the key by now has not committed before the read came.
-    const versionNow = () => key === undefined ? replica.closedVersion : replica.newestVersion;
+    // A transaction that holds the key by now has not committed before the read came. But it may have by now,
+    // below the newest version: a watch from there would miss it.
+    const versionNow = () =>
+      key === undefined
+        ? replica.closedVersion
+        : Math.min(replica.newestVersion, replica.locks.writtenAbove(key));
     if (versionNow() < sessionVersion) await this.reach(sessionVersion, { deadlineMs });
     return versionNow();
   }

@@ -18,7 +18,7 @@ class Fixture {
   /** Keys with writes on their way to this leader, and those that reads have waited for. */
   readonly written = new Set<string>();
   readonly cleared: (readonly string[] | undefined)[] = [];
-  /** Keys that transactions hold here to write them. */
+  /** Keys that transactions hold here to write them, since version 150. */
   readonly locked = new Set<string>();
   confirmCount = 0;
   readonly replica = {
@@ -28,7 +28,10 @@ class Fixture {
     get newestVersion() {
       return Math.max(this.closedVersion, this.lastVersion);
     },
-    locks: { isWritten: (key: string) => this.locked.has(key) },
+    locks: {
+      isWritten: (key: string) => this.locked.has(key),
+      writtenAbove: (key: string) => this.locked.has(key) ? 150 : Infinity,
+    },
     appliedIndex: 10,
     marked: (mark: number, index: number) => {
       equal(index <= this.replica.appliedIndex, true);
@@ -379,4 +382,15 @@ Deno.test("Among several shards, ReadGate.reach() asks the oracle whether a vers
   equal(fixture.drawnCount, 1);
   await rejects(fixture.gate.reach(200, fixture.soon), { code: "version_to_come" });
   deepEqual(fixture.asked, [130, 139]);
+});
+
+Deno.test("Among several shards, ReadGate reads a key below the commit of a transaction that has locked it meanwhile", async () => {
+  const fixture = new Fixture({ isOneOfMany: true });
+  const { gate, soon } = fixture;
+  const versions = Promise.all([gate.version(soon, "a"), gate.version(soon, "b")]);
+  await settle();
+  fixture.locked.add("a");
+  fixture.replica.lastVersion = 160;
+  fixture.apply(14);
+  deepEqual(await versions, [150, 160]);
 });

@@ -88,6 +88,7 @@ Deno.test("A prepared part holds its keys until it is settled, at the version of
   shard.ahead();
   shard.run(putText("c", "other"));
   equal(shard.replica.closedVersion, prepared - 1);
+  deepEqual(["b", "c"].map((key) => shard.replica.locks.writtenAbove(key)), [prepared, Infinity]);
   equal(shard.text("b"), "old");
   const payload = shard.seal(putText("b", "x"));
   equal(shard.replica.apply({ index: ++shard.index, term: 1, payload })[0].outcome, "blocked");
@@ -276,4 +277,16 @@ Deno.test("A failed check in another shard is the answer of the whole, under its
   equal(outcome, "decided");
   deepEqual(decided, { isOwn: true, result: { outcome: "check_failed", failedChecks: [1] } });
   equal(home.text("a"), undefined);
+});
+
+Deno.test("A new time to live counts from the commit, also if it happens to end with the old one", () => {
+  const shard = new Shard();
+  shard.run({ kind: "put", key: "b", value: text("old", 2_000) });
+  const ttlMicros = shard.replica.lastVersion + 2_000 - shard.ahead();
+  const mutations = [{ op: "set", key: "b", value: text("new", ttlMicros) }] as const;
+  shard.step(prepareOf("one", partOf(cut({ mutations }), 1)));
+  const version = shard.ahead(5_000);
+  shard.ahead();
+  shard.step(settleOf("one", version));
+  deepEqual([shard.text("b", version), shard.text("b", version + ttlMicros)], ["new", undefined]);
 });
