@@ -61,14 +61,20 @@ function scrambled(word: number): number {
 export function partitionKeyOf(key: string, rule: PartitionRule): string {
   switch (rule.kind) {
     case "whole":
-      return withoutStamp(key);
+      return withoutStamps(key);
     case "tag":
-      return tagOf(key) ?? withoutStamp(key);
+      return tagOf(key) ?? withoutStamps(key);
     case "segments": {
       const end = segmentsEnd(key, rule.count);
-      return end === undefined ? withoutStamp(key) : key.slice(0, end);
+      return end === undefined ? withoutStamps(key) : key.slice(0, end);
     }
   }
+}
+
+/** Returns a key without all versionstamps at its end: one more must not move it to another shard. */
+function withoutStamps(key: string): string {
+  const start = withoutStamp(key);
+  return start === key ? key : withoutStamps(start);
 }
 
 function tagOf(text: string): string | undefined {
