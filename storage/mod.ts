@@ -100,7 +100,14 @@ export {
 } from "./key_space.ts";
 export { BlockCache } from "./lsm/block_cache.ts";
 export { MemoryBudget } from "./memory_budget.ts";
-export { horizonOf, horizonOver, nextWatermark, noHorizons, ruleOf } from "./mvcc/retention.ts";
+export {
+  horizonOf,
+  horizonOver,
+  largestHorizon,
+  nextWatermark,
+  noHorizons,
+  ruleOf,
+} from "./mvcc/retention.ts";
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export {
   VersionClock,

@@ -16,6 +16,7 @@ import type { Clock } from "../../storage/env/mod.ts";
 import type { AppliedChange } from "../shard/commit.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
+import { valueExpiry } from "../shard/value.ts";
 import type { HubEntry, WatchHub } from "../shard/watch/hub.ts";
 
 /** A change, and the shard that has applied it. */
@@ -47,7 +48,6 @@ export class ChangeFeed {
   #position: number;
   #waiting: ShardChange[] = [];
   #waitingSizeBytes = 0;
-  #earliestDue = Infinity;
   /** The newest version that a shard has applied. */
   #newest: number;
   /** Up to this version, changes may be missing here. */
@@ -89,10 +89,9 @@ export class ChangeFeed {
 
   /** Takes the changes of an entry that a shard has applied. Keeps copies of their values. */
   applied(
-    { changes, earliestDue }: HubEntry,
+    { changes }: HubEntry,
     { shard, lastVersion }: { readonly shard: number; readonly lastVersion: number },
   ): void {
-    this.#earliestDue = Math.min(this.#earliestDue, earliestDue);
     this.#newest = Math.max(this.#newest, lastVersion);
     // Nobody has asked for the changes.
     if (this.#hub?.isWatched !== true) this.#missedVersion = this.#newest;
@@ -144,8 +143,8 @@ export class ChangeFeed {
     for (const change of changes) this.#waitingSizeBytes -= sizeOf(change);
     // Who reads the trees finds the parts of a transaction in the order of the shards, too.
     changes.sort((left, right) => left.version - right.version || left.shard - right.shard);
-    const earliestDue = this.#earliestDue;
-    this.#earliestDue = Infinity;
+    // An expiry is told with its value. Told sooner, it is forgotten at the next look at the index, which lacks it.
+    const earliestDue = changes.reduce((due, change) => Math.min(due, dueOf(change)), Infinity);
     this.#hub?.applied({ changes, earliestDue });
   }
 
@@ -167,4 +166,8 @@ export class ChangeFeed {
 
 function sizeOf({ key, envelope }: AppliedChange): number {
   return changeSizeBytes + key.length + (envelope?.length ?? 0);
+}
+
+function dueOf({ envelope }: AppliedChange): number {
+  return envelope === undefined ? Infinity : valueExpiry(envelope, 0, envelope.length);
 }

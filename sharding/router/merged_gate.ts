@@ -5,7 +5,7 @@
  * | ------------------------- | ------------------------------------------------------------------------ |
  * | of one key, or one shard  | that of the shard's own gate                                             |
  * | `linearizable`, `bounded` | one of the oracle, once all shards have closed it here                   |
- * | `eventual`                | the newest that all shards have closed here                              |
+ * | `eventual`                | the newest that all shards have closed here, if all still keep it        |
  *
  * Reads that come in the same turn share a version.
  *
@@ -14,6 +14,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
+import { largestHorizon } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { checkDeadline } from "../shard/failures.ts";
 import type { ShardMap } from "../shard/partition.ts";
@@ -26,7 +27,7 @@ export interface MergedGateConfig {
   /** Those of the shards, in order. */
   readonly gates: readonly Pick<ReadGate, "version" | "versionNow" | "reach">[];
   /** All shards on this node. */
-  readonly replica: Pick<ReplicaView, "closedVersion" | "watermark">;
+  readonly replica: Pick<ReplicaView, "closedVersion" | "watermark" | "horizons">;
   readonly oracle: VersionGiver;
   readonly clock: Clock;
 }
@@ -57,8 +58,9 @@ export class MergedGate {
     const only = key === undefined ? range && map.onlyShardOf(range) : map.shardOf(key);
     if (only !== undefined) return gates[only].version(options, key);
     const { closedVersion } = replica;
+    // An idle shard closes versions late: the horizons of a busy one may have passed them.
     const isHere = freshness?.kind === "eventual" &&
-      closedVersion >= (freshness.sessionVersion ?? 0);
+      closedVersion >= Math.max(freshness.sessionVersion ?? 0, largestHorizon(replica.horizons));
     return isHere ? closedVersion : this.#shared(options);
   }
 

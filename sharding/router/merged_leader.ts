@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { ShardError } from "../errors.ts";
 import type { CommandResult } from "../shard/database.ts";
 import { firstKey, hasKeys } from "../shard/footprint.ts";
 import type { Leader, Offer } from "../shard/leader.ts";
@@ -36,7 +37,12 @@ export class MergedLeader {
   ): Promise<CommandResult> {
     let answer: CommandResult | undefined;
     for (const leader of this.#leaders) {
-      const result = await leader.run(offer, options);
+      const result = await leader.run(offer, options).catch((cause) => {
+        if (answer === undefined || !(cause instanceof ShardError)) throw cause;
+        const message =
+          "Cannot finish: some shards have applied it, and others may not; send it again";
+        throw new ShardError("outcome_unknown", message, { cause });
+      });
       if (result.outcome !== "committed") return result;
       const hasMore = answer?.outcome === "committed" && answer.deletedCount >= result.deletedCount;
       if (!hasMore) answer = result;

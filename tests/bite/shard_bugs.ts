@@ -73,8 +73,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     name: "a get goes by the closed version once a transaction holds its key",
     file: "sharding/shard/read_gate.ts",
-    find: "() => key === undefined ? replica.closedVersion : replica.newestVersion;",
-    replace: "() => this.#versionOf(key);",
+    find: "Math.min(replica.newestVersion, replica.locks.writtenAbove(key))",
+    replace: "this.#versionOf(key)",
     tests: ["tests/sharding/shard/read_gate_test.ts"],
   },
   {
@@ -229,5 +229,40 @@ export const shardBugs: readonly PlantedBug[] = [
     name: "locks keep a part of the entry that they came in",
     find: "const requestId = attempt.requestId.slice();",
     replace: "const { requestId } = attempt;",
+  },
+  {
+    name: "a second versionstamp moves a key to another shard",
+    file: "sharding/shard/partition.ts",
+    find: "withoutStamps(start)",
+    replace: "start",
+    tests: ["tests/sharding/router/router_test.ts"],
+  },
+  {
+    name: "a new expiry that equals the old one is taken for kept",
+    file: "sharding/shard/commands/across.ts",
+    find: " && read.has(key)",
+    replace: "",
+    tests: ["tests/sharding/shard/commands/across_test.ts"],
+  },
+  {
+    name: "an eventual read of all shards looks below a horizon",
+    file: "sharding/router/merged_gate.ts",
+    find: "largestHorizon(replica.horizons)",
+    replace: "0",
+    tests: ["tests/sharding/router/router_test.ts"],
+  },
+  {
+    name: "a key is read above the commit of the transaction that holds it",
+    file: "sharding/shard/read_gate.ts",
+    find: "replica.locks.writtenAbove(key)",
+    replace: "Infinity",
+    tests: ["tests/sharding/shard/read_gate_test.ts"],
+  },
+  {
+    name: "watches over shards get a value without its expiry",
+    file: "sharding/router/change_feed.ts",
+    find: "Math.min(due, dueOf(change))",
+    replace: "due",
+    tests: ["tests/sharding/router/router_test.ts"],
   },
 ];

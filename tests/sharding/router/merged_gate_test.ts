@@ -2,6 +2,7 @@ import { deepEqual, equal, rejects } from "node:assert/strict";
 import { MergedGate } from "../../../sharding/router/merged_gate.ts";
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { noHorizons } from "../../../storage/mod.ts";
 import { ManualClock } from "../../server/manual_clock.ts";
 
 function open() {
@@ -23,6 +24,7 @@ function open() {
   const oracle = { known: 40, draw: () => Promise.resolve(++oracle.known) };
   const replica = {
     watermark: 0,
+    horizons: noHorizons,
     get closedVersion() {
       return Math.min(...closed);
     },

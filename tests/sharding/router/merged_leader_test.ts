@@ -1,4 +1,5 @@
-import { deepEqual } from "node:assert/strict";
+import { deepEqual, rejects } from "node:assert/strict";
+import { ShardError } from "../../../sharding/errors.ts";
 import { MergedLeader } from "../../../sharding/router/merged_leader.ts";
 import { footprint } from "../../../sharding/shard/command.ts";
 import type { Command, CommandResult } from "../../../sharding/shard/database.ts";
@@ -8,12 +9,13 @@ import { putText, transaction } from "../entry_building.ts";
 
 const map = new ShardMap(3, { kind: "tag" });
 
-/** Returns the shards whose leaders were asked. */
+/** Returns the shards whose leaders were asked. One with a count below 0 has no leader. */
 async function askedFor(command: Command, deletedCounts = [0, 0, 0]) {
   const asked: number[] = [];
   const leaders = deletedCounts.map((deletedCount, shard) => ({
     run: (): Promise<CommandResult> => {
       asked.push(shard);
+      if (deletedCount < 0) return Promise.reject(new ShardError("no_leader", "planted"));
       return Promise.resolve({ outcome: "committed", version: shard, deletedCount, reads: [] });
     },
   }));
@@ -49,4 +51,10 @@ Deno.test("MergedLeader has all shards run what is not about keys", async () => 
   );
   deepEqual(asked, [0, 1, 2]);
   deepEqual(result.outcome === "committed" && result.deletedCount, 1);
+});
+
+Deno.test("MergedLeader does not say that nothing was applied once a shard has a rule", async () => {
+  const command = { kind: "retention", prefix: "a", rule: undefined } as const;
+  await rejects(askedFor(command, [-1, 0, 0]), { code: "no_leader" });
+  await rejects(askedFor(command, [0, -1, 0]), { code: "outcome_unknown" });
 });

@@ -7,6 +7,7 @@ import type {
   Watch,
   WatchEvent,
 } from "../../../sharding/shard/database.ts";
+import { stampedKey } from "../../../sharding/shard/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/partition.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { TestCluster } from "../test_cluster.ts";
@@ -351,4 +352,56 @@ Deno.test("Retention rules hold in all shards, and are shown once", async () => 
   const gone = await node.run({ kind: "retention", prefix: "key", rule: undefined });
   equal(gone.outcome === "committed" && gone.deletedCount, 1);
   deepEqual(node.database.retention().rules, []);
+});
+
+Deno.test("Router finds a stamped key that has another versionstamp before its own", async () => {
+  await using node = await TestNode.open({}, { shardCount });
+  for (const start of keys.slice(0, 8)) {
+    const key = stampedKey(start, 7);
+    const mutations = [{ op: "set_stamped", key, value: text("reply") }] as const;
+    const version = await committed(node, transaction({ mutations }));
+    equal(await node.text(stampedKey(key, version)), "reply");
+  }
+});
+
+Deno.test("Router answers an eventual read though a horizon has passed what an idle shard has closed", async () => {
+  const options = { retentionMs: 0, upkeepMs: 3_600_000 };
+  await using node = await TestNode.open(options, { shardCount });
+  await node.database.count({}, node.soon);
+  for (const value of ["1", "2"]) {
+    await node.run(putText(keys[0], value));
+    node.clock.pass(5_000_000);
+  }
+  const freshness = { kind: "eventual" } as const;
+  equal((await node.database.count({}, { ...node.soon, freshness })).count, 1);
+});
+
+Deno.test("A watch hears of the expiry of a value that came while another shard was behind", async () => {
+  await using node = await TestNode.open({}, { shardCount });
+  const [one, other] = keysApart(2);
+  await node.database.fresh(node.soon);
+  const watch = node.database.watch({
+    range: {},
+    withPrevious: false,
+    progressMs: 60_000,
+    owner: "",
+  });
+  const kinds: string[] = [];
+  const hear = async (version: number) => {
+    for (;;) {
+      const batch = await watch.next();
+      ok(batch !== undefined && batch.kind !== "reset");
+      if (batch.kind !== "events") continue;
+      kinds.push(...batch.events.map(({ kind }) => kind));
+      if (batch.events.some((event) => event.version === version)) return;
+    }
+  };
+  const value = { ...text("brief"), ttlMicros: 600_000_000 };
+  for (const key of [one, other]) {
+    await hear(await committed(node, { kind: "put", key, value }));
+    await node.passAnHour();
+  }
+  await hear(await committed(node, putText(one, "last")));
+  watch.close();
+  deepEqual(kinds, ["set", "expire", "set", "expire", "set"]);
 });
