@@ -26,9 +26,13 @@ export const archiveTasks = ["verify", "expire", "keep", "check"] as const;
 /** One of {@linkcode archiveTasks}. */
 export type ArchiveTask = typeof archiveTasks[number];
 
-const pastName = textField(
+/** It becomes a path in the store, so no part of it is `.` or `..`. */
+const pastPattern = /^\.*[\w-][\w.-]*(?:\/kept\/\w[\w.-]*)?$/;
+
+/** The name of a past, or of a moment that is kept in it. */
+export const pastName = textField(
   "a past of the archive, as `ankylo backup` names it",
-  (given) => given === "" ? undefined : given,
+  (given) => pastPattern.test(given) ? given : undefined,
 );
 
 /** Parameters of the work. */

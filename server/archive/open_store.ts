@@ -23,6 +23,7 @@ import {
   SealedStore,
 } from "../../sharding/mod.ts";
 import { DenoDisk, SeededRandom, SystemClock } from "../../storage/env/mod.ts";
+import { withoutSecrets } from "../config/values.ts";
 
 /** The means to open a store. */
 export interface StoreAccess {
@@ -75,9 +76,17 @@ function openFolder(url: string, { directory = "." }: StoreAccess): Opened {
   if (path.startsWith("//")) {
     throw refused(url, `a folder has no host: write file:///${path.slice(2)} or file:FOLDER`);
   }
-  const { root, past } = splitPast(resolve(directory, decodeURIComponent(path)));
+  const { root, past } = splitPast(resolve(directory, decodedPath(url, path)));
   const options = { writer: crypto.randomUUID().slice(0, 8), clock: new SystemClock() };
   return { store: new FolderStore(new DenoDisk(), root, options), target: `file://${root}`, past };
+}
+
+function decodedPath(url: string, path: string): string {
+  try {
+    return decodeURIComponent(path);
+  } catch {
+    throw refused(url, "write %25 for a percent sign");
+  }
 }
 
 function openBucket(url: string, { environment }: StoreAccess): Opened {
@@ -97,12 +106,16 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
   if (unknown !== undefined) throw refused(url, `${unknown} is not a parameter of a store`);
   const region = searchParams.get("region") ?? environment("AWS_REGION") ??
     environment("AWS_DEFAULT_REGION") ?? "us-east-1";
+  // It becomes a part of a host name.
+  if (!/^[\w-]*$/.test(region)) throw refused(url, "a region has letters, digits and dashes");
   const given = searchParams.get("endpoint") ?? environment("AWS_ENDPOINT_URL_S3") ??
     environment("AWS_ENDPOINT_URL");
   const endpoint = given === undefined ? undefined : URL.parse(given);
   if (endpoint === null || (endpoint !== undefined && !/^https?:$/.test(endpoint.protocol))) {
     throw refused(url, "an endpoint begins with https:// or http://");
   }
+  // A standby shows its URL to clients.
+  if (endpoint?.username || endpoint?.password) throw refused(url, "an endpoint has no secrets");
   const store = new S3Store({
     endpoint: endpoint?.origin ?? `https://s3.${region}.amazonaws.com`,
     region,
@@ -163,7 +176,6 @@ function readKeys(path: string): Uint8Array[] {
 }
 
 function refused(url: string, advice: string): ArchiveError {
-  // The rest of a URL may hold a secret.
-  const shown = url.replace(/\/\/[^/@]*@/, "//").replace(/\?.*$/, "");
+  const shown = withoutSecrets(url);
   return new ArchiveError("invalid_archive", `Cannot open the archive ${shown}: ${advice}`);
 }

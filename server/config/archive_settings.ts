@@ -9,7 +9,7 @@
 import { Cron } from "croner";
 import type { BackupSchedule, NextTime } from "../../sharding/mod.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
-import { parseDuration } from "./values.ts";
+import { parseDuration, withoutSecrets } from "./values.ts";
 
 /** An archive that the node is to work for. */
 export interface ArchiveSetup {
@@ -94,6 +94,8 @@ function nextTimeOf(expression: string): NextTime {
 }
 
 function refuse(config: ServerConfig, name: string, why: string): ConfigError {
-  const message = `Cannot use ${name}=${config.word(name)} (${config.source(name)}): ${why}`;
+  const given = config.word(name);
+  const shown = name === "archive" ? given.split(",").map(withoutSecrets).join(",") : given;
+  const message = `Cannot use ${name}=${shown} (${config.source(name)}): ${why}`;
   return new ConfigError("invalid_config", message);
 }

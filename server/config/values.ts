@@ -95,3 +95,8 @@ export function isLoopback(host: string): boolean {
   if (lower === "localhost" || lower === "::1") return true;
   return /^127\.\d{1,3}\.\d{1,3}\.\d{1,3}$/.test(lower);
 }
+
+/** Returns a URL for a message, without user and parameters. A secret of AWS may have slashes. */
+export function withoutSecrets(url: string): string {
+  return url.replace(/\/\/[^/?][^?]*@/, "//").replace(/\?.*/s, "");
+}

@@ -4,6 +4,7 @@
  * @module
  */
 import { type Standby, type StandbyView, versionMax } from "../../sharding/mod.ts";
+import { pastName } from "../archive/archive_tasks.ts";
 import { RequestError, withTimes } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
@@ -12,7 +13,7 @@ import { described, durationSchema, nullable, objectSchema, time } from "../wire
 import { durationText, timeText } from "../wire/times.ts";
 import { type Jobs, jobSchema } from "./jobs.ts";
 
-const restoreFields = { from: required(text), past: text, to: moment };
+const restoreFields = { from: required(text), past: pastName, to: moment };
 
 /** Time for which an order may wait for the archive. */
 const orderMsMax = 60_000;

@@ -34,6 +34,7 @@ const wrong: readonly (readonly [Record<string, unknown>, RegExp])[] = [
     /^Cannot use archive=\/backup \(flag --archive\): it is file:\/\/\/FOLDER/,
   ],
   [{ archive: "ftp://a/b" }, /it is file:\/\/\/FOLDER or s3:/],
+  [{ archive: "https://me:hidden@a/b?key=hidden" }, /^Cannot use archive=https:\/\/a\/b \(/],
   [{ backupFull: "weekly" }, /^Cannot use backupFull=weekly .*: weekly is not a time such as/],
   [{ archive: "file:///a?drill=1+2" }, /^Cannot use archive=.*: 1 2 is not a time such as/],
   [{ archive: "file:///a?keep_full=0" }, /^Cannot use archive=.*: keep_full=0 is not a number/],

@@ -101,3 +101,18 @@ for (
     deepEqual((await (await h.send("GET", pointsPath)).json()).points, []);
   });
 }
+
+Deno.test("A past cannot name a folder outside the archive", async () => {
+  const h = harness({}, idleNode({ archives: await smallArchives() }));
+  for (const past of ["..", ".", "../data", "a/../..", "/etc", "a/kept/..", "a/log", "a%5C.."]) {
+    for (const name of ["past", "drop_past"]) {
+      const answer = await h.send("POST", `/v1/admin/backups?type=expire&${name}=${past}`);
+      equal((await problem(answer, 400, "invalid_request")).parameter, name);
+    }
+    await problem(
+      await h.post("/v1/admin/standby", { from: "file:b", past }),
+      400,
+      "invalid_request",
+    );
+  }
+});
