@@ -38,6 +38,9 @@ const inFlightCountMax = 1_024;
  */
 const inFlightSizeBytesMax = 16_777_216;
 
+/** Size that a touch counts as. It writes a value again, whose size is not known here. */
+const touchSizeBytes = 262_144;
+
 /** Number of keys that are read before other work gets its turn. */
 const readCountPerTurn = 256;
 
@@ -166,7 +169,11 @@ async function runInOrder(
   let sizeBytesInFlight = 0;
   for (const index of indexes) {
     const operation = operations[index];
-    const sizeBytes = operation.op === "set" ? operation.value.bytes.length : 0;
+    const sizeBytes = operation.op === "set"
+      ? operation.value.bytes.length
+      : operation.op === "touch"
+      ? touchSizeBytes
+      : 0;
     while (
       pending.length - oldest >= inFlightCountMax ||
       (pending.length > oldest && sizeBytesInFlight + sizeBytes > inFlightSizeBytesMax)

@@ -50,6 +50,8 @@ const tagUnsigned = 0x55;
 const tagDouble = 0x4e;
 const tagBigInt = 0x5a;
 const u64SizeBytes = 8;
+/** Larger values are not read as numbers: every replica would take seconds for the sums of one commit. */
+const numberSizeBytesMax = 1_024;
 const u64Max = 2n ** 64n - 1n;
 
 /**
@@ -130,7 +132,7 @@ function readNumber({ bytes, contentType }: KvValue): KvNumber | undefined {
   if (contentType === contentTypeU64) {
     return bytes.length === u64SizeBytes ? { type: "KvU64", value: bigintOf(bytes) } : undefined;
   }
-  if (contentType !== contentTypeV8) return undefined;
+  if (contentType !== contentTypeV8 || bytes.length > numberSizeBytesMax) return undefined;
   try {
     const reader = new ByteReader(bytes);
     const isTagged = reader.u8() === formStart;

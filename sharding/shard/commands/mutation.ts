@@ -308,7 +308,6 @@ export function evaluateMutation(
       const { version, writer, buffers } = context;
       const contentType = valueContentType(current, 0, current.length);
       const expiry = expiryOf(version, mutation.ttlMicros);
-      buffers.forget(mutation.key);
       const parts = { current, added: noBytes, head: () => ({ contentType, expiry, writer }) };
       return { kind: "value", envelope: buffers.append(mutation.key, parts), number: 1 };
     }
@@ -355,7 +354,6 @@ function appended(
   const sizeBytes = current.length - valueBodyStart(current, 0, current.length) + added.length;
   if (sizeBytes > valueSizeBytesMax) return { kind: "value_too_large" };
   const ttlMicros = expiresAtOf(value, 0, value.length);
-  if (ttlMicros !== undefined) buffers.forget(key);
   const head = (): EnvelopeHead => ({
     // The content type stays: what is appended is bytes.
     contentType: valueContentType(current, 0, current.length),
@@ -378,8 +376,8 @@ export class AppendBuffers {
    * Returns an envelope with more bytes at its end, valid until the next append to the key.
    *
    * @param parts.current Not modified, unless it is the last envelope returned for the key: that one
-   * is extended in place.
-   * @param parts.head Returns the head of a new envelope.
+   * is changed in place.
+   * @param parts.head Returns the head that the envelope has from now on.
    */
   append(
     key: string,
@@ -388,21 +386,21 @@ export class AppendBuffers {
     const { current, added, head } = parts;
     const known = this.#buffers.get(key);
     let out = known?.out;
-    // Another mutation of the key came between: begin anew with the value that it left behind.
-    if (out === undefined || known?.view !== current) {
+    const newHead = new ByteWriter(64);
+    encodeHead(newHead, head());
+    const bodyStart = valueBodyStart(current, 0, current.length);
+    // Another mutation of the key came between, or the head has another size: begin anew.
+    if (out === undefined || known?.view !== current || newHead.length !== bodyStart) {
       out = new ByteWriter(current.length + added.length);
-      encodeHead(out, head());
-      out.bytes(current.subarray(valueBodyStart(current, 0, current.length)));
+      out.bytes(newHead.view());
+      out.bytes(current.subarray(bodyStart));
+    } else {
+      current.set(newHead.view());
     }
     out.bytes(added);
     const view = out.view();
     this.#buffers.set(key, { out, view });
     return view;
-  }
-
-  /** Makes the next append to a key begin anew. */
-  forget(key: string): void {
-    this.#buffers.delete(key);
   }
 }
 

@@ -328,3 +328,17 @@ Deno.test("LocalDatabase.batch() reads what it has where it may, without a leade
   const get = { op: "get", key: "a" } as const;
   deepEqual(shown(await database.batch([get], { ...cluster.soon, freshness })), ["1"]);
 });
+
+Deno.test("runBatch() has few touches wait at a time, since each writes a whole value", async () => {
+  const { target } = recorder();
+  let [waitingCount, waitingCountMax] = [0, 0];
+  const propose = (command: Command, given: WriteOptions) => {
+    waitingCountMax = Math.max(waitingCountMax, ++waitingCount);
+    return target.propose(command, given).finally(() => waitingCount--);
+  };
+  await runBatch(Array(200).fill({ op: "touch", key: "a", ttlMicros: 1 }), options, {
+    ...target,
+    propose,
+  });
+  equal(waitingCountMax, 64);
+});

@@ -125,3 +125,10 @@ Deno.test("changedNumber() takes no other bytes for a number", () => {
     changedNumber("sum", { operand, current, bounds: { lowest: operand.bytes } });
   }));
 });
+
+Deno.test("changedNumber() does not reckon with a bigint of more than 1 KiB", () => {
+  const sum = (before: bigint) =>
+    shown(changedNumber("sum", { operand: stored(1n), current: stored(before), bounds: {} }));
+  equal(sum(1n << 8_000n), (1n << 8_000n) + 1n);
+  equal(sum(1n << 8_192n), "unsupported value type");
+});

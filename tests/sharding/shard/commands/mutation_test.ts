@@ -234,3 +234,20 @@ Deno.test("evaluateMutation() touch gives a value another end and changes nothin
   equal(outcome.kind === "value" && outcome.number, 1);
   deepEqual(evaluate(touch, undefined, 1), { kind: "deleted", number: 0 });
 });
+
+Deno.test("evaluateMutation() does not copy the whole value for each new time to live", () => {
+  const buffers = new AppendBuffers();
+  const copies = new Set<ArrayBufferLike>();
+  let current = envelope("abc");
+  for (let ttlMicros = 1; ttlMicros <= 6; ttlMicros++) {
+    const mutation: Mutation<Uint8Array> = ttlMicros % 2 === 0
+      ? { op: "touch", key: "k", ttlMicros }
+      : { op: "append", key: "k", value: envelope("", "a/b", ttlMicros) };
+    const outcome = evaluate(mutation, current, 100, buffers);
+    equal(shown(outcome), "application/json: abc");
+    if (outcome.kind === "value") current = outcome.envelope;
+    equal(decodeValue(current, 0).expiresAt, 100 + ttlMicros);
+    copies.add(current.buffer);
+  }
+  equal(copies.size, 1);
+});
