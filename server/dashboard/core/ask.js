@@ -46,5 +46,8 @@ export async function ask(path, { method = "GET", body, contentType, onlyIf } = 
   return value;
 }
 
-/** A key as it stands in a path: `/` stays, and all else that a URL would bend is escaped. */
-export const keyPath = (key) => key.split("/").map(encodeURIComponent).join("/");
+/** A key as it stands in a path. `/` stays, unless a browser would fold `a/../b` into another key. */
+export function keyPath(key) {
+  const parts = key.split("/").map(encodeURIComponent);
+  return parts.join(parts.includes("..") || parts.includes(".") ? "%2F" : "/");
+}

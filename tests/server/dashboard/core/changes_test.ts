@@ -56,3 +56,10 @@ Deno.test("summarise() says in a few words what a version changed", () => {
     "+ a, + b, 1 more",
   ]);
 });
+
+Deno.test("summarise() takes a field with a name that every object inherits", () => {
+  equal(
+    summarise({ op: "set", value: {} }, { op: "set", value: { constructor: 1 } }),
+    "+ constructor",
+  );
+});
