@@ -7,12 +7,13 @@
  * @module
  */
 import {
-  type Database,
   type Freshness,
   type KeyRange,
   prefixRange,
   type StoredEntry,
 } from "../../sharding/mod.ts";
+import type { AppContext } from "../context.ts";
+import { timeSlices } from "../middleware/time_slice.ts";
 
 /** The part of a range that folders hide. */
 export interface FolderRequest {
@@ -42,13 +43,14 @@ const scanCountMax = 32;
 
 /** Reads the folders and keys of a range. Without `at` they may be of several versions. @throws {ShardError} */
 export async function readFolders(
-  database: Pick<Database, "scan">,
+  { clock, database }: Pick<AppContext, "clock" | "database">,
   { range, prefix, delimiter, limit, ...options }: FolderRequest,
 ): Promise<Folders> {
   const folders: string[] = [];
   const entries: StoredEntry[] = [];
   let { start } = range;
   let version = 0;
+  const pause = timeSlices(clock);
   for (;;) {
     const scan = { ...options, limit: scanCountMax, keysOnly: true };
     const page = await database.scan({ start, end: range.end }, scan);
@@ -69,5 +71,6 @@ export async function readFolders(
     start = folder === undefined ? last && `${last.key}\0` : prefixRange(folder).end;
     const isOver = start === undefined || (range.end !== undefined && start >= range.end);
     if (!page.hasMore || isOver) return { folders, entries, next: undefined, version };
+    await pause();
   }
 }

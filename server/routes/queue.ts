@@ -109,6 +109,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       problems: [...writeProblems, "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0 }) {
         const { path, tokenName: writer } = exchange;
+        exchange.admitAnswer();
         const line = lineOf(prefixOf(path.slice(pathPrefix.length, -takeEnding.length)));
         const { promise, resolve, reject } = Promise.withResolvers<TakenItem | undefined>();
         const heldMicros = holdMs * 1_000;

@@ -19,6 +19,13 @@ import {
   latin1Decode,
   MalformedBytesError,
 } from "../../storage/env/mod.ts";
+import { parseType } from "../wire/entries.ts";
+import {
+  keySizeBytesMax,
+  queuePauseCountMax,
+  queuePauseMsMax,
+  queueUndeliveredCountMax,
+} from "../wire/limits.ts";
 
 /** The parts of an item's name. */
 export interface ItemName {
@@ -70,7 +77,7 @@ export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): N
   return { bytes: out.copy(), contentType: itemType };
 }
 
-/** Returns the value of an item as it was put, and its terms. */
+/** Returns the value of an item as it was put, and its terms. Terms beyond the limits are plain bytes. */
 export function openItem(
   entry: Pick<StoredEntry, "bytes" | "contentType">,
 ): { readonly value: NewValue; readonly terms: ItemTerms } {
@@ -80,7 +87,10 @@ export function openItem(
   try {
     const reader = new ByteReader(bytes);
     const { contentType, pausesMs, undelivered } = JSON.parse(reader.latin1Prefixed());
-    return {
+    if (typeof contentType !== "string" || parseType(contentType) === undefined) return plain;
+    if (!Array.isArray(pausesMs) || pausesMs.length > queuePauseCountMax) return plain;
+    if (undelivered.length > queueUndeliveredCountMax) return plain;
+    const item = {
       value: { bytes: reader.bytes(reader.remaining), contentType },
       terms: {
         pausesMs,
@@ -90,10 +100,20 @@ export function openItem(
         }),
       },
     };
+    return pausesMs.every(isPause) && item.terms.undelivered.every(isKey) ? item : plain;
   } catch (error) {
     // Anybody may put bytes of this type.
     if (error instanceof MalformedBytesError || error instanceof SyntaxError) return plain;
     if (error instanceof TypeError) return plain;
     throw error;
   }
+}
+
+/** Tells whether terms may have a pause. */
+export function isPause(pauseMs: number): boolean {
+  return Number.isInteger(pauseMs) && pauseMs >= 0 && pauseMs <= queuePauseMsMax;
+}
+
+function isKey({ length }: string): boolean {
+  return length >= 1 && length <= keySizeBytesMax;
 }

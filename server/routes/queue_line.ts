@@ -19,6 +19,7 @@
  */
 import type { Mutation, StoredEntry, StoredValue } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
+import { timeSlices } from "../middleware/time_slice.ts";
 import { refusalOf } from "./commands.ts";
 import { type ItemName, itemName, openItem, parseItemName } from "./queue_item.ts";
 import { timeoutMsDefault, waitMsMax } from "../wire/limits.ts";
@@ -159,7 +160,7 @@ export class QueueLine {
     for (const taker of this.#takers.splice(0)) taker.reject(error);
   }
 
-  /** Reads the items that are due, as many as there are workers. */
+  /** Reads the items that are due, up to as many as there are workers. */
   async #look(): Promise<Look> {
     const { clock, database } = this.#context;
     const nowMs = clock.monotonicMs();
@@ -170,6 +171,7 @@ export class QueueLine {
     const items: Item[] = [];
     const end = `${this.#prefix}1`;
     let start = this.#prefix + this.#start;
+    const pause = timeSlices(clock);
     for (;;) {
       const limit = this.#takers.length + 1;
       const options = { deadlineMs: nowMs + timeoutMsDefault, limit };
@@ -182,9 +184,12 @@ export class QueueLine {
         items.push({ ...name, entry });
       }
       const last = entries.at(-1);
-      const isOver = !hasMore || last === undefined || items.length >= this.#takers.length;
+      // One scan has a bounded size, however many workers wait.
+      const isEnough = items.length > 0 || this.#takers.length === 0;
+      const isOver = !hasMore || last === undefined || isEnough;
       if (isOver) return this.#seen({ items, version, nextDue: undefined });
       start = `${last.key}\0`;
+      await pause();
     }
   }
 
@@ -255,9 +260,10 @@ export class QueueLine {
       progressMs: 2 * waitMsMax,
       owner: "queue",
     });
+    // A timer of more than 24 days would fire at once.
     const timer = nextDue === undefined
       ? undefined
-      : clock.setTimer((nextDue - version) / 1_000 + 1, this.#call.resolve);
+      : clock.setTimer(Math.min((nextDue - version) / 1_000 + 1, waitMsMax), this.#call.resolve);
     try {
       await Promise.race([this.#call.promise, watch.next()]);
     } finally {

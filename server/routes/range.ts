@@ -240,9 +240,9 @@ async function answerFolders(
     const message = "it goes without cursor, reverse and count_only, and is no stream";
     throw unreadable({ parameter: "delimiter" }, message);
   }
-  const { deadlineMs, context: { database } } = exchange;
+  const { deadlineMs, context } = exchange;
   const request = { range, prefix, delimiter, limit, at, freshness, deadlineMs };
-  const { folders, entries, next, version } = await readFolders(database, request);
+  const { folders, entries, next, version } = await readFolders(context, request);
   exchange.sawVersion(version, range);
   return exchange.answerObject({
     folders: folders.map(prefixDetails),

@@ -229,7 +229,10 @@ export function time(smallestMs: number, largestMs: number): Field<number> {
   return {
     rule: `${withUnit.rule}, or a number of seconds`,
     schema: { type: ["string", "integer"] },
-    parse: (given) => withUnit.parse(/^\d+$/.test(String(given)) ? `${given}s` : given),
+    parse: (given) => {
+      const isSeconds = typeof given !== "object" && /^\d+$/.test(String(given));
+      return withUnit.parse(isSeconds ? `${given}s` : given);
+    },
   };
 }
 

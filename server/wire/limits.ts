@@ -70,5 +70,11 @@ export const waitMsMax = 300_000;
 export const queueDelayMsMax = 30 * dayMs;
 /** Longest time for which a worker has an item. */
 export const queueHoldMsMax = dayMs;
+/** Most pauses in the terms of an item. */
+export const queuePauseCountMax = 10;
+/** Longest pause in the terms of an item. */
+export const queuePauseMsMax = 3_600_000;
+/** Most keys that get the value of an item after its last try. */
+export const queueUndeliveredCountMax = 10;
 /** Staleness of a bounded read that names none. */
 export const stalenessMsDefault = 5_000;

@@ -30,3 +30,22 @@ Deno.test("openItem() undoes withTerms(), and takes other bytes as they are", ()
   }
   deepEqual(openItem(value).terms.pausesMs, [100, 1_000, 5_000, 30_000, 60_000]);
 });
+
+Deno.test("openItem() follows no terms beyond the limits, which anybody may have written", () => {
+  const wrong: readonly object[] = [
+    { undelivered: [""] },
+    { undelivered: ["k".repeat(2_049)] },
+    { undelivered: Array(11).fill("k") },
+    { pausesMs: null },
+    { pausesMs: Array(11).fill(1) },
+    ...[-1, 0.0001, 1e300, "x"].map((pauseMs) => ({ pausesMs: [pauseMs] })),
+    { contentType: 7 },
+    { contentType: "a/b\r\nc: d" },
+  ];
+  const sound = { bytes: Uint8Array.of(1), contentType: "a/b", pausesMs: [], undelivered: [] };
+  for (const change of wrong) {
+    const given = { ...sound, ...change };
+    const item = withTerms(given, given);
+    deepEqual(openItem(item).value, item, JSON.stringify(change));
+  }
+});

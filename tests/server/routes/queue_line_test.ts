@@ -146,3 +146,47 @@ Deno.test("an item with terms of its own goes to its keys after its last try", a
     ["lost/2", "bad"],
   ]);
 });
+
+Deno.test("an item that is due in a month sets no timer that the host would fire at once", async () => {
+  const h = harness();
+  await add(h, "late", "?delay=30d");
+  const delaysMs: number[] = [];
+  const setTimer = h.clock.setTimer.bind(h.clock);
+  h.clock.setTimer = (delayMs, fire) => {
+    delaysMs.push(delayMs);
+    return setTimer(delayMs, fire);
+  };
+  const waiting = take(h, "?wait=1s");
+  await settled();
+  h.clock.advance(2_000);
+  equal(await waiting, undefined);
+  deepEqual(delaysMs.filter((delayMs) => delayMs >= 2 ** 31), []);
+});
+
+Deno.test("many workers get the items of one scan before the next is read", async () => {
+  const h = harness();
+  for (const value of ["a", "b", "c"]) await add(h, value);
+  const steps: string[] = [];
+  const { database } = h;
+  const [scan, run] = [database.scan.bind(database), database.run.bind(database)];
+  database.scan = (range, options) => {
+    steps.push("scan");
+    // As if each item filled a page.
+    return scan(range, { ...options, limit: 1 });
+  };
+  database.run = (command, options) => {
+    steps.push("give");
+    return run(command, options);
+  };
+  await Promise.all([take(h), take(h), take(h)]);
+  deepEqual(steps, ["scan", "give", "scan", "give", "scan", "give"]);
+});
+
+Deno.test("no item is taken while too many answers wait to be read", async () => {
+  const h = harness({ answerSizeBytesInFlightMax: 1_048_576 });
+  await add(h, "a");
+  const unread = h.server.answers.hold("", new Uint8Array(1_048_577));
+  await problem(await h.send("POST", "/v1/queue/jobs/take"), 429, "overloaded");
+  await unread.cancel();
+  equal((await take(h))?.tries, 1);
+});

@@ -107,3 +107,7 @@ Deno.test("schemaOf() states fields, their rules and which are required", () => 
   });
   equal("required" in schemaOf({ count: integer(1, 5) }), false);
 });
+
+Deno.test("ttl refuses an object, also one that has no text", () => {
+  for (const given of [[5], { toString: 1 }]) equal(ttl.parse(given), undefined);
+});
