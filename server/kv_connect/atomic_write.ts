@@ -17,11 +17,13 @@ import {
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf } from "../routes/commands.ts";
-import { itemName, newSerial, withTerms } from "../routes/queue_item.ts";
+import { isPause, itemName, newSerial, withTerms } from "../routes/queue_item.ts";
 import {
   queueDelayMsMax,
+  queuePauseCountMax,
+  queuePauseMsMax,
+  queueUndeliveredCountMax,
   timeoutMsDefault,
-  transactionSizeBytesMax,
   ttlMsMax,
 } from "../wire/limits.ts";
 import { versionNever } from "../wire/times.ts";
@@ -47,8 +49,8 @@ const mutationCountMax = 1_000;
 const valueSizeBytesMax = 65_536;
 const totalSizeBytesMax = 819_200;
 const totalKeySizeBytesMax = 81_920;
-const retryCountMax = 10;
-const retryPauseMsMax = 3_600_000;
+/** Twice as much as the largest commit takes. */
+const bodySizeBytesMax = 2_097_152;
 
 /** Time after its deadline for which a node tries to find out if a commit has happened. */
 const findOutMsMax = 30_000;
@@ -62,7 +64,7 @@ const absent = new Uint8Array(10);
 export const writeCall: Call = async (exchange) => {
   const kv = new KvDatabase(exchange.path);
   const readBody = (body: Uint8Array) => ({ body, ...readWrite(body) });
-  const write = await readMessage(exchange, readBody, transactionSizeBytesMax);
+  const write = await readMessage(exchange, readBody, bodySizeBytesMax);
   checkLimits(write, kv);
   const command = transactionOf(write, kv, exchange.context.clock.wallMicros());
   const request = nameOf(exchange, write.body);
@@ -106,6 +108,10 @@ function checkLimits({ checks, mutations, enqueues }: AtomicWrite, kv: KvDatabas
   if (mutations.length + enqueues.length > mutationCountMax) {
     refuse(`Too many mutations (max ${mutationCountMax})`);
   }
+  // Each gets a copy of the payload, in one transaction.
+  if (enqueues.some(({ undelivered }) => undelivered.length > queueUndeliveredCountMax)) {
+    refuse(`Too many keysIfUndelivered (max ${queueUndeliveredCountMax})`);
+  }
   let [sizeBytes, keySizeBytes] = [0, 0];
   const lost = enqueues.flatMap(({ undelivered }) => undelivered.map((key) => ({ key })));
   for (const { key } of [...checks, ...mutations, ...lost]) {
@@ -126,11 +132,11 @@ function checkLimits({ checks, mutations, enqueues }: AtomicWrite, kv: KvDatabas
     if (payload.length > valueSizeBytesMax) {
       refuse(`Enqueue payload too large (max ${valueSizeBytesMax} bytes)`);
     }
-    if (pausesMs.length > retryCountMax) {
-      refuse(`Invalid backoffSchedule, max ${retryCountMax} intervals allowed`);
+    if (pausesMs.length > queuePauseCountMax) {
+      refuse(`Invalid backoffSchedule, max ${queuePauseCountMax} intervals allowed`);
     }
-    if (pausesMs.some((pauseMs) => pauseMs > retryPauseMsMax)) {
-      refuse(`Invalid backoffSchedule, interval max is ${retryPauseMsMax}`);
+    if (!pausesMs.every(isPause)) {
+      refuse(`Invalid backoffSchedule, interval max is ${queuePauseMsMax}`);
     }
     sizeBytes += payload.length;
   }

@@ -11,8 +11,10 @@
  *
  * @module
  */
+import { InvariantError } from "../../storage/env/mod.ts";
 import { type ProblemBody, problemOf } from "../errors.ts";
 import { forwardedHeader } from "../forwarding/passed_requests.ts";
+import { answerSizeBytesSmall } from "../middleware/answer_memory.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
 
@@ -21,6 +23,8 @@ import { timeoutMsDefault } from "../wire/limits.ts";
  * the `deadlineMs` that the exchange has then.
  */
 export type Call = (exchange: Exchange) => Promise<() => Promise<Uint8Array<ArrayBuffer>>>;
+
+type Bytes = Uint8Array<ArrayBuffer>;
 
 const protobufType = "application/x-protobuf";
 /** Deno sends a smaller body together with its head. */
@@ -50,40 +54,59 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
   readonly #exchange: Exchange;
   readonly #call: Call;
   #isGone = false;
+  /** Set for a large answer, which counts until the client has read it. */
+  #pieces: ReadableStreamDefaultReader<Bytes> | undefined;
 
   constructor(exchange: Exchange, call: Call) {
     this.#exchange = exchange;
     this.#call = call;
   }
 
-  async pull(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): Promise<void> {
-    const { context: { logger }, requestId } = this.#exchange;
+  async start(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
+    const { context: { logger, onFatal }, requestId } = this.#exchange;
+    const giveBack = this.#exchange.keepPlace();
     try {
-      controller.enqueue(await this.#answer());
+      await this.#answer(controller);
     } catch (error) {
+      if (error instanceof InvariantError) onFatal(error);
       if (this.#isGone) return;
       const { problem } = problemOf(error);
       logger.log("warn", "call_refused", { requestId, reason: problem.detail });
       if (isTrouble(problem)) return controller.error(error);
       // The client takes an empty message for a refusal.
+    } finally {
+      giveBack();
     }
-    controller.close();
+    if (this.#pieces === undefined && !this.#isGone) controller.close();
   }
 
-  cancel(): void {
+  async pull(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
+    const piece = (await this.#pieces?.read())?.value;
+    if (this.#isGone) return;
+    if (piece === undefined) controller.close();
+    else controller.enqueue(piece);
+  }
+
+  async cancel(): Promise<void> {
     this.#isGone = true;
+    // It rejects if the time for reading is over already.
+    await this.#pieces?.cancel().catch(() => undefined);
   }
 
-  async #answer(): Promise<Uint8Array<ArrayBuffer>> {
+  async #answer(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
     const exchange = this.#exchange;
     const { clock, closing } = exchange.context;
     const run = await this.#call(exchange);
     for (;;) {
       try {
-        return await run();
+        const bytes = await run();
+        if (this.#isGone) return;
+        if (bytes.length <= answerSizeBytesSmall) controller.enqueue(bytes);
+        else this.#pieces = exchange.held(bytes).getReader();
+        return;
       } catch (error) {
         const isOver = this.#isGone || closing.aborted || !isTrouble(problemOf(error).problem);
-        if (isOver) throw error;
+        if (isOver || error instanceof InvariantError) throw error;
       }
       await clock.sleep(pauseMs);
       exchange.deadlineMs = clock.monotonicMs() + timeoutMsDefault;

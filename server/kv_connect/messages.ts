@@ -90,6 +90,8 @@ export const ValueEncoding = { v8: 1, u64: 2, bytes: 3 } as const;
 /** Outcomes of a commit. */
 export const WriteStatus = { success: 1, checkFailure: 2, disabled: 5 } as const;
 
+/** Most fields of a message, and most numbers of a list. Two bytes of a body may become an object. */
+const fieldCountMax = 4_096;
 const readSuccess = 1;
 const versionstampSizeBytes = 10;
 const noBytes = new Uint8Array(0);
@@ -333,6 +335,7 @@ export function versionOf(versionstamp: Uint8Array): number | undefined {
 class Fields {
   readonly #reader: ByteReader;
   #wireType = 0;
+  #count = 0;
   /** Number of the present field. */
   number = 0;
 
@@ -343,6 +346,7 @@ class Fields {
   /** Goes to the next field, whose value must be read or skipped. Returns false at the end. */
   next(): boolean {
     if (this.#reader.remaining === 0) return false;
+    this.#countField();
     const tag = this.#reader.varint();
     this.number = Math.floor(tag / 8);
     this.#wireType = tag % 8;
@@ -374,6 +378,7 @@ class Fields {
     if (this.#wireType === 0) return [this.integer()];
     const list: number[] = [];
     for (const packed = new ByteReader(this.bytes()); packed.remaining > 0;) {
+      this.#countField();
       list.push(packed.varint());
     }
     return list;
@@ -400,6 +405,11 @@ class Fields {
       if (byte < 0x80) return high * 2 ** 32 + (low >>> 0);
     }
     throw new MalformedBytesError(`Field ${this.number} has a number of more than ten bytes`);
+  }
+
+  #countField(): void {
+    if (++this.#count <= fieldCountMax) return;
+    throw new MalformedBytesError(`A message has more than ${fieldCountMax} fields`);
   }
 
   #expect(wireType: number): void {

@@ -8,6 +8,7 @@
 import type { KeyRange, SnapshotHold, StoredEntry } from "../../sharding/mod.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import { timeSlices } from "../middleware/time_slice.ts";
 import { orderSizeBytesMax } from "../wire/limits.ts";
 import { KvDatabase } from "./database.ts";
 import type { Call } from "./early_answer.ts";
@@ -25,6 +26,7 @@ export const readCall: Call = async (exchange) => {
   const kv = new KvDatabase(exchange.path);
   const ranges = await readMessage(exchange, readRanges, orderSizeBytesMax);
   checkRanges(ranges);
+  exchange.isPostedRead = true;
   return async () => {
     exchange.admitAnswer();
     const found = await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges);
@@ -97,11 +99,12 @@ async function scan(
     readonly room: { sizeBytes: number };
   },
 ): Promise<KvEntry[]> {
-  const { context: { database }, deadlineMs } = exchange;
+  const { context: { clock, database }, deadlineMs } = exchange;
   const { limit, reverse, snapshot, room } = asked;
   const found: KvEntry[] = [];
   let range: KeyRange = kv.storedRange(asked.start, asked.end);
   let at: number | undefined;
+  const pause = timeSlices(clock);
   for (;;) {
     const wanted = limit - found.length;
     const options = { limit: wanted, sizeBytesMax: room.sizeBytes, reverse, deadlineMs };
@@ -118,6 +121,7 @@ async function scan(
     // Keys of other clients were among them.
     range = rest(range, entries[entries.length - 1], reverse);
     at = snapshot === undefined ? version : undefined;
+    await pause();
   }
 }
 

@@ -45,7 +45,8 @@ export async function answerWatch(
     if (key.length <= kv.keySizeBytesMax) continue;
     refuse(`Key too large for write (max ${kv.keySizeBytesMax} bytes)`);
   }
-  exchange.admitStream("watches");
+  // Each key takes a watch of the database.
+  exchange.admitStream("watches", keys.length);
   const stream = new WatchFrames(exchange, { ...parts, kv, keys });
   await stream.begin();
   return new ReadableStream(stream, { highWaterMark: 0 });
@@ -88,8 +89,13 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
 
   /** Reads the first frame. @throws {ShardError} */
   async begin(): Promise<void> {
-    this.#frame = await this.#look({ kind: "linearizable" }, this.#exchange.deadlineMs);
-    this.#countedOut = this.#exchange.countStream("watches");
+    this.#countedOut = this.#exchange.countStream("watches", this.#keys.length);
+    try {
+      this.#frame = await this.#look({ kind: "linearizable" }, this.#exchange.deadlineMs);
+    } catch (error) {
+      this.#end();
+      throw error;
+    }
     this.#parts.timeouts.add(this);
   }
 

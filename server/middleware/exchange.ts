@@ -102,6 +102,8 @@ export class Exchange {
   reservedSizeBytes = 0;
   /** Set if the request has taken a place among those in work. */
   hasPlace = false;
+  /** Set for a `POST` that changes nothing. */
+  isPostedRead = false;
   /** Time that it has only waited for a change. */
   waitedMs = 0;
 
@@ -257,17 +259,27 @@ export class Exchange {
    *
    * @throws {RequestError} `overloaded`.
    */
-  admitStream(kind: "streams" | "watches"): void {
-    if (this.#host[kind].hasRoom(this.tokenName)) return;
+  admitStream(kind: "streams" | "watches", count = 1): void {
+    if (this.#host[kind].hasRoom(this.tokenName, count)) return;
     throw new RequestError("overloaded", `Cannot answer: too many ${kind} are open`);
   }
 
   /** Counts a stream of this client until the returned function is called. */
-  countStream(kind: "streams" | "watches"): () => void {
+  countStream(kind: "streams" | "watches", count = 1): () => void {
     const { tokenName } = this;
     const shares = this.#host[kind];
-    shares.take(tokenName);
-    return () => shares.give(tokenName);
+    shares.take(tokenName, count);
+    return () => shares.give(tokenName, count);
+  }
+
+  /** Keeps the place of a request whose work goes on after its answer began, until the returned function is called. */
+  keepPlace(): () => void {
+    const { hasPlace } = this;
+    this.hasPlace = false;
+    return () => {
+      this.hasPlace = hasPlace;
+      this.#host.giveBack(this);
+    };
   }
 
   /**
@@ -349,7 +361,7 @@ export class Exchange {
   }
 
   #answerLarge(init: ResponseInit, bytes: Uint8Array): Response {
-    const response = this.#completed(new Response(this.#held(bytes), init));
+    const response = this.#completed(new Response(this.held(bytes), init));
     response.headers.append("content-length", String(bytes.length));
     return response;
   }
@@ -363,7 +375,7 @@ export class Exchange {
     const gzip = new GzipPieces();
     const response = this.#completed(
       new Response(
-        bytes.length > pieceSizeBytes ? this.#held(bytes, gzip) : gzip.next(bytes, true),
+        bytes.length > pieceSizeBytes ? this.held(bytes, gzip) : gzip.next(bytes, true),
         init,
       ),
     );
@@ -372,11 +384,12 @@ export class Exchange {
     return response;
   }
 
-  /** Returns a large body as a stream that counts until the client has read it. */
-  #held(bytes: Uint8Array, gzip?: GzipPieces): ReadableStream<Uint8Array<ArrayBuffer>> {
+  /** Returns a large body as a stream that counts until the client has read it. @throws {RequestError} */
+  held(bytes: Uint8Array, gzip?: GzipPieces): ReadableStream<Uint8Array<ArrayBuffer>> {
     const { answers } = this.#host;
     // The answer to a write cannot be refused any more.
-    if (this.request.method === "GET") answers.admit(this.tokenName, bytes.length);
+    const isRead = this.isPostedRead || this.request.method === "GET";
+    if (isRead) answers.admit(this.tokenName, bytes.length);
     return answers.hold(this.tokenName, bytes, gzip);
   }
 

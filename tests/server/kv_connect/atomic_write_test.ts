@@ -207,3 +207,17 @@ Deno.test("atomic_write does a commit once that comes again with its Idempotency
     deepEqual((await kv.get(["n"])).value, new Deno.KvU64(1n));
   });
 });
+
+Deno.test("atomic_write refuses a small body that would take much memory", async () => {
+  const h = harness();
+  const write = async (body: Uint8Array<ArrayBuffer>) => {
+    const response = await h.send("POST", "/v2/atomic_write", { body });
+    return `${response.status} ${await response.text()}`;
+  };
+  const many = (count: number, value: string) => message(...Array(count).fill([3, value]));
+  match(await write(many(5_000, "")), /^400 .* more than 4096 fields/);
+  match(await write(message([3, message([4, new Uint8Array(5_000)])])), /^400 .* 4096 fields/);
+  match(await write(message([3, many(11, textKey("a"))])), /^400 Too many keysIfUndelivered/);
+  match(await write(message([3, many(10, textKey("a"))])), /^200/);
+  match(await write(new Uint8Array(2_097_153)), /^413/);
+});

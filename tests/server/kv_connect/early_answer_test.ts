@@ -1,7 +1,9 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { ShardError } from "../../../sharding/mod.ts";
-import { harness } from "../harness.ts";
+import { InvariantError } from "../../../storage/env/mod.ts";
+import { type Harness, harness, put } from "../harness.ts";
+import { settled } from "../queue_client.ts";
 import { message, textKey, withKv } from "./kv_client.ts";
 
 Deno.test("answerCall() begins before a larger body has come, and tells the same then", async () => {
@@ -43,4 +45,47 @@ Deno.test("answerCall() does not end an answer that has begun over trouble of th
   deepEqual(lines.map(({ event, fields }) => [event, fields.reason]), [
     ["call_refused", "It is too large"],
   ]);
+});
+
+/** Reads the key `a`, with a body that is large enough for an early answer. */
+function readEarly(h: Harness): Promise<Response> {
+  const range = message([1, textKey("a")], [2, textKey("b")], [3, 1]);
+  const body = message([1, range], [9, new Uint8Array(1_024)]);
+  const headers = { "content-length": String(body.length) };
+  return h.send("POST", "/v2/snapshot_read", { body, headers });
+}
+
+Deno.test("answerCall() keeps the place of a request until its work is done", async () => {
+  const h = harness({ requestCountMax: 1 });
+  const { readable: body, writable } = new TransformStream();
+  const headers = { "content-length": "2000" };
+  const first = await h.send("POST", "/v2/snapshot_read", { body, headers });
+  equal((await h.send("GET", "/v1/kv/a")).status, 429);
+  await writable.close();
+  await first.bytes();
+  equal((await h.send("GET", "/v1/kv/a")).status, 404);
+});
+
+Deno.test("answerCall() counts a large answer until it is read, and makes none without room", async () => {
+  const h = harness({ answerSizeBytesInFlightMax: 1_048_576 });
+  await put(h, "%02a%00", "x".repeat(900_000));
+  const body = message([1, message([2, "\xff"], [3, 1])]);
+  const read = () => h.send("POST", "/v2/snapshot_read", { body });
+  const whole = await (await read()).bytes();
+  equal((await (await readEarly(h)).bytes()).toBase64(), whole.toBase64());
+  const unread = await readEarly(h);
+  await settled();
+  equal(h.server.answers.sizeBytesInFlight, whole.length);
+  equal((await read()).status, 503);
+  await unread.body?.cancel();
+  equal(h.server.answers.sizeBytesInFlight, 0);
+});
+
+Deno.test("answerCall() does not try again after a broken invariant", async () => {
+  const h = harness();
+  h.database.failure = new InvariantError("planted");
+  const response = await readEarly(h);
+  await settled();
+  deepEqual(h.fatal, [h.database.failure]);
+  await rejects(response.bytes());
 });

@@ -79,3 +79,15 @@ Deno.test("watch refuses what is beyond Deno's limits", async () => {
     equal(await watch("\x02".padEnd(2_049, "x")), tooLarge);
   });
 });
+
+Deno.test("watch counts each of its keys against the share of its client", async () => {
+  const h = harness({ watchCountMax: 5 });
+  const keys = ["a", "b", "c"].map((key) => [1, message([1, textKey(key)])] as const);
+  const watch = () => h.send("POST", "/v2/watch", { body: message(...keys) });
+  const both = await Promise.all([watch(), watch()]);
+  deepEqual(both.map(({ status }) => status), [200, 503]);
+  await both[0].body?.cancel();
+  h.database.failure = new Error("planted");
+  equal((await watch()).status, 500);
+  equal(h.server.watches.used, 0);
+});
