@@ -48,8 +48,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "reads that wait keep others out",
     file: "server/middleware/exchange.ts",
-    find: "    this.#host.giveBack(this);",
-    replace: "",
+    find: "this.#host.giveBack(this);\n    const fromMs",
+    replace: "const fromMs",
     tests: ["tests/server/routes/key_wait_test.ts"],
   },
   {
