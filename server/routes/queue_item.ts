@@ -20,7 +20,13 @@ import {
   MalformedBytesError,
 } from "../../storage/env/mod.ts";
 import { parseType } from "../wire/entries.ts";
-import { keySizeBytesMax, queueDelayMsMax, transactionSizeBytesMax } from "../wire/limits.ts";
+import {
+  keySizeBytesMax,
+  queuePauseCountMax,
+  queuePauseMsMax,
+  queueUndeliveredCountMax,
+  transactionSizeBytesMax,
+} from "../wire/limits.ts";
 
 /** The parts of an item's name. */
 export interface ItemName {
@@ -42,8 +48,6 @@ export interface ItemTerms {
 
 const namePattern = /^([0-9a-f]{16})-([0-9a-f]{8})-(\d\d)$/;
 const itemType = "application/x-ankylo-item";
-/** A name has two digits for the tries. */
-const pauseCountMax = 98;
 const termsDefault: ItemTerms = { pausesMs: [100, 1_000, 5_000, 30_000, 60_000], undelivered: [] };
 
 /** Returns the name of an item. */
@@ -74,7 +78,7 @@ export function withTerms({ bytes, contentType }: NewValue, terms: ItemTerms): N
   return { bytes: out.copy(), contentType: itemType };
 }
 
-/** Returns the value of an item as it was put, and its terms. */
+/** Returns the value of an item as it was put, and its terms. Terms beyond the limits are plain bytes. */
 export function openItem(
   entry: Pick<StoredEntry, "bytes" | "contentType">,
 ): { readonly value: NewValue; readonly terms: ItemTerms } {
@@ -84,18 +88,22 @@ export function openItem(
   try {
     const reader = new ByteReader(bytes);
     const { contentType, pausesMs, undelivered } = JSON.parse(reader.latin1Prefixed());
-    const value = { bytes: reader.bytes(reader.remaining), contentType };
-    const keys: string[] = undelivered.map((key: string) => {
-      const bytes = Uint8Array.fromBase64(key);
-      return latin1Decode(bytes, 0, bytes.length);
-    });
-    const isSound = typeof contentType === "string" && parseType(contentType) !== undefined &&
-      pausesMs.length <= pauseCountMax && pausesMs.every(isPause) && keys.every(isKey);
-    if (!isSound) return plain;
+    if (typeof contentType !== "string" || parseType(contentType) === undefined) return plain;
+    if (!Array.isArray(pausesMs) || pausesMs.length > queuePauseCountMax) return plain;
+    if (undelivered.length > queueUndeliveredCountMax) return plain;
     // If no transaction takes all its copies, the item would stay the first of its queue for ever.
-    const sizeBytes = keys.length * (keySizeBytesMax + value.bytes.length);
-    const isTooMuch = sizeBytes > transactionSizeBytesMax;
-    return { value, terms: { pausesMs, undelivered: isTooMuch ? [] : keys } };
+    if (undelivered.length * reader.remaining > transactionSizeBytesMax) return plain;
+    const item = {
+      value: { bytes: reader.bytes(reader.remaining), contentType },
+      terms: {
+        pausesMs,
+        undelivered: undelivered.map((key: string) => {
+          const bytes = Uint8Array.fromBase64(key);
+          return latin1Decode(bytes, 0, bytes.length);
+        }),
+      },
+    };
+    return pausesMs.every(isPause) && item.terms.undelivered.every(isKey) ? item : plain;
   } catch (error) {
     // Anybody may put bytes of this type.
     if (error instanceof MalformedBytesError || error instanceof SyntaxError) return plain;
@@ -104,10 +112,11 @@ export function openItem(
   }
 }
 
-function isPause(pauseMs: number): boolean {
-  return Number.isInteger(pauseMs) && pauseMs >= 0 && pauseMs <= queueDelayMsMax;
+/** Tells whether terms may have a pause. */
+export function isPause(pauseMs: number): boolean {
+  return Number.isInteger(pauseMs) && pauseMs >= 0 && pauseMs <= queuePauseMsMax;
 }
 
-function isKey(key: string): boolean {
-  return key.length >= 1 && key.length <= keySizeBytesMax;
+function isKey({ length }: string): boolean {
+  return length >= 1 && length <= keySizeBytesMax;
 }

@@ -25,6 +25,7 @@ import {
   type StoredValue,
 } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
+import { timeSlices } from "../middleware/time_slice.ts";
 import { refusalOf } from "./commands.ts";
 import { type ItemName, itemName, openItem, parseItemName } from "./queue_item.ts";
 import { timeoutMsDefault, waitMsMax } from "../wire/limits.ts";
@@ -191,7 +192,7 @@ export class QueueLine {
     return await this.#look();
   }
 
-  /** Reads the items that are due, as many as there are workers. */
+  /** Reads the items that are due, up to as many as there are workers. */
   async #look(): Promise<Look> {
     const { clock, database } = this.#context;
     const nowMs = clock.monotonicMs();
@@ -202,6 +203,7 @@ export class QueueLine {
     const items: Item[] = [];
     const end = `${this.#prefix}1`;
     let start = this.#prefix + this.#start;
+    const pause = timeSlices(clock);
     for (;;) {
       const limit = this.#takers.length + 1;
       const options = { deadlineMs: nowMs + timeoutMsDefault, limit };
@@ -214,9 +216,12 @@ export class QueueLine {
         items.push({ ...name, entry });
       }
       const last = entries.at(-1);
-      const isOver = !hasMore || last === undefined || items.length >= this.#takers.length;
+      // One scan has a bounded size, however many workers wait.
+      const isEnough = items.length > 0 || this.#takers.length === 0;
+      const isOver = !hasMore || last === undefined || isEnough;
       if (isOver) return this.#seen({ items, version, nextDue: undefined });
       start = `${last.key}\0`;
+      await pause();
     }
   }
 

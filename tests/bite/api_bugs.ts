@@ -48,8 +48,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "reads that wait keep others out",
     file: "server/middleware/exchange.ts",
-    find: "    this.#host.giveBack(this);",
-    replace: "",
+    find: "this.#host.giveBack(this);\n    const fromMs",
+    replace: "const fromMs",
     tests: ["tests/server/routes/key_wait_test.ts"],
   },
   {
@@ -97,7 +97,7 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "the terms of an item may name a key that cannot be",
     file: "server/routes/queue_item.ts",
-    find: "keys.every(isKey)",
+    find: "item.terms.undelivered.every(isKey)",
     replace: "true",
     tests: line,
   },

@@ -31,16 +31,22 @@ Deno.test("openItem() undoes withTerms(), and takes other bytes as they are", ()
   deepEqual(openItem(value).terms.pausesMs, [100, 1_000, 5_000, 30_000, 60_000]);
 });
 
-Deno.test("openItem() takes no terms that cannot be kept", () => {
-  const value = { bytes: new Uint8Array(65_536), contentType: "image/png" };
-  const terms = { pausesMs: [5], undelivered: ["k"] };
-  const changes: object[] = [
-    ...[null, "1", [0.5], [-1], [1e30], ["1"], Array(99).fill(1)].map((pausesMs) => ({ pausesMs })),
-    ...["", "k".repeat(2_049)].map((key) => ({ undelivered: [key] })),
+Deno.test("openItem() follows no terms beyond the limits, which anybody may have written", () => {
+  const wrong: readonly object[] = [
+    { undelivered: [""] },
+    { undelivered: ["k".repeat(2_049)] },
+    { undelivered: Array(11).fill("k") },
+    { undelivered: Array(10).fill("k"), bytes: new Uint8Array(2_000_000) },
+    { pausesMs: null },
+    { pausesMs: Array(11).fill(1) },
+    ...[-1, 0.0001, 1e300, "x"].map((pauseMs) => ({ pausesMs: [pauseMs] })),
+    { contentType: 7 },
+    { contentType: "a/b\r\nc: d" },
   ];
-  const items = changes.map((change) => withTerms(value, { ...terms, ...change }));
-  items.push(withTerms({ ...value, contentType: "a\nb" }, terms));
-  for (const item of items) equal(openItem(item).value.contentType, item.contentType);
-  const many = withTerms(value, { ...terms, undelivered: Array(500).fill("k") });
-  deepEqual(openItem(many), { value, terms: { ...terms, undelivered: [] } });
+  const sound = { bytes: Uint8Array.of(1), contentType: "a/b", pausesMs: [], undelivered: [] };
+  for (const change of wrong) {
+    const given = { ...sound, ...change };
+    const item = withTerms(given, given);
+    deepEqual(openItem(item).value, item, `case ${wrong.indexOf(change)}`);
+  }
 });

@@ -217,3 +217,31 @@ Deno.test("an item with made-up terms neither ends the node nor blocks its queue
   const { status } = await h.send("POST", "/v1/queue/jobs/take");
   deepEqual([status, h.fatal], [200, []]);
 });
+
+Deno.test("many workers get the items of one scan before the next is read", async () => {
+  const h = harness();
+  for (const value of ["a", "b", "c"]) await add(h, value);
+  const steps: string[] = [];
+  const { database } = h;
+  const [scan, run] = [database.scan.bind(database), database.run.bind(database)];
+  database.scan = (range, options) => {
+    steps.push("scan");
+    // As if each item filled a page.
+    return scan(range, { ...options, limit: 1 });
+  };
+  database.run = (command, options) => {
+    steps.push("give");
+    return run(command, options);
+  };
+  await Promise.all([take(h), take(h), take(h)]);
+  deepEqual(steps, ["scan", "give", "scan", "give", "scan", "give"]);
+});
+
+Deno.test("no item is taken while too many answers wait to be read", async () => {
+  const h = harness({ answerSizeBytesInFlightMax: 1_048_576 });
+  await add(h, "a");
+  const unread = h.server.answers.hold("", new Uint8Array(1_048_577));
+  await problem(await h.send("POST", "/v1/queue/jobs/take"), 429, "overloaded");
+  await unread.cancel();
+  equal((await take(h))?.tries, 1);
+});
