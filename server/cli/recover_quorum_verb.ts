@@ -80,6 +80,7 @@ const choiceOfOne = [
   "Choose the survivor with the highest last term of the data group, then the highest last index, and",
 ];
 const choiceOfSeveral = [
+  "Of the last transactions over several shards, a part may be gone. A restore has whole ones only.",
   "A survivor is ahead in a shard if its last term there is higher, or is the same and its last index is",
   "higher. All shards come from the same survivor: choose the one that is ahead in most of them, and",
 ];

@@ -88,7 +88,8 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
           const task = type as typeof archiveTasks[number];
           return jobs.start(exchange, {
             kind: "backup",
-            parameters,
+            // A dry run is not the running job that deletes, nor one name that which keeps another.
+            parameters: { ...parameters, ...given },
             async run(onProgress) {
               const { past } = archive;
               const scratch = () => node.scratch();

@@ -53,7 +53,7 @@ export class FolderStore implements ObjectStore {
   put(name: string, bytes: Uint8Array): Promise<void> {
     return this.#attempt(`write ${name}`, async () => {
       const disk = this.#disk;
-      const path = `${this.#directory}/${name}`;
+      const path = this.#pathOf(name);
       const folder = parentOf(path);
       await this.#folder(folder);
       const { writer = "0" } = this.#options;
@@ -76,7 +76,7 @@ export class FolderStore implements ObjectStore {
 
   get(name: string): Promise<Uint8Array | undefined> {
     return this.#attempt(`read ${name}`, async () => {
-      const file = unlessGone(() => this.#disk.open(`${this.#directory}/${name}`, "read"));
+      const file = unlessGone(() => this.#disk.open(this.#pathOf(name), "read"));
       if (file === undefined) return undefined;
       try {
         const bytes = new Uint8Array(file.sizeBytes());
@@ -105,7 +105,7 @@ export class FolderStore implements ObjectStore {
 
   delete(name: string): Promise<void> {
     return this.#attempt(`delete ${name}`, async () => {
-      unlessGone(() => this.#disk.remove(`${this.#directory}/${name}`));
+      unlessGone(() => this.#disk.remove(this.#pathOf(name)));
       this.#dropFolders(name);
       await this.#options.clock?.yield();
     });
@@ -114,10 +114,10 @@ export class FolderStore implements ObjectStore {
   /** Gives the file a second name, where the file system has that. */
   copy(name: string, target: string): Promise<void> {
     return this.#attempt(`copy ${name}`, async () => {
-      const path = `${this.#directory}/${target}`;
+      const path = this.#pathOf(target);
       await this.#folder(parentOf(path));
       try {
-        this.#disk.link(`${this.#directory}/${name}`, path);
+        this.#disk.link(this.#pathOf(name), path);
       } catch (error) {
         if (!(error instanceof DiskError)) throw error;
         const bytes = await this.get(name);
@@ -133,7 +133,7 @@ export class FolderStore implements ObjectStore {
     folder: string,
     isWanted: (name: string) => boolean,
   ): Promise<void> {
-    const directory = `${this.#directory}/${folder}`.replace(/\/$/, "");
+    const directory = this.#pathOf(folder).replace(/\/$/, "");
     for (const { name, isDirectory } of unlessGone(() => this.#disk.list(directory)) ?? []) {
       if (isDirectory) await this.#listInto(found, `${folder}${name}/`, isWanted);
       else if (isWanted(folder + name) && !name.endsWith(partSuffix)) {
@@ -143,6 +143,12 @@ export class FolderStore implements ObjectStore {
         if (count % listedCountPerTurn === 0) await this.#options.clock?.yield();
       }
     }
+  }
+
+  /** Names come from requests and manifests too. @throws {ArchiveError} `invalid_archive`. */
+  #pathOf(name: string): string {
+    if (!name.split("/").includes("..")) return `${this.#directory}/${name}`;
+    throw new ArchiveError("invalid_archive", `Cannot use ${name}: it leads out of the archive`);
   }
 
   #sizeOf(path: string): number {

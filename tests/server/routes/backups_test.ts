@@ -116,3 +116,13 @@ Deno.test("A past cannot name a folder outside the archive", async () => {
     );
   }
 });
+
+Deno.test("A job on an archive joins a running one only if it asks for the same", async () => {
+  const archives = await smallArchives();
+  const h = harness({}, idleNode({ archives }));
+  const ids = await Promise.all(["true", "true", "false"].map(async (isDry) => {
+    const answer = await h.send("POST", `/v1/admin/backups?type=expire&dry_run=${isDry}`);
+    return (await answer.json()).id;
+  }));
+  deepEqual([ids[0] === ids[1], ids[0] === ids[2]], [true, false]);
+});

@@ -126,3 +126,13 @@ Deno.test("FolderStore.delete() seldom looks through a large folder, and removes
   ok(listedCount < 2_000, String(listedCount));
   equal(disk.exists("archive/log"), false);
 });
+
+Deno.test("FolderStore takes no name that leads out of its folder", async () => {
+  const store = new FolderStore(new MemoryDisk(), "archive");
+  const name = "past/../../data/NODE";
+  const refusal = { code: "invalid_archive" };
+  await rejects(store.put(name, new Uint8Array(1)), refusal);
+  for (const call of ["get", "list", "delete"] as const) await rejects(store[call](name), refusal);
+  await rejects(store.copy(name, "a"), refusal);
+  await rejects(store.copy("a", name), refusal);
+});
