@@ -25,7 +25,12 @@ import { StandbyGate } from "../shard/standby_gate.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
-import { type NodeStatistics, nodeStatistics } from "./statistics.ts";
+import {
+  type NodeStatistics,
+  nodeStatistics,
+  type ShardProgress,
+  shardProgress,
+} from "./statistics.ts";
 import type { Comparison } from "../shard/state_comparison.ts";
 import { vacuum, vacuumReport, type VacuumRequest, type VacuumView } from "./vacuum.ts";
 import { sumOf } from "./figures.ts";
@@ -103,6 +108,11 @@ export class Node {
 
   statistics(): NodeStatistics {
     return nodeStatistics(this.#parts);
+  }
+
+  /** Returns the progress of each shard. `statistics` tells of all together. */
+  shardProgress(): readonly ShardProgress[] {
+    return this.#parts.shards.map(shardProgress);
   }
 
   /** Says what the disk of this node has no room for; undefined while it has some. */

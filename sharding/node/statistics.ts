@@ -97,8 +97,6 @@ export interface NodeStatistics {
   readonly time: TimeStatistics;
   readonly watch: WatchStatistics;
   readonly shards: ShardStatistics;
-  /** By shard. The other figures are of all shards together. */
-  readonly shardProgress: readonly ShardProgress[];
   /** Commands applied since the start, with the replay of the log. */
   readonly commands: Readonly<ApplyCounts>;
   readonly memory: MemoryStatistics;
@@ -172,10 +170,6 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
     time: timeStatistics(shards, clock),
     watch: sources.watches.statistics(),
     shards: shardStatistics(sources),
-    shardProgress: shards.map(({ group, replica: { closedVersion, watermark } }) => {
-      const { term, lastIndex, appliedIndex } = group.statistics();
-      return { isLeader: group.isLeader, term, lastIndex, appliedIndex, closedVersion, watermark };
-    }),
     commands: { ...sumOf(shards.map(({ replica }) => replica.counts)) },
     memory: {
       memtableBytes: memory.usedBytes,
@@ -198,6 +192,14 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
         .sort((left, right) => left.version - right.version),
     },
   };
+}
+
+/** Returns the place of one shard in its log and in time. */
+export function shardProgress(
+  { group, replica: { closedVersion, watermark } }: ShardParts,
+): ShardProgress {
+  const { term, lastIndex, appliedIndex } = group.statistics();
+  return { isLeader: group.isLeader, term, lastIndex, appliedIndex, closedVersion, watermark };
 }
 
 function shardStatistics(

@@ -120,7 +120,7 @@ Deno.test("ArchiveFollower has another node go on once its own is gone", async (
   await pairs.log(9);
   const { scheduler } = members[0];
   const clock = new SimClock(scheduler);
-  const leads = ({ node }: SimMember) => node.statistics().shardProgress[0].isLeader;
+  const leads = ({ node }: SimMember) => node.shardProgress()[0].isLeader;
   // The nodes share the leaderships in the first seconds.
   while (!members.some(leads)) await scheduler.until(clock.sleep(1));
   const worker = members.find(leads);

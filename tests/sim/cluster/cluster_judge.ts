@@ -84,7 +84,7 @@ export async function judgeCluster(
     const owners = logged.map((member): LogOwner => {
       const { name, node, disk } = member;
       ok(node !== undefined && disk !== undefined, `${name} is down`);
-      const { appliedIndex } = node.statistics().shardProgress[place];
+      const { appliedIndex } = node.shardProgress()[place];
       return { name, image: disk.image, appliedIndex };
     });
     comparedEntryCount += await compareLogs(owners, dataGroupId + place);
@@ -167,7 +167,7 @@ async function compareReplicas(
   scheduler: Scheduler,
 ): Promise<number> {
   for (let tries = 0; tries < comparisonTriesMax; tries++) {
-    const shards = holders.flatMap(({ node }) => node?.statistics().shardProgress ?? []);
+    const shards = holders.flatMap(({ node }) => node?.shardProgress() ?? []);
     let leaderlessCount = holders[0].world.shardCount -
       shards.filter(({ isLeader }) => isLeader).length;
     let comparedCount = 0;

@@ -71,7 +71,8 @@ export class ClusterObserver {
       const { node } = member;
       this.#identify(member);
       if (node === undefined || !node.cluster.holdsData) continue;
-      const { clusterId, shardProgress: shards } = node.statistics();
+      const { clusterId } = member.identity;
+      const shards = node.shardProgress();
       shards.forEach((shard, place) => {
         const name = shards.length === 1 ? "" : ` in shard ${place + 1}`;
         if (shard.isLeader) this.#lead(member, `${shard.term}${name} of ${clusterId}`);

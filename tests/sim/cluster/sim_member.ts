@@ -121,7 +121,7 @@ export class SimMember {
 
   /** True while it leads a shard. */
   get isLeading(): boolean {
-    return this.node?.statistics().shardProgress.some(({ isLeader }) => isLeader) === true;
+    return this.node?.shardProgress().some(({ isLeader }) => isLeader) === true;
   }
 
   /** Its HTTP application, where the node is open. A paused one takes requests, and answers later. */

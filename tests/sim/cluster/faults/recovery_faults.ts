@@ -34,7 +34,7 @@ export async function loseMajority(nemesis: ClusterNemesis): Promise<void> {
   if (!await isWhole(nemesis)) return;
   const { members } = nemesis;
   const applied = new Map(
-    members.map((member) => [member, member.node?.statistics().shardProgress ?? []]),
+    members.map((member) => [member, member.node?.shardProgress() ?? []]),
   );
   for (const member of members) member.kill();
   const holders = members.filter(({ setting: { role } }) => role === "data");

@@ -49,7 +49,7 @@ export const rotFaults: Faults = {
     if (!await isWhole(nemesis)) return;
     const { members, random } = nemesis;
     const applied = members.map(({ node }) =>
-      node?.cluster.holdsData === true ? node.statistics().shardProgress : []
+      node?.cluster.holdsData === true ? node.shardProgress() : []
     );
     // It has all that the others have.
     const sound = members.find((_, place) =>
