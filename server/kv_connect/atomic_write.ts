@@ -17,7 +17,7 @@ import {
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf } from "../routes/commands.ts";
-import { itemName, newSerial, withTerms } from "../routes/queue_item.ts";
+import { itemName, newSerial, termsDefault, withTerms } from "../routes/queue_item.ts";
 import {
   queueDelayMsMax,
   timeoutMsDefault,
@@ -77,7 +77,7 @@ async function commit(
   const { context: { database, clock, config }, tokenName: writer } = exchange;
   const endMs = exchange.deadlineMs + findOutMsMax;
   let { deadlineMs } = exchange;
-  for (;;) {
+  for (let isDoubtful = false;; isDoubtful = true) {
     try {
       const result = await database.run(command, { deadlineMs, writer, request });
       if (result.outcome === "committed") exchange.sawVersion(result.version, command);
@@ -86,7 +86,9 @@ async function commit(
       if (!(error instanceof ShardError)) throw error;
       // A cluster that follows an archive takes no writes, and need not take any for weeks.
       if (error.code === "standby") return writeAnswer({ status: WriteStatus.disabled });
-      if (error.code !== "outcome_unknown" || clock.monotonicMs() >= endMs) throw error;
+      // A later try that was not applied says nothing about the first one.
+      const isOpen = isDoubtful ? error.code !== "stopped" : error.code === "outcome_unknown";
+      if (!isOpen || clock.monotonicMs() >= endMs) throw error;
     }
     await clock.sleep(pauseMs);
     deadlineMs = clock.monotonicMs() + timeoutMsDefault;
@@ -203,7 +205,9 @@ function mutationOf(given: KvMutation, kv: KvDatabase, nowMicros: number): Mutat
 
 /** Returns the mutation that puts a message into the queue of its database. */
 function messageOf(given: KvEnqueue, kv: KvDatabase, nowMicros: number): Mutation {
-  const { payload: bytes, dueMs, pausesMs, undelivered } = given;
+  const { payload: bytes, dueMs, undelivered } = given;
+  // Protobuf cannot tell an empty schedule from none.
+  const { pausesMs } = given.pausesMs.length > 0 ? given : termsDefault;
   if (!undelivered.every(isKvKey)) refuse("Invalid key: it is no list of parts");
   // Clients refuse a longer delay, and their clocks may be ahead.
   const delayMicros = Math.min(Math.max(0, dueMs * 1_000 - nowMicros), queueDelayMsMax * 1_000);

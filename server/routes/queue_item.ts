@@ -40,7 +40,11 @@ export interface ItemTerms {
 
 const namePattern = /^([0-9a-f]{16})-([0-9a-f]{8})-(\d\d)$/;
 const itemType = "application/x-ankylo-item";
-const termsDefault: ItemTerms = { pausesMs: [100, 1_000, 5_000, 30_000, 60_000], undelivered: [] };
+/** Terms of an item that has none of its own. */
+export const termsDefault: ItemTerms = {
+  pausesMs: [100, 1_000, 5_000, 30_000, 60_000],
+  undelivered: [],
+};
 
 /** Returns the name of an item. */
 export function itemName({ due, serial, tryCount }: ItemName): string {

@@ -11,9 +11,16 @@ const tests = ["tests/server/kv_connect/atomic_write_test.ts"];
 /** Every one of them. */
 export const kvConnectBugs: readonly PlantedBug[] = [
   {
+    name: "a commit in doubt is given up because a later try has found no leader",
+    file,
+    find: "isDoubtful = true",
+    replace: "isDoubtful = false",
+    tests,
+  },
+  {
     name: "a commit of Deno KV that may have happened is answered before anybody knows",
     file,
-    find: 'error.code !== "outcome_unknown" || clock',
+    find: "!isOpen || clock",
     replace: 'error.code !== "stopped" || clock',
     tests,
   },

@@ -11,7 +11,7 @@ import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.t
 import { message, textKey, withKv } from "../server/kv_connect/kv_client.ts";
 import { idleNode } from "../server/harness.ts";
 import { withNode } from "../server/real_node.ts";
-import { numbersTo, withShare } from "../share.ts";
+import { isLongRun, numbersTo, withShare } from "../share.ts";
 
 type Part = Deno.KvKeyPart;
 
@@ -183,10 +183,11 @@ Deno.test(
   "random operations agree with Deno's own database",
   withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(200))) {
+      const stepCount = isLongRun && seed <= 20 ? 1_500 : 150;
       await withKv(async (kv) => {
         using own = await Deno.openKv(":memory:");
         const pair = new Pair([kv, own], seed);
-        for (let count = 0; count < 150; count++) await pair.step();
+        for (let count = 0; count < stepCount; count++) await pair.step();
         await pair.compareLists({});
       }, { flags: { shards: 1 + seed % 3 } });
     }

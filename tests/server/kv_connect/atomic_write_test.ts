@@ -154,6 +154,13 @@ Deno.test("atomic_write puts messages into a queue with its commit or not at all
   equal(await answer.text(), "first");
   h.clock.advance(60_000);
   equal(atob((await take()).valueBase64), "later");
+  // It has no schedule of its own.
+  for (const [index, pauseMs] of [100, 1_000, 5_000, 30_000, 60_000].entries()) {
+    h.clock.advance(5_000 + pauseMs - 10);
+    equal(await take(), undefined);
+    h.clock.advance(20);
+    equal((await take())?.tries, index + 2);
+  }
 });
 
 Deno.test("atomic_write finds out what became of a commit before it answers", async () => {
@@ -162,6 +169,7 @@ Deno.test("atomic_write finds out what became of a commit before it answers", as
   const run = database.run.bind(database);
   database.run = async (command, options) => {
     asked.push(options.request);
+    if (asked.length === 3) throw new ShardError("no_leader", "The election takes long");
     const result = await run(command, options);
     if (asked.length < 3) throw new ShardError("outcome_unknown", "The leader is gone");
     return result;
@@ -175,8 +183,7 @@ Deno.test("atomic_write finds out what became of a commit before it answers", as
     clock.advance(50);
   }
   equal((await answering).status, 200);
-  equal(asked.length, 3);
-  deepEqual([asked[1], asked[2]], [asked[0], asked[0]]);
+  deepEqual(asked, Array(4).fill(asked[0]));
 });
 
 Deno.test("atomic_write says that a standby takes no writes, and any other trouble is 5xx", async () => {

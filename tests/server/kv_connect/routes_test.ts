@@ -1,6 +1,8 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { deserialize, serialize } from "node:v8";
-import { openKv as openWithNpm } from "npm:@deno/kv@0.14.0";
+import { makeRemoteService } from "npm:@deno/kv@0.14.0";
+import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
+import { combinations, withShare } from "../../share.ts";
 import { harness } from "../harness.ts";
 import { withNode } from "../cli/harness.ts";
 import { accessToken, call, entriesOf, message, openKv, textKey, withKv } from "./kv_client.ts";
@@ -56,21 +58,34 @@ Deno.test("Deno.openKv() keeps values of every type", async () => {
   await withKv(async (kv) => {
     for (const [place, value] of values.entries()) await kv.set([place], value);
     for (const [place, value] of values.entries()) deepEqual((await kv.get([place])).value, value);
+    const algorithm = { name: "HMAC", hash: "SHA-256" };
+    const secret = await crypto.subtle.generateKey(algorithm, true, ["sign"]) as CryptoKey;
+    await kv.set(["blob"], new Blob(["text"]));
+    await kv.set(["secret"], secret);
+    const [blob, found] = await kv.getMany<[Blob, CryptoKey]>([["blob"], ["secret"]]);
+    equal(await blob.value?.text(), "text");
+    const bytesOf = (key: CryptoKey | null) => key && crypto.subtle.exportKey("raw", key);
+    deepEqual(await bytesOf(found.value), await bytesOf(secret));
   });
 });
 
+/** Opens a database with the package's own client. On Deno its `openKv` would hand over to Deno's. */
+function openWithNpm(url: string, options: Partial<Parameters<typeof makeRemoteService>[0]> = {}) {
+  const encodeV8 = (value: unknown) => new Uint8Array(serialize(value));
+  return makeRemoteService({ accessToken, encodeV8, decodeV8: deserialize, ...options }).openKv(
+    url,
+  );
+}
+
 Deno.test("@deno/kv works with all three versions of the protocol", async () => {
   await withNode(async (_run, { url }) => {
-    const encodeV8 = (value: unknown) => new Uint8Array(serialize(value));
-    const decodeV8 = (bytes: Uint8Array) => deserialize(bytes);
     for (const supportedVersions of [[1], [2], [3]] as const) {
-      const options = {
-        accessToken,
-        encodeV8,
-        decodeV8,
-        supportedVersions: [...supportedVersions],
+      let metadataCount = 0;
+      const fetcher: typeof fetch = (input, init) => {
+        if (input === url) metadataCount++;
+        return fetch(input, init);
       };
-      const kv = await openWithNpm(url, options as Parameters<typeof openWithNpm>[1]);
+      const kv = await openWithNpm(url, { supportedVersions: [...supportedVersions], fetcher });
       const key = ["user", supportedVersions[0]];
       const { versionstamp } = await kv.set(key, { name: "Ada" });
       deepEqual(await kv.get(key), { key, value: { name: "Ada" }, versionstamp });
@@ -83,10 +98,29 @@ Deno.test("@deno/kv works with all three versions of the protocol", async () => 
       for await (const entry of kv.list({ prefix: ["user"] })) found.push(entry.key[1]);
       deepEqual(found, [1, 2, 3].slice(0, supportedVersions[0]));
       await rejects(() => kv.set(["big"], new Uint8Array(70_000)), /Value too large \(max 65536/);
+      equal(metadataCount, 1, "metadata that expires soon is fetched before each call");
       kv.close();
     }
   });
 });
+
+Deno.test("@deno/kv watches, and its messages reach a listener", () =>
+  withNode(async (_run, { url }) => {
+    const kv = await openWithNpm(url);
+    const reader = kv.watch([["a"], ["none"]], { raw: true }).getReader();
+    const next = async () =>
+      (await reader.read()).value?.map(({ value }: { value: unknown }) => value);
+    deepEqual(await next(), [null, null]);
+    await kv.atomic().set(["a"], 1, { expireIn: 3_600_000 }).enqueue({ to: "Ada" }, {
+      delay: 1,
+      keysIfUndelivered: [["lost"]],
+    }).commit();
+    deepEqual(await next(), [1, null]);
+    await reader.cancel();
+    const taken = await fetch(`${url}/v1/queue/messages/take?for=5s&wait=2m`, { method: "POST" });
+    deepEqual(deserialize(Uint8Array.fromBase64((await taken.json()).valueBase64)), { to: "Ada" });
+    kv.close();
+  }));
 
 Deno.test("databases with a name have keys of their own, which REST shows", async () => {
   await withKv(async (kv, { url }) => {
@@ -154,3 +188,55 @@ Deno.test("bodies that are no messages are refused with a reason", async () => {
     }
   });
 });
+
+const troubles = [
+  ...combinations({ client: ["Deno", "npm"], fault: ["leader killed", "leader paused"] }),
+  // `@deno/kv` throws while nobody listens.
+  { client: "Deno", fault: "own node stopped" },
+];
+
+Deno.test(
+  "both clients commit once on three nodes, while one is killed, paused or stopped",
+  withShare(0, async (share) => {
+    for (const { client, fault } of share.of(troubles)) {
+      await using stack = new AsyncDisposableStack();
+      const directory = Deno.makeTempDirSync({ prefix: "ankylo_kv_" });
+      const cluster = await ClusterProcesses.start({ directory, nodeCount: 3 });
+      stack.defer(() => cluster.remove());
+      const leader = await cluster.leader();
+      const [own] = cluster.nodes.filter((node) => node !== leader);
+      const kv = client === "Deno" ? await openKv(own.url) : await openWithNpm(own.url);
+      stack.defer(() => kv.close());
+      let [count, isDone] = [0n, false];
+      // The answer to the largest commit begins early.
+      const committing = Promise.all([1, 2, 3, 5_000].map(async (size) => {
+        while (!isDone) {
+          const operation = kv.atomic().sum(["count"], 1n).set([size], new Uint8Array(size));
+          equal((await operation.commit()).ok, true);
+          count++;
+        }
+      })).finally(() => isDone = true);
+      const goOn = async () => {
+        const wanted = count + 30n;
+        while (count < wanted && !isDone) await new Promise((resolve) => setTimeout(resolve, 10));
+      };
+      const strike = async () => {
+        await goOn();
+        if (fault === "leader killed") await leader.kill();
+        else if (fault === "leader paused") {
+          leader.pause();
+          await goOn();
+          leader.resume();
+        } else {
+          await own.stop();
+          own.start();
+        }
+        await goOn();
+      };
+      const striking = strike().finally(() => isDone = true);
+      await Promise.allSettled([committing, striking]);
+      await Promise.all([committing, striking]);
+      equal(((await kv.get(["count"])).value as Deno.KvU64).value, count);
+    }
+  }),
+);
