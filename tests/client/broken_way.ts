@@ -4,77 +4,71 @@
  *
  * @module
  */
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 
-/** Fault of a connection; each hits the next request on it. */
-export type Fault = "none" | "request lost" | "answer lost" | "half an answer";
+/** All faults. The last one resets the connection in place of the answer; the others close it. */
+export const faults = ["answer lost", "request lost", "half an answer", "reset"] as const;
 
 /** Listens in a node's place. */
 export class BrokenWay {
-  readonly url: string;
-  /** Faults of the next connections, in turn. */
-  faults: readonly Fault[] = ["none"];
-  readonly #listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  /** Faults of the next requests with a body or an effect, in turn. */
+  faults: readonly (typeof faults[number] | "none")[] = ["none"];
+  /** Number of these requests so far. */
+  count = 0;
+  readonly #server = createServer({ noDelay: true }, (inbound) => this.#serve(inbound));
   readonly #port: number;
-  readonly #open = new Set<Deno.Conn>();
-  #count = 0;
+  readonly #open = new Set<Socket>();
 
-  constructor(nodeUrl: string) {
+  private constructor(nodeUrl: string) {
     this.#port = Number(new URL(nodeUrl).port);
-    this.url = `http://127.0.0.1:${(this.#listener.addr as Deno.NetAddr).port}`;
-    this.#accept().catch(() => {});
   }
 
-  [Symbol.dispose](): void {
-    this.#listener.close();
-    this.cut();
+  static async to(nodeUrl: string): Promise<BrokenWay> {
+    const way = new BrokenWay(nodeUrl);
+    await once(way.#server.listen(0, "127.0.0.1"), "listening");
+    return way;
   }
 
-  /** Breaks all connections. */
-  cut(): void {
-    for (const connection of this.#open) this.#close(connection);
+  get url(): string {
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
-  async #accept(): Promise<void> {
-    for await (const inbound of this.#listener) {
-      const fault = this.faults[this.#count++ % this.faults.length];
-      this.#open.add(inbound);
-      this.#serve(inbound, fault).catch(() => {}).finally(() => this.#close(inbound));
+  /** A `fetch` with which a client learns of no leader, and so finds no way around this one. */
+  readonly fetch: typeof fetch = (input, init) =>
+    String(input).endsWith("/v1/cluster")
+      ? Promise.resolve(new Response(null, { status: 404 }))
+      : fetch(input, init);
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const ending = [this.#server.close(), ...[...this.#open].map((socket) => socket.destroy())];
+    await Promise.all(ending.map((one) => new Promise((resolve) => one.once("close", resolve))));
+  }
+
+  #serve(inbound: Socket): void {
+    const outbound = connect({ host: "127.0.0.1", port: this.#port, noDelay: true });
+    for (const [one, other] of [[inbound, outbound], [outbound, inbound]]) {
+      this.#open.add(one);
+      one.on("error", () => {}).on("close", () => {
+        this.#open.delete(one);
+        other.destroy();
+      });
     }
-  }
-
-  async #serve(inbound: Deno.Conn, fault: Fault): Promise<void> {
-    const outbound = await Deno.connect({ hostname: "127.0.0.1", port: this.#port });
-    this.#open.add(outbound);
-    const there = async () => {
-      for await (const chunk of inbound.readable) {
-        if (fault === "request lost") break;
-        await write(outbound, chunk);
+    let fault: BrokenWay["faults"][number] = "none";
+    inbound.on("data", (chunk: Uint8Array) => {
+      if (/^(PUT|POST|DELETE) /.test(new TextDecoder().decode(chunk))) {
+        fault = this.faults[this.count++ % this.faults.length];
       }
-    };
-    const back = async () => {
-      for await (const chunk of outbound.readable) {
-        if (fault === "answer lost") break;
-        if (fault === "none") await write(inbound, chunk);
-        else {
-          await write(inbound, chunk.subarray(0, chunk.length / 2));
-          break;
-        }
-      }
-    };
-    await Promise.race([there(), back()].map((way) => way.catch(() => {})));
-    this.#close(outbound);
+      if (fault === "request lost") inbound.destroy();
+      else outbound.write(chunk);
+    });
+    outbound.on("data", (chunk: Uint8Array) => {
+      if (!inbound.writable) return;
+      if (fault === "none") inbound.write(chunk);
+      else if (fault === "reset") inbound.resetAndDestroy();
+      // All of the head, and not all of the body.
+      else if (fault === "half an answer") inbound.end(chunk.subarray(0, -10));
+      else inbound.destroy();
+    });
   }
-
-  #close(connection: Deno.Conn): void {
-    if (!this.#open.delete(connection)) return;
-    try {
-      connection.close();
-    } catch {
-      // The stream has closed it.
-    }
-  }
-}
-
-async function write(connection: Deno.Conn, bytes: Uint8Array): Promise<void> {
-  for (let at = 0; at < bytes.length;) at += await connection.write(bytes.subarray(at));
 }

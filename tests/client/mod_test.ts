@@ -3,8 +3,8 @@ import { AnkyloError, type Client, commitsOf, connect, keys } from "../../client
 import { memory } from "../../client/memory.ts";
 import { createServer, readConfig, type Server } from "../../server/mod.ts";
 import { silentLogger } from "../../storage/env/mod.ts";
-import { smallNode, withNode } from "../server/cli/harness.ts";
-import { BrokenWay, type Fault } from "./broken_way.ts";
+import { cli, smallNode, withNode } from "../server/cli/harness.ts";
+import { BrokenWay, faults } from "./broken_way.ts";
 import { examples } from "./examples.ts";
 
 /** A busy machine may need longer than a program would wait. */
@@ -31,50 +31,6 @@ Deno.test("on a node", (test) =>
       });
     }
   }));
-
-/** Version of the Node on this machine; 0 without one. */
-function nodeVersion(): number {
-  try {
-    const { stdout } = new Deno.Command("node", { args: ["--version"] }).outputSync();
-    return parseInt(new TextDecoder().decode(stdout).slice(1));
-  } catch {
-    return 0;
-  }
-}
-
-Deno.test({
-  name: "on Node, in memory and on a node of the database",
-  // Needs Node 20 or later.
-  ignore: nodeVersion() < 20,
-  fn: () =>
-    withNode(async (_run, { url }, folder) => {
-      const sources = ["client/mod.ts", "client/memory.ts", "tests/client/examples.ts"];
-      const main = "tests/client/node_main";
-      const root = new URL("../../", import.meta.url).pathname;
-      const run = async (program: string, args: string[], cwd: string) => {
-        const { success, stdout, stderr } = await new Deno.Command(program, { args, cwd }).output();
-        const text = new TextDecoder().decode(stdout);
-        ok(success, text + new TextDecoder().decode(stderr));
-        return text;
-      };
-      const files = [...sources, `${main}.ts`];
-      const flags = ["--no-check", "--outdir", `${folder}/js`];
-      await run(Deno.execPath(), ["transpile", ...flags, ...files], root);
-      for (const file of files) {
-        const path = `${folder}/js/${file.replace(/ts$/, "js")}`;
-        const text = await Deno.readTextFile(path);
-        // Node 20 does not know `using`. The client's end is the mirror's too.
-        const old = text.replaceAll(/(from ".*)\.ts"/g, '$1.js"').replaceAll(
-          "await using",
-          "const",
-        );
-        await Deno.writeTextFile(path, old);
-      }
-      await Deno.writeTextFile(`${folder}/js/package.json`, '{ "type": "module" }');
-      const text = await run("node", [`${main}.js`, url], `${folder}/js`);
-      equal(text.trim().split("\n").length, Object.keys(examples).length, text);
-    }),
-});
 
 /** Returns a `fetch` that writes down what is asked, before `inner` answers. */
 function recorded(inner: typeof fetch = memory()) {
@@ -218,14 +174,12 @@ const everyWrite: Readonly<Record<string, (db: Client, at: number) => Promise<un
 
 Deno.test("every kind of write happens once where connections break", () =>
   withNode(async (_run, { url }) => {
-    using way = new BrokenWay(url);
-    const broken: Fault[] = ["answer lost", "request lost", "half an answer"];
-    way.faults = ["none", ...broken, "answer lost", "none"];
-    await using db = connect(way.url, patient);
+    await using way = await BrokenWay.to(url);
+    way.faults = faults.flatMap((fault) => [fault, "none", "none"] as const);
+    await using db = connect(way.url, { ...patient, fetch: way.fetch });
     const writes = Object.values(everyWrite);
     const length = 2 * writes.length;
     for (let round = 0; round < 4; round++) {
-      way.cut();
       await Promise.all(Array.from({ length }, async (_, at) => {
         await writes[at % writes.length](db, round * length + at);
       }));
@@ -234,6 +188,54 @@ Deno.test("every kind of write happens once where connections break", () =>
     deepEqual([await db.get("count"), await db.get("sum")], [8, 8]);
     deepEqual([await db.count({ prefix: "set/" }), await db.count({ prefix: "atomic/" })], [8, 8]);
   }));
+
+/** Runs each verb that writes, and each write of the client, through a way that breaks every first try. */
+async function writeThrough(way: BrokenWay, at: number): Promise<void> {
+  const verb = async (line: string, input = {}) => {
+    const before = way.count;
+    const args = [...line.split(" "), "--url", way.url, "-o", "json"];
+    const { exitCode, stdout, stderr } = await cli(args, { stdin: JSON.stringify(input) });
+    equal(exitCode, 0, `${line}: ${stderr}`);
+    ok(line.startsWith("history") || way.count >= before + 2, `${line} has met no fault`);
+    return JSON.parse(stdout);
+  };
+  const key = `verb/${at}`;
+  await verb(`put ${key} one`);
+  equal((await verb(`del ${key}`)).deleted, true);
+  await verb(`undelete ${key}`);
+  await verb("import -", { key, value: 1 });
+  deepEqual((await verb("txn -", { mutations: [{ op: "add", key, value: 1 }] })).results, [2]);
+  equal((await verb(`del --prefix ${key} --yes`)).deleted, 1);
+  equal((await verb(`history ${key}`)).versions.length, 6);
+  await using db = connect(way.url, { ...patient, fetch: way.fetch });
+  for (const write of Object.values(everyWrite)) await write(db, at);
+  deepEqual([await db.get("count"), await db.get("sum")], [at + 1, at + 1]);
+}
+
+Deno.test("writes of the client and of verbs happen once under each fault, also through a router", () => {
+  const member = { peerListen: "127.0.0.1:0" };
+  return withNode(async (_run, node) => {
+    let peerAddress: string | undefined;
+    while (peerAddress === undefined) {
+      await new Promise((resolve) => setTimeout(resolve, 5));
+      peerAddress = (await (await fetch(`${node.url}/v1/cluster`)).json()).members?.[0]
+        ?.peerAddress;
+    }
+    await withNode(async (_run, router) => {
+      // The router must know the data node.
+      await using db = connect(router.url, patient);
+      await db.get("count");
+      let at = 0;
+      for (const { url } of [node, router]) {
+        for (const fault of faults) {
+          await using way = await BrokenWay.to(url);
+          way.faults = [fault, "none"];
+          await writeThrough(way, at++);
+        }
+      }
+    }, { ...member, name: "router", role: "router", join: peerAddress });
+  }, member);
+});
 
 Deno.test("a watch and a mirror go on over a restart, and miss nothing", async () => {
   const folder = await Deno.makeTempDir();

@@ -1,5 +1,5 @@
 /**
- * Runs the examples on Node, against `memory()` and the node whose URL is the argument.
+ * Runs the examples on Node or Bun, against `memory()` and the node whose URL is the argument.
  *
  * @module
  */

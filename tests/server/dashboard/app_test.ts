@@ -8,35 +8,20 @@
 import { equal, match } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
+import { hasChromium, launchChromium } from "../../chromium.ts";
 import { spawnServe, withFolder } from "../cli/serve_process.ts";
 
-const names = ["chromium", "chromium-browser", "google-chrome"];
-const folders = (Deno.env.get("PATH") ?? "").split(":");
-const executablePath = [
-  Deno.env.get("CHROMIUM") ?? "",
-  ...folders.flatMap((folder) => names.map((name) => `${folder}/${name}`)),
-].find((path) => path !== "" && isFile(path));
-const reason = executablePath === undefined ? " (left out: there is no Chromium)" : "";
+const reason = hasChromium ? "" : " (left out: there is no Chromium)";
 
-/** Chromium looks for its makers' hosts otherwise. */
-const flags = ["--disable-background-networking", "--disable-component-update", "--disable-sync"];
 /** A machine under load is slow, and only a page that never answers fails. */
 const answerMsMax = 120_000;
 /** Places where axe-core looks for barriers. It takes seconds for each. */
 const judgedPlaces = ["overview"];
 const token = "a-token-for-the-page";
 
-function isFile(path: string): boolean {
-  try {
-    return Deno.statSync(path).isFile;
-  } catch {
-    return false;
-  }
-}
-
 Deno.test({
   name: `dashboard: a browser shows a node, and brings an old value back${reason}`,
-  ignore: executablePath === undefined,
+  ignore: !hasChromium,
   // The driver of the browser keeps some open for the next one.
   sanitizeOps: false,
   sanitizeResources: false,
@@ -44,13 +29,12 @@ Deno.test({
 });
 
 async function inBrowser(folder: string): Promise<void> {
-  const { chromium } = await import("npm:playwright-core@1.64.1");
   const { default: axe } = await import("npm:axe-core@4.14.1/axe.min.js", {
     with: { type: "text" },
   });
   await Deno.writeTextFile(`${folder}/tokens`, `page:${token}\n`);
   const node = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`]);
-  const browser = await chromium.launch({ executablePath, args: flags });
+  const browser = await launchChromium();
   try {
     const page = await browser.newPage();
     page.setDefaultTimeout(answerMsMax);
