@@ -253,14 +253,16 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       const found = await queue.add(
         { op: "get", key },
         options,
-        pathOf(batchPath, { maxStaleness }),
+        maxStaleness && pathOf(batchPath, { maxStaleness }),
       );
       return found.status === 200 ? entryOf(key, found) : undefined;
     },
     async set(key, given, options = {}) {
       const { ttl, ifVersion } = options;
-      const condition = ifVersion === null ? { ifNoneMatch: "*" } : { ifMatch: ifVersion };
-      return (await queue.add({ op: "set", key, given, ttl, ...condition }, options)).versionstamp;
+      const ifMatch = ifVersion ?? undefined;
+      const ifNoneMatch = ifVersion === null ? "*" : undefined;
+      return (await queue.add({ op: "set", key, given, ttl, ifMatch, ifNoneMatch }, options))
+        .versionstamp;
     },
     async delete(key, options = {}) {
       const { deleted } = await queue.add(
@@ -486,8 +488,8 @@ export class Connection {
   }
 
   /** Returns the time at which a call ends. */
-  endOf({ timeout = this.#options.timeout ?? "10s", endsAt }: Timed): number {
-    return endsAt ?? now() + millisecondsOf(timeout);
+  endOf({ timeout = this.#options.timeout, endsAt }: Timed): number {
+    return endsAt ?? now() + (timeout ? millisecondsOf(timeout) : 10_000);
   }
 
   /** Notes a version that the client has seen. */
@@ -587,7 +589,7 @@ interface KeyCall {
   /** Time at which the caller gives up. */
   endsAt: number;
   /** Operation of the batch. Missing while a schema still looks at the value. */
-  json?: string | void;
+  json?: string;
   resolve(result: Shown): void;
   reject(error: unknown): void;
 }
@@ -612,35 +614,33 @@ class CallQueue {
   }
 
   /** Puts a call at its place. */
-  async add(operation: Operation, options: Timed, path = batchPath): Promise<Shown> {
+  add(operation: Operation, options: Timed, path = batchPath): Promise<Shown> {
     const { signal } = options;
-    let giveUp = () => {};
-    try {
-      return await new Promise((resolve, reject) => {
-        signal?.throwIfAborted();
-        const call: KeyCall = {
-          key: nameOf(operation.key),
-          isWrite: operation.op !== "get",
-          path,
-          signal,
-          endsAt: this.#connection.endOf(options),
-          resolve,
-          reject,
-        };
-        this.#waiting.push(call);
-        giveUp = () => reject(signal?.reason);
-        signal?.addEventListener("abort", giveUp);
-        jsonOf(operation).catch((error) => {
-          call.endsAt = 0;
-          reject(error);
-        }).then((json) => {
-          call.json = json;
-          this.#plan();
-        }, reject);
+    let giveUp: () => void;
+    const result = new Promise<Shown>((resolve, reject) => {
+      signal?.throwIfAborted();
+      const call: KeyCall = {
+        key: nameOf(operation.key),
+        isWrite: operation.op !== "get",
+        path,
+        signal,
+        endsAt: this.#connection.endOf(options),
+        resolve,
+        reject,
+      };
+      this.#waiting.push(call);
+      giveUp = () => reject(signal?.reason);
+      signal?.addEventListener("abort", giveUp);
+      jsonOf(operation).then((json) => {
+        call.json = json;
+        this.#plan();
+      }, (error) => {
+        call.endsAt = 0;
+        reject(error);
+        this.#plan();
       });
-    } finally {
-      signal?.removeEventListener("abort", giveUp);
-    }
+    });
+    return signal ? result.finally(() => signal.removeEventListener("abort", giveUp)) : result;
   }
 
   /** Resolves once no call waits or is on the way. */
@@ -658,7 +658,7 @@ class CallQueue {
   #flush(): void {
     this.#isPlanned = false;
     clearTimeout(this.#timer);
-    while (this.#sendNext());
+    while (this.#waiting.length > 0 && this.#sendNext());
     if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.#flush(), 100);
   }
 
@@ -719,8 +719,9 @@ function settle(calls: readonly KeyCall[], results: readonly Shown[]): void {
     failure = error;
     return true;
   });
+  if (!failure) return;
   const keyCount = new Set(calls.map(({ key }) => key)).size;
-  if (failure && (open.length === calls.length || keyCount === calls.length)) throw failure;
+  if (open.length === calls.length || keyCount === calls.length) throw failure;
   // Another try could bring a write behind a later one of its key.
   for (const { reject } of open) reject(failure);
 }
@@ -741,6 +742,7 @@ async function parse(named: unknown, value: unknown): Promise<unknown> {
 
 /** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
 function valueJson(value: unknown): string {
+  if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
   if (value instanceof Uint8Array) {
     const text = Array.from(value, (byte) => String.fromCharCode(byte)).join("");
     return `"valueBase64":"${btoa(text)}"`;
@@ -774,9 +776,10 @@ interface Operation {
 }
 
 /** Returns an operation as JSON, once its schema has let the value pass. */
-async function jsonOf({ key, given, ...fields }: Operation): Promise<string> {
-  const json = JSON.stringify({ key: nameOf(key), ...fields });
-  if (fields.op !== "set") return json;
+async function jsonOf(operation: Operation): Promise<string> {
+  const { op, key, given } = operation;
+  const json = JSON.stringify({ ...operation, key: nameOf(key), given: undefined });
+  if (op !== "set") return json;
   const whole = `${json.slice(0, -1)},${valueJson(given)}}`;
   await parse(key, given);
   return whole;

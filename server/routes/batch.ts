@@ -96,11 +96,19 @@ export const batchRoutes: readonly Route[] = [route({
       body: bytes,
     }));
     if (operations.some(({ op }) => op === "get")) exchange.admitAnswer();
+    const freshness = exchange.freshness(query);
+    // A lone call of the client: one get needs no snapshot.
+    const isLoneGet = operations.length === 1 && operations[0].op === "get" &&
+      request === undefined && freshness === undefined;
+    const found = isLoneGet ? database.getNow(operations[0].key) : undefined;
+    if (found !== undefined) {
+      return answerResults(exchange, asked, [{ kind: "read", result: found }]);
+    }
     const results = await database.batch(operations, {
       deadlineMs,
       writer: tokenName,
       request,
-      freshness: exchange.freshness(query),
+      freshness,
     });
     const [first] = results;
     // Then nothing has run.

@@ -34,10 +34,3 @@ export function trustingFetch(ca?: string, { isPooled = true } = {}): TrustingFe
   });
   return { fetch: (url, init) => fetch(url, { ...init, client }), close: () => client.close() };
 }
-
-/** Returns the reason that the host gives for a failed request. */
-export function fetchFailureText(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  const { cause, message } = error;
-  return cause instanceof Error && cause.message !== "" ? cause.message : message;
-}

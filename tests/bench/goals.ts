@@ -155,4 +155,17 @@ export const goals: readonly Goal[] = [
   // A million keys that expire at once are as hard as VACUUM is.
   atLeast("puts/s while keys expire", "puts while keys expire: rate", undisturbed, 0.85),
   atMost("put p99 while keys expire", "puts while keys expire: p99", undisturbed, 2),
+  atLeast("client sets/s", "client sets, 128 callers: rate", "fetch", 5),
+  atLeast("client gets/s", "client gets, 128 callers: rate", "fetch", 10),
+  ...["set", "get"].flatMap((call) => [
+    atMost(`client CPU a ${call}, µs`, `client ${call}s, 128 callers: CPU a call`, undefined, 12),
+    atMost(`a lone ${call} of the client`, `client ${call}s, 1 callers: p50`, "fetch", 1.1),
+  ]),
+  atMost(
+    "node's CPU with an Idempotency-Key",
+    "batches of 100 sets, 4 callers: node's CPU a call",
+    "no key",
+    1.12,
+  ),
+  atMost("openServer, ms", "openServer, first in its process", undefined, 100),
 ];

@@ -308,6 +308,14 @@ Deno.test("commitsOf() gives whole commits, however the bytes are cut", async ()
   }
 });
 
+/** Lets a millisecond pass with each look at the time, so that a busy machine ends no call before its first try. */
+function steppedTime(): Disposable {
+  const { now } = performance;
+  let nowMs = 0;
+  performance.now = () => nowMs++;
+  return { [Symbol.dispose]: () => void (performance.now = now) };
+}
+
 const problems: [status: number, code: string, retryable: boolean, want: string, isRead?: true][] =
   [
     [400, "invalid_request", false, "invalid"],
@@ -328,6 +336,7 @@ const problems: [status: number, code: string, retryable: boolean, want: string,
 for (const [status, code, retryable, want, isRead] of problems) {
   const what = `${status} ${code}${isRead ? " of a read" : ""}`;
   Deno.test(`${what} is ${want}, for a whole request and for one call of a batch`, async () => {
+    using _ = steppedTime();
     const problem = { status, code, retryable, detail: "Cannot do it" };
     const answers = [
       () => Response.json(problem, { status }),
@@ -335,7 +344,7 @@ for (const [status, code, retryable, want, isRead] of problems) {
     ];
     for (const answer of answers) {
       const fetch = () => Promise.resolve(answer());
-      await using db = connect("http://test", { fetch, timeout: "20ms" });
+      await using db = connect("http://test", { fetch, timeout: "6ms" });
       const error = await (isRead ? db.get("a") : db.set("a", 1)).catch((error) => error);
       ok(error instanceof AnkyloError);
       equal(error.code, want, error.message);
@@ -346,11 +355,12 @@ for (const [status, code, retryable, want, isRead] of problems) {
 }
 
 Deno.test("a write that nobody answers is unknown, a read unavailable, and a later call works", async () => {
+  using _ = steppedTime();
   let isGone = true;
   const inner = memory();
   const fetch: typeof globalThis.fetch = (input, init) =>
     isGone ? Promise.reject(new TypeError("refused")) : inner(input, init);
-  await using db = connect(["http://a", "http://b/"], { fetch, timeout: "30ms" });
+  await using db = connect(["http://a", "http://b/"], { fetch, timeout: "20ms" });
   const codeOf = (call: Promise<unknown>) => call.catch((error: AnkyloError) => error.code);
   deepEqual(await Promise.all([codeOf(db.set("a", 1)), codeOf(db.get("b"))]), [
     "unknown",

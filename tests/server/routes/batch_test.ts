@@ -205,3 +205,16 @@ Deno.test("a touch in a batch tells if there was a value", async () => {
   equal(results.map((result: { touched?: boolean }) => result.touched).join(), "true,false,");
   equal(results[2].field, "operations[2].value");
 });
+
+Deno.test("a lone get is read at once, unless it is remembered or has others beside it", async () => {
+  const h = harness();
+  await put(h, "a", "1");
+  Object.assign(h.database, { getNow: () => ({ value: undefined, version: 1 }) });
+  const get = { op: "get", key: "a" };
+  const statusOf = async (operations: object[], headers = {}) =>
+    (await (await h.post("/v1/batch", { operations }, headers)).json()).results[0].status;
+  equal(await statusOf([get]), 404);
+  equal(await statusOf([get, get]), 200);
+  equal(await statusOf([get], { "idempotency-key": "k" }), 200);
+  equal(await statusOf([{ op: "delete", key: "a" }]), 200);
+});

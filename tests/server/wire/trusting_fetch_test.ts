@@ -1,5 +1,5 @@
 import { equal, rejects, throws } from "node:assert/strict";
-import { fetchFailureText, trustingFetch } from "../../../server/wire/trusting_fetch.ts";
+import { trustingFetch } from "../../../server/wire/trusting_fetch.ts";
 import { certificates, hasOpenssl } from "../../certificates.ts";
 
 Deno.test({
@@ -18,7 +18,7 @@ Deno.test({
         const { fetch, close } = trustingFetch(known);
         await rejects(
           () => fetch(url, {}),
-          (error: unknown) => /certificate/i.test(fetchFailureText(error)),
+          (error: Error) => /certificate/i.test(String(error.cause)),
         );
         close();
       }
@@ -37,14 +37,6 @@ Deno.test("trustingFetch() refuses what holds no certificate", () => {
     () => trustingFetch("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"),
     TypeError,
   );
-});
-
-Deno.test("fetchFailureText() names the reason of the host", async () => {
-  const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  const { port } = listener.addr;
-  listener.close();
-  const failing = fetch(`http://127.0.0.1:${port}/`);
-  await rejects(failing, (error: unknown) => /refused/.test(fetchFailureText(error)));
 });
 
 Deno.test("trustingFetch() without a pool sends a request once, on a connection of its own", async () => {
