@@ -101,3 +101,28 @@ for (
     deepEqual((await (await h.send("GET", pointsPath)).json()).points, []);
   });
 }
+
+Deno.test("A past cannot name a folder outside the archive", async () => {
+  const h = harness({}, idleNode({ archives: await smallArchives() }));
+  for (const past of ["..", ".", "../data", "a/../..", "/etc", "a/kept/..", "a/log", "a%5C.."]) {
+    for (const name of ["past", "drop_past"]) {
+      const answer = await h.send("POST", `/v1/admin/backups?type=expire&${name}=${past}`);
+      equal((await problem(answer, 400, "invalid_request")).parameter, name);
+    }
+    await problem(
+      await h.post("/v1/admin/standby", { from: "file:b", past }),
+      400,
+      "invalid_request",
+    );
+  }
+});
+
+Deno.test("A job on an archive joins a running one only if it asks for the same", async () => {
+  const archives = await smallArchives();
+  const h = harness({}, idleNode({ archives }));
+  const ids = await Promise.all(["true", "true", "false"].map(async (isDry) => {
+    const answer = await h.send("POST", `/v1/admin/backups?type=expire&dry_run=${isDry}`);
+    return (await answer.json()).id;
+  }));
+  deepEqual([ids[0] === ids[1], ids[0] === ids[2]], [true, false]);
+});
