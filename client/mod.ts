@@ -343,9 +343,10 @@ function millisecondsOf(duration: Duration): number {
 }
 
 /** Pauses before another try: longer each time, and not as long as others do. */
-function pauseBefore(tryCount: number): Promise<void> {
+function pauseBefore(tryCount: number, pauseMsMax = Infinity): Promise<void> {
   return new Promise((resolve) => {
-    setTimeout(resolve, Math.random() * Math.min(250, 20 * 2 ** tryCount));
+    const pauseMs = Math.random() * Math.min(250, 20 * 2 ** tryCount);
+    setTimeout(resolve, Math.min(pauseMs, Math.max(0, pauseMsMax + 1)));
   });
 }
 
@@ -431,8 +432,11 @@ export interface RouteRequest<Answer> {
   /** Asks this node and no other. */
   readonly url?: string;
   readonly options: Timed;
-  /** Reads the answer; the JSON in it by default. If that fails, there is another try. */
-  readonly read?: (answer: Response) => Answer | Promise<Answer>;
+  /**
+   * Reads the answer; the JSON in it by default. If that fails, there is another try. `doubt` is the failure of an
+   * earlier try that may have been applied.
+   */
+  readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
   /**
    * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
    * without a time limit, a session or a search for the leader.
@@ -532,7 +536,7 @@ export class Connection {
           signal: late.signal,
         });
         this.saw(answer.headers.get("ankylo-session"));
-        if (answer.ok) return await (read ? read(answer) : answer.json());
+        if (answer.ok) return await (read ? read(answer, doubt) : answer.json());
         const problem = await answer.json().catch(() => {});
         // The cluster was restored to before what this client has seen. The program hears of it once.
         if (answer.status === 410 && problem?.header) this.session = noSession;
@@ -550,7 +554,8 @@ export class Connection {
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         this.#leader = undefined;
-        await pauseBefore(tryCount);
+        // The holder of a lock must hear of the failure when its lease ends, not later.
+        await pauseBefore(tryCount, isLast ? Infinity : endsAt - now());
         if (isLast?.(error, tryCount + 1) ?? now() >= endsAt) throw doubt ?? error;
       } finally {
         late.clear();
@@ -699,7 +704,7 @@ class CallQueue {
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
       isWrite,
       options: { endsAt },
-      read: async (answer) => settle(calls, (await answer.json()).results),
+      read: async (answer, doubt) => settle(calls, (await answer.json()).results, doubt),
     }).then(end, (error) => {
       for (const { reject } of calls) reject(error);
       end();
@@ -709,21 +714,22 @@ class CallQueue {
 }
 
 /** Settles the calls of a batch. @throws {AnkyloError} if some are worth another try. */
-function settle(calls: readonly KeyCall[], results: readonly Shown[]): void {
+function settle(calls: readonly KeyCall[], results: readonly Shown[], doubt: unknown): void {
   let failure: AnkyloError | undefined;
   const open = calls.filter(({ isWrite, resolve, reject }, at) => {
     const result = results[at];
     if (result.status === 200 || result.code === "key_not_found") return resolve(result);
     const error = errorOf(result, isWrite);
     if (isFinal(error)) return reject(error);
-    failure = error;
+    // All get the same error, so it must not say that nothing was applied.
+    if (failure?.code !== "unknown") failure = error;
     return true;
   });
   if (!failure) return;
   const keyCount = new Set(calls.map(({ key }) => key)).size;
   if (open.length === calls.length || keyCount === calls.length) throw failure;
   // Another try could bring a write behind a later one of its key.
-  for (const { reject } of open) reject(failure);
+  for (const { reject } of open) reject(doubt ?? failure);
 }
 
 function nameOf(key: Key): string {

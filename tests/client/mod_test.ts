@@ -354,6 +354,23 @@ for (const [status, code, retryable, want, isRead] of problems) {
   });
 }
 
+Deno.test("a write of a batch that may have been applied is never called unavailable", async () => {
+  const done = { status: 200, value: 1 };
+  const unknown = { status: 504, retryable: false };
+  const refused = { status: 503, retryable: true };
+  const cases = [
+    [[done, unknown, refused]],
+    [[unknown, unknown, unknown], [done, refused, refused]],
+  ];
+  for (const tries of cases) {
+    const fetch = () => Promise.resolve(Response.json({ results: tries.shift() }));
+    using _ = steppedTime();
+    await using db = connect("http://test", { fetch });
+    const adds = ["a", "b", "b"].map((key) => db.add(key).catch(({ code }: AnkyloError) => code));
+    deepEqual(await Promise.all(adds), [1, "unknown", "unknown"]);
+  }
+});
+
 Deno.test("a write that nobody answers is unknown, a read unavailable, and a later call works", async () => {
   using _ = steppedTime();
   let isGone = true;
