@@ -300,8 +300,10 @@ function checkedKind(code: number): LockKind {
   return kind;
 }
 
+/** Tells whether a key is in a range, or may be once a commit has stamped it: a stamp begins with byte 2. */
 function isInside(key: string, { start = "", end }: KeyRange): boolean {
-  return key >= start && (end === undefined || key < end);
+  const mayPassStart = start.charCodeAt(key.length) <= 2 && start.startsWith(key);
+  return (key >= start || mayPassStart) && (end === undefined || key < end);
 }
 
 /** Tells whether a command writes into a range. */

@@ -25,6 +25,7 @@
  *  1. The version of a linearizable read was closed at a leader that was confirmed after the read
  *     came, and everything at or below it is applied here.
  *  2. Reads of one turn share a question to the leader, which is sent after the last of them has come.
+ *     Those of a key that is locked here have their own.
  *  3. A bounded read sees everything acknowledged `maxStalenessMicros` before it came.
  *  4. The age of a tree does not count for the tree that a raft snapshot has put in its place.
  *
@@ -35,6 +36,7 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../errors.ts";
 import type { Freshness, KeyRange } from "./database.ts";
+import { toShardError } from "./failures.ts";
 import { FreshnessKeeper } from "./freshness_keeper.ts";
 import type { VersionGiver } from "./given_versions.ts";
 import type { GroupCalls } from "./group_calls.ts";
@@ -100,7 +102,8 @@ const microsPerMs = 1_000;
 export class ReadGate {
   readonly #config: ReadGateConfig;
   readonly #keeper: FreshnessKeeper;
-  #gathering: Gathering | undefined;
+  /** By the locked key that they read; undefined for all others. */
+  readonly #gatherings = new Map<string | undefined, Gathering>();
   /** At this time, nothing newer than the closed version existed. */
   #provenAtMs = -Infinity;
   /** Proofs of this time or before are of another tree. */
@@ -234,21 +237,30 @@ export class ReadGate {
 
   /** Asks the leader once for all reads of this turn, after the last of them has come. */
   async #shared(deadlineMs: number, key: string | undefined): Promise<void> {
-    const gathering = this.#gathering ??= this.#gather(deadlineMs);
+    const locked = key !== undefined && this.#config.replica.locks.isWritten(key) ? key : undefined;
+    const gathering = this.#gatherings.get(locked) ?? this.#gather(deadlineMs, locked);
     // Reads with a later deadline ask again.
     gathering.deadlineMs = Math.min(gathering.deadlineMs, deadlineMs);
     if (key === undefined) gathering.keys = undefined;
     else gathering.keys?.push(key);
-    await gathering.answer;
+    try {
+      await gathering.answer;
+    } catch (error) {
+      const failure = toShardError(error);
+      if (!(failure instanceof ShardError) || failure.code !== "contended") throw error;
+      // It may be about the key of another read, or its deadline.
+      await this.#ask({ version: 0, keys: key === undefined ? undefined : [key] }, deadlineMs);
+    }
     this.#counts.askedCount++;
   }
 
-  #gather(deadlineMs: number): Gathering {
+  #gather(deadlineMs: number, locked: string | undefined): Gathering {
     const { promise, resolve } = Promise.withResolvers<void>();
     const keys = this.#config.oracle === undefined ? undefined : [];
     const gathering: Gathering = { deadlineMs, keys, answer: promise };
+    this.#gatherings.set(locked, gathering);
     this.#config.clock.defer(() => {
-      this.#gathering = undefined;
+      this.#gatherings.delete(locked);
       resolve(this.#ask({ version: 0, keys: gathering.keys }, gathering.deadlineMs));
     });
     return gathering;

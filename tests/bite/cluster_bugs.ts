@@ -306,7 +306,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a read uses a question that left before it came",
     file: "sharding/shard/read_gate.ts",
-    find: "      this.#gathering = undefined;\n",
+    find: "      this.#gatherings.delete(locked);\n",
     replace: "",
     tests: ["tests/sharding/shard/read_gate_test.ts"],
   },

@@ -265,4 +265,18 @@ export const shardBugs: readonly PlantedBug[] = [
     replace: "due",
     tests: ["tests/sharding/router/router_test.ts"],
   },
+  {
+    name: "a get fails for the locked key of another one",
+    file: "sharding/shard/read_gate.ts",
+    find: 'failure.code !== "contended"',
+    replace: "true",
+    tests: ["tests/sharding/shard/read_gate_test.ts"],
+  },
+  {
+    name: "a stamped key slips into a locked range",
+    file: "sharding/shard/locks.ts",
+    find: "key >= start || mayPassStart",
+    replace: "key >= start",
+    tests: ["tests/sharding/shard/locks_test.ts"],
+  },
 ];

@@ -131,3 +131,16 @@ Deno.test("Locks that cannot be read may hold any key", () => {
   locks.check(new ModelStore());
   equal(locks.isWritten("a"), false);
 });
+
+Deno.test("Locks.isBlocked() keeps a stamped key and a range that it may fall into apart", () => {
+  const range = { start: stampedKey("log", 5), end: "m", keyCountMax: 9 };
+  const none = { reads: [], writes: [], range: undefined };
+  const [deleting, stamping] = [new Locks(), new Locks()];
+  deleting.add(attemptOf("d", 1, { ...none, range }), [], { store: new ModelStore(), version: 1 });
+  equal(deleting.isBlocked({ ...none, writes: ["log"] }), true);
+  equal(deleting.isBlocked({ ...none, writes: ["lo"] }), false);
+  const keys = lockedOf({ ...none, reads: ["log"], writes: [stampedKey("log", 1)] });
+  stamping.add(attemptOf("s", 1, none), keys, { store: new ModelStore(), version: 1 });
+  equal(stamping.isBlocked({ ...none, range }), true);
+  equal(stamping.isBlocked({ ...none, range: { ...range, start: "log\x03" } }), false);
+});

@@ -394,3 +394,23 @@ Deno.test("Among several shards, ReadGate reads a key below the commit of a tran
   fixture.apply(14);
   deepEqual(await versions, [150, 160]);
 });
+
+Deno.test("Among several shards, ReadGate has no read wait for another key that is locked here", async () => {
+  const fixture = new Fixture({ isOneOfMany: true });
+  fixture.replica.appliedIndex = 12;
+  fixture.locked.add("a");
+  await Promise.all([..."abac"].map((key) => fixture.gate.version(fixture.soon, key)));
+  deepEqual(fixture.questions.map(({ keys }) => keys), [["a", "a"], ["b", "c"]]);
+});
+
+Deno.test("Among several shards, ReadGate tells `contended` only to reads of the key that is held", async () => {
+  const fixture = new Fixture({ isOneOfMany: true });
+  const { gate, soon, questions } = fixture;
+  fixture.replica.appliedIndex = 12;
+  fixture.answer = () => {
+    if (questions.at(-1)?.keys?.includes("a")) throw new ShardError("contended", "Cannot run");
+    return { mark: 120, index: 12 };
+  };
+  const reads = await Promise.allSettled([gate.version(soon, "a"), gate.version(soon, "b")]);
+  deepEqual(reads.map(({ status }) => status), ["rejected", "fulfilled"]);
+});
