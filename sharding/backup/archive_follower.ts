@@ -244,7 +244,7 @@ export class ArchiveFollower {
     try {
       // What a worker has begun must be ended: until then a part of it is here.
       if (route.reached < target) return false;
-      await this.#import(route, from);
+      await this.#import(route, { from, isBegun: target > from });
       return true;
     } finally {
       route.remove();
@@ -291,11 +291,15 @@ export class ArchiveFollower {
   }
 
   /** Brings what a route has above `from` into all shards. */
-  async #import({ steps, reached, note }: FollowedRoute, from: number): Promise<void> {
+  async #import(
+    { steps, reached, note }: FollowedRoute,
+    { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
+  ): Promise<void> {
     // What is imported lies below the versions of its commands.
     if (reached >= this.#versionNow) await this.#drawAbove(reached);
     const pieces = steps.map(({ fetched }) => fetched.piece);
-    const isWhole = pieces.every(({ job }) => job === undefined) &&
+    // The worker before may have brought only the newest write of a key. Older ones cannot follow it.
+    const isWhole = !isBegun && pieces.every(({ job }) => job === undefined) &&
       reached - from <= historyMicrosMax;
     for (const feed of this.#feeds) feed.begin({ from, to: reached });
     await this.#importWrites(steps, { from, first: pieces[0], keeps: isWhole ? "all" : "newest" });

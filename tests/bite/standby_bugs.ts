@@ -107,4 +107,11 @@ export const standbyBugs: readonly PlantedBug[] = [
     find: "if (kind === EntryKind.value) valueBodyStart(value, 0, value.length);",
     replace: "",
   },
+  {
+    name: "a repeated step leaves holes in the history",
+    file: "sharding/backup/archive_follower.ts",
+    find: "isBegun: target > from",
+    replace: "isBegun: false",
+    tests: ["tests/sharding/backup/archive_follower_test.ts"],
+  },
 ];

@@ -1,5 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { ArchiveFollower } from "../../../sharding/backup/archive_follower.ts";
+import { ArchiveFollower, type FollowerConfig } from "../../../sharding/backup/archive_follower.ts";
+import type { StandbyState } from "../../../sharding/cluster/standby_state.ts";
 import type { AbandonedSpan } from "../../../sharding/shard/abandoned_span.ts";
 import { decodeCommand, type ImportCommand } from "../../../sharding/shard/command.ts";
 import type { AppliedResult } from "../../../sharding/shard/command_result.ts";
@@ -10,7 +11,7 @@ import { noHorizons } from "../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { type Power, SimMember, type SimWorld, simWorld } from "../cluster/sim_members.ts";
-import { TestArchive, write } from "../../storage/backup/archive_fixture.ts";
+import { folder, TestArchive, write } from "../../storage/backup/archive_fixture.ts";
 import { AppliedStore } from "../applied_store.ts";
 import { buildEntry } from "../entry_building.ts";
 import {
@@ -232,22 +233,23 @@ class BareShard {
     const payload = buildEntry({ base }, [{ command }]);
     const outcome = applier.apply(payload, { base, horizons, following, abandoned });
     ({ following: this.following, abandoned: this.abandoned } = outcome);
+    this.applied.horizons = outcome.horizons;
     return outcome.results[0];
   }
 }
 
-Deno.test("ArchiveFollower ends a release that the worker before it goes on with", async () => {
-  const { store, scratch, clock } = new TestArchive();
-  const shards = [new BareShard(), new BareShard()];
-  const before = { kind: "import", worker: 1, writes: [] } as const;
-  for (const shard of shards) shard.take({ ...before, number: 1, from: 0, to: 100, end: "step" });
-  const end: string[] = [];
-  const follower = new ArchiveFollower({
-    store,
-    scratch,
-    clock,
+type BareConfig = Partial<FollowerConfig> & Pick<FollowerConfig, "store" | "scratch" | "clock"> & {
+  onImport?(): void;
+};
+
+/** Returns the second worker of some shards. */
+function bareFollower(
+  shards: readonly BareShard[],
+  { onImport, ...given }: BareConfig,
+): ArchiveFollower {
+  return new ArchiveFollower({
     worker: 2,
-    map: new ShardMap(2, { kind: "whole" }),
+    map: new ShardMap(shards.length, { kind: "whole" }),
     shards: shards.map((shard) => ({
       replica: {
         get following() {
@@ -269,8 +271,7 @@ Deno.test("ArchiveFollower ends a release that the worker before it goes on with
           encode(out);
           const { command } = decodeCommand(out.copy(), 0, out.length);
           if (command.kind !== "import") throw new Error(`It is ${command.kind}`);
-          // The release of the worker before it was on its way.
-          shards[0].take({ ...before, number: 2, from: 100, to: 900, end: "release" });
+          onImport?.();
           return Promise.resolve(shard.take(command));
         },
       },
@@ -283,10 +284,49 @@ Deno.test("ArchiveFollower ends a release that the worker before it goes on with
     standby: () => undefined,
     onStep: () => {},
     onAttempt: () => {},
+    end: () => Promise.resolve(),
+    ...given,
+  });
+}
+
+Deno.test("ArchiveFollower ends a release that the worker before it goes on with", async () => {
+  const { store, scratch, clock } = new TestArchive();
+  const shards = [new BareShard(), new BareShard()];
+  const before = { kind: "import", worker: 1, writes: [] } as const;
+  for (const shard of shards) shard.take({ ...before, number: 1, from: 0, to: 100, end: "step" });
+  const end: string[] = [];
+  const follower = bareFollower(shards, {
+    store,
+    scratch,
+    clock,
     end: (reason) => Promise.resolve(void end.push(reason)),
+    onImport() {
+      // The release of the worker before it was on its way.
+      shards[0].take({ ...before, number: 2, from: 100, to: 900, end: "release" });
+    },
   });
   await follower.run();
   deepEqual(end, ["the cluster is on its own"]);
   const abandoned = { after: 100, before: 901 };
   deepEqual(shards.map((shard) => shard.abandoned), [abandoned, abandoned]);
+});
+
+Deno.test("ArchiveFollower shows no history with holes in a step that another worker has begun", async () => {
+  const archive = new TestArchive();
+  await archive.log(100, 200, [write("ka", 120), write("ka", 150)]);
+  for (const isBegun of [false, true]) {
+    const shard = new BareShard();
+    const before = { kind: "import", worker: 1 } as const;
+    shard.take({ ...before, number: 1, from: 0, to: 100, end: "step", writes: [] });
+    // Its way led over a backup.
+    const writes = [write("a", 150)];
+    if (isBegun) shard.take({ ...before, number: 2, from: 100, to: 200, end: "none", writes });
+    const state = { past: folder.slice(0, -1), until: 200, delayMs: 0 } as StandbyState;
+    const standby = () => shard.following?.position === 100 ? state : undefined;
+    await bareFollower([shard], { ...archive, standby }).run();
+    deepEqual(
+      [shard.applied.story("a"), shard.applied.horizons.userVersion],
+      isBegun ? [["150 delete"], 200] : [["120 delete", "150 delete"], 0],
+    );
+  }
 });
