@@ -61,12 +61,12 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       answer: objectSchema("Archives", { archives: listSchema(archiveSchema) }),
       async handle(exchange, { up_to_now: isUpToNow = false }) {
         const { context, deadlineMs } = exchange;
-        const { clock, node: { archives } } = context;
+        const { database, node: { archives } } = context;
         if (isUpToNow) {
           const own = archives.states()
             .filter(({ target }) => archives.status(target)?.phase === "shipping");
           // Without a version of now, a quiet cluster would end at its last write.
-          const waiting = { version: clock.wallMicros(), deadlineMs: deadlineMs - graceMs };
+          const waiting = { version: database.versionNow, deadlineMs: deadlineMs - graceMs };
           // What keeps the log back is in the answer.
           await Promise.allSettled(own.map(({ target }) => archives.archived(target, waiting)));
         }

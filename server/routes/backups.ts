@@ -98,7 +98,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
               if (task !== "check") return result;
               const startedAtMs = clock.monotonicMs();
               const deadlineMs = startedAtMs + archivedMsMax;
-              const version = clock.wallMicros();
+              const version = exchange.context.database.versionNow;
               await archives.archived(archive.target, { version, deadlineMs });
               return { ...result, archivedMs: clock.monotonicMs() - startedAtMs };
             },

@@ -105,7 +105,7 @@ export interface ArchiveAdmin {
     onProgress?: (progress: JobProgress) => void,
   ): Promise<object>;
   /**
-   * Resolves with a version once all up to it is in the archive: that of now by default.
+   * Resolves with a version once all up to it is in the archive: each write that was answered, and `version`.
    *
    * @throws {ShardError} `not_archiver`, `deadline_exceeded`, `stopped`.
    */

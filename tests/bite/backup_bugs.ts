@@ -364,4 +364,11 @@ export const backupBugs: readonly PlantedBug[] = [
     replace: "",
     tests: ["tests/sharding/backup/drill_test.ts"],
   },
+  {
+    name: "an archive is up to now without the last writes",
+    file: "sharding/backup/archives.ts",
+    find: "Math.max(version ?? 0, await",
+    replace: "(version ?? await",
+    tests: ["tests/sharding/backup/archives_test.ts"],
+  },
 ];

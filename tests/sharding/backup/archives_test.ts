@@ -59,3 +59,12 @@ Deno.test("Archives lets go what a broken-off backup has kept for an archive tha
     equal(folders().length, isArchiving ? 1 : 0);
   }
 });
+
+Deno.test("Archives.archived() waits for each answered write, though the caller's time is behind", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  const { node, scheduler } = await cluster.shipping();
+  const { past, position: version } = cluster.state();
+  const written = [await cluster.put("a", "1"), await cluster.put("b", "2")];
+  await scheduler.until(node.archives.archived(target, { ...cluster.member().soon, version }));
+  deepEqual(await cluster.store.writes(past), written);
+});
