@@ -59,14 +59,17 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       }
       const from = lastId ?? query.from;
       if (exchange.isHead) return answer(exchange, null);
+      // Who comes back with an id has the state already.
+      const hasState = initial && lastId === undefined;
+      // The state is a read: without a leader it may be old.
+      if (hasState) await database.fresh({ deadlineMs: exchange.deadlineMs });
       await reachStart(exchange, from);
       exchange.admitStream("watches");
       const { owner } = exchange;
       const watch = database.watch({ range, from, withPrevious, progressMs, owner });
       exchange.sawVersion(watch.version, range);
       const oldestVersion = () => oldestVersionOf(context, range);
-      // Who comes back with an id has the state already.
-      const state = initial && lastId === undefined
+      const state = hasState
         ? openState(context, { range, version: watch.version, owner })
         : undefined;
       const onEnd = exchange.countStream("watches");
@@ -97,11 +100,11 @@ function openState(
  * the newest version is old: a client whose stream is cut would be told that it is vacuumed.
  */
 async function reachStart(exchange: Exchange, from: number | undefined): Promise<void> {
-  const { context: { clock, database }, deadlineMs } = exchange;
+  const { context: { database }, deadlineMs } = exchange;
   try {
     // A new watch begins after everything that the client was told, by a follower, too.
     if (from === undefined) await database.fresh({ deadlineMs });
-    await database.reach(from ?? clock.wallMicros(), { deadlineMs });
+    await database.reach(from ?? database.versionNow, { deadlineMs });
   } catch (error) {
     // A new watch can begin at the newest version there is, for example on a full disk.
     const isBearable = from === undefined && error instanceof ShardError &&

@@ -101,4 +101,11 @@ export const apiBugs: readonly PlantedBug[] = [
     replace: "true",
     tests: line,
   },
+  {
+    name: "a node without a leader tells an old state as the present one",
+    file: "server/routes/watch.ts",
+    find: "if (hasState) await",
+    replace: "if (false) await",
+    tests: ["tests/server/routes/watch_test.ts"],
+  },
 ];

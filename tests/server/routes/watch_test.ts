@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
+import { ShardError } from "../../../sharding/mod.ts";
 import { harness, problem, put } from "../harness.ts";
 import { Listener, watching } from "../event_listener.ts";
 
@@ -173,4 +174,23 @@ Deno.test("initial is for those who have seen nothing", async () => {
   const listener = await watching(h, "?initial=true", { "last-event-id": first });
   deepEqual((await listener.next())?.id, second);
   await problem(await h.send("GET", `/v1/watch?initial&from=${first}`), 400, "invalid_request");
+});
+
+Deno.test("initial tells no old state as the present one on a node that finds no leader", async () => {
+  const h = harness();
+  h.database.fresh = () => Promise.reject(new ShardError("no_leader", "Cannot answer"));
+  for (const [query, status] of [["", 200], ["?initial", 503]] as const) {
+    const response = await h.send("GET", `/v1/watch${query}`);
+    await response.body?.cancel();
+    equal(response.status, status);
+  }
+});
+
+Deno.test("a new watch begins at the time of versions, whatever the clock of its node says", async () => {
+  const h = harness();
+  const reached: number[] = [];
+  Object.defineProperty(h.database, "versionNow", { value: 77 });
+  h.database.reach = (version) => Promise.resolve(void reached.push(version));
+  await (await h.send("GET", "/v1/watch")).body?.cancel();
+  deepEqual(reached, [77]);
 });
