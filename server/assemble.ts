@@ -172,6 +172,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       archives: node.archives,
       // Emptied by the first job that needs it, and shared by all later ones.
       scratch: () => scratch ??= openScratch({ disk, directory: `${dataDirectory}/archives/jobs` }),
+      agreedMicros: () => node.agreedMicros(),
       get shortage() {
         return node.shortage;
       },

@@ -31,6 +31,8 @@ export interface NodeView {
   readonly standby?: Pick<Standby, "view" | "follow" | "promote" | "ended" | "here">;
   /** The archives of the cluster. */
   readonly archives: ArchiveAdmin;
+  /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
+  agreedMicros(): number | undefined;
   /** Returns a place for pieces of an archive that are looked at. */
   scratch(): Scratch;
   /** Returns numbers in nested objects, for `/metrics` and `/v1/status`. */

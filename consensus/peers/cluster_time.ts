@@ -146,6 +146,12 @@ export class ClusterTime {
     return steady + (this.#ahead ?? this.#jumpedMicros);
   }
 
+  /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
+  agreedMicros(): number | undefined {
+    const steady = this.#steadyMicros();
+    return this.#agreed === undefined ? undefined : steady + this.#agreed;
+  }
+
   /** Takes a time that the cluster has reached at least: it runs on from there. */
   reached(micros: number): void {
     const ahead = micros - this.#steadyMicros();

@@ -44,6 +44,14 @@ import {
 
 type Transaction = Extract<Command, { readonly kind: "transaction" }>;
 
+/** The present. After a jump of clocks its two times may be far apart for days. */
+interface Present {
+  /** The time of clocks, by which a client names moments. */
+  readonly nowMicros: number;
+  /** The time of versions, by which items are due. */
+  readonly versionNow: number;
+}
+
 const checkCountMax = 100;
 const mutationCountMax = 1_000;
 const valueSizeBytesMax = 65_536;
@@ -66,7 +74,9 @@ export const writeCall: Call = async (exchange) => {
   const readBody = (body: Uint8Array) => ({ body, ...readWrite(body) });
   const write = await readMessage(exchange, readBody, bodySizeBytesMax);
   checkLimits(write, kv);
-  const command = transactionOf(write, kv, exchange.context.clock.wallMicros());
+  const { database: { versionNow }, node } = exchange.context;
+  const nowMicros = node.agreedMicros() ?? versionNow;
+  const command = transactionOf(write, kv, { nowMicros, versionNow });
   const request = nameOf(exchange, write.body);
   return () => commit(exchange, command, request);
 };
@@ -79,6 +89,7 @@ async function commit(
   const { context: { database, clock, config }, tokenName: writer } = exchange;
   const endMs = exchange.deadlineMs + findOutMsMax;
   let { deadlineMs } = exchange;
+  let isInDoubt = false;
   for (;;) {
     try {
       const result = await database.run(command, { deadlineMs, writer, request });
@@ -88,7 +99,9 @@ async function commit(
       if (!(error instanceof ShardError)) throw error;
       // A cluster that follows an archive takes no writes, and need not take any for weeks.
       if (error.code === "standby") return writeAnswer({ status: WriteStatus.disabled });
-      if (error.code !== "outcome_unknown" || clock.monotonicMs() >= endMs) throw error;
+      // The refusal of a later attempt says nothing of an earlier one.
+      isInDoubt ||= error.code === "outcome_unknown";
+      if (!isInDoubt || error.code === "stopped" || clock.monotonicMs() >= endMs) throw error;
     }
     await clock.sleep(pauseMs);
     deadlineMs = clock.monotonicMs() + timeoutMsDefault;
@@ -148,7 +161,11 @@ function checkLimits({ checks, mutations, enqueues }: AtomicWrite, kv: KvDatabas
   }
 }
 
-function transactionOf(write: AtomicWrite, kv: KvDatabase, nowMicros: number): Transaction {
+function transactionOf(
+  write: AtomicWrite,
+  kv: KvDatabase,
+  { nowMicros, versionNow }: Present,
+): Transaction {
   return {
     kind: "transaction",
     checks: write.checks.map(({ key, versionstamp }) => ({
@@ -158,7 +175,9 @@ function transactionOf(write: AtomicWrite, kv: KvDatabase, nowMicros: number): T
     mutations: [
       ...write.mutations.flatMap((given) => mutationOf(given, kv, nowMicros)),
       // Messages of one moment keep their order.
-      ...write.enqueues.map((given, at) => messageOf(given, kv, nowMicros + at)),
+      ...write.enqueues.map((given, at) =>
+        messageOf(given, kv, { nowMicros, versionNow: versionNow + at })
+      ),
     ],
     reads: [],
   };
@@ -208,12 +227,12 @@ function mutationOf(given: KvMutation, kv: KvDatabase, nowMicros: number): Mutat
 }
 
 /** Returns the mutation that puts a message into the queue of its database. */
-function messageOf(given: KvEnqueue, kv: KvDatabase, nowMicros: number): Mutation {
+function messageOf(given: KvEnqueue, kv: KvDatabase, { nowMicros, versionNow }: Present): Mutation {
   const { payload: bytes, dueMs, pausesMs, undelivered } = given;
   if (!undelivered.every(isKvKey)) refuse("Invalid key: it is no list of parts");
   // Clients refuse a longer delay, and their clocks may be ahead.
   const delayMicros = Math.min(Math.max(0, dueMs * 1_000 - nowMicros), queueDelayMsMax * 1_000);
-  const name = itemName({ due: nowMicros + delayMicros, serial: newSerial(), tryCount: 0 });
+  const name = itemName({ due: versionNow + delayMicros, serial: newSerial(), tryCount: 0 });
   const terms = { pausesMs, undelivered: undelivered.map((key) => kv.storedKey(key)) };
   const value = withTerms({ bytes, contentType: contentTypeV8 }, terms);
   return { op: "set", key: kv.queuePrefix + name, value };

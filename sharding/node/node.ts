@@ -105,6 +105,11 @@ export class Node {
     return nodeStatistics(this.#parts);
   }
 
+  /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
+  agreedMicros(): number | undefined {
+    return this.#parts.time.agreedMicros();
+  }
+
   /** Says what the disk of this node has no room for; undefined while it has some. */
   get shortage(): string | undefined {
     const { log, shards } = this.#parts;

@@ -141,7 +141,7 @@ export interface ClusterStatistics {
 export interface StatisticsSources {
   readonly identity: NodeIdentity;
   readonly clock: Clock;
-  readonly time: Pick<ClusterTime, "view">;
+  readonly time: Pick<ClusterTime, "view" | "agreedMicros">;
   readonly startedMs: number;
   /** At least one, in order. */
   readonly shards: readonly ShardParts[];

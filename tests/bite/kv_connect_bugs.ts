@@ -13,7 +13,7 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   {
     name: "a commit of Deno KV that may have happened is answered before anybody knows",
     file,
-    find: 'error.code !== "outcome_unknown" || clock',
+    find: '!isInDoubt || error.code === "stopped" || clock',
     replace: 'error.code !== "stopped" || clock',
     tests,
   },
@@ -58,5 +58,19 @@ export const kvConnectBugs: readonly PlantedBug[] = [
     find: "true || this.#isStamped(key, name);",
     replace: "true;",
     tests: ["tests/sharding/shard/locks_test.ts"],
+  },
+  {
+    name: "a refused attempt ends the doubt about a commit",
+    file: "server/kv_connect/atomic_write.ts",
+    find: "isInDoubt ||=",
+    replace: "isInDoubt =",
+    tests: ["tests/server/kv_connect/atomic_write_test.ts"],
+  },
+  {
+    name: "an expiry counts by the clock of one node",
+    file: "server/kv_connect/atomic_write.ts",
+    find: "node.agreedMicros() ?? versionNow",
+    replace: "exchange.context.clock.wallMicros()",
+    tests: ["tests/server/kv_connect/atomic_write_test.ts"],
   },
 ];

@@ -96,6 +96,7 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
   const nothing = () => Promise.resolve({});
   return {
     shortage: undefined,
+    agreedMicros: () => undefined,
     archives: noArchives(),
     scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
     statistics: () => ({ engine: { writeCount: 3 } }),

@@ -75,6 +75,7 @@ Deno.test("ClusterTime of a lone node runs on when its clock jumps, and draws ne
     equal(setting.aheadMs, Math.sign(jumpMs) * 1_000);
     const { state, problem } = setting.time.view();
     equal(state, "apart");
+    equal(setting.time.agreedMicros(), setting.clock.wallMicros());
     ok(problem?.startsWith("the time of versions is 86399"), problem);
     setting.clock.wallAheadMs -= jumpMs;
     setting.pass(200_000);
@@ -122,6 +123,7 @@ Deno.test("ClusterTime follows most clocks, and tells a node whose own is off", 
   // A node that starts with a wrong clock has a judgement before anybody listens.
   setting.time.observe(({ state }) => states.push(state));
   equal(setting.aheadMs, 5);
+  equal(setting.time.agreedMicros(), setting.time.wallMicros());
   deepEqual([setting.time.isOff, setting.time.isSound(1), setting.time.isSound(2)], [
     true,
     false,

@@ -1,7 +1,8 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { type RequestIdentity, ShardError, type ShardErrorCode } from "../../../sharding/mod.ts";
-import { harness } from "../harness.ts";
+import { parseItemName } from "../../../server/routes/queue_item.ts";
+import { harness, idleNode } from "../harness.ts";
 import { call, entriesOf, message, textKey, withKv } from "./kv_client.ts";
 
 const sumOfNumber = (key: string, n: number) =>
@@ -163,7 +164,9 @@ Deno.test("atomic_write finds out what became of a commit before it answers", as
   database.run = async (command, options) => {
     asked.push(options.request);
     const result = await run(command, options);
-    if (asked.length < 3) throw new ShardError("outcome_unknown", "The leader is gone");
+    if (asked.length === 1) throw new ShardError("outcome_unknown", "The leader is gone");
+    // That says nothing of the first attempt.
+    if (asked.length === 2) throw new ShardError("no_leader", "The election takes long");
     return result;
   };
   const body = message([2, message([1, textKey("a")], [2, message([1, "x"], [2, 3])], [3, 1])]);
@@ -220,4 +223,27 @@ Deno.test("atomic_write refuses a small body that would take much memory", async
   match(await write(message([3, many(11, textKey("a"))])), /^400 Too many keysIfUndelivered/);
   match(await write(message([3, many(10, textKey("a"))])), /^200/);
   match(await write(new Uint8Array(2_097_153)), /^413/);
+});
+
+Deno.test("atomic_write counts expiries and delays by the clocks of the cluster, not by its own", async () => {
+  for (const offsetMs of [-3_600_000, 3_600_000]) {
+    const { app, clock, database } = harness({}, idleNode({ agreedMicros: () => nowMs * 1_000 }));
+    const nowMs: number = Math.floor(clock.wallMicros() / 1_000) + offsetMs;
+    const versionNow = nowMs * 1_000 + 7;
+    Object.defineProperty(database, "versionNow", { value: versionNow });
+    const times: (number | undefined)[] = [];
+    const run = database.run.bind(database);
+    database.run = (command, options) => {
+      for (const one of command.kind === "transaction" ? command.mutations : []) {
+        if (one.op !== "set") continue;
+        times.push(one.value.ttlMicros ?? parseItemName(one.key.replace(/.*\//s, ""))?.due);
+      }
+      return run(command, options);
+    };
+    const value = message([1, "x"], [2, 3]);
+    const set = message([1, textKey("a")], [2, value], [3, 1], [4, nowMs + 5]);
+    const body = message([2, set], [3, message([1, "x"], [2, nowMs + 9])]);
+    equal((await app.request("/v2/atomic_write", { method: "POST", body })).status, 200);
+    deepEqual(times, [5_000, versionNow + 9_000]);
+  }
 });

@@ -38,6 +38,7 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
       archives: node.archives,
       standby: node.standby,
       scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
+      agreedMicros: () => node.agreedMicros(),
       get shortage() {
         return node.shortage;
       },
