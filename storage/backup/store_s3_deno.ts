@@ -157,8 +157,13 @@ export class S3Store implements ObjectStore {
   async copy(name: string, target: string): Promise<void> {
     const { bucket, prefix } = this.#options;
     const headers = { "x-amz-copy-source": `/${bucket}/${prefix}${name}` };
-    const { bytes } = await this.#call(`copy ${name}`, { method: "PUT", name: target, headers });
-    const code = fieldOf(new TextDecoder().decode(bytes), "Code");
+    const answer = await this.#call(`copy ${name}`, { method: "PUT", name: target, headers })
+      .catch(async (error) => {
+        // SeaweedFS calls a missing object a wrong argument.
+        const isRefused = error instanceof ArchiveError && error.code === "store_refused";
+        if (!isRefused || await this.get(name) !== undefined) throw error;
+      });
+    const code = fieldOf(new TextDecoder().decode(answer?.bytes), "Code");
     if (code === "" || code === "NoSuchKey") return;
     // The store begins its answer before it has copied.
     throw new ArchiveError("store_unavailable", `Cannot copy ${name} in ${bucket}: ${code}`);

@@ -198,6 +198,15 @@ Deno.test("S3Store.list() asks until it has all pages", async () => {
   });
 });
 
+Deno.test("S3Store.copy() bears a refusal only if there is nothing to copy", async () => {
+  const refusal = () => new Response(xml("InvalidArgument"), { status: 400 });
+  const missing = () => new Response(xml("NoSuchKey"), { status: 404 });
+  await withAnswers([refusal, missing, refusal, fine], async (store) => {
+    await store.copy("a", "b");
+    await rejects(store.copy("a", "b"), failsWith("store_refused", "InvalidArgument"));
+  });
+});
+
 Deno.test("S3Store names the region of the bucket", async () => {
   const headers = { "x-amz-bucket-region": "eu-west-3" };
   const answer = () => new Response(xml("PermanentRedirect"), { status: 301, headers });
