@@ -253,14 +253,16 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       const found = await queue.add(
         { op: "get", key },
         options,
-        pathOf(batchPath, { maxStaleness }),
+        maxStaleness && pathOf(batchPath, { maxStaleness }),
       );
       return found.status === 200 ? entryOf(key, found) : undefined;
     },
     async set(key, given, options = {}) {
       const { ttl, ifVersion } = options;
-      const condition = ifVersion === null ? { ifNoneMatch: "*" } : { ifMatch: ifVersion };
-      return (await queue.add({ op: "set", key, given, ttl, ...condition }, options)).versionstamp;
+      const ifMatch = ifVersion ?? undefined;
+      const ifNoneMatch = ifVersion === null ? "*" : undefined;
+      return (await queue.add({ op: "set", key, given, ttl, ifMatch, ifNoneMatch }, options))
+        .versionstamp;
     },
     async delete(key, options = {}) {
       const { deleted } = await queue.add(
@@ -341,9 +343,10 @@ function millisecondsOf(duration: Duration): number {
 }
 
 /** Pauses before another try: longer each time, and not as long as others do. */
-function pauseBefore(tryCount: number): Promise<void> {
+function pauseBefore(tryCount: number, pauseMsMax = Infinity): Promise<void> {
   return new Promise((resolve) => {
-    setTimeout(resolve, Math.random() * Math.min(250, 20 * 2 ** tryCount));
+    const pauseMs = Math.random() * Math.min(250, 20 * 2 ** tryCount);
+    setTimeout(resolve, Math.min(pauseMs, Math.max(0, pauseMsMax + 1)));
   });
 }
 
@@ -429,8 +432,11 @@ export interface RouteRequest<Answer> {
   /** Asks this node and no other. */
   readonly url?: string;
   readonly options: Timed;
-  /** Reads the answer; the JSON in it by default. If that fails, there is another try. */
-  readonly read?: (answer: Response) => Answer | Promise<Answer>;
+  /**
+   * Reads the answer; the JSON in it by default. If that fails, there is another try. `doubt` is the failure of an
+   * earlier try that may have been applied.
+   */
+  readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
   /**
    * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
    * without a time limit, a session or a search for the leader.
@@ -486,8 +492,8 @@ export class Connection {
   }
 
   /** Returns the time at which a call ends. */
-  endOf({ timeout = this.#options.timeout ?? "10s", endsAt }: Timed): number {
-    return endsAt ?? now() + millisecondsOf(timeout);
+  endOf({ timeout = this.#options.timeout, endsAt }: Timed): number {
+    return endsAt ?? now() + (timeout ? millisecondsOf(timeout) : 10_000);
   }
 
   /** Notes a version that the client has seen. */
@@ -530,7 +536,7 @@ export class Connection {
           signal: late.signal,
         });
         this.saw(answer.headers.get("ankylo-session"));
-        if (answer.ok) return await (read ? read(answer) : answer.json());
+        if (answer.ok) return await (read ? read(answer, doubt) : answer.json());
         const problem = await answer.json().catch(() => {});
         // The cluster was restored to before what this client has seen. The program hears of it once.
         if (answer.status === 410 && problem?.header) this.session = noSession;
@@ -548,7 +554,8 @@ export class Connection {
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         this.#leader = undefined;
-        await pauseBefore(tryCount);
+        // The holder of a lock must hear of the failure when its lease ends, not later.
+        await pauseBefore(tryCount, isLast ? Infinity : endsAt - now());
         if (isLast?.(error, tryCount + 1) ?? now() >= endsAt) throw doubt ?? error;
       } finally {
         late.clear();
@@ -587,7 +594,7 @@ interface KeyCall {
   /** Time at which the caller gives up. */
   endsAt: number;
   /** Operation of the batch. Missing while a schema still looks at the value. */
-  json?: string | void;
+  json?: string;
   resolve(result: Shown): void;
   reject(error: unknown): void;
 }
@@ -612,35 +619,33 @@ class CallQueue {
   }
 
   /** Puts a call at its place. */
-  async add(operation: Operation, options: Timed, path = batchPath): Promise<Shown> {
+  add(operation: Operation, options: Timed, path = batchPath): Promise<Shown> {
     const { signal } = options;
-    let giveUp = () => {};
-    try {
-      return await new Promise((resolve, reject) => {
-        signal?.throwIfAborted();
-        const call: KeyCall = {
-          key: nameOf(operation.key),
-          isWrite: operation.op !== "get",
-          path,
-          signal,
-          endsAt: this.#connection.endOf(options),
-          resolve,
-          reject,
-        };
-        this.#waiting.push(call);
-        giveUp = () => reject(signal?.reason);
-        signal?.addEventListener("abort", giveUp);
-        jsonOf(operation).catch((error) => {
-          call.endsAt = 0;
-          reject(error);
-        }).then((json) => {
-          call.json = json;
-          this.#plan();
-        }, reject);
+    let giveUp: () => void;
+    const result = new Promise<Shown>((resolve, reject) => {
+      signal?.throwIfAborted();
+      const call: KeyCall = {
+        key: nameOf(operation.key),
+        isWrite: operation.op !== "get",
+        path,
+        signal,
+        endsAt: this.#connection.endOf(options),
+        resolve,
+        reject,
+      };
+      this.#waiting.push(call);
+      giveUp = () => reject(signal?.reason);
+      signal?.addEventListener("abort", giveUp);
+      jsonOf(operation).then((json) => {
+        call.json = json;
+        this.#plan();
+      }, (error) => {
+        call.endsAt = 0;
+        reject(error);
+        this.#plan();
       });
-    } finally {
-      signal?.removeEventListener("abort", giveUp);
-    }
+    });
+    return signal ? result.finally(() => signal.removeEventListener("abort", giveUp)) : result;
   }
 
   /** Resolves once no call waits or is on the way. */
@@ -658,7 +663,7 @@ class CallQueue {
   #flush(): void {
     this.#isPlanned = false;
     clearTimeout(this.#timer);
-    while (this.#sendNext());
+    while (this.#waiting.length > 0 && this.#sendNext());
     if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.#flush(), 100);
   }
 
@@ -699,7 +704,7 @@ class CallQueue {
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
       isWrite,
       options: { endsAt },
-      read: async (answer) => settle(calls, (await answer.json()).results),
+      read: async (answer, doubt) => settle(calls, (await answer.json()).results, doubt),
     }).then(end, (error) => {
       for (const { reject } of calls) reject(error);
       end();
@@ -709,20 +714,22 @@ class CallQueue {
 }
 
 /** Settles the calls of a batch. @throws {AnkyloError} if some are worth another try. */
-function settle(calls: readonly KeyCall[], results: readonly Shown[]): void {
+function settle(calls: readonly KeyCall[], results: readonly Shown[], doubt: unknown): void {
   let failure: AnkyloError | undefined;
   const open = calls.filter(({ isWrite, resolve, reject }, at) => {
     const result = results[at];
     if (result.status === 200 || result.code === "key_not_found") return resolve(result);
     const error = errorOf(result, isWrite);
     if (isFinal(error)) return reject(error);
-    failure = error;
+    // All get the same error, so it must not say that nothing was applied.
+    if (failure?.code !== "unknown") failure = error;
     return true;
   });
+  if (!failure) return;
   const keyCount = new Set(calls.map(({ key }) => key)).size;
-  if (failure && (open.length === calls.length || keyCount === calls.length)) throw failure;
+  if (open.length === calls.length || keyCount === calls.length) throw failure;
   // Another try could bring a write behind a later one of its key.
-  for (const { reject } of open) reject(failure);
+  for (const { reject } of open) reject(doubt ?? failure);
 }
 
 function nameOf(key: Key): string {
@@ -741,6 +748,7 @@ async function parse(named: unknown, value: unknown): Promise<unknown> {
 
 /** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
 function valueJson(value: unknown): string {
+  if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
   if (value instanceof Uint8Array) {
     const text = Array.from(value, (byte) => String.fromCharCode(byte)).join("");
     return `"valueBase64":"${btoa(text)}"`;
@@ -774,9 +782,10 @@ interface Operation {
 }
 
 /** Returns an operation as JSON, once its schema has let the value pass. */
-async function jsonOf({ key, given, ...fields }: Operation): Promise<string> {
-  const json = JSON.stringify({ key: nameOf(key), ...fields });
-  if (fields.op !== "set") return json;
+async function jsonOf(operation: Operation): Promise<string> {
+  const { op, key, given } = operation;
+  const json = JSON.stringify({ ...operation, key: nameOf(key), given: undefined });
+  if (op !== "set") return json;
   const whole = `${json.slice(0, -1)},${valueJson(given)}}`;
   await parse(key, given);
   return whole;

@@ -31,6 +31,8 @@ export interface NodeView {
   readonly standby?: Pick<Standby, "view" | "follow" | "promote" | "ended" | "here">;
   /** The archives of the cluster. */
   readonly archives: ArchiveAdmin;
+  /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
+  agreedMicros(): number | undefined;
   /** Returns a place for pieces of an archive that are looked at. */
   scratch(): Scratch;
   /** Returns numbers in nested objects, for `/metrics` and `/v1/status`. */
@@ -44,7 +46,12 @@ export interface NodeView {
 }
 
 /** Nodes that answer bounded and eventual reads: this one, or data nodes chosen by a rule. */
-export type ReadPolicy = "local" | "round-robin" | "least-outstanding" | "nearest-zone";
+export type ReadPolicy =
+  | "local"
+  | "round-robin"
+  | "least-outstanding"
+  | "least-latency"
+  | "nearest-zone";
 
 /** The part of an archive that `expire` leaves. */
 export interface KeepTerms {

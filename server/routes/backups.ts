@@ -88,7 +88,8 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
           const task = type as typeof archiveTasks[number];
           return jobs.start(exchange, {
             kind: "backup",
-            parameters,
+            // A dry run is not the running job that deletes, nor one name that which keeps another.
+            parameters: { ...parameters, ...given },
             async run(onProgress) {
               const { past } = archive;
               const scratch = () => node.scratch();
@@ -97,7 +98,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
               if (task !== "check") return result;
               const startedAtMs = clock.monotonicMs();
               const deadlineMs = startedAtMs + archivedMsMax;
-              const version = clock.wallMicros();
+              const version = exchange.context.database.versionNow;
               await archives.archived(archive.target, { version, deadlineMs });
               return { ...result, archivedMs: clock.monotonicMs() - startedAtMs };
             },

@@ -184,6 +184,12 @@ export class Locks {
     return this.#isUnread || (this.#attempts.size > 0 && this.#isWritten(key, ""));
   }
 
+  /** Returns the version above which an attempt may write a key; `Infinity` if none is known to. */
+  writtenAbove(key: string): number {
+    const writer = this.#holders.get(key)?.find((held) => held.keys.get(key) !== LockKind.read);
+    return writer?.version ?? Infinity;
+  }
+
   /** Resolves once an attempt has ended, or `tell` was called. */
   whenChanged(): Promise<void> {
     return new Promise((resolve) => this.#waiting.push(resolve));
@@ -294,8 +300,10 @@ function checkedKind(code: number): LockKind {
   return kind;
 }
 
+/** Tells whether a key is in a range, or may be once a commit has stamped it: a stamp begins with byte 2. */
 function isInside(key: string, { start = "", end }: KeyRange): boolean {
-  return key >= start && (end === undefined || key < end);
+  const mayPassStart = start.charCodeAt(key.length) <= 2 && start.startsWith(key);
+  return (key >= start || mayPassStart) && (end === undefined || key < end);
 }
 
 /** Tells whether a command writes into a range. */

@@ -48,8 +48,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "reads that wait keep others out",
     file: "server/middleware/exchange.ts",
-    find: "    this.#host.giveBack(this);",
-    replace: "",
+    find: "this.#host.giveBack(this);\n    const fromMs",
+    replace: "const fromMs",
     tests: ["tests/server/routes/key_wait_test.ts"],
   },
   {
@@ -79,5 +79,33 @@ export const apiBugs: readonly PlantedBug[] = [
     find: "return operationCodes[op] >= newerCodeMin;",
     replace: "return operationCodes[op] > 99;",
     tests: ["tests/sharding/node/node_test.ts"],
+  },
+  {
+    name: "a queue takes the version of an idle database for the time",
+    file: "server/routes/queue_line.ts",
+    find: "await this.#lookNow()",
+    replace: "await this.#look()",
+    tests: line,
+  },
+  {
+    name: "a delay counts from the last write",
+    file: "server/routes/queue_line.ts",
+    find: "database.versionNow - version <= ageMicrosMax",
+    replace: "version >= 0",
+    tests: line,
+  },
+  {
+    name: "the terms of an item may name a key that cannot be",
+    file: "server/routes/queue_item.ts",
+    find: "item.terms.undelivered.every(isKey)",
+    replace: "true",
+    tests: line,
+  },
+  {
+    name: "a node without a leader tells an old state as the present one",
+    file: "server/routes/watch.ts",
+    find: "if (hasState) await",
+    replace: "if (false) await",
+    tests: ["tests/server/routes/watch_test.ts"],
   },
 ];

@@ -30,6 +30,13 @@ export const clusterBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/node/repair_test.ts"],
   },
   {
+    name: "the windows of leaders that follow each other quickly add up",
+    file: "storage/mvcc/version_clock.ts",
+    find: "nowMicros + lengthMicros",
+    replace: "this.#last + lengthMicros",
+    tests: ["tests/storage/mvcc/version_clock_test.ts"],
+  },
+  {
     name: "each change of leader moves the time ahead",
     file: "storage/mvcc/version_clock.ts",
     find: "reached?.(version - windowMicros);",
@@ -299,7 +306,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a read uses a question that left before it came",
     file: "sharding/shard/read_gate.ts",
-    find: "      this.#gathering = undefined;\n",
+    find: "      this.#gatherings.delete(locked);\n",
     replace: "",
     tests: ["tests/sharding/shard/read_gate_test.ts"],
   },

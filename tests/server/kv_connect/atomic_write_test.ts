@@ -1,7 +1,8 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { type RequestIdentity, ShardError, type ShardErrorCode } from "../../../sharding/mod.ts";
-import { harness } from "../harness.ts";
+import { parseItemName } from "../../../server/routes/queue_item.ts";
+import { harness, idleNode } from "../harness.ts";
 import { call, entriesOf, message, textKey, withKv } from "./kv_client.ts";
 
 const sumOfNumber = (key: string, n: number) =>
@@ -154,6 +155,13 @@ Deno.test("atomic_write puts messages into a queue with its commit or not at all
   equal(await answer.text(), "first");
   h.clock.advance(60_000);
   equal(atob((await take()).valueBase64), "later");
+  // It has no schedule of its own.
+  for (const [index, pauseMs] of [100, 1_000, 5_000, 30_000, 60_000].entries()) {
+    h.clock.advance(5_000 + pauseMs - 10);
+    equal(await take(), undefined);
+    h.clock.advance(20);
+    equal((await take())?.tries, index + 2);
+  }
 });
 
 Deno.test("atomic_write finds out what became of a commit before it answers", async () => {
@@ -162,8 +170,11 @@ Deno.test("atomic_write finds out what became of a commit before it answers", as
   const run = database.run.bind(database);
   database.run = async (command, options) => {
     asked.push(options.request);
+    if (asked.length === 3) throw new ShardError("no_leader", "The election takes long");
     const result = await run(command, options);
-    if (asked.length < 3) throw new ShardError("outcome_unknown", "The leader is gone");
+    if (asked.length === 1) throw new ShardError("outcome_unknown", "The leader is gone");
+    // That says nothing of the first attempt.
+    if (asked.length === 2) throw new ShardError("no_leader", "The election takes long");
     return result;
   };
   const body = message([2, message([1, textKey("a")], [2, message([1, "x"], [2, 3])], [3, 1])]);
@@ -175,8 +186,7 @@ Deno.test("atomic_write finds out what became of a commit before it answers", as
     clock.advance(50);
   }
   equal((await answering).status, 200);
-  equal(asked.length, 3);
-  deepEqual([asked[1], asked[2]], [asked[0], asked[0]]);
+  deepEqual(asked, Array(4).fill(asked[0]));
 });
 
 Deno.test("atomic_write says that a standby takes no writes, and any other trouble is 5xx", async () => {
@@ -206,4 +216,41 @@ Deno.test("atomic_write does a commit once that comes again with its Idempotency
     equal(first, second);
     deepEqual((await kv.get(["n"])).value, new Deno.KvU64(1n));
   });
+});
+
+Deno.test("atomic_write refuses a small body that would take much memory", async () => {
+  const h = harness();
+  const write = async (body: Uint8Array<ArrayBuffer>) => {
+    const response = await h.send("POST", "/v2/atomic_write", { body });
+    return `${response.status} ${await response.text()}`;
+  };
+  const many = (count: number, value: string) => message(...Array(count).fill([3, value]));
+  match(await write(many(5_000, "")), /^400 .* more than 4096 fields/);
+  match(await write(message([3, message([4, new Uint8Array(5_000)])])), /^400 .* 4096 fields/);
+  match(await write(message([3, many(11, textKey("a"))])), /^400 Too many keysIfUndelivered/);
+  match(await write(message([3, many(10, textKey("a"))])), /^200/);
+  match(await write(new Uint8Array(2_097_153)), /^413/);
+});
+
+Deno.test("atomic_write counts expiries and delays by the clocks of the cluster, not by its own", async () => {
+  for (const offsetMs of [-3_600_000, 3_600_000]) {
+    const { app, clock, database } = harness({}, idleNode({ agreedMicros: () => nowMs * 1_000 }));
+    const nowMs: number = Math.floor(clock.wallMicros() / 1_000) + offsetMs;
+    const versionNow = nowMs * 1_000 + 7;
+    Object.defineProperty(database, "versionNow", { value: versionNow });
+    const times: (number | undefined)[] = [];
+    const run = database.run.bind(database);
+    database.run = (command, options) => {
+      for (const one of command.kind === "transaction" ? command.mutations : []) {
+        if (one.op !== "set") continue;
+        times.push(one.value.ttlMicros ?? parseItemName(one.key.replace(/.*\//s, ""))?.due);
+      }
+      return run(command, options);
+    };
+    const value = message([1, "x"], [2, 3]);
+    const set = message([1, textKey("a")], [2, value], [3, 1], [4, nowMs + 5]);
+    const body = message([2, set], [3, message([1, "x"], [2, nowMs + 9])]);
+    equal((await app.request("/v2/atomic_write", { method: "POST", body })).status, 200);
+    deepEqual(times, [5_000, versionNow + 9_000]);
+  }
 });
