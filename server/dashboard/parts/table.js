@@ -11,7 +11,7 @@ export function Table({ columns, rows, nameOf, titles = true }) {
   const head = columns.map(({ title, kind = "" }) => html`<th class=${kind}>${title}</th>`);
   const cells = (row) =>
     columns.map(({ kind = "", show }) => html`<td class=${kind}>${show(row)}</td>`);
-  return html`<div class="scroll">
+  return html`<div class="scroll" tabindex="0">
     <table>
       <thead class=${titles ? "" : "hidden"}><tr>${head}</tr></thead>
       <tbody>${rows.map((row) => html`<tr key=${nameOf(row)}>${cells(row)}</tr>`)}</tbody>
