@@ -31,7 +31,7 @@ const doneShare = 4;
 /** In the order in which they are checked. Clients check some by themselves, and note what is wrong. */
 const rules: Readonly<Record<Subject, Rule>> = {
   service: ["no node ends by itself, and each serves again", judgeService],
-  answers: ["no request fails but for want of a leader, time or room", countAnswers],
+  answers: ["no answer is an error of the server, but for 503, 504 and 507", countAnswers],
   registers: ["reads and writes of a key are linearizable", judgeRegisters],
   set: ["each acknowledged key is on every node, and none that was refused", judgeSet],
   counter: ["each acknowledged addition counts once", judgeCounter],

@@ -51,7 +51,8 @@ async function main(): Promise<number> {
   await using _engine = network === "docker" ? await startDocker() : undefined;
   const machines = network === "loopback" ? undefined : await Machines.open(network);
   for (const folder of [temporary, dirname(path)]) Deno.mkdirSync(folder, { recursive: true });
-  const command = [program.name(), ...Deno.args].join(" ");
+  const words = Deno.args.map((word) => /^[\w./=-]+$/.test(word) ? word : JSON.stringify(word));
+  const command = [program.name(), ...words].join(" ");
   const runs: ChaosReport[] = [];
   const summary = () => summaryOf(runs, Object.keys(faults));
   let failure = "";
