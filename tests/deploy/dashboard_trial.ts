@@ -5,16 +5,16 @@
  */
 import { deepEqual } from "node:assert/strict";
 import axe from "npm:axe-core@4.14.1/axe.min.js" with { type: "text" };
-import { chromium, type Page } from "npm:playwright-core@1.64.1";
+import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../server/dashboard/core/place.js";
-import { findProgram } from "../programs.ts";
+import { launchChromium } from "../chromium.ts";
 import { tell, timed, trial } from "./trials.ts";
 
 trial("the dashboard tells of a killed leader and a lost majority, and has no barriers", [
   "chromium",
 ], async ({ folder, stack, startCluster }) => {
   const cluster = await startCluster({ arguments: ["--archive", `file://${folder}/archive`] });
-  const browser = stack.use(await chromium.launch({ executablePath: findProgram("chromium") }));
+  const browser = stack.use(await launchChromium());
   const page = await browser.newPage({ reducedMotion: "reduce" });
   page.setDefaultTimeout(60_000);
   const found: string[] = [];
