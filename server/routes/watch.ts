@@ -67,6 +67,8 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       exchange.admitStream("watches");
       const { owner } = exchange;
       const watch = database.watch({ range, from, withPrevious, progressMs, owner });
+      using unanswered = new DisposableStack();
+      unanswered.defer(() => watch.close());
       exchange.sawVersion(watch.version, range);
       const oldestVersion = () => oldestVersionOf(context, range);
       const state = hasState
@@ -75,6 +77,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       const onEnd = exchange.countStream("watches");
       const parts = { watch, withPrevious, pacer, timeouts, oldestVersion, onEnd, state };
       const stream = new WatchStream(context, parts);
+      unanswered.move();
       timeouts.add(stream);
       return answer(exchange, new ReadableStream(stream, { highWaterMark: 0 }));
     },

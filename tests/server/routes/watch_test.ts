@@ -194,3 +194,15 @@ Deno.test("a new watch begins at the time of versions, whatever the clock of its
   await (await h.send("GET", "/v1/watch")).body?.cancel();
   deepEqual(reached, [77]);
 });
+
+Deno.test("a watch whose first state cannot be held is closed", async () => {
+  const h = harness();
+  const watch = h.database.watch.bind(h.database);
+  let closedCount = 0;
+  h.database.watch = (request) => Object.assign(watch(request), { close: () => closedCount++ });
+  h.database.hold = () => {
+    throw new ShardError("version_vacuumed", "Cannot hold");
+  };
+  await problem(await h.send("GET", "/v1/watch?initial"), 410, "version_vacuumed");
+  equal(closedCount, 1);
+});
