@@ -127,16 +127,18 @@ function readBody(
   given: { kind: typeof kinds[number]; head: MessageHead; version: number },
 ): Message {
   const { kind, head, version } = given;
+  // Spreading the head takes longer than reading the whole message.
+  const { from, to, term } = head;
   switch (kind) {
     case "preVote":
     case "vote": {
       const lastIndex = reader.varint();
       const lastTerm = reader.varint();
-      return { kind, ...head, lastIndex, lastTerm, isForced: readFlag(reader) };
+      return { kind, from, to, term, lastIndex, lastTerm, isForced: readFlag(reader) };
     }
     case "preVoteResponse":
     case "voteResponse":
-      return { kind, ...head, isGranted: readFlag(reader) };
+      return { kind, from, to, term, isGranted: readFlag(reader) };
     case "append":
       return readAppend(reader, head);
     case "appendResponse": {
@@ -144,7 +146,9 @@ function readBody(
       if (flags > 3) throw new MalformedBytesError(`Not an answer: flags ${flags}`);
       return {
         kind,
-        ...head,
+        from,
+        to,
+        term,
         isAccepted: (flags & 1) !== 0,
         isFull: (flags & 2) !== 0,
         matchIndex: reader.varint(),
@@ -160,13 +164,13 @@ function readBody(
       const isQuiet = readFlag(reader);
       const note = version < notesSince ? 0 : reader.varint();
       const noteIndex = version < notesSince ? 0 : reader.varint();
-      return { kind, ...head, commitIndex, safeIndex, round, isQuiet, note, noteIndex };
+      return { kind, from, to, term, commitIndex, safeIndex, round, isQuiet, note, noteIndex };
     }
     case "heartbeatResponse": {
       const round = reader.varint();
       const durableIndex = reader.varint();
       const note = version < notesSince ? 0 : reader.varint();
-      return { kind, ...head, round, durableIndex, note };
+      return { kind, from, to, term, round, durableIndex, note };
     }
     case "snapshot": {
       const index = reader.varint();
@@ -176,14 +180,14 @@ function readBody(
         throw new MalformedBytesError(`Not a membership: ${sizeBytes} bytes`);
       }
       const membership = decodeMembership(reader.bytes(sizeBytes));
-      return { kind, ...head, index, indexTerm, membership };
+      return { kind, from, to, term, index, indexTerm, membership };
     }
     case "timeoutNow":
-      return { kind, ...head };
+      return { kind, from, to, term };
   }
 }
 
-function readAppend(reader: ByteReader, head: MessageHead): Message {
+function readAppend(reader: ByteReader, { from, to, term }: MessageHead): Message {
   const previousIndex = reader.varint();
   const previousTerm = reader.varint();
   const commitIndex = reader.varint();
@@ -193,7 +197,9 @@ function readAppend(reader: ByteReader, head: MessageHead): Message {
   for (let place = 0; place < count; place++) entries.push(decodeEntry(reader));
   return {
     kind: "append",
-    ...head,
+    from,
+    to,
+    term,
     previousIndex,
     previousTerm,
     commitIndex,

@@ -72,12 +72,10 @@ export function getU64(source: Uint8Array, position: number): number {
 /** A buffer that grows with each write. `clear()` keeps its memory for the next use. */
 export class ByteWriter {
   #bytes: Uint8Array;
-  #view: DataView;
   #length = 0;
 
   constructor(capacityBytes: number = 256) {
     this.#bytes = new Uint8Array(Math.max(capacityBytes, 16));
-    this.#view = new DataView(this.#bytes.buffer);
   }
 
   /** The number of bytes written. */
@@ -125,24 +123,29 @@ export class ByteWriter {
   }
 
   u32(value: number): void {
-    const at = this.reserve(4);
-    this.#view.setUint32(at, value, true);
+    this.u32At(this.reserve(4), value);
   }
 
   /** Writes a safe integer from 0 up as eight bytes. */
   u64(value: number): void {
-    const at = this.reserve(8);
-    setU64(this.#view, at, value);
+    this.u64At(this.reserve(8), value);
   }
 
   /** Overwrites four written bytes. */
   u32At(position: number, value: number): void {
-    this.#view.setUint32(position, value, true);
+    const bytes = this.#bytes;
+    invariant(position >= 0 && position + 4 <= bytes.length, "Bytes are written inside the buffer");
+    // A `DataView` would move the bytes of each small writer off the heap.
+    bytes[position] = value;
+    bytes[position + 1] = value >>> 8;
+    bytes[position + 2] = value >>> 16;
+    bytes[position + 3] = value >>> 24;
   }
 
   /** Overwrites eight written bytes. */
   u64At(position: number, value: number): void {
-    setU64(this.#view, position, value);
+    this.u32At(position, value >>> 0);
+    this.u32At(position + 4, Math.floor(value / 0x100000000));
   }
 
   /** Writes a safe integer from 0 up in seven bits a byte, low bits first. */
@@ -184,7 +187,6 @@ export class ByteWriter {
     const grown = new Uint8Array(Math.max(needed, this.#bytes.length * 2));
     grown.set(this.#bytes.subarray(0, this.#length));
     this.#bytes = grown;
-    this.#view = new DataView(grown.buffer);
   }
 }
 
