@@ -21,6 +21,8 @@ export interface DoorParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly readPolicy: ReadPolicy;
+  /** Lets go what the application has of the real process. */
+  readonly closing: AbortSignal;
   onFatal(error: unknown): void;
 }
 
@@ -48,7 +50,6 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
       vacuumReport: (request) => node.vacuumReport(request),
     },
     config: appConfig({ nodeName, readPolicy, slowRequestMs: Infinity }),
-    closing: new AbortController().signal,
   });
   return (request) => app.fetch(request);
 }

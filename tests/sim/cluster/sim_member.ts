@@ -22,6 +22,8 @@ import type { SimNetwork, SimTransport } from "./sim_network.ts";
 
 /** State that all members share. */
 export interface MemberWorld {
+  /** Aborted after the run. Each application has a profiler of the host, which a simulated death does not stop. */
+  readonly over: AbortSignal;
   readonly scheduler: Scheduler;
   readonly random: Random;
   readonly network: SimNetwork;
@@ -280,7 +282,8 @@ export class SimMember {
     });
     const { node } = process;
     const readPolicy = readPolicies[this.#random.below(readPolicies.length)];
-    const door = openDoor({ node, nodeName: name, readPolicy, clock, logger, onFatal });
+    const { over: closing } = this.world;
+    const door = openDoor({ node, nodeName: name, readPolicy, clock, logger, closing, onFatal });
     const whenRunning = () => new Promise<void>((resolve) => clock.whenRunning(resolve));
     process.door = async (request) => {
       await whenRunning();

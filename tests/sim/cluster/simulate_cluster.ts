@@ -131,7 +131,8 @@ export async function simulateCluster(
 ): Promise<ClusterReport> {
   const rarities: FaultTable = new Map();
   using _on = withRarities(new SeededRandom(seed).fork("rarities"), rarities);
-  const run = begin(seed, options);
+  const over = new AbortController();
+  const run = begin(seed, { ...options, over: over.signal });
   const { scheduler, stage, nemesis, observer, random, kind, archive } = run;
   await scheduler.until(serving(run), mendedMsMax);
   if (kind.earlierSizeBytes > 0) {
@@ -188,6 +189,7 @@ export async function simulateCluster(
   deepEqual(notes.wrongs, []);
   ok(notes.outcomes.has("committed"), "No client has written anything");
   for (const member of nemesis.members) member.kill();
+  over.abort();
   return {
     seed,
     kind: kind.name,
@@ -203,7 +205,10 @@ export async function simulateCluster(
   };
 }
 
-function begin(seed: number, { tell, kind: givenKind }: SimulationOptions): ClusterRun {
+function begin(
+  seed: number,
+  { tell, kind: givenKind, over }: SimulationOptions & Pick<MemberWorld, "over">,
+): ClusterRun {
   const random = new SeededRandom(seed);
   const scheduler = new Scheduler();
   const trace = new Trace(scheduler, tell);
@@ -222,6 +227,7 @@ function begin(seed: number, { tell, kind: givenKind }: SimulationOptions): Clus
   const archive = drawArchive(scheduler, random);
   if (archive !== undefined) trace.note("run", "has an archive");
   const world: MemberWorld = {
+    over,
     scheduler,
     archive,
     random,
