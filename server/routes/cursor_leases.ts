@@ -229,8 +229,10 @@ export class CursorLeases {
     }
   }
 
+  /** A token goes from node to node, so the clock of one does not decide. */
   #nowMs(): number {
-    return Math.floor(this.#context.clock.wallMicros() / 1_000);
+    const { node, clock } = this.#context;
+    return Math.floor((node.agreedMicros() ?? clock.wallMicros()) / 1_000);
   }
 }
 

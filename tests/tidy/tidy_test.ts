@@ -41,7 +41,6 @@ const twinReasons: ReadonlyMap<string, string> = new Map([
   ["server/middleware/serve.ts", "tests/server/app_test.ts"],
   ["server/openapi/document.ts", "tests/server/routes/documents_test.ts"],
   ["server/openapi/page.ts", "tests/server/routes/documents_test.ts"],
-  ["server/routes/cursor_leases.ts", "tests/server/routes/range_test.ts"],
   ["server/wire/schemas.ts", "tests/server/routes/documents_test.ts"],
 ]);
 
