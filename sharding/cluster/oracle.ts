@@ -207,7 +207,7 @@ export class Oracle implements VersionGiver {
   async #commitWindow(meta: OracleGroup, { count, above }: VersionQuestion): Promise<void> {
     const needed = this.#nextAbove(above) + count;
     // Counted from the last version, the windows of leaders that follow each other quickly would add up.
-    const usualEnd = this.#config.time.wallMicros() + givenWindowMicros;
+    const usualEnd = this.#config.time.wallMicros() + count + givenWindowMicros;
     const end = buggify("oracle_window_short")
       ? needed + 1
       : Math.max(needed + roomCountMin, usualEnd);

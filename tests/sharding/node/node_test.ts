@@ -44,9 +44,12 @@ Deno.test("Node.open() draws versions above all of before, though the clock fell
   const after = await test.commit(putText("a", "2"));
   // Above the whole window of 200 ms that the last entry reserved.
   equal(after > before + 200_000, true);
+  // The time has to reach the versions before an entry reserves a whole window again.
+  test.clock.pass(1_000_000);
+  const flushed = await test.commit(putText("a", "3"));
   await test.node.flush();
   await test.restart();
-  equal(await test.commit(putText("a", "3")) > after + 200_000, true);
+  equal(await test.commit(putText("a", "4")) > flushed + 200_000, true);
 });
 
 Deno.test("Node.open() answers at the version of before, and keeps the watermark", async () => {
