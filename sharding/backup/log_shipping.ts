@@ -542,8 +542,8 @@ export class LogShipping {
     }
     // Not the newest version: what is on its way below that could still be written.
     const to = await present();
-    // At its beginning, nobody has relied on the past yet.
-    const isTold = from > began.at;
+    // At its beginning, nobody has relied on the past yet. But an archiver before may have been beyond the position.
+    const isTold = from > began.at || !this.#config.isNew;
     const text = `${target} will never have ${timeOf(from)} to ${timeOf(to)}: ${why}`;
     await this.#change({ position: to }, isTold ? eventOf("archive_gap", text) : undefined);
     if (isTold) {

@@ -358,6 +358,13 @@ export const backupBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/backup/archive_jobs_test.ts"],
   },
   {
+    ...shipping,
+    name: "the second archiver of a past tells nobody of its first gap",
+    find: " || !this.#config.isNew",
+    replace: "",
+    tests: ["tests/sharding/backup/archiver_test.ts"],
+  },
+  {
     name: "a drill only counts keys",
     file: "sharding/backup/drill.ts",
     find: " && there.sum === here.sum",

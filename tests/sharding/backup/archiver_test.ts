@@ -41,6 +41,29 @@ Deno.test("Archiver has one node work, and another one where that is gone, witho
   deepEqual(cluster.events(second.name), []);
 });
 
+Deno.test("Archiver tells of a gap behind what the one before has shipped but not committed", async () => {
+  await using cluster = await ArchivedCluster.open(names, { backlogBytesMax: 50_000 });
+  // The first piece is stored, and its answer never comes.
+  const put = cluster.store.put.bind(cluster.store);
+  cluster.store.put = async (name, bytes) => {
+    await put(name, bytes);
+    if (name.includes("/log/")) await new Promise(() => {});
+  };
+  const first = await cluster.shipping();
+  const { past, began } = cluster.state(first.name);
+  const [other] = names.filter((name) => name !== first.name);
+  await write(cluster, 2);
+  equal(cluster.state(other).position, began.at);
+  cluster.kill(first.name);
+  cluster.store.isAway = true;
+  for (let count = 0; count < 60 && cluster.state(other).position === began.at; count++) {
+    await cluster.put("k", "x".repeat(8_000), other);
+    await cluster.run(1_000);
+  }
+  equal(cluster.state(other).past, past);
+  ok(cluster.events(other).includes("archive_gap"), `${cluster.events(other)}`);
+});
+
 Deno.test("Archiver leaves its place when its node drains", async () => {
   await using cluster = await ArchivedCluster.open(names);
   const first = await cluster.shipping();
