@@ -28,10 +28,14 @@ export async function runBackupPart(settings: RunSettings, samples: Samples): Pr
 }
 
 /** Starts a node whose archive lies beside its data. */
-function startArchived(directory: string, isArchived = true): Promise<AnkyloNode> {
+function startArchived(
+  directory: string,
+  { isArchived = true, isPaced = true } = {},
+): Promise<AnkyloNode> {
   return AnkyloNode.start(directory, [
     ...["--data-dir", `${directory}/node`],
-    ...isArchived ? ["--archive", archiveOf(directory), "--backup-io-max", "0"] : [],
+    ...isArchived ? ["--archive", archiveOf(directory)] : [],
+    ...isPaced ? [] : ["--backup-io-max", "0"],
   ]);
 }
 
@@ -46,7 +50,7 @@ async function measureBackups(settings: RunSettings, samples: Samples): Promise<
     samples.add({ metric, system: "ankylo", value, unit });
     onStep(`${metric}: ${value.toFixed(2)} ${unit}`);
   };
-  const node = await startArchived(directory);
+  const node = await startArchived(directory, { isPaced: false });
   const backUp = async (kind: string) => {
     const startMs = performance.now();
     const path = `/v1/admin/backups?type=${kind}`;
@@ -134,7 +138,7 @@ async function measureSnapshots(settings: RunSettings, samples: Samples): Promis
 /** Puts without an archive, while the log is shipped, and during a full backup at its usual pace. */
 async function measureLoads(settings: RunSettings, samples: Samples): Promise<void> {
   const { loadedKeyCount, loadMs, warmUpMs, repetitionCount, onStep } = settings;
-  const plain = await startArchived(`${settings.directory}/plain`, false);
+  const plain = await startArchived(`${settings.directory}/plain`, { isArchived: false });
   const shipping = await startArchived(`${settings.directory}/shipping`);
   const load = async (metric: string, system: string, { peer }: AnkyloNode) => {
     const result = await runLoadProcess(peer, {
@@ -163,11 +167,12 @@ async function measureLoads(settings: RunSettings, samples: Samples): Promise<vo
     for (let repetition = 1; repetition <= repetitionCount; repetition++) {
       await load("puts beside log shipping", undisturbed, plain);
       await load("puts beside log shipping", "ankylo", shipping);
+      // Before the backups begin: both nodes share disk and cores.
+      await load("puts beside a full backup", undisturbed, plain);
       let isOver = false;
       const backups = (async () => {
         while (!isOver) await shipping.api.job("/v1/admin/backups?type=full");
       })();
-      await load("puts beside a full backup", undisturbed, plain);
       await load("puts beside a full backup", "ankylo", shipping);
       isOver = true;
       await backups;
