@@ -286,6 +286,11 @@ export class RaftGroup<Result> implements Ticked {
     return this.#reads.confirm(options.deadlineMs);
   }
 
+  /** Does what `confirmRead` does, but trusts no lease: for answers that must hold whatever clocks do. */
+  confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void> {
+    return this.#reads.askQuorum(options.deadlineMs);
+  }
+
   /** Resolves once an entry is applied here. @throws {ConsensusError} `deadline_exceeded`, `stopped`. */
   whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void> {
     return this.#reads.whenApplied(index, options.deadlineMs);

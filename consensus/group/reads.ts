@@ -51,10 +51,14 @@ export class GroupReads {
 
   /** See `RaftGroup.confirmRead`. */
   confirm(deadlineMs: number): Promise<void> {
+    const index = this.#group.isLeading ? this.#leaseIndex() : undefined;
+    return index === undefined ? this.askQuorum(deadlineMs) : this.whenApplied(index, deadlineMs);
+  }
+
+  /** See `RaftGroup.confirmByQuorum`. */
+  askQuorum(deadlineMs: number): Promise<void> {
     if (this.#stop !== undefined) return Promise.reject(this.#stop);
     if (!this.#group.isLeading) return Promise.reject(notLeader());
-    const index = this.#leaseIndex();
-    if (index !== undefined) return this.whenApplied(index, deadlineMs);
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.#gathering.push({ deadlineMs, resolve, reject });
     if (this.#gathering.length === 1) this.#group.clock.defer(() => this.#startRound());

@@ -28,6 +28,7 @@
  *  1. An attempt commits once, in the log of its home, under the leader and in the term in which it began.
  *  2. Nothing follows before every shard that was asked to prepare has answered, or failed.
  *  3. The name of an attempt is never used twice.
+ *  4. All or nothing rests on no lease and no clock.
  *
  * @module
  */
@@ -75,8 +76,7 @@ export interface TransactionShard {
   readonly replica: Pick<Replica, "locks" | "store" | "newestVersion">;
   readonly group: GroupView & {
     readonly term: number;
-    holdsLease(): boolean;
-    confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
+    confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void>;
     whenCaughtUp(options: { readonly deadlineMs: number }): Promise<void> | undefined;
   };
 }
@@ -398,7 +398,13 @@ export class Transactions implements AcrossShards {
     const shard = this.#shards.find(({ group }) => group.groupId === groupId);
     invariant(shard !== undefined, () => `Group ${groupId} has a shard`);
     const { group, replica } = shard;
-    if (!group.holdsLease()) await group.confirmRead({ deadlineMs });
+    const { term } = group;
+    // After a suspension that nobody has noticed, a lease lets it deny what a later leader runs.
+    await group.confirmByQuorum({ deadlineMs });
+    // It forgets its attempts with the leadership, though the next leader may commit their entries.
+    if (!group.isLeader || group.term !== term) {
+      throw new ConsensusError("not_leader", "Cannot tell the outcome: another node may lead");
+    }
     const attempt = textOf(name);
     if (this.#running.has(attempt)) return runs;
     const key = String.fromCharCode(...firstKey);

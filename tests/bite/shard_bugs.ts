@@ -138,6 +138,25 @@ export const shardBugs: readonly PlantedBug[] = [
     replace: "",
   },
   {
+    ...transactions,
+    name: "a leader tells an outcome after it was replaced",
+    find: "if (!group.isLeader || group.term !== term) {",
+    replace: "if (term < 0) {",
+  },
+  {
+    name: "a leader tells an outcome under its lease",
+    file: "consensus/group/raft_group.ts",
+    find: "return this.#reads.askQuorum(options.deadlineMs);",
+    replace: "return this.#reads.confirm(options.deadlineMs);",
+    tests: ["tests/consensus/group/raft_group_cluster_test.ts"],
+  },
+  {
+    ...steps,
+    name: "a transaction is decided below the version of a prepare",
+    find: "if (others.some(isPreparedLater)) return blocked;",
+    replace: "",
+  },
+  {
     ...steps,
     name: "keys that are held behind the commit get its values once more",
     find: "found !== undefined && version > found.attempt.version",

@@ -149,6 +149,10 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
     const { version, locks } = commit;
     const touched = partFootprint(part);
     if (locks.isBlocked(touched, attempt.name) || version >= validUntil) return blocked;
+    // An oracle that answers past its lease gives old versions. No shard could settle at one below its prepare.
+    const isPreparedLater = ({ result }: PartAnswer) =>
+      result.outcome === "committed" && result.version >= version;
+    if (others.some(isPreparedLater)) return blocked;
     const effects = evaluatePart(part, commit);
     const keyCountMax = touched.range?.keyCountMax ?? Infinity;
     const result = joinAnswers([...others, { result: effects.result, places }], {

@@ -191,6 +191,20 @@ Deno.test("R7: a leader without lease reads by asking a majority, and none witho
     cluster.hub.heal();
   }));
 
+Deno.test("confirmByQuorum() fails on a leader that is cut off, though it has a lease", () =>
+  TestCluster.run({ count: 3 }, async (cluster) => {
+    const leader = await cluster.led();
+    await cluster.propose("a");
+    await leader.group.confirmByQuorum(cluster.deadline(leader));
+    cluster.hub.isolate(`node${leader.nodeId}`);
+    equal(leader.group.holdsLease(), true);
+    await rejects(
+      leader.group.confirmByQuorum(cluster.deadline(leader, 300)),
+      ({ code }: { code: string }) => code === "deadline_exceeded" || code === "not_leader",
+    );
+    cluster.hub.heal();
+  }));
+
 const smallSegments = { segmentSizeBytes: 4_096, logSizeBytesMax: 1_048_576 };
 const long = "x".repeat(1_000);
 

@@ -30,8 +30,10 @@ class World {
   readonly freeing: string[] = [];
   /** Tells for each prepare whether it waits for keys that others hold. */
   readonly waits: boolean[] = [];
-  /** Set if no leader has a lease: each has to ask the others. */
+  /** Set while the others are slow to confirm a leader. */
   confirming: Promise<void> | undefined;
+  /** Set if nobody waits for a step that is held up: its outcome is unknown. */
+  isImpatient = false;
   readonly fixture: CallFixture;
   readonly nodes: Transactions[];
   term = 1;
@@ -50,8 +52,7 @@ class World {
       });
       transactions.start(this.shards.map(({ replica }, shard) => {
         const group = Object.assign(node.group(shard + 2), {
-          holdsLease: () => this.confirming === undefined,
-          confirmRead: () => this.confirming ?? Promise.resolve(),
+          confirmByQuorum: () => this.confirming ?? Promise.resolve(),
           whenCaughtUp: () => undefined,
         });
         Object.defineProperty(group, "term", { get: () => this.term });
@@ -84,9 +85,9 @@ class World {
       this.waits.push(command.isPatient);
     }
     const waiting = this.before(kind);
-    return waiting === undefined
-      ? this.#applyNow(shard, bytes, kind)
-      : waiting.then(() => this.#applyNow(shard, bytes, kind));
+    if (waiting === undefined) return this.#applyNow(shard, bytes, kind);
+    const applying = waiting.then(() => this.#applyNow(shard, bytes, kind));
+    return this.isImpatient ? Promise.reject(lost(true).error) : applying;
   }
 
   #applyNow(shard: number, bytes: Uint8Array, kind: string): Promise<AppliedResult> {
@@ -266,6 +267,27 @@ Deno.test("The outcome of an attempt that is decided while the leader is confirm
   await world.fixture.clock.sleep(10);
   world.failing.clear();
   confirming.resolve();
+  await world.fixture.clock.sleep(1_000);
+  deepEqual([world.texts(), world.lockCount], [["x", "x"], 0]);
+});
+
+Deno.test("A leader that is replaced while it is confirmed tells no outcome", async () => {
+  await using world = await open();
+  const confirming = Promise.withResolvers<void>();
+  world.confirming = confirming.promise;
+  // The decision is in the log. The next leader will commit it.
+  const deciding = Promise.withResolvers<void>();
+  world.before = (kind) => kind === "decide" ? deciding.promise : undefined;
+  world.isImpatient = true;
+  await rejects(world.run(own, "x"), { code: "outcome_unknown" });
+  await world.fixture.clock.sleep(600);
+  world.term++;
+  const nextConfirming = Promise.withResolvers<void>();
+  world.confirming = nextConfirming.promise;
+  confirming.resolve();
+  await world.fixture.clock.sleep(100);
+  deciding.resolve();
+  nextConfirming.resolve();
   await world.fixture.clock.sleep(1_000);
   deepEqual([world.texts(), world.lockCount], [["x", "x"], 0]);
 });

@@ -290,3 +290,25 @@ Deno.test("A new time to live counts from the commit, also if it happens to end 
   shard.step(settleOf("one", version));
   deepEqual([shard.text("b", version), shard.text("b", version + ttlMicros)], ["new", undefined]);
 });
+
+Deno.test("A decision at a version below a prepare commits nothing", () => {
+  const [home, other] = [new Shard(), new Shard()];
+  const parts = cut({
+    mutations: ["a", "b"].map((key) => ({ op: "set", key, value: text("new") })),
+  });
+  // Home has its versions from an oracle that was replaced.
+  other.ahead();
+  const prepared = other.step(prepareOf("one", partOf(parts, 1)));
+  if (prepared.outcome !== "prepared") throw new Error(prepared.outcome);
+  const decide: StepCommand = {
+    kind: "decide",
+    attempt: attemptOf("one"),
+    validUntil: Infinity,
+    others: [{ result: prepared.result, places: partOf(parts, 1).places }],
+    places: partOf(parts, 0).places,
+    part: partOf(parts, 0).bytes,
+  };
+  deepEqual([home.step(decide, identity(1, 2)).outcome, home.text("a")], ["blocked", undefined]);
+  home.ahead(2_000);
+  deepEqual([home.step(decide, identity(1, 2)).outcome, home.text("a")], ["decided", "new"]);
+});
