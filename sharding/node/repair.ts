@@ -164,7 +164,9 @@ export class Repair {
     const { clock } = this.#config;
     this.#checkLone(error);
     if (!this.met(error)) {
-      const isReread = isUnread(error) && this.#damage === undefined;
+      // Also while other damage is being repaired: a moment later this one counts, and waits for that.
+      const isNew = clock.monotonicMs() - this.#unreadSinceMs < rereadMs;
+      const isReread = isUnread(error) && (isNew || this.#damage === undefined);
       if (isReread) await clock.sleep(rereadMs);
       return isReread;
     }

@@ -280,6 +280,13 @@ Deno.test("Repair.mend() has a block that could not be read, read again before i
   await repair.stop();
 });
 
+Deno.test("Repair.mend() fails no request for a block that cannot be read while other damage is repaired", async () => {
+  const { repair, scheduler } = world();
+  repair.met(damage);
+  equal(await scheduler.until(repair.mend(unread, { deadlineMs: Infinity })), true);
+  await repair.stop();
+});
+
 for (const what of ["a rotten block", "a table that its disk cannot read"]) {
   Deno.test(`A follower that meets ${what} while it applies is repaired, and its process goes on`, async () => {
     const { world, scheduler, leader, follower, third } = await openFilled();
