@@ -8,7 +8,7 @@
  *
  * @module
  */
-import type { Footprint } from "./footprint.ts";
+import { type Footprint, hasKeys } from "./footprint.ts";
 
 /** A place in the queue. */
 export interface QueuePlace {
@@ -49,7 +49,8 @@ export class LockQueue {
 
   /** Tells whether nobody wants the same keys, or nobody before a place. */
   isFree(touched: Footprint, place?: QueuePlace): boolean {
-    if (this.#places.size === 0) return true;
+    // A settle wants no keys. It must pass a range, which may wait for the locks that it lets go.
+    if (this.#places.size === 0 || !hasKeys(touched)) return true;
     if (touched.range !== undefined || this.#ofRanges.size > 0) {
       return first(this.#places) === place;
     }

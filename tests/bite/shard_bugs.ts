@@ -151,6 +151,13 @@ export const shardBugs: readonly PlantedBug[] = [
     tests: ["tests/consensus/group/raft_group_cluster_test.ts"],
   },
   {
+    name: "a settle waits behind a range that waits for its locks",
+    file: "sharding/shard/lock_queue.ts",
+    find: " || !hasKeys(touched)",
+    replace: "",
+    tests: ["tests/sharding/shard/lock_queue_test.ts"],
+  },
+  {
     ...steps,
     name: "a transaction is decided below the version of a prepare",
     find: "if (others.some(isPreparedLater)) return blocked;",

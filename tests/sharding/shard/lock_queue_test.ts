@@ -50,3 +50,7 @@ Deno.test("LockQueue has a range wait for all before it, and all behind it for t
   line.leave(0);
   deepEqual(line.free, [true]);
 });
+
+Deno.test("LockQueue lets a command without keys pass a range", () => {
+  deepEqual(new Line(range).queue.isFree(writes()), true);
+});
