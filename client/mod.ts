@@ -583,6 +583,12 @@ export class Connection {
 }
 
 const batchPath = "/v1/batch";
+const inFlightCountMax = 4;
+/** Bounds of a batch. */
+const callCountMax = 64;
+const lengthMax = 65_536;
+/** Number of calls from which a batch is chosen. To look at all for each batch would stall a long queue. */
+const frontCountMax = 1_024;
 
 /** A call about one key, on its way into a batch. */
 interface KeyCall {
@@ -662,27 +668,34 @@ class CallQueue {
 
   #flush(): void {
     this.#isPlanned = false;
-    clearTimeout(this.#timer);
-    while (this.#waiting.length > 0 && this.#sendNext());
-    if (this.#waiting.length > 0) this.#timer = setTimeout(() => this.#flush(), 100);
+    while (this.#waiting.length > 0 && this.#batchCount < inFlightCountMax && this.#sendNext());
+    if (this.#waiting.length > 0) {
+      this.#timer ??= setTimeout(() => this.#sweep(), 100);
+    } else {
+      clearTimeout(this.#timer);
+      this.#timer = undefined;
+    }
+  }
+
+  /** Ends the calls that are over, wherever they wait. */
+  #sweep(): void {
+    const time = now();
+    this.#timer = undefined;
+    this.#waiting = this.#waiting.filter((call) => goesOn(call, time));
+    this.#flush();
   }
 
   /** Sends the next batch. @returns False if there is none. */
   #sendNext(): boolean {
-    const inFlightCountMax = 4;
-    const callCountMax = 64;
-    const lengthMax = 65_536;
     const calls: KeyCall[] = [];
     const blocked = new Set(this.#busy);
     const time = now();
     let length = 0;
-    this.#waiting = this.#waiting.filter((call) => {
-      const { key, isWrite, path, signal, json, endsAt, reject } = call;
-      const [first = call] = calls;
-      if (signal?.aborted || endsAt < time) {
-        return reject(new AnkyloError("unavailable", "Cannot call in time"));
-      }
-      if (this.#batchCount >= inFlightCountMax || calls.length >= callCountMax) return true;
+    const left = this.#waiting.splice(0, frontCountMax).filter((call) => {
+      if (calls.length >= callCountMax) return true;
+      if (!goesOn(call, time)) return false;
+      const { key, isWrite, path, json, endsAt } = call;
+      const first = calls[0] ?? call;
       const isNext = json && !blocked.has(key) && path === first.path &&
         isWrite === first.isWrite && Math.abs(endsAt - first.endsAt) < 100 &&
         length < lengthMax;
@@ -691,6 +704,7 @@ class CallQueue {
       this.#busy.add(key);
       return !calls.push(call);
     });
+    this.#waiting.unshift(...left);
     if (calls.length === 0) return false;
     const [{ path, isWrite, endsAt }] = calls;
     const end = () => {
@@ -711,6 +725,13 @@ class CallQueue {
     });
     return true;
   }
+}
+
+/** Tells whether a call that waits is still wanted. Rejects it if not. */
+function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
+  const isOver = signal?.aborted || endsAt < time;
+  if (isOver) reject(new AnkyloError("unavailable", "Cannot call in time"));
+  return !isOver;
 }
 
 /** Settles the calls of a batch. @throws {AnkyloError} if some are worth another try. */

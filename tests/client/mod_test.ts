@@ -72,6 +72,38 @@ Deno.test("a request has 64 calls; with four requests on the way later calls gat
   deepEqual(operationsOf(asked).slice(5), ["set a,set b", "set c"]);
 });
 
+Deno.test("a long queue costs no more for each call than a short one, with many keys or one", async () => {
+  const results = Array(64).fill({ status: 200, value: 1 });
+  // No timer fires meanwhile: nothing here waits for the host.
+  const answer = { ok: true, headers: new Headers(), json: () => ({ results }) };
+  const fetch = () => Promise.resolve(answer as unknown as Response);
+  await using db = connect("http://test", { fetch, timeout: "1h" });
+  const length = 20_000;
+  for (const keyCount of [length, 1]) {
+    let lookCount = 0;
+    const signal = Object.defineProperty(
+      { throwIfAborted() {}, addEventListener() {}, removeEventListener() {} },
+      "aborted",
+      { get: () => lookCount++ < 0 },
+    ) as unknown as AbortSignal;
+    await Promise.all(Array.from({ length }, (_, at) => db.add(`${at % keyCount}`, 1, { signal })));
+    ok(lookCount < 50 * length, `${lookCount} looks at ${length} calls`);
+  }
+});
+
+Deno.test("a call ends at its time, though it waits behind many", async () => {
+  const inner = memory();
+  const open = Promise.withResolvers<void>();
+  const fetch: typeof globalThis.fetch = (input, init) =>
+    open.promise.then(() => inner(input, init));
+  await using db = connect("http://test", { fetch, ...patient });
+  const many = Promise.all(Array.from({ length: 1_500 }, (_, at) => db.get(`k${at}`)));
+  await rejects(db.set("late", 1, { timeout: "1ms" }), { code: "unavailable" });
+  open.resolve();
+  await many;
+  equal(await db.get("late"), undefined);
+});
+
 Deno.test("calls for one key take effect in order, also where a schema takes its time", async () => {
   const slow = keys("", {
     "~standard": {
