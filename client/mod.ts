@@ -458,6 +458,9 @@ const jsonHeaders = {
   "accept-encoding": "identity",
 };
 
+/** Time for the tries of a write. The cluster forgets an `Idempotency-Key` after twice as long. */
+const writeMsMax = 300_000;
+
 /** The session of a client that has seen nothing. */
 const noSession = "0".repeat(20);
 
@@ -507,7 +510,10 @@ export class Connection {
     // Any node can answer these as well as the leader.
     const isStale = isLast || /consistency|watch|cluster/.test(path);
     const { signal } = options;
-    const endsAt = this.endOf(options);
+    const endsAt = Math.min(
+      isLast ? Infinity : this.endOf(options),
+      isWrite ? now() + writeMsMax : Infinity,
+    );
     const { token, fetch = globalThis.fetch } = this.#options;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
     if (token) headers.authorization = `Bearer ${token}`;
@@ -549,14 +555,17 @@ export class Connection {
           undefined,
           cause,
         );
-        if (isFinal(error)) throw error;
+        // A node that checks the token, or a proxy, refuses without a look at earlier tries.
+        const isBlind = error.code === "denied" ||
+          (error.code === "invalid" && !error.problem?.code);
+        if (isFinal(error)) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         this.#leader = undefined;
         // The holder of a lock must hear of the failure when its lease ends, not later.
-        await pauseBefore(tryCount, isLast ? Infinity : endsAt - now());
-        if (isLast?.(error, tryCount + 1) ?? now() >= endsAt) throw doubt ?? error;
+        await pauseBefore(tryCount, endsAt - now());
+        if (now() >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
       } finally {
         late.clear();
       }

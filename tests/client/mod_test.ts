@@ -419,6 +419,35 @@ Deno.test("a write that nobody answers is unknown, a read unavailable, and a lat
   equal(await db.get("a"), undefined);
 });
 
+Deno.test("a write is not tried again once the cluster may have forgotten it", async () => {
+  using _ = steppedTime();
+  const { now } = performance;
+  const inner = memory();
+  const { asked, fetch } = recorded((input, init) => {
+    if (asked.length > 1) return inner(input, init);
+    performance.now = () => now() + 600_000;
+    return Promise.reject(new TypeError("cut off for ten minutes"));
+  });
+  await using db = connect("http://test", { fetch, timeout: "1h" });
+  await rejects(db.add("n"), { code: "unknown" });
+  equal(asked.length, 1);
+});
+
+Deno.test("a write stays unknown if its next try is refused before the cluster sees it", async () => {
+  const refusals = [
+    [Response.json({ code: "unauthorized" }, { status: 401 }), "unknown"],
+    [new Response("The page of a proxy", { status: 404 }), "unknown"],
+    [Response.json({ code: "check_failed" }, { status: 409 }), "conflict"],
+  ] as const;
+  for (const [refusal, code] of refusals) {
+    const { asked, fetch } = recorded(() =>
+      asked.length === 1 ? Promise.reject(new TypeError("lost")) : Promise.resolve(refusal)
+    );
+    await using db = connect("http://test", { fetch, ...patient });
+    await rejects(db.atomic().add("n").commit(), { code });
+  }
+});
+
 Deno.test("the next URL is asked with the same key and bytes", async () => {
   const inner = memory();
   const { asked, fetch } = recorded((input, init) =>
