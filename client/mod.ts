@@ -3,7 +3,7 @@
  *
  * ```
  * get set delete add ─▶ CallQueue ─▶ /v1/batch ─┐
- * atomic transaction ─▶ CallQueue ─▶ /v1/txn ───┼▶ Connection: tries node after node, until `timeout`
+ * atomic transaction ──────────────▶ /v1/txn ───┼▶ Connection: tries node after node, until `timeout`
  * list count watch ─────────────────────────────┘
  * ```
  *
@@ -135,7 +135,10 @@ export interface HeldLock {
   readonly signal: AbortSignal;
 }
 
-/** A connection to a node or a cluster. Disposing of it waits for the calls under way. */
+/**
+ * A connection to a node or a cluster. Disposing of it waits for the calls under way, but not for lists,
+ * watches and locks.
+ */
 export interface Client extends AsyncDisposable {
   get<K extends Key>(key: K, options?: Reading): Promise<Value<K> | undefined>;
   getEntry<K extends Key>(key: K, options?: Reading): Promise<Entry<Value<K>> | undefined>;
@@ -291,18 +294,20 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       };
       return Object.assign(entries, { toArray });
     },
-    async count(range, options = {}) {
-      const { maxStaleness } = options;
-      return (await ask(connection, { ...range, maxStaleness, count_only: true }, options)).count;
-    },
-    async deleteAll(range, options = {}) {
-      for (let count = 0;;) {
-        const query = { ...range, limit: 10_000 };
-        const { deleted, more } = await ask(connection, query, options, "DELETE");
-        count += deleted;
-        if (!more) return count;
-      }
-    },
+    count: (range, options = {}) =>
+      connection.during(async () => {
+        const { maxStaleness } = options;
+        return (await ask(connection, { ...range, maxStaleness, count_only: true }, options)).count;
+      }),
+    deleteAll: (range, options = {}) =>
+      connection.during(async () => {
+        for (let count = 0;;) {
+          const query = { ...range, limit: 10_000 };
+          const { deleted, more } = await ask(connection, query, options, "DELETE");
+          count += deleted;
+          if (!more) return count;
+        }
+      }),
     async *watch(range, options = {}) {
       for await (const { changes } of follow(connection, range, options, options.from)) {
         for (const change of changes) {
@@ -313,10 +318,10 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     },
     mirror: (range, options) => mirrorOf(connection, range, options),
     atomic: () => changesOver(connection),
-    transaction: (run, options) => transact(connection, run, options),
+    transaction: (run, options) => connection.during(() => transact(connection, run, options)),
     lock: (name, run, options) => holdLock(db, name, run, options),
     async [Symbol.asyncDispose]() {
-      await queue.idle();
+      while (!queue.isIdle || connection.callCount > 0) await pauseBefore(0);
       connection.closing.abort(new AnkyloError("invalid", "Cannot call a closed client"));
       await connection.search;
     },
@@ -472,6 +477,8 @@ export class Connection {
   readonly closing = new AbortController();
   /** Search for the leader, which nobody waits for but at the end. */
   search: Promise<void> | undefined;
+  /** Number of calls that run in `during`. */
+  callCount = 0;
   readonly #options: ConnectOptions;
   readonly #urls: readonly string[];
   /** Number of failures: each moves on to the next URL. */
@@ -497,6 +504,12 @@ export class Connection {
   /** Returns the time at which a call ends. */
   endOf({ timeout = this.#options.timeout, endsAt }: Timed): number {
     return endsAt ?? now() + (timeout ? millisecondsOf(timeout) : 10_000);
+  }
+
+  /** Runs a call for which the end of the client waits. */
+  during<Result>(call: () => Promise<Result>): Promise<Result> {
+    this.callCount++;
+    return call().finally(() => this.callCount--);
   }
 
   /** Notes a version that the client has seen. */
@@ -663,9 +676,9 @@ class CallQueue {
     return signal ? result.finally(() => signal.removeEventListener("abort", giveUp)) : result;
   }
 
-  /** Resolves once no call waits or is on the way. */
-  async idle(): Promise<void> {
-    while (this.#waiting.length + this.#batchCount > 0) await pauseBefore(0);
+  /** True if no call waits or is on the way. */
+  get isIdle(): boolean {
+    return this.#waiting.length + this.#batchCount === 0;
   }
 
   /** Sends what waits once this turn's calls are all there. */
@@ -842,7 +855,8 @@ function changesOver(connection: Connection): Changes {
     add: (key, value = 1) => change({ op: "add", key, value }),
     min: (key, value) => change({ op: "min", key, value }),
     max: (key, value) => change({ op: "max", key, value }),
-    commit: async (options) => (await changes.send([], options)).versionstamp,
+    commit: (options) =>
+      connection.during(async () => (await changes.send([], options)).versionstamp),
     async send(reads, options = {}) {
       const parts = await Promise.all(mutations);
       return connection.send({

@@ -487,6 +487,21 @@ Deno.test("a time without its unit is refused, and so is a call after the end", 
   await rejects(db.get("a"), { code: "invalid" });
 });
 
+Deno.test("the end of a client waits for every kind of write, and for its second try", async () => {
+  const { set, add, atomic, transaction } = everyWrite;
+  const deleteAll = (db: Client) => db.deleteAll({ prefix: "all/" });
+  for (const write of [set, add, atomic, transaction, deleteAll]) {
+    const inner = memory();
+    const { asked, fetch } = recorded((input, init) =>
+      asked.length === 1 ? Promise.reject(new TypeError("lost")) : inner(input, init)
+    );
+    const db = connect("http://test", { fetch, ...patient });
+    const end = write(db, 0).then(() => "done", ({ code }) => code);
+    await db[Symbol.asyncDispose]();
+    equal(await Promise.race([end, "under way"]), "done");
+  }
+});
+
 /** Lets a minute pass for the client at once, and asks it something. */
 async function askLater(db: Client): Promise<void> {
   const { now } = performance;
