@@ -759,8 +759,10 @@ function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
 /** Settles the calls of a batch. @throws {AnkyloError} if some are worth another try. */
 function settle(calls: readonly KeyCall[], results: readonly Shown[], doubt: unknown): void {
   let failure: AnkyloError | undefined;
+  const overtaken = overtakenOf(calls, results);
   const open = calls.filter(({ isWrite, resolve, reject }, at) => {
     const result = results[at];
+    if (overtaken.has(at)) return reject(new AnkyloError("unknown", "Cannot write in order"));
     if (result.status === 200 || result.code === "key_not_found") return resolve(result);
     const error = errorOf(result, isWrite);
     if (isFinal(error)) return reject(error);
@@ -773,6 +775,23 @@ function settle(calls: readonly KeyCall[], results: readonly Shown[], doubt: unk
   if (open.length === calls.length || keyCount === calls.length) throw failure;
   // Another try could bring a write behind a later one of its key.
   for (const { reject } of open) reject(doubt ?? failure);
+}
+
+/**
+ * Returns the places of the writes that came behind a later one of their key: a try refused them and
+ * applied the later one, and its answer got lost.
+ */
+function overtakenOf(calls: readonly KeyCall[], results: readonly Shown[]): Set<number> {
+  const overtaken = new Set<number>();
+  const laterVersions = new Map<string, string>();
+  for (let at = calls.length; calls[0].isWrite && at-- > 0;) {
+    const { key } = calls[at];
+    const { status, versionstamp } = results[at];
+    if (status !== 200) continue;
+    if (versionstamp > (laterVersions.get(key) ?? versionstamp)) overtaken.add(at);
+    else laterVersions.set(key, versionstamp);
+  }
+  return overtaken;
 }
 
 function nameOf(key: Key): string {

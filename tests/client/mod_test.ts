@@ -403,6 +403,15 @@ Deno.test("a write of a batch that may have been applied is never called unavail
   }
 });
 
+Deno.test("a write that another try has brought behind a later one of its key is unknown", async () => {
+  const results = ["1", "5", "6", "3", "4"].map((versionstamp) => ({ status: 200, versionstamp }));
+  const fetch = () => Promise.resolve(Response.json({ results }));
+  await using db = connect("http://test", { fetch, ...patient });
+  using _ = steppedTime();
+  const sets = [..."aabaa"].map((key) => db.set(key, 1).catch(({ code }: AnkyloError) => code));
+  deepEqual(await Promise.all(sets), ["1", "unknown", "6", "3", "4"]);
+});
+
 Deno.test("a write that nobody answers is unknown, a read unavailable, and a later call works", async () => {
   using _ = steppedTime();
   let isGone = true;
