@@ -821,7 +821,9 @@ function valueJson(value: unknown): string {
       // Such a field can be left out.
       ? name && !Array.isArray(this)
       : given === null || Number.isFinite(given) ||
-        /^(Object|Array|String|Boolean|undefined)$/.test(`${given.constructor?.name}`);
+        /^(Object|Array|String|Boolean|undefined)$/.test(
+          `${Object.getPrototypeOf(given)?.constructor?.name}`,
+        );
     if (isKept) return shown;
     throw new AnkyloError("invalid", `Cannot store ${String(given)}: JSON would change it`);
   });

@@ -487,6 +487,15 @@ Deno.test("calls that fail together move on to the next node together", async ()
   equal(asked.length, 8);
 });
 
+Deno.test("a value is judged by its class, not by a field with the name constructor", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  const car = { constructor: { name: "Lotus" } };
+  await db.set("car", car);
+  deepEqual(await db.get("car"), car);
+  await db.set("bare", Object.create(null));
+  await rejects(db.set("map", Object.assign(new Map(), { constructor: 1 })), { code: "invalid" });
+});
+
 Deno.test("a time without its unit is refused, and so is a call after the end", async () => {
   const db = connect("http://test", { fetch: memory() });
   const bare = { timeout: "30" } as unknown as { timeout: "30s" };
