@@ -45,7 +45,8 @@ export interface OpenedStore {
 }
 
 const keyLinePattern = new RegExp(`^[0-9A-Fa-f]{${archiveKeySizeBytes * 2}}$`);
-const pastPattern = /^[A-Za-z0-9._-]+-[0-9a-f]{8}$/;
+/** No more than the names that pasts have: `shop-20261223` is the folder of an archive. */
+const pastPattern = /^\d{8}T\d{6}-[0-9a-f]{8}$/;
 const forms = "write file:///FOLDER or s3://BUCKET/PREFIX?region=REGION";
 
 /** Opens a store. Nothing is read or written yet. @throws {ArchiveError} `invalid_archive`, with what to do. */

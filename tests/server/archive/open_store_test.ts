@@ -28,7 +28,10 @@ Deno.test("openStore() names the target without parameters, and splits off a pas
     ["file:../b/20261223T071405-3f2a91c4", "file:///srv/b", "20261223T071405-3f2a91c4"],
     ["s3://shop/a/b?region=eu-west-1", "s3://shop/a/b", undefined],
     ["s3://shop", "s3://shop", undefined],
-    ["s3://shop/shop-3f2a91c4/", "s3://shop", "shop-3f2a91c4"],
+    ["s3://shop/20261223T071405-3f2a91c4/", "s3://shop", "20261223T071405-3f2a91c4"],
+    // People name folders so.
+    ["file:///mnt/shop-20261223", "file:///mnt/shop-20261223", undefined],
+    ["s3://shop/prod-3f2a91c4", "s3://shop/prod-3f2a91c4", undefined],
   ];
   for (const [url = "", target, past] of cases) {
     const opened = openStore(url, { environment, directory: "/srv/work" });
