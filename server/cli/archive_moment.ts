@@ -73,10 +73,10 @@ export async function findMoment(
     refuseDoubt(archive, past, pasts.filter((other) => isAlive(other) && isBeside(other)));
     return { past, version: end };
   }
-  const version = asked.kind === "version"
-    ? asked.version
-    : await versionOfPoint(store, pasts, asked.name);
-  const found = pasts.filter(({ reach }) =>
+  const { version, among } = asked.kind === "version"
+    ? { version: asked.version, among: pasts }
+    : await findPoint(store, pasts, asked.name);
+  const found = among.filter(({ reach }) =>
     reach.some(({ from, to }) => version >= from && version <= to)
   );
   const past = found.at(-1);
@@ -87,7 +87,7 @@ export async function findMoment(
   throw new CliError(
     "not_covered",
     `Cannot restore the moment ${localTimeText(version)}: the archive does not have it; ` +
-      nearestText(pasts, version),
+      nearestText(among, version),
   );
 }
 
@@ -122,16 +122,21 @@ function endOf(reach: SurveyedPast["reach"]): number {
   return reach.at(-1)?.to ?? 0;
 }
 
-async function versionOfPoint(
+/** Returns the version of a restore point, and its past with what was kept of it: others may have the same time. */
+async function findPoint(
   store: ObjectStore,
   pasts: readonly SurveyedPast[],
   name: string,
-): Promise<number> {
+): Promise<{ readonly version: number; readonly among: readonly SurveyedPast[] }> {
+  const rootOf = (folder: string) => folder.replace(/kept\/[^/]+\/$/, "");
   const names: string[] = [];
   for (const { folder } of pasts.toReversed()) {
     const points = await pointsOf(store, folder);
     const point = points.find((other) => other.name === name);
-    if (point !== undefined) return point.version;
+    if (point !== undefined) {
+      const among = pasts.filter((past) => rootOf(past.folder) === rootOf(folder));
+      return { version: point.version, among };
+    }
     names.push(...points.map((other) => other.name));
   }
   const known = names.length === 0

@@ -75,6 +75,21 @@ Deno.test("findMoment() takes the past of the running cluster, and never guesses
   equal((await findMoment({ store, target }, alone)).past.folder, "a-00000001/");
 });
 
+Deno.test("findMoment() takes a restore point from its own past, not from another one that has its time", async () => {
+  const { store } = await archived();
+  const other = "20261223T071406-00000002/";
+  const kept = `${other}kept/year/`;
+  const piece = { folder: kept, from: 0, to: start + 5, job: "a1" };
+  const name = `${pieceName(piece)}manifest.json`;
+  await store.put(name, manifestOf(name, piece));
+  await putPoint(store, kept, { name: "year", version: piece.to });
+  equal((await findMoment({ store, target }, "year")).past.folder, kept);
+  // Its past has lost the moment.
+  await putPoint(store, folder, { name: "own", version: piece.to });
+  for (const { name } of await store.list(`${folder}log/`)) await store.delete(name);
+  await rejects(findMoment({ store, target }, "own"), { code: "not_covered" });
+});
+
 /** An archive with a full backup, its log up to 10, and another backup at 20. */
 async function archived(): Promise<{ readonly store: HandArchive["store"] }> {
   const archive = new HandArchive();
