@@ -3,7 +3,7 @@
  *
  *  1. The window is counted back from the newest moment in the archive: so the backups of a dead cluster stay. Or
  *     from the clock here, or the store's, if that is earlier: versions that ran ahead for a moment would make all
- *     else old.
+ *     else old. A leap of time is believed only a day later: a node may have started with a wrong clock.
  *  2. The way to the window's start is taken over backups that were read back, and of which all tables are listed.
  *     Without such a way nothing is deleted.
  *  3. Pieces of the log that end at or before its last backup go, and backups that end **before** its first one, the
@@ -48,9 +48,12 @@ export interface ExpireOutcome {
   readonly reason: string | undefined;
 }
 
+const leapText = "time has leapt: for a day the window is counted from before that";
 const callCountMax = 8;
 /** The archive of a cluster that runs has a newer piece: an idle one puts one a minute. */
 const liveMicros = 600_000_000;
+/** The pieces of a cluster that runs are no longer, also after gathering. */
+const dayMicros = 86_400_000_000;
 
 /** Deletes what is older than the window. @throws {ArchiveError} As the store, and `invalid_archive`. */
 export async function expireArchive(request: ExpireRequest): Promise<ExpireOutcome> {
@@ -62,7 +65,7 @@ export async function expireArchive(request: ExpireRequest): Promise<ExpireOutco
   if (typeof found === "string") {
     return { deletedCount: 0, deletedBytes: 0, start: undefined, reason: found };
   }
-  const { steps: [full], reached: start } = found;
+  const { steps: [full], reached: start, hasLeapt } = found;
   const isGone = ({ job, to }: Piece) => job === undefined ? to <= start : to < full.to;
   const gone = objects.filter(({ name }) => {
     const piece = parsePieceName(name)?.piece;
@@ -71,9 +74,8 @@ export async function expireArchive(request: ExpireRequest): Promise<ExpireOutco
   if (!isDryRun) {
     await deletePieces(store, gone.map(({ name }) => name), signal);
   }
-  const reason = gone.length === 0
-    ? "nothing is older than the full backup that the window needs"
-    : undefined;
+  const needed = "nothing is older than the full backup that the window needs";
+  const reason = gone.length > 0 ? undefined : hasLeapt ? `${needed}; ${leapText}` : needed;
   return { deletedCount: gone.length, deletedBytes: sizeOf(gone), start, reason };
 }
 
@@ -112,26 +114,37 @@ export async function dropPast(
 async function findStart(
   { store, clock, keepMs, keepFullCount }: ExpireRequest,
   listed: ReadonlySet<string>,
-): Promise<Route | string> {
+): Promise<Route & { readonly hasLeapt: boolean } | string> {
   const parsed = [...listed].map(parsePieceName).filter((one) => one !== undefined);
   const log = parsed.filter(({ piece }) => piece.job === undefined).map(({ piece }) => piece);
   let backups = parsed.filter(({ part }) => part === "verified").map(({ piece }) => piece);
   const fullEnds = [...new Set(backups.filter(isFull).map(({ to }) => to))]
     .sort((left, right) => left - right);
   if (fullEnds.length === 0) return "no full backup was read back yet: verify the archive";
-  const newest = [...log, ...backups].reduce((newest, { to }) => Math.max(newest, to), 0);
-  const nowMicros = Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000);
+  const ends = [...log, ...backups].map(({ to }) => to);
+  const newest = ends.reduce((newest, to) => Math.max(newest, to), 0);
+  const seen = Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000);
+  const nowMicros = beforeLeap(seen, ends);
+  const hasLeapt = nowMicros < seen;
   const keptFullEnd = keepFullCount === 0 ? Infinity : fullEnds.at(-keepFullCount) ?? 0;
   const to = Math.min(nowMicros - keepMs * 1_000, keptFullEnd);
   for (;;) {
     const route = findRoute(backups, { from: 0, to });
     if (route.steps.length === 0) {
-      return "no full backup that was read back is older than what must stay";
+      const reason = "no full backup that was read back is older than what must stay";
+      return hasLeapt ? `${reason}; ${leapText}` : reason;
     }
     const flawed = await findFlawed(route.steps, { store, listed });
-    if (flawed === undefined) return route;
+    if (flawed === undefined) return { ...route, hasLeapt };
     backups = backups.filter((piece) => piece !== flawed);
   }
+}
+
+/** Returns now, or the last moment before a leap if no piece has ended between two days and one day ago. */
+function beforeLeap(nowMicros: number, ends: readonly number[]): number {
+  const last = ends.filter((end) => end <= nowMicros - dayMicros)
+    .reduce((last, end) => Math.max(last, end), 0);
+  return last > 0 && last < nowMicros - 2 * dayMicros ? last : nowMicros;
 }
 
 /** Returns the first backup that lacks something in the listing. */

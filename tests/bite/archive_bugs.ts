@@ -22,8 +22,8 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("expire"),
     name: "expire deletes the log up to the window, not up to a backup before it",
-    find: "if (flawed === undefined) return route;",
-    replace: "if (flawed === undefined) return { ...route, reached: to };",
+    find: "return { ...route, hasLeapt };",
+    replace: "return { ...route, hasLeapt, reached: to };",
   },
   {
     ...source("expire"),
@@ -54,6 +54,12 @@ export const archiveBugs: readonly PlantedBug[] = [
     name: "the window is counted from versions that ran ahead",
     find: "Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000)",
     replace: "newest",
+  },
+  {
+    ...source("expire"),
+    name: "expire believes a node that has started with its clock a year ahead",
+    find: "beforeLeap(seen, ends);",
+    replace: "seen;",
   },
   {
     ...source("expire"),

@@ -1,4 +1,4 @@
-import { deepEqual, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { expireArchive } from "../../storage/mod.ts";
 import { piecesIn } from "../../storage/backup/piece.ts";
 import { reachOf } from "../../storage/backup/reach.ts";
@@ -55,7 +55,8 @@ class History {
         if (!reach.some(({ from, to }) => from <= version && version <= to)) continue;
         oldest = Math.min(oldest, version);
         const { values } = await restoredState({ store, folder, clock }, version);
-        const found = [...values].map(([key, { bytes }]) => [key, decoder.decode(bytes)]).sort();
+        const found = [...values].filter(([key]) => key.startsWith("k"))
+          .map(([key, { bytes }]) => [key, decoder.decode(bytes)]).sort();
         deepEqual(found, [...state].sort(), `the state at ${version}`);
       }
       const newest = Math.max(...this.states.keys());
@@ -152,4 +153,65 @@ Deno.test("moments from before a clock was a year ahead for a minute stay, whate
   );
   const oldest = await history.judge();
   ok(oldest <= before, `${JSON.stringify(expired)} has left nothing before ${oldest}`);
+});
+
+Deno.test("a node that starts with its clock a year ahead lets no moment expire", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  const { scheduler } = cluster.world;
+  const history = new History(cluster);
+  const backUp = async (expireCount: number) => {
+    await scheduler.until(cluster.member().node.archives.run(target, "full"), 300_000);
+    await cluster.until(() => cluster.figures().jobs?.expire.successCount === expireCount, 300_000);
+  };
+  await cluster.until(() => cluster.status()?.jobs?.expire.successCount === 1);
+  await history.go("a", 10);
+  const [first] = history.states.keys();
+  await history.archived();
+  await backUp(2);
+  await cluster.start([["a", cluster.kill("a")]], { clockAheadMs: 365 * dayMs });
+  await cluster.until(() => cluster.status()?.jobs?.expire.successCount === 1, 300_000);
+  await history.go("a", 10);
+  ok(Math.max(...history.states.keys()) > first + 364 * dayMs * 1_000, "versions ran ahead");
+  await history.archived();
+  await backUp(2);
+  equal(await history.judge(), first);
+});
+
+Deno.test("a node that is lost for good in the middle of a full backup does no harm", async () => {
+  const store = new TestStore();
+  let isBegun = false;
+  store.beforePut = (name) => {
+    if (!name.includes("/backup/") || isBegun) return;
+    isBegun = true;
+    return new Promise(() => {});
+  };
+  await using cluster = await ArchivedCluster.open(names, { store, retentionMs: 1 });
+  const history = new History(cluster);
+  await history.go("a", 30);
+  await cluster.until(() => isBegun);
+  const { name: lost } = await cluster.shipping();
+  cluster.kill(lost);
+  const other = names.find((name) => name !== lost) ?? "b";
+  await history.go(other, 10);
+  await history.archived();
+  await history.go(other, 10);
+  await history.archived();
+  await history.judge();
+});
+
+Deno.test("a data disk that is always 92 % full is backed up, and its log has no gap", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { retentionMs: 1 });
+  const { disk, node } = cluster.member();
+  const history = new History(cluster);
+  for (let count = 0; count < 100; count++) await cluster.put(`big ${count}`, "x".repeat(10_000));
+  await cluster.until(() => cluster.status()?.isProtected === true);
+  const freeBytes = Math.floor(disk.usedBytes() * 8 / 92);
+  disk.freeSpaceBytes = () => freeBytes;
+  for (const kind of ["full", "incremental", "differential"] as const) {
+    await history.go("a", 10);
+    await cluster.world.scheduler.until(node.archives.run(target, kind), 300_000);
+  }
+  await history.archived();
+  deepEqual(cluster.events(), []);
+  equal(await history.judge(), Math.min(...history.states.keys()));
 });

@@ -130,9 +130,10 @@ export class ArchivedCluster {
   /** Starts nodes on the disks given, all at once. */
   async start(
     images: readonly (readonly [name: string, image: DiskImage | undefined])[],
-    { isArchiving = true, protocolVersion }: {
+    { isArchiving = true, protocolVersion, clockAheadMs }: {
       isArchiving?: boolean;
       protocolVersion?: number;
+      clockAheadMs?: number;
     } = {},
   ): Promise<void> {
     const { backlogBytesMax = 2 ** 30, ...options } = this.#options;
@@ -147,6 +148,7 @@ export class ArchivedCluster {
       ...options,
       founders: foundersOf(this.names),
       protocolVersion,
+      clockAheadMs,
       archives: isArchiving ? [archive] : [],
     };
     const opened = await this.world.scheduler.until(Promise.all(

@@ -82,6 +82,8 @@ export class SimMember {
       readonly archives?: readonly ArchiveTarget[];
       /** The newest version of the peers' protocol that it speaks. */
       readonly protocolVersion?: number;
+      /** Distance of its clock from the true time at its start. */
+      readonly clockAheadMs?: number;
       /** The archives that it can open, and the one to follow. */
       readonly standby?: Pick<NodeConfig, "openArchive" | "follow">;
     } = {},
@@ -94,10 +96,12 @@ export class SimMember {
       archives,
       protocolVersion,
       standby,
+      clockAheadMs,
       ...others
     } = more;
     const { address = name, advertised = address, ...way } = others;
     const clock = new SimClock(scheduler);
+    if (clockAheadMs !== undefined) clock.jump(clockAheadMs);
     const transport = hub.transport(address, protocolVersion);
     const disk: SimDisk = new SimDisk(image, {
       clock,

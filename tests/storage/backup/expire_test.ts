@@ -131,6 +131,20 @@ Deno.test("expireArchive() counts from the newest moment, and from no moment tha
   equal((await left(ahead)).length, 3, "the clock here ran ahead");
 });
 
+Deno.test("expireArchive() believes a leap of time only a day later", async () => {
+  const day = 86_400_000_000;
+  const days = (from: number, to: number) =>
+    Array.from({ length: to - from }, (_, at) => log((from + at) * day, (from + at + 1) * day));
+  // A node has started with its clock a year ahead, and the schedule has made a backup.
+  const before = [backup(0, day), backup(0, 5 * day), backup(0, 20 * day), ...days(1, 40)];
+  const leap = [log(40 * day, 400 * day), backup(0, 400 * day)];
+  const store = await storeWith([...before, ...leap]);
+  equal((await expireArchive({ store, ...policy(30 * day) })).start, 5 * day);
+  match((await expireArchive({ store, ...policy(30 * day) })).reason ?? "", /time has leapt/);
+  await putPieces(store, days(400, 401));
+  equal((await expireArchive({ store, ...policy(30 * day) })).start, 20 * day);
+});
+
 Deno.test("expireArchive() deletes the mark and the manifest of a backup before its tables", async () => {
   const store = await storeWith([backup(0, 10), backup(0, 20), log(1, 40)]);
   const deleted: string[] = [];
