@@ -34,6 +34,8 @@ export interface JobFigures {
   readonly job: JobProgress & { readonly kind: string; readonly startedAtMs: number } | undefined;
   readonly lastFullAtMs: number | undefined;
   readonly lastBackupAtMs: number | undefined;
+  /** The newest version that can be restored, if the log goes on beyond it; 0 for none. */
+  readonly brokenAt: number | undefined;
   readonly lastDrill: {
     readonly atMs: number;
     readonly isPassed: boolean;

@@ -3,6 +3,9 @@
  *
  * A job that fails is tried again after a minute, and then ever later. The first failure in a row is an event.
  *
+ * The archive is surveyed after each job, and each hour. If no way leads to the end of its log, the store has lost
+ * something: then the cluster is not protected, and a full backup is due.
+ *
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
@@ -16,11 +19,13 @@ import {
   StorageError,
   surveyArchive,
   type SurveyedBackup,
+  type SurveyedPast,
   verifyBackup,
 } from "../../storage/mod.ts";
 import type { EventText } from "../cluster/meta_state.ts";
 import { ShardError } from "../errors.ts";
 import type { JobCounts, JobFigures, JobProgress } from "./archive_admin.ts";
+import { timeOf } from "./archive_event.ts";
 import type { ArchiveWork } from "./archive_work.ts";
 import { drill, type DrillReport, lastDrill } from "./drill.ts";
 import { backUpFull, type BackupOutcome, sleepUnless } from "./full_backup.ts";
@@ -33,6 +38,8 @@ const retryMsMax = 3_600_000;
 const fullRestMs = 1_800_000;
 /** Others may change the archive too. */
 const surveyMsMax = 3_600_000;
+/** Time for which a listing may be old. */
+const staleMsMax = 60_000;
 
 /** A job that waits or runs. */
 interface Asked {
@@ -45,6 +52,14 @@ interface Survey {
   readonly atMs: number;
   readonly backups: readonly SurveyedBackup[];
   readonly lastDrill: DrillReport | undefined;
+}
+
+/** A version from which no way leads on, though the log does. */
+interface Break {
+  readonly version: number;
+  readonly seenAtMs: number;
+  /** It was seen for so long that no old listing is the reason. */
+  isSure: boolean;
 }
 
 /** Runs the jobs of one archive while this node is its archiver. */
@@ -71,6 +86,7 @@ export class ArchiveJobs {
   #isExpireDue = true;
   /** The log behind the last full backup was found damaged. */
   #isLogDamaged = false;
+  #break: Break | undefined;
   #gathered = { atMs: 0, shippedBytes: 0 };
 
   constructor(work: ArchiveWork, schedule: BackupSchedule) {
@@ -100,6 +116,7 @@ export class ArchiveJobs {
       job: this.#running,
       lastFullAtMs: lastOf(usable.filter(({ kind }) => kind === "full")),
       lastBackupAtMs: lastOf(usable),
+      brokenAt: this.#break?.isSure === true ? this.#break.version : undefined,
       lastDrill,
       jobs: this.#counts,
     };
@@ -163,7 +180,8 @@ export class ArchiveJobs {
     if (this.#gathered.atMs === 0) this.#gathered = { atMs: nowMs, shippedBytes };
     const due = dueJobs(this.#schedule, {
       nowMs,
-      isProtected: !this.#isLogDamaged && await this.#work.isProtected(),
+      isProtected: !this.#isLogDamaged && this.#break?.isSure !== true &&
+        await this.#work.isProtected(),
       backups: backups.filter((backup) => this.#isUsable(backup))
         .map(({ kind, piece, isVerified }) => ({ kind, atMs: piece.to / 1_000, isVerified })),
       isExpireDue: this.#isExpireDue,
@@ -174,17 +192,44 @@ export class ArchiveJobs {
     return due.find((kind) => (this.#resting.get(kind) ?? 0) <= clock.monotonicMs());
   }
 
-  /** Returns a survey of the archive: a new one after each job, and each hour. @throws {ArchiveError} */
+  /** Returns a survey of the archive: a new one after each job, each hour, and behind a break. @throws {ArchiveError} */
   async #look(nowMs: number): Promise<Survey> {
     const { store, folder } = this.#work;
     const known = this.#survey;
-    if (known !== undefined && !this.#isChanged && nowMs - known.atMs < surveyMsMax) return known;
+    const isOpen = this.#isChanged || this.#break !== undefined;
+    if (known !== undefined && !isOpen && nowMs - known.atMs < surveyMsMax) return known;
     this.#isChanged = false;
-    const pasts = await surveyArchive(store, { prefix: folder, manifests: this.#manifests });
-    const { backups = [] } = pasts.find((past) => past.folder === folder) ?? {};
+    const pasts = await surveyArchive(store, {
+      prefix: folder,
+      manifests: this.#manifests,
+      damaged: this.#damaged,
+    });
+    const past = pasts.find((past) => past.folder === folder);
+    await this.#noteBreak(past);
+    const { backups = [] } = past ?? {};
     const survey = { atMs: nowMs, backups, lastDrill: await lastDrill(this.#work) };
     this.#survey = survey;
     return survey;
+  }
+
+  /** Notes where the way through the archive ends, if that is before the end of the log. @throws {ArchiveError} */
+  async #noteBreak(past: SurveyedPast | undefined): Promise<void> {
+    const version = past?.reach.at(-1)?.to ?? 0;
+    const nowMs = this.#work.clock.monotonicMs();
+    const known = this.#break;
+    if (version >= (past?.logEnd ?? 0)) {
+      this.#break = undefined;
+    } else if (known?.version !== version) {
+      this.#break = { version, seenAtMs: nowMs, isSure: false };
+    } else if (!known.isSure && nowMs - known.seenAtMs >= staleMsMax) {
+      known.isSure = true;
+      // A gap that the cluster has made itself was told then.
+      if (version === 0 || !await this.#work.isProtected()) return;
+      const reason = `the archive has lost a part: nothing after ${
+        timeOf(version)
+      } can be restored`;
+      this.#tell("backup_failed", reason);
+    }
   }
 
   #isUsable({ flaw, name }: SurveyedBackup): boolean {
@@ -280,6 +325,7 @@ export class ArchiveJobs {
     const { bytesPerSecond } = this.#schedule;
     const made = await backUpFull(this.#work, { bytesPerSecond, onProgress });
     this.#isLogDamaged = false;
+    this.#break = undefined;
     // So that the status tells of it at once.
     await this.#work.isProtected().catch((error) => this.#bear(error));
     return made;

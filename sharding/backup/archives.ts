@@ -97,7 +97,12 @@ export class Archives implements ArchiveAdmin {
     const work = this.#archivers.get(target)?.archiver.work;
     if (work === undefined) return undefined;
     const { shipping, jobs } = work;
-    return { ...jobs?.figures, ...shipping.figures, state: shipping.state };
+    const status = { ...jobs?.figures, ...shipping.figures, state: shipping.state };
+    const { brokenAt } = status;
+    if (brokenAt === undefined) return status;
+    // The shipping knows what it has put, not what the store still has.
+    const ageMs = Math.round((this.#config.shards[0].replica.versionNow - brokenAt) / 1_000);
+    return { ...status, isProtected: false, rpoMs: brokenAt === 0 ? undefined : ageMs };
   }
 
   store(target: string): ObjectStore | undefined {

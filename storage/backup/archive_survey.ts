@@ -54,15 +54,20 @@ const readCountMax = 16;
  * @param options.manifests Manifests of before, to which those read now are added. They never change, so a
  * caller that surveys often hands in the same map.
  * @param options.prefix Only folders that begin with it.
+ * @param options.damaged Names of backups that were found damaged: they lead nowhere.
  * @returns All pasts, the newest last: their names begin with their beginnings. What was kept comes first, so that
  * whoever looks for a moment from the end finds it in a past that goes on.
  * @throws {ArchiveError} `store_unavailable`, `store_refused`, `key_missing`.
  */
 export async function surveyArchive(
   store: ObjectStore,
-  options: { readonly manifests?: KnownManifests; readonly prefix?: string } = {},
+  options: {
+    readonly manifests?: KnownManifests;
+    readonly prefix?: string;
+    readonly damaged?: ReadonlySet<string>;
+  } = {},
 ): Promise<readonly SurveyedPast[]> {
-  const { manifests = new Map(), prefix = "" } = options;
+  const { manifests = new Map(), prefix = "", damaged } = options;
   const found = new Map<string, PastParts>();
   for (const { name, sizeBytes } of await store.list(prefix)) {
     const parsed = parsePieceName(name);
@@ -91,7 +96,10 @@ export async function surveyArchive(
   return ordered.map(([folder, { log, logSizeBytes, jobs }]): SurveyedPast => {
     const backups = [...jobs].map(([name, job]) => surveyed(name, job, manifests.get(name)))
       .sort((left, right) => left.piece.to - right.piece.to);
-    const usable = backups.filter(({ flaw }) => flaw === undefined).map(({ piece }) => piece);
+    const usable = backups.filter(({ flaw, name }) =>
+      flaw === undefined && damaged?.has(name) !== true
+    )
+      .map(({ piece }) => piece);
     const reach = reachOf([...usable, ...log]);
     const logEnd = log.reduce((end, { to }) => Math.max(end, to), 0);
     return { folder, backups, reach, logEnd, logCount: log.length, logSizeBytes };

@@ -358,6 +358,13 @@ export const backupBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/backup/archive_jobs_test.ts"],
   },
   {
+    name: "a piece of the log that the store has lost is not missed",
+    file: "sharding/backup/archive_jobs.ts",
+    find: "    await this.#noteBreak(past);\n",
+    replace: "",
+    tests: ["tests/sharding/backup/archive_jobs_test.ts"],
+  },
+  {
     ...shipping,
     name: "the second archiver of a past tells nobody of its first gap",
     find: " || !this.#config.isNew",

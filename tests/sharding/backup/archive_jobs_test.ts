@@ -3,6 +3,7 @@ import { ArchiveJobs } from "../../../sharding/backup/archive_jobs.ts";
 import type { BackupSchedule } from "../../../sharding/backup/schedule.ts";
 import { surveyArchive } from "../../../storage/backup/archive_survey.ts";
 import { ArchiveError } from "../../../storage/backup/object_store.ts";
+import { pieceName } from "../../../storage/backup/piece.ts";
 import type { DrillReport } from "../../../sharding/backup/drill.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { ArchivedCluster, target } from "./archive_fixture.ts";
@@ -191,4 +192,67 @@ Deno.test("a node that starts with a full archive has what is too old expire", a
   };
   await cluster.start([["a", cluster.kill("a")]]);
   await cluster.until(() => cluster.status()?.jobs?.expire.successCount === 1, 200_000);
+});
+
+Deno.test("a node finds that its store has lost a piece of the log, says so, and is protected again", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  const { store, world: { scheduler } } = cluster;
+  const { node } = cluster.member();
+  await cluster.until(() => cluster.status()?.jobs?.expire.successCount === 1);
+  for (const key of ["a", "b", "c"]) {
+    await cluster.put(key, "1");
+    await cluster.run(2_000);
+  }
+  const lost = (await scheduler.until(store.pieces(cluster.state().past))).slice(-2)[0];
+  await scheduler.until(store.delete(pieceName(lost)));
+  // After each job it looks at the archive, as it does each hour.
+  await scheduler.until(node.archives.run(target, "drill"));
+  await cluster.until(() => !cluster.figures().isProtected, 300_000);
+  ok(Number(cluster.figures().rpoMs) >= 60_000);
+  await cluster.run(1_000);
+  const events = node.cluster.events({ limit: 100 });
+  equal(events.filter(({ reason }) => /has lost a part/.test(reason)).length, 1);
+  await scheduler.until(node.archives.run(target, "full"));
+  await cluster.run(180_000);
+  equal(cluster.figures().isProtected, true);
+});
+
+Deno.test("ArchiveJobs makes a full backup behind a lost piece of the log, but not for an old listing", async () => {
+  for (const isLost of [false, true]) {
+    await using driven = await DrivenArchive.open();
+    const { store, work, clock } = driven;
+    driven.write("a");
+    await new ArchiveJobs(work, byHand).run("full");
+    for (const salt of ["b", "c"]) {
+      driven.write(salt);
+      await work.archived(await work.present());
+    }
+    const [{ name }] = (await store.list(`${work.folder}log/`)).slice(-2);
+    const list = store.list.bind(store);
+    const startedMs = clock.monotonicMs();
+    const isHidden = () => isLost || clock.monotonicMs() - startedMs < 50_000;
+    store.list = async (prefix) =>
+      (await list(prefix)).filter((object) => object.name !== name || !isHidden());
+    await using jobs = follow(driven, byHand);
+    await until(driven, () => clock.monotonicMs() - startedMs > 3 * hourMs);
+    const count = Number(isLost);
+    deepEqual([jobs.figures.jobs.full.successCount, driven.told.length], [count, count]);
+    equal(jobs.figures.brokenAt, undefined);
+  }
+});
+
+Deno.test("a node whose only full backup cannot be read back is not protected", async () => {
+  const cluster = ArchivedCluster.closed(["a"]);
+  await using _ = cluster;
+  const { store } = cluster;
+  const get = store.get.bind(store);
+  store.get = (name) => /backup.*sst$/.test(name) ? Promise.resolve(new Uint8Array(1)) : get(name);
+  store.isAway = true;
+  await cluster.start([["a", undefined]]);
+  await cluster.put("a", "1");
+  store.isAway = false;
+  await cluster.until(() => cluster.status()?.jobs?.verify.successCount === 1);
+  await cluster.run(130_000);
+  const { isProtected, rpoMs } = cluster.figures();
+  deepEqual([isProtected, rpoMs], [false, undefined]);
 });
