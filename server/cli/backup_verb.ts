@@ -104,7 +104,8 @@ function addUpkeep(command: Command, io: CliIo): void {
   verify.action(async (options: ArchiveOptions) => {
     const found = await runTask(io, "verify", {}, options);
     await print(io, found, options, verifyText);
-    if ((found.problems as readonly unknown[]).length > 0) {
+    const flaws = [found.problems, found.gaps].flat();
+    if (flaws.length > 0 || found.lastGood === null) {
       throw new CliError("object_damaged", "Cannot vouch for the archive: see above");
     }
   });
@@ -196,7 +197,7 @@ function drillText({ isPassed, time, rpoMs, rtoMs, keyCount }: Result): string {
     `${ageText(Number(rtoMs))}; the archive had it after ${ageText(Number(rpoMs))}`;
 }
 
-function verifyText({ pieceCount, readBytes, keyIds, problems, lastGood }: Result): string {
+function verifyText({ pieceCount, readBytes, keyIds, problems, gaps, lastGood }: Result): string {
   const found = problems as readonly {
     readonly name: string;
     readonly reason: string;
@@ -209,9 +210,13 @@ function verifyText({ pieceCount, readBytes, keyIds, problems, lastGood }: Resul
     ...found.map(({ name, reason, isCovered }) =>
       `  ${name}: ${reason}${isCovered ? "; another way leads to its moment" : ""}`
     ),
-    ...(lastGood === null
-      ? []
-      : [`the newest moment that can be restored: ${shownTime(lastGood)}`]),
+    // A piece that is gone is in no listing: only its gap tells of it.
+    ...(gaps as PastView["gaps"]).map(({ from, to }) =>
+      `the log has a gap: ${shownTime(from)} to ${shownTime(to)} cannot be restored`
+    ),
+    lastGood === null
+      ? "nothing can be restored"
+      : `the newest moment that can be restored: ${shownTime(lastGood)}`,
     ...(keys.length === 0 ? [] : [`keys in use: ${keys.join(", ")}`]),
   ].join("\n");
 }

@@ -1,5 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { DenoDisk } from "../../../storage/env/mod.ts";
+import { pieceName } from "../../../storage/mod.ts";
+import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
 import { smallArchive } from "../archive/archive_fixture.ts";
 import { cli, withStub } from "./harness.ts";
 
@@ -69,7 +71,14 @@ Deno.test("backup drill fails if the restored data is not that of the cluster", 
 
 Deno.test("backup verify names what is not sound, and fails", async () => {
   const problems = [{ name: "p/log/1.sst", reason: "its checksum is wrong", isCovered: true }];
-  const result = { pieceCount: 2, readBytes: 10, keyIds: ["ab"], problems, lastGood: null };
+  const result = {
+    pieceCount: 2,
+    readBytes: 10,
+    keyIds: ["ab"],
+    problems,
+    gaps: [],
+    lastGood: null,
+  };
   await withStub(() => Response.json({ id: "a-1", state: "done", result }), async (run, sent) => {
     const { exitCode, stdout, stderr } = await run(["backup", "verify"]);
     equal(sent[0].path, "/v1/admin/backups?type=verify");
@@ -80,6 +89,31 @@ Deno.test("backup verify names what is not sound, and fails", async () => {
     );
     match(stderr, /^ankylo: object_damaged: /);
   });
+});
+
+Deno.test("backup verify fails for a piece of the log that is gone, and where nothing can be restored", async () => {
+  const folder = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
+  const verify = () => cli(["backup", "verify", "--from", `file://${folder}/archive`]);
+  try {
+    const empty = await verify();
+    equal(empty.exitCode, 1);
+    match(empty.stdout, /^nothing can be restored$/m);
+    const archive = new HandArchive({ disk: new DenoDisk(), directory: folder });
+    const start = Date.UTC(2026, 11, 3) * 1_000;
+    const writes = [write("a", start, "1")];
+    await archive.full(writes, start);
+    const pieces = [];
+    for (const at of [0, 1e7, 2e7]) {
+      pieces.push(await archive.log(writes, start + at, start + at + 1e7));
+    }
+    equal((await verify()).exitCode, 0);
+    await archive.store.delete(pieceName(pieces[1]));
+    const { exitCode, stdout } = await verify();
+    equal(exitCode, 1);
+    match(stdout, /^the log has a gap: .*:10 to .*:30 cannot be restored$/m);
+  } finally {
+    await Deno.remove(folder, { recursive: true });
+  }
 });
 
 Deno.test("backup expire tells what went, and what stays", async () => {
