@@ -55,7 +55,7 @@ export interface TaskTools {
   readonly clock: Clock;
   /** Returns a place for pieces of the log that are looked at. */
   scratch(): Scratch;
-  /** The past that expires if the parameters do not say it: the one of the cluster. */
+  /** The past that is meant if the parameters do not say it: the one of the cluster. */
   readonly past?: string;
   /** The terms that count if the parameters do not say others. */
   readonly terms?: KeepTerms;
@@ -111,7 +111,7 @@ export async function runArchiveTask(
     }
     case "keep": {
       if (name === undefined) throw missing("name", "the name under which it is kept");
-      const request = { store, clock, scratch: tools.scratch(), name, at, past };
+      const request = { store, clock, scratch: tools.scratch(), name, at, past, own: tools.past };
       const { version, sizeBytes } = await keepMoment(request);
       return { name, time: timeText(version), sizeBytes };
     }

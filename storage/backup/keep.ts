@@ -31,6 +31,8 @@ export interface KeepRequest {
   readonly at?: number;
   /** Folder of a past, without "/" (default: the newest that has the version). */
   readonly past?: string;
+  /** The past of the cluster that asks. It comes before newer ones: those may be of a copy. */
+  readonly own?: string;
   readonly signal?: AbortSignal;
 }
 
@@ -77,12 +79,15 @@ export async function keepMoment(request: KeepRequest): Promise<KeptMoment> {
   return { name, version, folder, sizeBytes };
 }
 
-/** Finds the newest past that has the moment. */
+/** Finds a past that has the moment: the own one, or else the newest. */
 async function findMoment(
-  { store, at, past }: KeepRequest,
+  { store, at, past, own }: KeepRequest,
 ): Promise<{ readonly past: string; readonly version: number }> {
   let nearest = 0;
-  for (const name of past === undefined ? (await pasts(store)).map(({ name }) => name) : [past]) {
+  // The newest moment of a cluster is in no other past.
+  const only = past ?? (at === undefined ? own : undefined);
+  const names = only === undefined ? (await pasts(store)).map(({ name }) => name) : [only];
+  for (const name of names.sort((left, right) => Number(right === own) - Number(left === own))) {
     const { pieces } = await listPast(store, `${name}/`);
     const { reached } = findRoute(pieces, { from: 0, to: at ?? Infinity });
     if (reached > 0 && reached === (at ?? reached)) return { past: name, version: reached };

@@ -5,9 +5,11 @@ import {
   type TaskTools,
 } from "../../../server/archive/archive_tasks.ts";
 import { openScratch } from "../../../sharding/mod.ts";
+import { pieceName, putPast } from "../../../storage/mod.ts";
+import { folder, HandArchive, write } from "../../sharding/backup/hand_archive.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { ManualClock } from "../manual_clock.ts";
-import { past, smallArchive } from "./archive_fixture.ts";
+import { december, manifestOf, past, smallArchive } from "./archive_fixture.ts";
 
 async function run(
   task: ArchiveTask,
@@ -48,6 +50,24 @@ Deno.test("runArchiveTask() drops a past only by its own parameter", async () =>
 Deno.test("runArchiveTask() needs a name for what it keeps", async () => {
   await rejects(run("keep"), /name is missing/);
   await rejects(run("keep", { name: "a" }), { code: "not_covered" });
+});
+
+Deno.test("runArchiveTask() keeps a moment of its own cluster, though a copy has a newer past", async () => {
+  const archive = new HandArchive();
+  const { store } = archive;
+  const own = folder.slice(0, -1);
+  const to = december(3);
+  await archive.full([write("a", to, "1")], to);
+  await putPast(store, { name: own, beganAt: 1, clusterId: "a", reason: "new" });
+  const copy = { folder: `${past}/`, from: 0, to, job: "b" };
+  const manifest = `${pieceName(copy)}manifest.json`;
+  await store.put(manifest, manifestOf(manifest, copy));
+  await putPast(store, { name: past, beganAt: 2, clusterId: "b", reason: "new" });
+  for (const at of [undefined, to]) {
+    const name = `year-${at}`;
+    await run("keep", { name, at }, { store, past: own });
+    equal((await store.list(`${own}/kept/${name}/point/`)).length, 1);
+  }
 });
 
 Deno.test("runArchiveTask() tries out a store, and leaves nothing there", async () => {
