@@ -120,15 +120,18 @@ Deno.test("expireArchive() counts from the newest moment, and from no moment tha
   const nowMicros = clock.wallMicros();
   const yearMicros = 31_536_000_000_000;
   const pieces = [backup(0, nowMicros - 200), backup(0, nowMicros - 100)];
-  const ahead = await storeWith([...pieces, log(nowMicros - 300, nowMicros + yearMicros)]);
+  // The leap is over a day ago.
+  const leapEnd = nowMicros + yearMicros - 100_000_000_000;
+  const logs = [log(nowMicros - 300, leapEnd), log(leapEnd, nowMicros + yearMicros)];
+  const ahead = await storeWith([...pieces, ...logs]);
   const late = () => ({ ...policy(yearMicros / 2), store: ahead });
   await expireArchive(late());
-  equal((await left(ahead)).length, 3, "versions ran ahead by a year");
+  equal((await left(ahead)).length, 4, "versions ran ahead by a year");
   // The clock here runs ahead as well, and the store's does not.
   const fast = Object.assign(new SystemClock(), { wallMicros: () => nowMicros + yearMicros });
   const store = Object.assign(ahead, { answeredAtMs: nowMicros / 1_000 });
   await expireArchive({ ...late(), store, clock: fast });
-  equal((await left(ahead)).length, 3, "the clock here ran ahead");
+  equal((await left(ahead)).length, 4, "the clock here ran ahead");
 });
 
 Deno.test("expireArchive() believes a leap of time only a day later", async () => {
