@@ -117,8 +117,10 @@ Deno.test("ArchiveJobs does not trust a backup that it cannot read back", async 
   const bytes = await driven.store.get(name);
   bytes?.fill(0xff, 20, 30);
   if (bytes !== undefined) await driven.store.put(name, bytes);
+  const startedMs = driven.clock.monotonicMs();
   await using jobs = follow(driven, byHand);
   await until(driven, () => jobs.figures.jobs.full.successCount === 1);
+  ok(driven.clock.monotonicMs() - startedMs < hourMs / 2, "the only one is replaced at once");
   await until(driven, () => jobs.figures.jobs.expire.successCount > 0);
   match(driven.told.join(), /backup_failed: .* cannot be restored/);
 });
