@@ -38,12 +38,21 @@ export async function ask(path, { method = "GET", body, contentType, onlyIf } = 
   let response, value;
   try {
     response = await fetch(path, { method, headers, signal, body });
-    value = await response.json();
+    value = readJson(await response.text());
   } catch {
     throw new AskError({ code: "no_answer", detail: "The node does not answer" });
   }
   if (!response.ok) throw new AskError(value);
   return value;
+}
+
+/** Reads JSON. A number that JavaScript would round keeps its digits, so that an edit does not change it. */
+export function readJson(text) {
+  const keepDigits = (_name, value, context) =>
+    typeof value === "number" && context !== undefined && String(value) !== context.source
+      ? JSON.rawJSON(context.source)
+      : value;
+  return JSON.parse(text, keepDigits);
 }
 
 /** A key as it stands in a path. `/` stays, unless a browser would fold `a/../b` into another key. */

@@ -10,9 +10,13 @@ import { ask } from "./ask.js";
 import { useEffect, useRef, useState } from "./view.js";
 
 const pauseMsMax = 15_000;
+/** Pause before a single question is asked again, if its failure may pass. */
+const retryMs = 500;
+
+const mayPass = ({ status }) => status === 0 || status === 429 || status >= 500;
 
 /**
- * The newest answer to `path`, asked again every `everyMs`; 0 for once. Null asks nothing.
+ * The newest answer to `path`, asked again every `everyMs`; 0 for one answer. Null asks nothing.
  *
  * Returns `{ value, problem, time, refresh }`; `time` is when `value` came.
  */
@@ -21,25 +25,30 @@ export function useAnswer(path, everyMs = 0) {
   const refresh = useRef(() => {});
   useEffect(() => {
     if (path === null) return;
-    let timer, isOver = false, isAsking = false, failures = 0;
-    const plan = () => {
+    let timer, isOver = false, isAsking = false, isOutdated = false, failures = 0;
+    const plan = (pauseMs) => {
       isAsking = false;
-      if (isOver || everyMs === 0) return;
-      timer = setTimeout(turn, Math.min(everyMs * 2 ** failures, pauseMsMax));
+      if (isOver) return;
+      if (isOutdated) turn();
+      else if (pauseMs > 0) timer = setTimeout(turn, Math.min(pauseMs * 2 ** failures, pauseMsMax));
     };
     const turn = () => {
       clearTimeout(timer);
+      // The answer that is under way may be from before the reason to ask.
+      isOutdated = isAsking;
       if (isAsking || document.hidden) return;
       isAsking = true;
       ask(path).then((value) => {
         failures = 0;
         if (!isOver) setState({ path, value, time: Date.now() });
+        plan(everyMs);
       }, (problem) => {
         failures++;
         if (!isOver) {
           setState((before) => ({ ...(before.path === path ? before : { path }), problem }));
         }
-      }).finally(plan);
+        plan(everyMs || (mayPass(problem) ? retryMs : 0));
+      });
     };
     refresh.current = turn;
     document.addEventListener("visibilitychange", turn);

@@ -10,12 +10,15 @@ const momentOf = (time) => Date.parse(time) + 1;
 /**
  * Returns all that is to be seen of a key at a time; null for now.
  *
+ * `chosen` is a versionstamp: it decides between versions of the same millisecond.
+ *
  * `versions` are newest first, `index` is the place of the one that is seen, or -1 before the first.
  */
-export function lookAt(answer, at, now = Date.now()) {
+export function lookAt(answer, at, { chosen = "", now = Date.now() } = {}) {
   const versions = answer.versions.map((one) => ({ ...one, at: momentOf(one.time) }));
   const from = Math.min(Date.parse(answer.oldestTime), now - 1_000);
-  const index = at === null ? 0 : versions.findIndex((one) => one.at <= at);
+  const isSeen = (one) => one.at <= at && !(chosen && one.versionstamp > chosen);
+  const index = at === null ? 0 : versions.findIndex(isSeen);
   return {
     versions,
     index,

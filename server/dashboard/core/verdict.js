@@ -85,6 +85,22 @@ const nextSteps = {
 /** The next step for a problem. */
 export const nextStep = ({ code }) => nextSteps[code] ?? "Read the log of the node";
 
+const runbooks = {
+  no_quorum: "lost_quorum",
+  data_damaged: "replace_a_node",
+  disk_full: "disk_full",
+  node_silent: "replace_a_node",
+  shard_lagging: "slow_node",
+  disk_filling: "disk_full",
+  archive_late: "restore",
+  drill_failed: "restore",
+  clock_wrong: "wrong_clock",
+};
+
+/** The runbook of a problem, as the alerts name it: from the root of the repository. */
+export const runbookOf = ({ code }) =>
+  code in runbooks ? `deploy/runbooks/${runbooks[code]}.md` : "deploy/README.md";
+
 const lagMsMax = 1_000;
 const rpoMsMax = 60_000;
 

@@ -7,7 +7,7 @@
 import { html, useState } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { placeNames } from "../core/place.js";
-import { answerQuestions, judge, nextStep } from "../core/verdict.js";
+import { answerQuestions, judge, nextStep, runbookOf } from "../core/verdict.js";
 import { count, duration, leaderChanges, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
 import { Command } from "../parts/command.js";
@@ -25,7 +25,10 @@ function Verdict({ overview }) {
 }
 
 const Problem = ({ problem }) =>
-  html`<li><b>${problem.detail}.</b><span>${nextStep(problem)}.</span></li>`;
+  html`<li>
+    <b>${problem.detail}.</b>
+    <span>${nextStep(problem)}. Runbook: <code>${runbookOf(problem)}</code></span>
+  </li>`;
 
 /** The problems, each with its next step. */
 const Todo = ({ problems }) =>

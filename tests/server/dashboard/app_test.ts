@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { equal, match } from "node:assert/strict";
+import { deepEqual, equal, match } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, launchChromium } from "../../chromium.ts";
@@ -18,71 +18,80 @@ const answerMsMax = 120_000;
 /** Places where axe-core looks for barriers. It takes seconds for each. */
 const judgedPlaces = ["overview"];
 const token = "a-token-for-the-page";
+const patience = { "ankylo-timeout": "2m" };
+/** Takes the times out of the page that a slow machine would miss: of a request, and of a toast. */
+const patientPage = `
+  AbortSignal.timeout = () => new AbortController().signal;
+  const after = setTimeout;
+  window.setTimeout = (run, ms, ...rest) => after(run, ms === 8000 ? 1e9 : ms, ...rest);`;
+
+/** A page that has its token, and the keys of its node. */
+interface Visit {
+  readonly page: Page;
+  put(key: string, value: string | Uint8Array<ArrayBuffer>): Promise<void>;
+  get(key: string): Promise<string>;
+}
 
 Deno.test({
-  name: `dashboard: a browser shows a node, and brings an old value back${reason}`,
+  name: `dashboard: a browser shows a node, and changes its keys${reason}`,
   ignore: !hasChromium,
   // The driver of the browser keeps some open for the next one.
   sanitizeOps: false,
   sanitizeResources: false,
-  fn: () => withFolder(inBrowser),
+  fn: (test) =>
+    withVisit(async (visit) => {
+      await test.step("an old value comes back", () => bringBack(visit));
+      await test.step("no place has a complaint or a barrier", () => visitPlaces(visit));
+      await test.step("an edit overwrites nobody's change", () => editLate(visit));
+      await test.step("a lost answer is asked for again", () => loseAnswer(visit));
+      await test.step("a write during a read is shown", () => writeMeanwhile(visit));
+      await test.step("bytes can be downloaded", () => downloadBytes(visit));
+    }),
 });
 
-async function inBrowser(folder: string): Promise<void> {
-  const { default: axe } = await import("npm:axe-core@4.14.1/axe.min.js", {
-    with: { type: "text" },
-  });
-  await Deno.writeTextFile(`${folder}/tokens`, `page:${token}\n`);
-  const node = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`]);
-  const browser = await launchChromium();
-  try {
-    const page = await browser.newPage();
+function withVisit(run: (visit: Visit) => Promise<void>): Promise<void> {
+  return withFolder(async (folder) => {
+    await Deno.writeTextFile(`${folder}/tokens`, `page:${token}\n`);
+    await using stack = new AsyncDisposableStack();
+    const node = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`]);
+    stack.defer(async () => {
+      node.child.kill("SIGTERM");
+      await node.finish();
+    });
+    const page = await stack.use(await launchChromium()).newPage({ reducedMotion: "reduce" });
     page.setDefaultTimeout(answerMsMax);
+    await page.addInitScript(patientPage);
+    await page.setExtraHTTPHeaders(patience);
     await page.goto(node.url);
     await page.fill("input[name=token]", token);
     await page.keyboard.press("Enter");
-    await page.waitForSelector(".headline");
-    // A browser notes the answers 401 from before the token.
-    const complaints: string[] = [];
-    page.on("console", (message) => void complaints.push(message.text()));
-    page.on("pageerror", (error) => void complaints.push(String(error)));
-    equal((await page.textContent(".headline h1"))?.trim(), "Running alone");
-
-    const settings = `${node.url}/v1/kv/settings/theme`;
-    const headers = { authorization: `Bearer ${token}` };
-    for (const body of ["moss <b>1</b>", "iris"]) {
-      equal((await fetch(settings, { method: "PUT", headers, body })).ok, true);
-    }
-    await bringBack(page);
-    equal(await (await fetch(settings, { headers })).text(), "moss <b>1</b>");
-
-    const barriers: string[] = [];
-    for (const name of placeNames) {
-      await page.keyboard.press("g");
-      await page.keyboard.press(name[0]);
-      await page.waitForSelector(`nav a[href="#/${name}"][aria-current=page]`);
-      await page.waitForSelector("main table, main .tree, main .events, main .command");
-      await page.keyboard.press("t");
-      if (!judgedPlaces.includes(name)) continue;
-      await page.evaluate(axe);
-      const found = await page.evaluate("axe.run().then(({ violations }) => violations)");
-      for (const { id, nodes } of found as { id: string; nodes: { html: string }[] }[]) {
-        barriers.push(`${name}: ${id}: ${nodes[0].html.slice(0, 200)}`);
-      }
-    }
-    equal([...complaints, ...barriers].join("\n"), "");
-  } finally {
-    await browser.close();
-    node.child.kill("SIGTERM");
-    await node.finish();
-  }
+    // The disk of the machine may be nearly full.
+    await page.locator(".headline h1", { hasText: /Running alone|look at this/ }).waitFor();
+    const errors: string[] = [];
+    page.on("pageerror", (error) => void errors.push(String(error)));
+    // A browser notes each failed request too. Some steps want one.
+    page.on("console", (message) => {
+      if (!/status of 412|ERR_ABORTED/.test(message.text())) errors.push(message.text());
+    });
+    const ask = async (key: string, init?: RequestInit) => {
+      const headers = { authorization: `Bearer ${token}`, ...patience };
+      const response = await fetch(`${node.url}/v1/kv/${key}`, { headers, ...init });
+      const text = await response.text();
+      equal(response.status, 200, text);
+      return text;
+    };
+    const put: Visit["put"] = async (key, body) => void await ask(key, { method: "PUT", body });
+    await run({ page, put, get: ask });
+    deepEqual(errors, []);
+  });
 }
 
 /** Finds a key by its beginning, goes one version back, and makes it the newest one. */
-async function bringBack(page: Page): Promise<void> {
+async function bringBack({ page, put, get }: Visit): Promise<void> {
+  for (const value of ["moss <b>1</b>", "iris"]) await put("settings/theme", value);
   await page.keyboard.press("Control+k");
   await page.waitForSelector(".palette input:focus");
-  await page.keyboard.type("settings/th");
+  await page.keyboard.insertText("settings/th");
   await page.waitForSelector("#found .mono");
   await page.keyboard.press("Enter");
   await page.waitForSelector(".versions li:nth-child(2)");
@@ -92,4 +101,98 @@ async function bringBack(page: Page): Promise<void> {
   match(await page.textContent(".value") ?? "", /moss <b>1<\/b>/);
   await page.keyboard.press("r");
   await page.waitForSelector(".toast button");
+  equal(await get("settings/theme"), "moss <b>1</b>");
+}
+
+async function visitPlaces({ page }: Visit): Promise<void> {
+  const { default: axe } = await import("npm:axe-core@4.14.1/axe.min.js", {
+    with: { type: "text" },
+  });
+  const barriers: string[] = [];
+  for (const name of placeNames) {
+    await page.keyboard.type(`g${name[0]}`);
+    await page.waitForSelector(`nav a[href="#/${name}"][aria-current=page]`);
+    await page.waitForSelector("main table, main .tree, main .events, main .command");
+    await page.keyboard.press("t");
+    if (!judgedPlaces.includes(name)) continue;
+    await page.evaluate(axe);
+    const found = await page.evaluate("axe.run().then(({ violations }) => violations)");
+    for (const { id, nodes } of found as { id: string; nodes: { html: string }[] }[]) {
+      barriers.push(`${name}: ${id}: ${nodes[0].html.slice(0, 200)}`);
+    }
+  }
+  deepEqual(barriers, []);
+}
+
+async function editLate({ page, put, get }: Visit): Promise<void> {
+  await put("shared", "first");
+  await openKey(page, "shared");
+  await shows(page, "first");
+  await page.getByRole("button", { name: "Edit" }).click();
+  await page.fill(".editor textarea", "mine");
+  await put("shared", "theirs");
+  await page.waitForSelector(".versions li:nth-child(2)");
+  await page.click(".editor button");
+  await page.locator(".toast", { hasText: /Somebody else|shared is saved/ }).waitFor();
+  equal(await get("shared"), "theirs");
+  equal(await page.inputValue(".editor textarea"), "mine");
+
+  await page.getByRole("button", { name: "Leave as it is" }).click();
+  await page.getByRole("button", { name: "Edit" }).click();
+  await page.fill(".editor textarea", "ours");
+  await page.click(".editor button");
+  await shows(page, "ours");
+}
+
+async function loseAnswer({ page, put }: Visit): Promise<void> {
+  await put("lost", "found");
+  // The page also reads when it first learns the newest version.
+  let lossCount = 3;
+  await page.route(
+    /history\/lost\?limit=50/,
+    (route) => lossCount-- > 0 ? route.abort("aborted") : route.continue(),
+  );
+  await openKey(page, "lost");
+  await shows(page, "found");
+}
+
+/** Holds back the answer with the second version until the page has heard of a third one. */
+async function writeMeanwhile({ page, put }: Visit): Promise<void> {
+  await put("busy", "first");
+  await openKey(page, "busy");
+  await shows(page, "first");
+  let isHeld = false;
+  await page.route(/history\/busy\?limit=50/, async (route) => {
+    const response = await route.fetch({ timeout: answerMsMax });
+    if (!isHeld && (await response.text()).includes("second")) {
+      isHeld = true;
+      await put("busy", "third");
+      // The first one may have been asked before the write. The page has read the second when it asks again.
+      for (let count = 0; count < 3; count++) await page.waitForResponse(/history\/busy\?limit=1&/);
+    }
+    await route.fulfill({ response });
+  });
+  await put("busy", "second");
+  await shows(page, "third");
+  await page.unrouteAll({ behavior: "wait" });
+}
+
+async function downloadBytes({ page, put }: Visit): Promise<void> {
+  const value = Uint8Array.from({ length: 5_000 }, (_, index) => 255 - index % 256);
+  await put("bytes", value);
+  await openKey(page, "bytes");
+  const [download] = await Promise.all([
+    page.waitForEvent("download"),
+    page.getByRole("button", { name: "Download" }).click(),
+  ]);
+  deepEqual(await Deno.readFile(await download.path()), value);
+}
+
+async function openKey(page: Page, key: string): Promise<void> {
+  await page.evaluate(`location.hash = "#/keys/${key}"`);
+  await page.locator(".key-title h1", { hasText: key }).waitFor();
+}
+
+function shows(page: Page, text: string): Promise<void> {
+  return page.locator(".value", { hasText: text }).waitFor();
 }

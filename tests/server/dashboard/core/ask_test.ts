@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { keyPath } from "../../../../server/dashboard/core/ask.js";
+import { keyPath, readJson } from "../../../../server/dashboard/core/ask.js";
 
 Deno.test("keyPath() leads a browser to no other key or route", () => {
   for (
@@ -8,4 +8,10 @@ Deno.test("keyPath() leads a browser to no other key or route", () => {
     const { pathname } = new URL(`http://node/v1/kv/${keyPath(key)}`);
     equal(decodeURIComponent(pathname), `/v1/kv/${key}`);
   }
+});
+
+Deno.test("readJson() rounds no number of a value", () => {
+  const text = '{"id":12345678901234567891,"price":0.12345678901234567891,"far":1e400,"count":3}';
+  equal(JSON.stringify(readJson(text)), text);
+  equal(readJson(text).count, 3);
 });

@@ -13,7 +13,7 @@ const now = startMs + 60_000;
 Deno.test("lookAt() finds the version of a moment, and the last value of a deleted key", () => {
   const seen = (second: number | null) => {
     const at = second === null ? null : startMs + second * 1_000;
-    const { index, lastValue } = lookAt(history, at, now);
+    const { index, lastValue } = lookAt(history, at, { now });
     return [index, lastValue?.value];
   };
   deepEqual([null, 40.5, 35, 30.001, 20, 1].map(seen), [
@@ -26,8 +26,15 @@ Deno.test("lookAt() finds the version of a moment, and the last value of a delet
   ]);
 });
 
+Deno.test("lookAt() shows the chosen one of the versions of one millisecond", () => {
+  const versions = ["c", "b", "a"].map((name) => ({ ...set(30, name), versionstamp: name }));
+  const seen = (chosen: string) =>
+    lookAt({ ...history, versions }, startMs + 30_001, { chosen, now }).version.value;
+  deepEqual(["", "b", "a"].map(seen), ["c", "b", "a"]);
+});
+
 Deno.test("findSpans() has the times with a value, cut where the kept past begins", () => {
-  const spans = findSpans(lookAt(history, null, now)) as { from: number; to: number }[];
+  const spans = findSpans(lookAt(history, null, { now })) as { from: number; to: number }[];
   deepEqual(
     spans.map(({ from, to }) => [from, to].map((ms) => Math.floor((ms - startMs) / 1_000))),
     [

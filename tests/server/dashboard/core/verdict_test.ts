@@ -1,6 +1,11 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { problemCodes } from "../../../../server/routes/overview_problems.ts";
-import { answerQuestions, judge, nextStep } from "../../../../server/dashboard/core/verdict.js";
+import {
+  answerQuestions,
+  judge,
+  nextStep,
+  runbookOf,
+} from "../../../../server/dashboard/core/verdict.js";
 
 const gibibyte = 2 ** 30;
 
@@ -74,6 +79,13 @@ for (const [state, given, tone, headline] of verdicts) {
 
 Deno.test("nextStep() knows a step for every problem that a node can report", () => {
   for (const code of problemCodes) equal(/log of the node/.test(nextStep({ code })), false, code);
+});
+
+Deno.test("runbookOf() names a runbook that exists for every problem", () => {
+  for (const code of problemCodes) {
+    match(runbookOf({ code }), /runbooks/, code);
+    Deno.statSync(new URL(`../../../../${runbookOf({ code })}`, import.meta.url));
+  }
 });
 
 const answersTo = (given: object) =>
