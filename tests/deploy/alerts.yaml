@@ -69,3 +69,58 @@ tests:
             },
           ],
         }
+
+  # Node a has every trouble, and node b is as near to each as a healthy one may be.
+  - interval: 1m
+    input_series:
+      - { series: 'up{instance="a",job="ankylo"}', values: "0x30" }
+      - { series: 'up{instance="b",job="ankylo"}', values: "1x29 0" }
+      - { series: 'ankylo_member_alive{instance="b",member="a"}', values: "0x30" }
+      - { series: 'ankylo_member_alive{instance="c",member="a"}', values: "1x30" }
+      - { series: 'ankylo_member_alive{instance="c",member="b"}', values: "1x27 0x2" }
+      - { series: 'ankylo_data_damaged{instance="a"}', values: "1x30" }
+      - { series: 'ankylo_data_damaged{instance="b"}', values: "0x20 1x9" }
+      - { series: 'ankylo_clock_offset_seconds{instance="a"}', values: "-1x30" }
+      - { series: 'ankylo_clock_offset_seconds{instance="b"}', values: "0.2x30" }
+      - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="a",le="0.05"}'
+        values: "0+90x30"
+      - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="a",le="1"}'
+        values: "0+100x30"
+      - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="a",le="+Inf"}'
+        values: "0+100x30"
+      - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="b",le="0.05"}'
+        values: "0+995x30"
+      - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="b",le="1"}'
+        values: "0+1000x30"
+      - series: 'ankylo_disk_sync_duration_seconds_bucket{instance="b",le="+Inf"}'
+        values: "0+1000x30"
+      - { series: 'ankylo_raft_term{instance="a",group="a"}', values: "1+1x30" }
+      - { series: 'ankylo_raft_term{instance="b",group="b"}', values: "1x27 2 3 4" }
+      - series: 'ankylo_http_requests_total{instance="a",class="5xx",operation="putKey"}'
+        values: "0+10x30"
+      - series: 'ankylo_http_requests_total{instance="a",class="2xx",operation="putKey"}'
+        values: "0+100x30"
+      - series: 'ankylo_http_requests_total{instance="b",class="5xx",operation="getLeader"}'
+        values: "0+300x30"
+      - series: 'ankylo_http_requests_total{instance="b",class="2xx",operation="putKey"}'
+        values: "0+100x30"
+      - { series: 'ankylo_archive_rpo_seconds{target="a"}', values: "300x30" }
+      - { series: 'ankylo_archive_rpo_seconds{target="b"}', values: "60x30" }
+      - { series: 'ankylo_archive_last_full_time{target="a"}', values: "-700000x30" }
+      - { series: 'ankylo_archive_last_full_time{target="b"}', values: "-610000x30" }
+      - { series: 'ankylo_archive_drill_failed{target="a"}', values: "1x30" }
+      - { series: 'ankylo_archive_drill_failed{target="b"}', values: "0x30" }
+    promql_expr_test:
+      - expr: sum by (alertname, instance, member, group, target) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { value: 1, labels: '{alertname="AnkyloNodeDown",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloMemberLost",member="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloDataDamaged",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloClockWrong",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloDiskSlow",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloLeaderChangesOften",group="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloRequestsFail",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloArchiveLate",target="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloBackupMissing",target="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloDrillFailed",target="a"}' }

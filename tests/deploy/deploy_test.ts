@@ -96,6 +96,11 @@ Deno.test("every alert names a section of a runbook that exists", () => {
   deepEqual(brokenLinks(tree).filter((problem) => problem.startsWith("ALERTS.md")), []);
 });
 
+Deno.test("every alert has a case", () => {
+  const cases = Deno.readTextFileSync(`${root}tests/deploy/alerts.yaml`);
+  deepEqual(findAll(/(?<=- alert: )\w+/g).filter(([, name]) => !cases.includes(name)), []);
+});
+
 Deno.test({
   name: "alerts fire when they should, as promtool of Prometheus sees them",
   ignore: !hasPromtool,
