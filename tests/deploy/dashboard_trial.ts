@@ -8,6 +8,7 @@ import axe from "npm:axe-core@4.14.1/axe.min.js" with { type: "text" };
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../server/dashboard/core/place.js";
 import { launchChromium } from "../chromium.ts";
+import { put } from "../cluster/cluster_life.ts";
 import { tell, timed, trial } from "./trials.ts";
 
 trial("the dashboard tells of a killed leader and a lost majority, and has no barriers", [
@@ -42,6 +43,7 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
   for (const node of [leader, other]) node.start();
   await says(well);
 
+  for (const value of ["Ada", "Grace"]) await put(asked, "user/1", value);
   for (const width of [1_280, 390]) {
     await page.setViewportSize({ width, height: 800 });
     for (const name of placeNames) {
@@ -50,9 +52,17 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
       await page.waitForSelector("main table, main .tree, main .events, main .command");
       found.push(...await barriers(page, `${name} at ${width}`));
     }
+    await page.evaluate('location.hash = "#/keys/user/1"');
+    await page.waitForSelector(".versions li:nth-child(2)");
+    found.push(...await barriers(page, `a key at ${width}`));
     // The other one of dark and light.
     await page.keyboard.press("t");
   }
+
+  await page.keyboard.type("go");
+  await asked.kill();
+  await page.locator(".notice", { hasText: "does not answer" }).getByRole("link").first().waitFor();
+  found.push(...await barriers(page, "its own node is silent"));
   deepEqual(found, []);
 });
 
