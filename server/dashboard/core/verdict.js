@@ -136,7 +136,7 @@ function whatLags({ canWrite, nodes, shards: { latest } }) {
     answer: isLate ? `Shard ${latest.shard}` : "Nothing",
     tone: isLate ? "warning" : "plain",
     detail: latest.lagMs === 0
-      ? "all copies are up to date"
+      ? `all copies ${nodes.every(({ alive }) => alive) ? "" : "that answer "}are up to date`
       : `furthest behind: ${latest.node}, ${duration(latest.lagMs)}`,
   };
 }

@@ -127,3 +127,9 @@ Deno.test("answerQuestions() says that it does not know, and never that all is w
   equal(answersTo({ archives: [{ ...archive, lastDrill: { passed: false } }] })[3], "No");
   match(answerQuestions(overview({ nodes }))[2].detail, /no node has told/);
 });
+
+Deno.test("answerQuestions() does not call the copy of a silent node up to date", () => {
+  const shards = { count: 1, copies: 3, latest: { shard: 1, node: "node2", lagMs: 0 } };
+  equal(answerQuestions(overview({ shards }))[1].detail, "all copies are up to date");
+  match(answerQuestions(overview({ shards, nodes: silent }))[1].detail, /copies that answer/);
+});
