@@ -61,7 +61,8 @@ export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
   out.bytesPrefixed(state.machine);
 }
 
-function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
+/** Appends horizons. */
+export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
   checkRules(horizons.rules);
   out.varint(horizons.userVersion);
   out.varint(horizons.expiryVersion);
@@ -100,7 +101,8 @@ export function decodeAppliedState(reader: ByteReader): AppliedState {
   return { index, term, lastVersion, horizons, machine: reader.bytes(sizeBytes).slice() };
 }
 
-function decodeHorizons(reader: ByteReader): Horizons {
+/** Reads horizons. @throws {MalformedBytesError} */
+export function decodeHorizons(reader: ByteReader): Horizons {
   const userVersion = reader.varint();
   const expiryVersion = reader.varint();
   const changeVersion = reader.varint();

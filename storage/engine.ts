@@ -25,7 +25,7 @@ import {
   type VacuumReportRequest,
 } from "./compaction/vacuum_report.ts";
 import { type Cursor, EntryKind, type FoundEntry, versionMax } from "./cursor.ts";
-import { findInTables, runsInside } from "./engine_reads.ts";
+import { entriesIn, findInTables, runsInside, type VersionSpan } from "./engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
 import { invariant } from "./env/mod.ts";
@@ -52,7 +52,7 @@ import {
   SnapshotRegistry,
 } from "./mvcc/snapshot.ts";
 import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
-import { checkGiver, type ContentRequest, readPiece } from "./range_content.ts";
+import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.ts";
 import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
 import { type EngineConfig, openTree, type Tree } from "./tree.ts";
@@ -265,6 +265,23 @@ export class Engine {
   versions(key: string, from: number): Iterable<FoundEntry> {
     this.#lifecycle.check();
     return this.#entriesOf(key, from);
+  }
+
+  /**
+   * Yields all entries of a span of versions in the order of keys, those of a key oldest first; undefined now and
+   * then while it passes others. It shows the tree as it is at the first step, whatever happens to it later.
+   *
+   * @throws {StorageError} `corruption`, `io`, `closed`, from its steps.
+   */
+  *entries(span: VersionSpan): Generator<ContentEntry | undefined, void, undefined> {
+    this.#lifecycle.check();
+    const through = Math.min(span.through, this.#memtables.newestVersion);
+    const { inner, release } = this.#openCursor({ start: "", end: undefined }, span.after);
+    try {
+      yield* entriesIn(inner, { after: span.after, through });
+    } finally {
+      release();
+    }
   }
 
   /**
@@ -610,11 +627,11 @@ export class Engine {
     }
   }
 
-  /** Returns a cursor over all current entries of a range. It may show others too. */
-  #openCursor(range: TreeRange): { inner: Cursor; release: () => void } {
+  /** Returns a cursor over all current entries of a range above a version. It may show others too. */
+  #openCursor(range: TreeRange, after = 0): { inner: Cursor; release: () => void } {
     const set = this.#files.current.hold();
     const sources = this.#memtables.cursors();
-    for (const { tables } of runsInside(set, range)) {
+    for (const { tables } of runsInside(set, range, after)) {
       sources.push(new SstableCursor(tables, { end: range.end }));
     }
     const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);

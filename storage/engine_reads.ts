@@ -6,11 +6,12 @@
  *
  * @module
  */
-import type { FoundEntry } from "./cursor.ts";
+import { type Cursor, type FoundEntry, versionMax } from "./cursor.ts";
 import { findTable } from "./lsm/sstable_cursor.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import type { TableSet } from "./lsm/version_set.ts";
 import type { TreeRange } from "./mvcc/retention.ts";
+import type { ContentEntry } from "./range_content.ts";
 
 /**
  * Returns the newest entry of a key at or below a version.
@@ -41,16 +42,53 @@ export interface TableRun {
   readonly tables: readonly SstableReader[];
 }
 
-/** Returns the tables that reach into a range, as sorted runs, newest first. */
-export function runsInside({ levels }: TableSet, { start, end }: TreeRange): TableRun[] {
+/** Returns the tables that reach into a range and above a version, as sorted runs, newest first. */
+export function runsInside({ levels }: TableSet, { start, end }: TreeRange, after = 0): TableRun[] {
   const runs: TableRun[] = [];
   for (let level = 0; level < levels.length; level++) {
     const tables = levels[level].filter(({ meta }) =>
-      meta.largestKey >= start && (end === undefined || meta.smallestKey < end)
+      meta.largestKey >= start && (end === undefined || meta.smallestKey < end) &&
+      meta.newestVersion > after
     );
     // Tables of level 0 may overlap.
     if (level === 0) runs.push(...tables.map((table) => ({ level, tables: [table] })));
     else if (tables.length > 0) runs.push({ level, tables });
   }
   return runs;
+}
+
+/** The versions above `after`, up to `through`. */
+export interface VersionSpan {
+  readonly after: number;
+  readonly through: number;
+}
+
+const passedPerStep = 256;
+
+/** See `Engine.entries`. @throws {StorageError} As the cursor. */
+export function* entriesIn(
+  cursor: Cursor,
+  { after, through }: VersionSpan,
+): Generator<ContentEntry | undefined, void, undefined> {
+  const current = (): ContentEntry => {
+    const { key, version, kind, source, valueStart, valueEnd } = cursor;
+    return { key, version, kind, value: source.subarray(valueStart, valueEnd) };
+  };
+  const isWanted = (key: string) =>
+    cursor.isValid && cursor.key === key && cursor.version > after && cursor.version <= through;
+  let passedCount = 0;
+  for (cursor.seekToFirst(); cursor.isValid;) {
+    const { key } = cursor;
+    const newest = isWanted(key) ? current() : undefined;
+    cursor.next();
+    if (newest === undefined) {
+      if (++passedCount % passedPerStep === 0) yield undefined;
+    } else if (!isWanted(key)) {
+      yield newest;
+    } else {
+      // A key may have more versions than fit into memory.
+      for (cursor.seekBefore(key, after); isWanted(key); cursor.previous()) yield current();
+      cursor.seek(`${key}\0`, versionMax);
+    }
+  }
 }

@@ -52,7 +52,8 @@ export interface RetentionRule {
   readonly version: number;
   /**
    * Of a rule that counts: the oldest version at which the entries below its horizon can be read,
-   * because no other rule has dropped any above. Computed by the tree; undefined in its input.
+   * because no other rule has dropped any above. Computed by the tree. In its input it tells of gaps
+   * in entries that were copied from another tree.
    */
   readonly countedFrom?: number;
 }

@@ -6,7 +6,7 @@
  *
  * @module
  */
-export type { AppliedState } from "./applied_state.ts";
+export { type AppliedState, decodeHorizons, encodeHorizons } from "./applied_state.ts";
 export { Slices } from "./background.ts";
 export {
   type FollowedRoute,
@@ -118,5 +118,6 @@ export {
 } from "./mvcc/version_clock.ts";
 export { type Compression, type TreeOptions, treeOptions, treeOptionsDefault } from "./options.ts";
 export type { ContentRequest } from "./range_content.ts";
+export type { ContentEntry } from "./range_content.ts";
 export { readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";

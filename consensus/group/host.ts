@@ -72,7 +72,13 @@ export class GroupHost {
     const shared = { ticker: this.#ticker, peers: this.#peers };
     const group = await RaftGroup.open<Result>(this.#config, { ...config, shared });
     this.#groups.set(groupId, group as RaftGroup<unknown>);
-    await group.start();
+    try {
+      await group.start();
+    } catch (error) {
+      // It has closed itself. A full disk may let it start later.
+      this.#groups.delete(groupId);
+      throw error;
+    }
     return group;
   }
 

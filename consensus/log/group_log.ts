@@ -69,6 +69,8 @@ export class GroupLog implements StoredLog {
   /** Has the group's machine flush, so that the log can be truncated; never rejects. */
   relieve: (() => Promise<void>) | undefined;
   isRelieving = false;
+  /** Set while the record of its removal is on its way. Never rejects. */
+  removal: Promise<void> | undefined;
 
   constructor(groupId: number, segments: SegmentList) {
     this.groupId = groupId;

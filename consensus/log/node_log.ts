@@ -292,7 +292,13 @@ export class NodeLog {
    * @throws {ConsensusError} As `append`.
    */
   removeGroup(groupId: number): Promise<void> {
-    return this.append([{ kind: "removal", groupId }]);
+    const removed = this.append([{ kind: "removal", groupId }]);
+    const group = this.#groups.get(groupId);
+    const end = () => {
+      if (group !== undefined) group.removal = undefined;
+    };
+    if (group !== undefined) group.removal = removed.then(end, end);
+    return removed;
   }
 
   statistics(): NodeLogStatistics {

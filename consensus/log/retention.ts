@@ -105,6 +105,9 @@ export class LogRetention {
   /** Writes hard states and bases anew that would go with the oldest segment. */
   async #moveStates(): Promise<void> {
     const { segments, groups, append } = this.#config;
+    // Written behind its removal, the state of a group would bring it back, and pin the log for ever.
+    const removal = () => groups.values().find((group) => group.removal !== undefined)?.removal;
+    while (removal() !== undefined) await removal();
     const { number, groupIds } = segments.oldest;
     const records: LogRecord[] = [{ kind: "beginning", segment: number + 1 }];
     for (const group of groups.values()) {

@@ -15,6 +15,7 @@ import { withExamples, withOutput } from "./verb_options.ts";
 interface RecoverOptions {
   readonly dataDir: string;
   readonly yes?: boolean;
+  readonly force?: boolean;
   readonly output: OutputForm;
 }
 
@@ -25,7 +26,8 @@ export function addRecoverQuorum(program: Command, io: CliIo): void {
       "turn the data folder of a stopped node into a new cluster, after the majority was lost",
     )
     .requiredOption("--data-dir <dir>", "data folder of the surviving node, which must be stopped")
-    .option("--yes", "do it; without this flag nothing is changed");
+    .option("--yes", "do it; without this flag nothing is changed")
+    .option("--force", "do it even if the node was just getting new shards, and may lose them");
   withOutput(command);
   withExamples(command, [
     "recover-quorum --data-dir ./data/cluster/node1",
@@ -42,6 +44,7 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     logger: silentLogger,
     dataDirectory: givenPath(io, options.dataDir),
     isConfirmed: options.yes === true,
+    isForced: options.force === true,
   });
   if (options.output === "json") return await printJson(io, report);
   await printPairs(io, [
@@ -53,7 +56,8 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     io,
     ["group", "last term", "last index", "committed"],
     report.groups.map(({ groupId, lastTerm, lastIndex, committedIndex }) => [
-      groupTitle(groupId, { shardCount: report.groups.length - 1 }),
+      groupTitle(groupId, { shardCount: report.groups.length - 1 }) +
+      (report.newGroupIds.includes(groupId) ? " (new, may be lost)" : ""),
       String(lastTerm),
       String(lastIndex),
       String(committedIndex),

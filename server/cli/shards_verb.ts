@@ -24,7 +24,8 @@ interface LocateOptions extends ServerVerbOptions {
   readonly keyBase64?: boolean;
 }
 
-interface ShardRow {
+/** A shard as `/v1/shards` tells it. */
+export interface ShardRow {
   readonly id: number;
   readonly start: number;
   readonly end: number;
@@ -37,6 +38,11 @@ interface ShardRow {
     readonly alive: boolean;
     readonly lagMs: number | null;
   }[];
+  readonly job?: {
+    readonly kind: string;
+    readonly into: readonly number[];
+    readonly copiedBytes: number;
+  };
 }
 
 /** Lag of a copy that the table shows. */
@@ -74,7 +80,7 @@ async function runShards(io: CliIo, options: ShardsOptions): Promise<void> {
     ["shard", "hashes", "leader", "state", "size", "writes/s", "copies"],
     shards.map((shard) => [
       String(shard.id),
-      `${hashText(shard.start)}-${hashText(shard.end - 1)}`,
+      hashesText(shard),
       shard.leader ?? "",
       shard.state,
       shard.sizeBytes === null ? "" : sizeText(shard.sizeBytes),
@@ -83,10 +89,23 @@ async function runShards(io: CliIo, options: ShardsOptions): Promise<void> {
     ]),
   );
   if (shards.length < count) await io.write(`${shards.length} of ${count} shards\n`);
+  await io.write(jobText(shards.filter(({ job }) => job !== undefined)));
 }
 
-function hashText(hash: number): string {
-  return hash.toString(16).padStart(8, "0");
+/** Returns a line about the split or the merge of some shards; nothing if there are none. */
+function jobText(sources: readonly ShardRow[]): string {
+  const { job } = sources.at(0) ?? {};
+  if (job === undefined) return "";
+  const title = `${job.kind} of ${sources.map(({ id }) => id).join(" and ")}`;
+  if (job.into.length === 0) return `${title}: it waits for the leader\n`;
+  const totalBytes = sources.reduce((sum, { sizeBytes }) => sum + (sizeBytes ?? 0), 0);
+  const copied = `${sizeText(job.copiedBytes)} of about ${sizeText(totalBytes)} are copied`;
+  return `${title} into ${job.into.join(" and ")}: ${copied}\n`;
+}
+
+/** Returns the first and the last hash of a shard. */
+export function hashesText({ start, end }: Pick<ShardRow, "start" | "end">): string {
+  return [start, end - 1].map((hash) => hash.toString(16).padStart(8, "0")).join("-");
 }
 
 /** Returns the name of a node, and what is wrong with its copy. */

@@ -253,8 +253,8 @@ const clusterFields: readonly ConfigField[] = [
     kind: "integer",
     shape: "N",
     description: "newest version of the peers' protocol to speak; an older one allows a way back",
-    default: 6,
-    bounds: [3, 6],
+    default: 7,
+    bounds: [3, 7],
   },
   {
     name: "handOver",
@@ -268,7 +268,8 @@ const clusterFields: readonly ConfigField[] = [
     name: "shards",
     kind: "integer",
     shape: "N",
-    description: "shards of a new cluster, the same on its first members; it is fixed from then on",
+    description:
+      "shards of a new cluster, the same on its first members; later, `split` makes more",
     default: 1,
     bounds: [1, 64],
   },

@@ -113,7 +113,7 @@ export class Exchange {
   /** Highest version that the client has seen, this answer included. */
   #sessionVersion = 0;
   #hasSession = false;
-  /** Shards that have answered, from 0. Noted only if the client asks for them. */
+  /** Numbers of the shards that have answered. Noted only if the client asks for them. */
   #shards: Set<number> | undefined;
   #consistency: Freshness["kind"] = "linearizable";
   #requestId: string | undefined;
@@ -222,7 +222,8 @@ export class Exchange {
       ? footprint(subject)
       : { range: subject };
     this.#shards ??= new Set();
-    for (const shard of this.context.cluster.shardMap.shardsOf(touched)) this.#shards.add(shard);
+    const { shardMap } = this.context.cluster;
+    for (const shard of shardMap.shardsOf(touched)) this.#shards.add(shardMap.idOf(shard));
   }
 
   /** Reads the body. @throws {RequestError} as {@linkcode BodyReader.read} does. */
@@ -416,9 +417,9 @@ function sessionAbandoned(): RequestError {
   return new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
 }
 
-/** Returns the numbers of shards as operators know them, from 1. */
+/** Returns the numbers of shards, in order. */
 function shardNames(shards: ReadonlySet<number>): string {
-  return [...shards].sort((left, right) => left - right).map((shard) => shard + 1).join(", ");
+  return [...shards].sort((left, right) => left - right).join(", ");
 }
 
 function readHeader<Value>(name: string, field: Field<Value>, text: string): Value {

@@ -18,6 +18,7 @@ import {
   boolean,
   duration,
   type Fields,
+  integer,
   integerText,
   readFields,
   required,
@@ -53,6 +54,7 @@ function order<Shape extends Fields>(
   return { fields, commandOf };
 }
 
+const shardId = required(integer(1, Number.MAX_SAFE_INTEGER));
 const named = { name: required(memberName) };
 
 /** Orders by verb. */
@@ -75,6 +77,15 @@ const orders: Readonly<Record<string, Order>> = {
   failover: order({ to: required(memberName) }, ({ to }) => ({ kind: "failover", to })),
   drain: order(named, ({ name }) => ({ kind: "drain", name })),
   undrain: order(named, ({ name }) => ({ kind: "undrain", name })),
+  split: order(
+    { shard: shardId, at: integer(0, 2 ** 32), dryRun: boolean },
+    ({ shard, at, dryRun: isDry }) => ({ kind: "split", shard, at, isDry }),
+  ),
+  merge: order(
+    { shard: shardId, with: shardId, dryRun: boolean },
+    ({ shard, with: other, dryRun: isDry }) => ({ kind: "merge", shards: [shard, other], isDry }),
+  ),
+  cancel: order({}, () => ({ kind: "cancel" })),
   settings: order(
     { autoReplaceAfter: required(duration()) },
     ({ autoReplaceAfter }) => ({ kind: "set", settings: { autoReplaceAfterMs: autoReplaceAfter } }),
@@ -176,6 +187,10 @@ export const clusterRoutes: readonly Route[] = [
       done: { const: true },
       nodeId: described("integer|null", "Id of a member that was added"),
       "changing?": described("boolean", "True while the groups still count a removed member"),
+      "ranges?": described(
+        listSchema(objectSchema("HashRange", { start: "integer", end: "integer" })),
+        "Hashes of the shards that a split or a merge makes",
+      ),
     }),
     problems: [...writeProblems, "not_found", "refused", "changing"],
     async handle(exchange) {
@@ -189,11 +204,12 @@ export const clusterRoutes: readonly Route[] = [
       const { deadlineMs, context } = exchange;
       const outcome = await context.cluster.run(command, { deadlineMs });
       if (outcome.isDone) {
-        const { nodeId = null, isChanging } = outcome;
-        return exchange.answerObject({ done: true, nodeId, ...(isChanging && { changing: true }) });
+        const { nodeId = null, isChanging, ranges } = outcome;
+        const more = { ...isChanging && { changing: true }, ...ranges && { ranges } };
+        return exchange.answerObject({ done: true, nodeId, ...more });
       }
       const { code, reason } = outcome;
-      const problemCode = code === "unknown_member"
+      const problemCode = code === "unknown_member" || code === "unknown_shard"
         ? "not_found"
         : code === "changing"
         ? "changing"

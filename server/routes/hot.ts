@@ -52,7 +52,7 @@ export function hotRoutes({ context, hotKeys }: RequestServer): readonly Route[]
       return exchange.answerObject({
         keys: shown(all.map(({ keys }) => keys), (key) => ({
           ...keyDetails(key),
-          shard: cluster.shardMap.shardOf(key) + 1,
+          shard: cluster.shardMap.idOf(cluster.shardMap.shardOf(key)),
         })),
         prefixes: shown(all.map(({ prefixes }) => prefixes), prefixDetails),
       });

@@ -30,6 +30,11 @@ const shardSchema = objectSchema("Shard", {
     alive: described("boolean", "True if the node that answers is connected to this one"),
     lagMs: described("integer|null", "Time by which the copy may be behind; null where unknown"),
   })),
+  "job?": objectSchema("ShardJob", {
+    kind: { type: "string", enum: ["split", "merge"] },
+    into: described(listSchema({ type: "integer" }), "The new shards; none before the work begins"),
+    copiedBytes: described("integer", "Their size by now. It nears that of the old ones"),
+  }),
 });
 const binSchema = objectSchema("ShardBin", {
   ...hashRange,
@@ -82,9 +87,12 @@ export const shardRoutes: readonly Route[] = [
     async handle(exchange, { key }) {
       if (key === undefined) throw unreadable({ parameter: "key" }, "it is missing");
       const { deadlineMs, context: { cluster } } = exchange;
-      const place = cluster.shardMap.shardOf(checkKey(key));
-      const { id, leader } = (await cluster.shards({ deadlineMs }))[place];
-      return exchange.answerObject({ shard: id, leader: leader ?? null });
+      checkKey(key);
+      const shards = await cluster.shards({ deadlineMs });
+      const { shardMap } = cluster;
+      const shard = shardMap.idOf(shardMap.shardOf(key));
+      const leader = shards.find(({ id }) => id === shard)?.leader ?? null;
+      return exchange.answerObject({ shard, leader });
     },
   }),
 ];
@@ -96,7 +104,7 @@ function worstFirst(shards: readonly ShardView[]): readonly ShardView[] {
 }
 
 function shardObject(shard: ShardView): object {
-  const { id, hashes, leader, state, sizeBytes, writesPerSecond, replicas } = shard;
+  const { id, hashes, leader, state, sizeBytes, writesPerSecond, replicas, job } = shard;
   return {
     id,
     start: hashes.start,
@@ -111,6 +119,7 @@ function shardObject(shard: ShardView): object {
       alive: isAlive,
       lagMs: lagMs === undefined ? null : Math.round(lagMs),
     })),
+    ...job && { job },
   };
 }
 

@@ -51,7 +51,7 @@ const holderSchema = objectSchema("Holder", {
   id: "string",
   kind: {
     type: "string",
-    enum: ["cursor", "stream", "read", "export", "backup", "watch", "retention", "rule"],
+    enum: ["cursor", "stream", "read", "export", "backup", "watch", "copy", "retention", "rule"],
   },
   owner: described("string", "Name of a token, id of a request, or prefix of a rule"),
   versionstamp,

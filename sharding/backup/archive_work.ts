@@ -23,6 +23,14 @@ export interface ArchiveTarget {
   readonly schedule: BackupSchedule;
 }
 
+/** A shard on this node. */
+export interface ArchivedShard {
+  readonly groupId: number;
+  readonly group: { readonly isLeader: boolean };
+  readonly engine: Engine;
+  readonly replica: Replica;
+}
+
 /** The means of a job on an archive. They are for one past: another one brings new means. */
 export interface ArchiveWork {
   readonly target: string;
@@ -39,9 +47,9 @@ export interface ArchiveWork {
   readonly logger: Logger;
   /** The data of all shards on this node. */
   readonly replica: ReplicaView;
-  /** In order. */
-  readonly shards: readonly { readonly engine: Engine; readonly replica: Replica }[];
-  readonly cluster: ArchivedCluster;
+  /** Returns the shards as they are now, in order. */
+  shards(): readonly ArchivedShard[];
+  readonly cluster: Pick<ArchivedCluster, "clusterId" | "partition">;
   /** Bytes of log pieces put since this node became the archiver. */
   readonly shippedBytes: number;
   /** Aborted when the node stops, another one is the archiver, or another past begins. */

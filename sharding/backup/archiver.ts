@@ -65,7 +65,6 @@ export interface ArchivingNode {
   readonly logger: Logger;
   readonly machine: MetaMachine;
   readonly metaGroup: AdminGroup;
-  readonly dataGroups: readonly AdminGroup[];
   readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf">;
   readonly calls: GroupCalls;
   readonly control: Pick<ClusterControl, "propose">;
@@ -282,7 +281,7 @@ export class Archiver {
       return await this.#change(known, { ...place, isCompared: isWarm });
     }
     const at = await this.#present();
-    const past = newPastName(node.shards[0].replica.versionNow, random);
+    const past = newPastName(node.shards()[0].replica.versionNow, random);
     const began = { at, reason: "new" } as const;
     return await this.#change(undefined, { ...place, past, began, position: at, isCompared: true });
   }
@@ -290,7 +289,7 @@ export class Archiver {
   /** Tells whether nobody works for the archive, and has not for so long that this node may. */
   async #isFree(known: ArchiveState | undefined, isWarm: boolean): Promise<boolean> {
     const { node, target: { target } } = this.#config;
-    const { machine: { state }, identity: { nodeId }, clock, dataGroups, logger } = node;
+    const { machine: { state }, identity: { nodeId }, clock, logger } = node;
     if (state.members.length === 1) return true;
     const isTaken = known !== undefined && known.archiverId !== nodeId &&
       await isArchiving(node, known.archiverId, target);
@@ -301,7 +300,8 @@ export class Archiver {
     }
     const nowMs = clock.monotonicMs();
     this.#freeSinceMs = Math.min(this.#freeSinceMs, nowMs);
-    const ledPart = dataGroups.filter(({ isLeader }) => isLeader).length / dataGroups.length;
+    const shards = node.shards();
+    const ledPart = shards.filter(({ group }) => group.isLeader).length / shards.length;
     const waitMs = goneMs + busyWaitMs * ledPart + (isWarm ? 0 : coldWaitMs);
     if (nowMs - this.#freeSinceMs < waitMs) return false;
     this.#freeSinceMs = Infinity;
@@ -381,7 +381,7 @@ export class Archiver {
     "state" | "archived" | "isProtected" | "shippedBytes"
   > {
     const { node, target: { target, store } } = this.#config;
-    const { identity: { clusterId, shardCount, partition }, clock, random, logger, disk } = node;
+    const { identity: { clusterId, partition }, clock, random, logger, disk } = node;
     const directory = this.#directory;
     const knownPast = () => archiveOf(node.machine.state.archives, target)?.knownPast;
     return {
@@ -395,7 +395,7 @@ export class Archiver {
       logger,
       replica: node.replica,
       shards: node.shards,
-      cluster: { clusterId, shardCount, partition },
+      cluster: { clusterId, partition },
       signal,
       present: () => unlessAborted(signal, () => this.#present()),
       reach: (version) =>

@@ -48,7 +48,7 @@ export class Archives implements ArchiveAdmin {
 
   constructor(config: ArchivesConfig) {
     const { targets, machine: { state }, shards, clock, time } = config;
-    const newestVersion = () => Math.max(...shards.map(({ replica }) => replica.lastVersion));
+    const newestVersion = () => Math.max(...shards().map(({ replica }) => replica.lastVersion));
     const written = new WrittenBytes({ newestVersion, totalBytes: () => config.writtenBytes() });
     const shared = {
       node: config,
@@ -101,7 +101,7 @@ export class Archives implements ArchiveAdmin {
     const { brokenAt } = status;
     if (brokenAt === undefined) return status;
     // The shipping knows what it has put, not what the store still has.
-    const ageMs = Math.round((this.#config.shards[0].replica.versionNow - brokenAt) / 1_000);
+    const ageMs = Math.round((this.#config.shards()[0].replica.versionNow - brokenAt) / 1_000);
     return { ...status, isProtected: false, rpoMs: brokenAt === 0 ? undefined : ageMs };
   }
 
@@ -192,9 +192,9 @@ export class Archives implements ArchiveAdmin {
 
   /** Forgets archives to which nobody ships, if they keep too much. Never rejects. */
   async #look(): Promise<void> {
-    const { dataGroups, clock, logger } = this.#config;
+    const { shards, clock, logger } = this.#config;
     this.#written.sample();
-    if (dataGroups.at(0)?.isLeader !== true) return;
+    if (!shards()[0].group.isLeader) return;
     for (const archive of this.states()) {
       const { target, position } = archive;
       try {
@@ -213,7 +213,7 @@ export class Archives implements ArchiveAdmin {
     const { disk, dataDirectory, shards } = this.#config;
     const roomBytes = disk.freeSpaceBytes(dataDirectory) ?? Infinity;
     return this.#written.since(position) > Math.min(backlogBytesDefault, roomBytes) ||
-      shards.some(({ engine }) => engine.failure?.code === "disk_full");
+      shards().some(({ engine }) => engine.failure?.code === "disk_full");
   }
 
   #forget(

@@ -16,6 +16,7 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import {
+  type ArchivedCluster,
   type ArchivedTable,
   ArchiveError,
   CopyPacer,
@@ -29,10 +30,11 @@ import {
   type ReadTable,
   StorageError,
 } from "../../storage/mod.ts";
+import { dataGroupId } from "../cluster/data_folder.ts";
 import { ShardError } from "../errors.ts";
 import { treeRange } from "../shard/key_codec.ts";
 import type { JobProgress } from "./archive_admin.ts";
-import type { ArchiveWork } from "./archive_work.ts";
+import type { ArchivedShard, ArchiveWork } from "./archive_work.ts";
 
 /** A backup that was made. */
 export interface BackupOutcome {
@@ -102,12 +104,19 @@ export function keptPlace({ scratch, clock, directory }: ArchiveWork): KeptPlace
 
 /** Keeps the tables of all trees, with all that a read at one version needs. */
 async function keepTables(work: ArchiveWork, place: KeptPlace): Promise<KeptTables> {
-  const { clock, cluster, folder, random, replica } = work;
+  const { clock, folder, random, replica } = work;
   const startedAtMs = Math.floor(clock.wallMicros() / 1_000);
   for (let count = 1; count <= versionCountMax; count++) {
     const to = await work.present();
-    const snapshots = await takeSnapshots(work, to);
+    const shards = work.shards();
+    const snapshots = await takeSnapshots({ replica, shards }, to);
     if (snapshots === undefined) continue;
+    const isFirst = shards.every(({ groupId }, place) => groupId === dataGroupId + place);
+    const cluster: ArchivedCluster = {
+      ...work.cluster,
+      shardCount: shards.length,
+      ...!isFirst && { isResharded: true },
+    };
     const job = random.below(2 ** 32).toString(16).padStart(8, "0");
     const piece = { folder, from: 0, to, job };
     const { rules } = replica.horizons;
@@ -140,7 +149,7 @@ async function syncFolders({ scratch: { disk }, directory }: ArchiveWork): Promi
  * version, or a tree was replaced.
  */
 async function takeSnapshots(
-  { replica, shards }: ArchiveWork,
+  { replica, shards }: Pick<ArchiveWork, "replica"> & { readonly shards: readonly ArchivedShard[] },
   version: number,
 ): Promise<readonly EngineSnapshot[] | undefined> {
   const engines = shards.map(({ engine }) => engine);
@@ -237,7 +246,8 @@ async function meetDamage(
   { tree, meta: { number, sizeBytes } }: ArchivedTable,
   pacer: CopyPacer,
 ): Promise<void> {
-  const snapshot = shards[tree].engine.snapshot();
+  const snapshot = shards().at(tree)?.engine.snapshot();
+  if (snapshot === undefined) return;
   try {
     const part = snapshot.tables.findIndex(({ meta }) => meta.number === number);
     for (let start = 0; part >= 0 && start < sizeBytes; start += metSizeBytes) {
@@ -280,7 +290,7 @@ async function patiently<Result>(
 
 /** Lets go before the tables that only the backup needs have more of the disk than is free. */
 function checkRoom({ scratch, shards }: ArchiveWork, kept: KeptTables): void {
-  const engines = shards.map(({ engine }) => engine);
+  const engines = shards().map(({ engine }) => engine);
   const isFull = engines.some(({ failure }) => failure?.code === "disk_full");
   const freeBytes = isFull ? 0 : scratch.disk.freeSpaceBytes(scratch.directory) ?? Infinity;
   const deadBytes = kept.deadBytes(engines);

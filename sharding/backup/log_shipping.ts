@@ -209,7 +209,7 @@ export class LogShipping {
     const { written, work: { shards } } = this.#config;
     const reached = this.#isProtected ? Math.max(this.#shipped, this.#quiet) : this.#restorable;
     const isAllThere = this.#isProtected && newestOf(shards) <= reached;
-    const ageMs = Math.max(0, Math.round((shards[0].replica.versionNow - reached) / 1_000));
+    const ageMs = Math.max(0, Math.round((shards()[0].replica.versionNow - reached) / 1_000));
     const phase = this.#store.isAway ? "waiting" : this.#phase;
     return {
       phase,
@@ -288,7 +288,7 @@ export class LogShipping {
     const { work: { clock, shards }, lastWindow } = this.#config;
     this.#phase = "watching";
     const known = new Set((await this.#logPieces(lastWindow)).map(pieceName));
-    const startVersion = shards[0].replica.versionNow;
+    const startVersion = shards()[0].replica.versionNow;
     const startMs = clock.monotonicMs();
     for (let passedMs = 0; passedMs < watchMs; passedMs = clock.monotonicMs() - startMs) {
       await this.#pause(watchPauseMs);
@@ -400,7 +400,7 @@ export class LogShipping {
     const { replica, shards, reach, present } = this.#config.work;
     try {
       if (wanted !== undefined) {
-        await reach(Math.max(wanted, shards[0].replica.versionNow - toleranceMicros));
+        await reach(Math.max(wanted, shards()[0].replica.versionNow - toleranceMicros));
       } else if (newestOf(shards) > replica.closedVersion) {
         await present();
       }
@@ -524,7 +524,7 @@ export class LogShipping {
       return `${size} were written since, and the data disk has no room for as much`;
     }
     const nowMs = clock.monotonicMs();
-    const isFull = shards.some(({ engine }) => engine.failure?.code === "disk_full");
+    const isFull = shards().some(({ engine }) => engine.failure?.code === "disk_full");
     // Only VACUUM may make room.
     const isStuck = isFull && this.#stuckMs >= fullMs && nowMs - this.#letGoAtMs >= fullMs;
     return isStuck && newestOf(shards) > this.#shipped ? "the data disk is full" : undefined;
@@ -584,7 +584,7 @@ export class LogShipping {
   async #changePast(reason: PastBeginning["reason"], why: string): Promise<void> {
     const { work: { present, random, shards } } = this.#config;
     const at = await present();
-    const past = newPastName(shards[0].replica.versionNow, random);
+    const past = newPastName(shards()[0].replica.versionNow, random);
     const text = `${why}. ${past} begins at ${timeOf(at)}, with a full backup; before it was ` +
       `${this.#state.past}, up to ${timeOf(this.#shipped)}`;
     const began = { at, reason, origin: this.#state.past };
@@ -666,7 +666,7 @@ function lastingRules(rules: readonly RetentionRule[]): readonly RetentionRule[]
 }
 
 function newestOf(shards: ArchiveWork["shards"]): number {
-  return Math.max(...shards.map(({ replica }) => replica.lastVersion));
+  return Math.max(...shards().map(({ replica }) => replica.lastVersion));
 }
 
 function letGoFailure(version: number, { from, to, reason }: ArchiveGap): ArchiveError {

@@ -205,6 +205,9 @@ export class Standby {
   ): Promise<AdminOutcome> {
     const { open, shards } = this.#config;
     if (open === undefined) return refused("unsupported", "This node cannot open archives");
+    if (this.#config.machine.state.shards !== undefined) {
+      return refused("not_empty", "Shards were split or merged: only a new cluster can follow");
+    }
     // It may lack the newest writes.
     await catchUp(this.#config, options);
     if (shards.some(({ replica: { following } }) => following === undefined)) {

@@ -9,15 +9,29 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
 import { goneFrom } from "./peer_book.ts";
+import { layoutFrom } from "./shard_layout.ts";
+import { planMerge, planSplit } from "./shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
 import type { AdminCommand, AdminOutcome, Member } from "./member.ts";
-import { type EventText, lastRemovedId, memberOfId, memberOfName } from "./meta_state.ts";
-import { type ClusterParts, groupsOf, proposeMeta } from "./parts.ts";
+import {
+  applyMeta,
+  type EventText,
+  lastRemovedId,
+  memberOfId,
+  memberOfName,
+} from "./meta_state.ts";
+import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta, shardsOf } from "./parts.ts";
 
 /** Asks the leader of a group to hand over to a node. */
 const transferKind = jsonKind<NodeId, void>("transfer");
 /** Asks a voter to take a leadership over by force. */
 const campaignKind = jsonKind<null, void>("campaign", { isForMembers: true });
+
+/** Asks a member what it lacks for a copy of some groups. */
+const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
+
+/** The version of the peers' protocol from which on a node knows splits and merges. */
+const reshardSince = 7;
 
 /** Dependencies of admin commands. */
 export interface AdminContext {
@@ -47,6 +61,13 @@ export async function runAdminCommand(
       }
       return await proposeMeta(parts, command, options);
     }
+    case "split":
+    case "merge":
+      return await reshard(parts, command, options);
+    case "cancel": {
+      const change = { step: "cancel", reason: "an operator has cancelled it" } as const;
+      return await proposeMeta(parts, { kind: "shards", change }, options);
+    }
     case "transfer":
       return await transfer(context, command.to, options);
     case "remove":
@@ -65,7 +86,10 @@ export async function runAdminCommand(
 async function onMember(
   context: AdminContext,
   { command, member }: {
-    command: Exclude<AdminCommand, { kind: "add" | "set" | "transfer" }>;
+    command: Exclude<
+      AdminCommand,
+      { kind: "add" | "set" | "transfer" | "split" | "merge" | "cancel" }
+    >;
     member: Member;
   },
   options: { readonly deadlineMs: number },
@@ -175,14 +199,87 @@ async function noteOrder(
 }
 
 /** Answers other nodes that have this one hand a leadership over, or take one. */
-export function serveLeaderships(parts: ClusterParts): void {
-  for (const group of groupsOf(parts)) {
-    parts.calls.handle(transferKind, group, (to, options) => group.transfer(to, options));
-    parts.calls.handle(campaignKind, group, () => {
-      group.campaign({ isForced: true });
-      return Promise.resolve();
-    });
+export function serveLeadership({ calls }: ClusterParts, group: AdminGroup): void {
+  calls.handle(transferKind, group, (to, options) => group.transfer(to, options));
+  calls.handle(campaignKind, group, () => {
+    group.campaign({ isForced: true });
+    return Promise.resolve();
+  });
+}
+
+/** Begins a split or a merge, or tells what it would make. */
+async function reshard(
+  parts: ClusterParts,
+  command: Extract<AdminCommand, { kind: "split" | "merge" }>,
+  options: { readonly deadlineMs: number },
+): Promise<AdminOutcome> {
+  const { machine, channel, identity } = parts;
+  const state = shardsOf(parts);
+  const job = command.kind === "split"
+    ? planSplit(state, command)
+    : planMerge(state, command.shards);
+  if ("code" in job) return refused(job.code, job.reason);
+  // One that is away may be older too, and would stop at the first entry of it.
+  const unknown = machine.state.members.find(({ nodeId, isExpected }) =>
+    !isExpected && nodeId !== identity.nodeId && channel.protocolOf(nodeId) < reshardSince
+  );
+  if (unknown !== undefined) {
+    const found = channel.isConnected(unknown.nodeId) ? "runs an older version" : "is away";
+    return refused("member_missing", `${unknown.name} ${found}, and all members make new shards`);
   }
+  const lack = await whyNoRoom(parts, job.sources, options);
+  if (lack !== undefined) return refused("no_room", lack);
+  const change = {
+    step: "begin",
+    ...job,
+    epoch: state.epoch,
+    layout: layoutFrom(identity),
+  } as const;
+  const begin = { kind: "shards", change } as const;
+  const outcome = command.isDry === true
+    ? applyMeta(machine.state, begin, 0).outcome
+    : await proposeMeta(parts, begin, options);
+  return outcome.isDone ? { isDone: true, ranges: job.ranges } : outcome;
+}
+
+/** Answers other nodes if this one has room for a copy of some shards. */
+export function serveRoom(parts: ClusterParts): void {
+  parts.calls.handle(
+    roomKind,
+    parts.metaGroup,
+    (sources) => Promise.resolve(lackOf(parts, sources)),
+  );
+}
+
+/** Returns the reason if a member has no room for a copy of some shards beside them. */
+async function whyNoRoom(
+  parts: ClusterParts,
+  sources: readonly number[],
+  options: { readonly deadlineMs: number },
+): Promise<string | undefined> {
+  const { machine, identity, calls, metaGroup: group } = parts;
+  const call = { kind: roomKind, group, question: sources };
+  const members = machine.state.members.filter(({ isExpected }) => !isExpected);
+  const lacks = await Promise.all(
+    members.map(({ nodeId, name }) =>
+      nodeId === identity.nodeId
+        ? lackOf(parts, sources)
+        : calls.atNode(nodeId, call, options).catch(
+          (error) =>
+            `${name} does not tell its room: ${error instanceof Error ? error.message : error}`,
+        )
+    ),
+  );
+  return lacks.find((lack) => lack !== null) ?? undefined;
+}
+
+function lackOf(parts: ClusterParts, sources: readonly number[]): string | null {
+  if (!parts.holdsData) return null;
+  // The copy, and the merges of its tables.
+  const neededBytes = 2 * sources.reduce((sum, id) => sum + parts.replicaFigures(id).sizeBytes, 0);
+  const freeBytes = parts.freeBytes() ?? Infinity;
+  if (freeBytes >= neededBytes) return null;
+  return `It takes up to ${neededBytes} bytes, and ${parts.identity.nodeName} has ${freeBytes} free`;
 }
 
 function refused(code: string, reason: string): AdminOutcome {

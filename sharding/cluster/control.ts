@@ -15,8 +15,13 @@ import {
 } from "../../consensus/mod.ts";
 import { toCallError } from "../shard/failures.ts";
 import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_calls.ts";
-import { ShardMap } from "../shard/partition.ts";
-import { type AdminContext, runAdminCommand, serveLeaderships } from "./admin_commands.ts";
+import type { ShardMap } from "../shard/partition.ts";
+import {
+  type AdminContext,
+  runAdminCommand,
+  serveLeadership,
+  serveRoom,
+} from "./admin_commands.ts";
 import { Announcer } from "./announcer.ts";
 import { serveClaims } from "./founding.ts";
 import { checkIntroduction, type MembershipGrant } from "./introduction.ts";
@@ -39,12 +44,20 @@ import {
   memberOfName,
   type MetaCommand,
 } from "./meta_state.ts";
-import { type AdminGroup, type ClusterParts, groupsOf, hasLeft, proposeMeta } from "./parts.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  groupsOf,
+  hasLeft,
+  proposeMeta,
+  shardsOf,
+} from "./parts.ts";
 import { goneFrom, PeerBook } from "./peer_book.ts";
 import { layoutFrom } from "./shard_layout.ts";
+import { mapOf, recoveredShards, type ShardsState } from "./shards_state.ts";
 import { type CopyReport, serveCopies, shardsView } from "./shards_view.ts";
 import { answerSpare, serveSpare } from "./sparing.ts";
-import { clusterView, LagMeter, serveFollowers } from "./view.ts";
+import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./view.ts";
 
 const adminKind = jsonKind<AdminCommand, AdminOutcome>("admin");
 const proposeKind = jsonKind<MetaCommand, AdminOutcome>("propose");
@@ -58,7 +71,6 @@ const goneLookMs = 50;
 export class ClusterControl implements ClusterAdmin {
   /** Set by the owner of the data. */
   damage: string | undefined;
-  readonly shardMap: ShardMap;
   readonly #parts: ClusterParts;
   readonly #keeper: ClusterKeeper;
   readonly #peers: PeerBook;
@@ -66,14 +78,15 @@ export class ClusterControl implements ClusterAdmin {
   readonly #journal: ClusterJournal;
   readonly #context: AdminContext;
   /** Of each replica, by its group. */
-  readonly #lags: ReadonlyMap<AdminGroup, LagMeter>;
-  readonly #stops: (() => void)[] = [];
+  readonly #lags = new Map<AdminGroup, LagMeter>();
+  /** Each ends the observation of a group. */
+  readonly #stops = new Map<AdminGroup, () => void>();
+  #map: { readonly of: ShardsState | undefined; readonly map: ShardMap } | undefined;
   readonly #background = new Set<Promise<void>>();
   #isStopped = false;
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
-    this.shardMap = new ShardMap(parts.identity.shardCount, parts.identity.partition);
     this.#keeper = new ClusterKeeper(parts);
     this.#peers = new PeerBook(parts);
     this.#journal = new ClusterJournal(parts, () => this.removal !== undefined);
@@ -82,34 +95,51 @@ export class ClusterControl implements ClusterAdmin {
       post: (command, deadlineMs) => this.#post(command, deadlineMs),
     });
     this.#context = { parts, keeper: this.#keeper };
-    const { replicas, dataGroups, clock } = parts;
-    this.#lags = new Map(replicas.map((replica, place) => {
-      const group = dataGroups[place];
-      return [group, new LagMeter({ replica, group, clock })];
-    }));
   }
 
-  /** Starts, and answers other nodes from now on. */
+  /** Starts, and answers other nodes from now on. The groups of the shards come by `add`. */
   start(): void {
     this.#serve();
     this.#peers.start();
     this.#journal.start();
-    for (const group of groupsOf(this.#parts)) {
-      this.#stops.push(group.observe({ roleChanged: (change) => this.#tellRole(group, change) }));
-      // A node that leads from the start had its election before this observer existed.
-      if (group.isLeader) {
-        const { term } = group;
-        this.#tellRole(group, {
-          isLeader: true,
-          role: "leader",
-          leaderId: this.#parts.identity.nodeId,
-          term,
-          why: "the only voter",
-        });
-      }
-    }
+    this.#attend(this.#parts.metaGroup);
     this.#inBackground(this.#announcer.run());
     this.#keeper.start();
+  }
+
+  /** Looks after the group of a shard from now on. @param replica Undefined on a witness. */
+  add(group: AdminGroup, replica: LagMeterConfig["replica"] | undefined): void {
+    const { clock } = this.#parts;
+    if (replica !== undefined) this.#lags.set(group, new LagMeter({ replica, group, clock }));
+    serveFollowers(this.#parts, group);
+    this.#attend(group);
+  }
+
+  /** Forgets the group of a shard that leaves this node. */
+  forget(group: AdminGroup): void {
+    this.#stops.get(group)?.();
+    this.#stops.delete(group);
+    this.#lags.delete(group);
+  }
+
+  #attend(group: AdminGroup): void {
+    serveLeadership(this.#parts, group);
+    serveSpare(this.#parts, group);
+    this.#stops.set(
+      group,
+      group.observe({ roleChanged: (change) => this.#tellRole(group, change) }),
+    );
+    // A node that leads from the start had its election before this observer existed.
+    if (!group.isLeader) return;
+    const { term } = group;
+    const leaderId = this.#parts.identity.nodeId;
+    this.#tellRole(group, {
+      isLeader: true,
+      role: "leader",
+      leaderId,
+      term,
+      why: "the only voter",
+    });
   }
 
   /**
@@ -120,8 +150,16 @@ export class ClusterControl implements ClusterAdmin {
     this.#isStopped = true;
     this.#announcer.stop();
     this.#journal.stop();
-    for (const stop of this.#stops) stop();
+    for (const stop of this.#stops.values()) stop();
     await Promise.all([this.#keeper.stop(), this.#peers.stop(), ...this.#background]);
+  }
+
+  get shardMap(): ShardMap {
+    const { machine: { state: { shards } }, identity } = this.#parts;
+    if (this.#map === undefined || this.#map.of !== shards) {
+      this.#map = { of: shards, map: mapOf(shardsOf(this.#parts).current, identity) };
+    }
+    return this.#map.map;
   }
 
   get leader(): LeaderView {
@@ -139,11 +177,11 @@ export class ClusterControl implements ClusterAdmin {
   }
 
   get holdsData(): boolean {
-    return this.#parts.replicas.length > 0;
+    return this.#parts.holdsData;
   }
 
   get lagMs(): number | undefined {
-    const lags = [...this.#lags.values()].map(({ lagMs }) => lagMs);
+    const lags = this.#parts.dataGroups.map((group) => this.#lags.get(group)?.lagMs);
     const known = lags.filter((lagMs) => lagMs !== undefined);
     return known.length === 0 || known.length < lags.length ? undefined : Math.max(...known);
   }
@@ -170,11 +208,11 @@ export class ClusterControl implements ClusterAdmin {
 
   /** Returns what this node knows of its copies; nothing without data. */
   #copies(): readonly CopyReport[] {
-    const { dataGroups, replicaFigures } = this.#parts;
-    return replicaFigures().map((figures, place) => {
-      const group = dataGroups[place];
-      const { leaderId, term } = group;
-      return { leaderId, term, lagMs: this.#lags.get(group)?.lagMs, ...figures };
+    const { holdsData, replicaFigures } = this.#parts;
+    return (holdsData ? groupsOf(this.#parts).slice(1) : []).map((group) => {
+      const { groupId, leaderId, term } = group;
+      const lagMs = this.#lags.get(group)?.lagMs;
+      return { groupId, leaderId, term, lagMs, ...replicaFigures(groupId) };
     });
   }
 
@@ -266,7 +304,7 @@ export class ClusterControl implements ClusterAdmin {
   /** Registers the answers to other nodes. */
   #serve(): void {
     const parts = this.#parts;
-    const { channel, calls, metaGroup, dataGroups } = parts;
+    const { channel, calls, metaGroup } = parts;
     channel.onAsk("join", (body) => this.#serveJoin(unpackBody(body)));
     serveClaims(channel, parts.identity, () => parts.machine.state.members);
     channel.onAsk("spare", (body) => answerSpare(parts, body));
@@ -281,9 +319,7 @@ export class ClusterControl implements ClusterAdmin {
       (command, { deadlineMs }) => this.#propose(command, deadlineMs),
     );
     calls.handle(joinKind, metaGroup, (who, { deadlineMs }) => this.#take(who, deadlineMs));
-    serveLeaderships(parts);
-    serveSpare(parts);
-    for (const group of dataGroups) serveFollowers(parts, group);
+    serveRoom(parts);
     serveCopies(parts, () => this.#copies());
   }
 
@@ -355,7 +391,10 @@ export class ClusterControl implements ClusterAdmin {
       if (machine.state.clusterId === clusterId) return;
       // The folder was turned into a new cluster (`recover_quorum.ts`).
       const { nodeId } = identity;
-      await proposeMeta(this.#parts, { kind: "recover", clusterId, nodeId }, { deadlineMs });
+      const shards = recoveredShards(shardsOf(this.#parts), this.#parts.servingShards());
+      await proposeMeta(this.#parts, { kind: "recover", clusterId, nodeId, shards }, {
+        deadlineMs,
+      });
       return;
     }
     const members = identity.founders.map((member) =>

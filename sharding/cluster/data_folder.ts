@@ -17,22 +17,33 @@
 import type { Disk, DiskLock, Logger } from "../../storage/env/mod.ts";
 import { DiskError } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
-import type { NodeIdentity } from "./identity.ts";
+import { heldShards, type NodeIdentity } from "./identity.ts";
+import type { ShardLayout } from "./shard_layout.ts";
+import { dataGroupId, idsOf, shardIdOf } from "./shards_state.ts";
 
 /** The group of members and settings. On disk since format 1: never renumber. */
 export const metaGroupId = 1;
-/** The group of the first shard; those of the others follow. On disk since format 1: never renumber. */
-export const dataGroupId = 2;
+export { dataGroupId };
 
 /**
  * Returns the groups of the shards whose trees a node has, in order. A router has only the first tree, without
  * data.
  */
 export function dataGroupIds(
-  { role, shardCount }: Pick<NodeIdentity, "role" | "shardCount">,
+  identity: ShardLayout & Pick<NodeIdentity, "role" | "shards">,
 ): readonly number[] {
-  const count = role === "router" ? 1 : shardCount;
-  return Array.from({ length: count }, (_, place) => dataGroupId + place);
+  const { serving, coming } = heldShards(identity);
+  return identity.role === "router" ? [dataGroupId] : idsOf([...serving, ...coming]);
+}
+
+/** Returns the groups of the shards that have a folder. */
+export function groupIdsIn(disk: Disk, dataDirectory: string): readonly number[] {
+  const directory = groupsDirectory(dataDirectory);
+  return (disk.exists(directory) ? disk.list(directory) : [])
+    .filter(({ name }) => /^[0-9a-f]{16}$/.test(name))
+    .map(({ name }) => parseInt(name, 16))
+    .filter((groupId) => groupId >= dataGroupId)
+    .sort((left, right) => left - right);
 }
 
 export function logDirectory(dataDirectory: string): string {
@@ -57,7 +68,7 @@ export function groupTitle(
   { shardCount }: Pick<NodeIdentity, "shardCount">,
 ): string {
   if (groupId === metaGroupId) return "meta";
-  return shardCount === 1 ? "data" : `shard ${groupId - dataGroupId + 1}`;
+  return shardCount === 1 && groupId === dataGroupId ? "data" : `shard ${shardIdOf(groupId)}`;
 }
 
 /**

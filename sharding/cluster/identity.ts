@@ -15,7 +15,7 @@
  * Format 4 has two more fields before the checksum, `"shardCount":4,"partition":{"kind":"tag"}`. It is written
  * only if the cluster has several shards or another partition rule, so that older versions open all other
  * folders. Format 2 has no `lastSegment`. Format 1 belongs to a lone node and has neither id, nonce, role nor
- * founders. They are read, and written anew.
+ * founders. They are read, and written anew. Format 5 is format 4 and `"shards"`, once one was split or merged.
  *
  * `CLAIM` holds the nonce of a node that is not in a cluster yet: see `founding.ts`. It goes once `NODE` is
  * there, because a nonce counts once.
@@ -35,9 +35,11 @@ import { DiskError } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import type { Member, MemberRole } from "./member.ts";
 import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "./shard_layout.ts";
+import { firstShards, type ShardRecord } from "./shards_state.ts";
 
-/** The newest format, and the one of a cluster with the plain layout. */
-const identityFormat = 4;
+/** The newest format, the one of a cluster with its first shards, and the one with the plain layout. */
+const identityFormat = 5;
+const layoutFormat = 4;
 const plainFormat = 3;
 /** The name of the file with the identity. */
 export const identityName = "NODE";
@@ -65,6 +67,22 @@ export interface NodeIdentity extends ShardLayout {
   readonly isFounder: boolean;
   /** The newest segment of the log; 0 before the log has begun. */
   readonly lastSegment: number;
+  /** Absent while the folder has the shards with which the cluster was made. */
+  readonly shards?: HeldShards;
+}
+
+/** The shards of a folder (`node/shard_set.ts`). */
+export interface HeldShards {
+  /** That of the meta group's list, when they were noted. */
+  readonly epoch: number;
+  /** They cover all hashes, in order. */
+  readonly serving: readonly ShardRecord[];
+  readonly coming: readonly ShardRecord[];
+}
+
+/** Returns the shards of a folder. */
+export function heldShards(identity: ShardLayout & Pick<NodeIdentity, "shards">): HeldShards {
+  return identity.shards ?? { epoch: 0, serving: firstShards(identity).current, coming: [] };
 }
 
 /** Dependencies of an identity, and the name for a new one. */
@@ -140,6 +158,7 @@ export class IdentityFile {
   readonly #disk: Disk;
   readonly #directory: string;
   #identity: NodeIdentity;
+  #writing: Promise<unknown> = Promise.resolve();
 
   constructor(disk: Disk, directory: string, identity: NodeIdentity) {
     this.#disk = disk;
@@ -153,10 +172,14 @@ export class IdentityFile {
     return { number, keep: (lastSegment) => this.change({ lastSegment }) };
   }
 
-  /** Stores other values, durably. Calls do not overlap. @throws {DiskError} */
-  async change(fields: Partial<NodeIdentity>): Promise<void> {
-    this.#identity = { ...this.#identity, ...fields };
-    await writeIdentity(this.#disk, this.#directory, this.#identity);
+  /** Stores other values, durably, after those of earlier calls. @throws {DiskError} */
+  change(fields: Partial<NodeIdentity>): Promise<void> {
+    const written = this.#writing.then(() => {
+      this.#identity = { ...this.#identity, ...fields };
+      return writeIdentity(this.#disk, this.#directory, this.#identity);
+    });
+    this.#writing = written.catch(() => {});
+    return written;
   }
 }
 
@@ -245,7 +268,7 @@ export function readIdentity(disk: Disk, directory: string): NodeIdentity | unde
 export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   const fields = parseFields(readText(disk, path), path);
   const { format, clusterId, nodeName, checksum } = fields;
-  if (![1, 2, plainFormat, identityFormat].includes(Number(format))) {
+  if (![1, 2, plainFormat, layoutFormat, identityFormat].includes(Number(format))) {
     throw new StorageError(
       "unsupported_format",
       `Cannot open ${path}: it has format ${String(format)}, known is ${identityFormat}`,
@@ -269,7 +292,7 @@ export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   // The checksum is right, so this module wrote it.
   const identity = fields as unknown as NodeIdentity;
   const { nodeId, nonce, role, founders, isFounder, lastSegment = 0 } = identity;
-  const layout = layoutFrom(identity);
+  const layout = { ...layoutFrom(identity), ...identity.shards && { shards: identity.shards } };
   return { clusterId, nodeName, nodeId, nonce, role, founders, isFounder, lastSegment, ...layout };
 }
 
@@ -280,11 +303,13 @@ export async function writeIdentity(
   identity: NodeIdentity,
   name = identityName,
 ): Promise<void> {
-  const { shardCount, partition, ...others } = identity;
+  const { shardCount, partition, shards, ...others } = identity;
   const isPlain = layoutText(identity) === layoutText(plainLayout);
-  const fields = isPlain
+  const fields = shards !== undefined
+    ? { format: identityFormat, ...others, shardCount, partition, shards }
+    : isPlain
     ? { format: plainFormat, ...others }
-    : { format: identityFormat, ...others, shardCount, partition };
+    : { format: layoutFormat, ...others, shardCount, partition };
   const text = JSON.stringify({ ...fields, checksum: checksumOf(coveredOf(fields)) });
   await writeText(disk, { directory, name, text: `${text}\n` });
 }
@@ -339,7 +364,9 @@ function coveredOf(fields: Partial<Record<string, unknown>>): unknown[] {
   const covered = [format, clusterId, nodeName, nodeId, nonce, role, founders, isFounder];
   if (format === 2) return covered;
   covered.push(fields.lastSegment);
-  return format === plainFormat ? covered : [...covered, fields.shardCount, fields.partition];
+  if (format === plainFormat) return covered;
+  covered.push(fields.shardCount, fields.partition);
+  return format === layoutFormat ? covered : [...covered, fields.shards];
 }
 
 function checksumOf(covered: readonly unknown[]): string {

@@ -10,6 +10,7 @@
  *               one shard: moves its leader to the node that leads the data, so that one node answers
  *               `GET /leader`
  * each shard    several shards: moves its leader to its own place among the voters with data
+ *               hands it over if the shard is new, and serves on others before it does here
  * ```
  *
  * Shard n leads at place n among the voters with data, counted round. So all of them lead as many, and a node
@@ -25,6 +26,7 @@ import { buggify, type Timer } from "../../storage/env/mod.ts";
 import type { Member } from "./member.ts";
 import { isLeaderOrder, memberOfId, type MetaState } from "./meta_state.ts";
 import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta } from "./parts.ts";
+import { idsOf } from "./shards_state.ts";
 
 const lookMs = 200;
 const workMsMax = 10_000;
@@ -116,9 +118,24 @@ export class ClusterKeeper {
       if (isOfUse) await group.transfer(heir, { deadlineMs });
       return;
     }
+    if (this.#parts.comingGroups?.includes(group)) return await this.#yield(group, deadlineMs);
     const isOnly = this.#parts.dataGroups.length === 1;
     if (group === metaGroup && isOnly) await this.#follow(deadlineMs);
     if (group !== metaGroup && !isOnly) await this.#spread(group, deadlineMs);
+  }
+
+  /** Hands a new shard to a node on which it serves. This one lacks others, and would take no writes. */
+  async #yield(group: AdminGroup, deadlineMs: number): Promise<void> {
+    const { machine: { state }, channel } = this.#parts;
+    if (!idsOf(state.shards?.current ?? []).includes(group.groupId)) return;
+    const { voters, witnesses } = group.membership;
+    for (const { nodeId } of group.followers()) {
+      const mayLead = voters.includes(nodeId) && !witnesses.includes(nodeId);
+      if (!mayLead || !channel.isConnected(nodeId)) continue;
+      if (await this.#parts.isSoundAt(group, nodeId)) {
+        return await group.transfer(nodeId, { deadlineMs });
+      }
+    }
   }
 
   /** Returns the best next leader: connected, not draining, with a sound clock and the most entries. */
@@ -158,7 +175,8 @@ export class ClusterKeeper {
   async #spread(group: AdminGroup, deadlineMs: number): Promise<void> {
     const { dataGroups, machine: { state }, identity, channel, clock, time } = this.#parts;
     const nowMs = clock.monotonicMs();
-    if (nowMs - this.#spreadAtMs < spreadMs) return;
+    // A split or a merge would begin anew under another leader.
+    if (state.shards?.job !== undefined || nowMs - this.#spreadAtMs < spreadMs) return;
     const { voters } = group.membership;
     const leaders = voters.filter((nodeId) => memberOfId(state, nodeId)?.role === "data");
     const target = leaders.at(dataGroups.indexOf(group) % leaders.length);

@@ -99,7 +99,7 @@ export type ShardState = typeof shardStates[number];
 
 /** The operators' view of a shard. */
 export interface ShardView {
-  /** Its number, from 1. */
+  /** Its number, from 1. No other shard ever has it. */
   readonly id: number;
   readonly hashes: HashRange;
   /** The name of its leader, if known. */
@@ -109,6 +109,14 @@ export interface ShardView {
   readonly sizeBytes: number | undefined;
   readonly writesPerSecond: number | undefined;
   readonly replicas: readonly CopyView[];
+  /** Set while it is being split or merged. */
+  readonly job?: {
+    readonly kind: "split" | "merge";
+    /** The numbers of the new shards; none before the work has begun. */
+    readonly into: readonly number[];
+    /** Their size by now, on the node that has most. */
+    readonly copiedBytes: number;
+  };
 }
 
 /** A copy of a shard. */
@@ -168,7 +176,10 @@ export interface ClusterEvent {
     | "drill"
     | "drill_failed"
     /** The cluster follows an archive, or does not any more. */
-    | "standby";
+    | "standby"
+    /** A split or a merge of shards begins, is done or is given up. */
+    | "split"
+    | "merge";
   /** The name of the node concerned; empty for none. */
   readonly node: string;
   /** The id of the group concerned; 0 for none. */
@@ -196,7 +207,18 @@ export type AdminCommand =
   /** Makes a node take the leadership without the leader's consent. */
   | { readonly kind: "failover"; readonly to: string }
   | { readonly kind: "drain" | "undrain"; readonly name: string }
-  | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> };
+  | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
+  /** Begins to cut a shard in two, at a hash or in the middle. */
+  | {
+    readonly kind: "split";
+    readonly shard: number;
+    readonly at?: number;
+    readonly isDry?: boolean;
+  }
+  /** Begins to make one shard of two neighbours. */
+  | { readonly kind: "merge"; readonly shards: readonly [number, number]; readonly isDry?: boolean }
+  /** Gives up the split or the merge that is under way. */
+  | { readonly kind: "cancel" };
 
 /** The result of an {@linkcode AdminCommand}. */
 export type AdminOutcome =
@@ -205,6 +227,8 @@ export type AdminOutcome =
     readonly nodeId?: NodeId;
     /** Set if the groups still change. Until then a removed member must keep running. */
     readonly isChanging?: true;
+    /** The hashes of the shards that a split or a merge makes. */
+    readonly ranges?: readonly HashRange[];
   }
   /** Nothing was changed. Codes: `unknown_member`, `already_there`, `last_voter`, `unsafe`, `changing`… */
   | { readonly isDone: false; readonly code: string; readonly reason: string };

@@ -20,6 +20,7 @@ import type {
   Member,
   MemberIntroduction,
 } from "./member.ts";
+import { type ShardsChange, type ShardsState, withShardsChange } from "./shards_state.ts";
 import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
 
 /** The replicated state. Plain data, stored and sent as JSON. */
@@ -39,6 +40,8 @@ export interface MetaState {
   readonly archives: readonly ArchiveState[];
   /** The archive that the cluster takes its data from, or has taken it from. */
   readonly standby?: StandbyState;
+  /** Absent while the cluster has the shards with which it was made. */
+  readonly shards?: ShardsState;
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -86,8 +89,16 @@ export type MetaCommand =
   /** Known since version 5 of the peers' protocol: older programs stop before it. */
   | { readonly kind: "archive"; readonly change: ArchiveChange; readonly event?: EventText }
   | { readonly kind: "standby"; readonly change: StandbyChange }
+  /** Known since version 7 of the peers' protocol. */
+  | { readonly kind: "shards"; readonly change: ShardsChange }
   /** Makes a new cluster with one member, after the majority was lost. */
-  | { readonly kind: "recover"; readonly clusterId: string; readonly nodeId: NodeId };
+  | {
+    readonly kind: "recover";
+    readonly clusterId: string;
+    readonly nodeId: NodeId;
+    /** Those that serve on that member; absent if it has heard of no split or merge. */
+    readonly shards?: ShardsState;
+  };
 
 const eventCountMax = 1_000;
 const removedCountMax = 10_000;
@@ -154,7 +165,20 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       const changed = { ...state, archives };
       return done(event === undefined ? changed : withEvent(changed, event, atMicros));
     }
+    case "shards": {
+      if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
+      const changed = withShardsChange(state.shards, command.change);
+      if ("code" in changed) refused(changed.code, changed.reason);
+      const { shards, event: { kind, reason } } = changed;
+      return done(withEvent({ ...state, shards }, text(kind, "", reason), atMicros));
+    }
     case "standby": {
+      if (command.change.step === "follow" && state.shards !== undefined) {
+        refused(
+          "not_empty",
+          "Shards were split or merged: only a new cluster can follow an archive",
+        );
+      }
       const changed = withStandby(state.standby, command.change);
       if ("code" in changed) refused(changed.code, changed.reason);
       const { standby, event } = changed;
@@ -350,7 +374,7 @@ function replace(
 
 function recover(
   state: MetaState,
-  { clusterId, nodeId }: Extract<MetaCommand, { kind: "recover" }>,
+  { clusterId, nodeId, shards }: Extract<MetaCommand, { kind: "recover" }>,
   atMicros: number,
 ): MetaApplied {
   if (state.clusterId === clusterId) return done(state);
@@ -363,6 +387,7 @@ function recover(
       .slice(-removedCountMax),
     // They may have commits that are lost here: other pasts begin.
     archives: [],
+    ...shards && { shards },
   };
   const names = lost.map(({ name }) => name).join(", ");
   const reason = `a new cluster of one; given up: ${names === "" ? "nobody" : names}`;

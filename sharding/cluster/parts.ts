@@ -11,6 +11,7 @@ import type { LogEnds } from "./log_ends.ts";
 import type { AdminOutcome, MemberIntroduction } from "./member.ts";
 import { encodeMetaCommand, type MetaMachine } from "./meta_machine.ts";
 import type { MetaCommand } from "./meta_state.ts";
+import { firstShards, type ShardsState } from "./shards_state.ts";
 
 /** A group, as the administration uses it. */
 export type AdminGroup = Pick<
@@ -46,15 +47,17 @@ export interface ClusterParts {
   readonly metaGroup: AdminGroup & Pick<RaftGroup<AdminOutcome>, "propose">;
   /** The groups of the shards, in order. None on a router. */
   readonly dataGroups: readonly AdminGroup[];
-  /** The replicas of this node, one for each data group. None on a witness or a router. */
-  readonly replicas: readonly {
-    readonly closedVersion: number;
-    readonly versionNow: number;
-    readonly isBehind: boolean;
-  }[];
-  /** Returns size and load of the replicas, in the same order. */
-  replicaFigures(): readonly { readonly sizeBytes: number; readonly writesPerSecond: number }[];
-  /** Asks a member if its replica of a data group is sound. @returns `false` without an answer. */
+  /** The groups of new shards that do not serve here yet. */
+  readonly comingGroups?: readonly AdminGroup[];
+  /** False on a witness and a router. */
+  readonly holdsData: boolean;
+  /** Returns the shards that serve here, and the last attempt to split or merge that they have heard of. */
+  servingShards(): Pick<ShardsState, "current" | "epoch">;
+  /** Returns the room on the disk of this node; undefined if it is not known. */
+  freeBytes(): number | undefined;
+  /** Returns size and load of the replica of a data group. */
+  replicaFigures(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
+  /** Asks a member if its replica of a data group is sound, and serves. @returns `false` without an answer. */
   isSoundAt(group: AdminGroup, nodeId: NodeId): Promise<boolean>;
   readonly logEnds: Pick<LogEnds, "atStart" | "of" | "remember" | "refresh">;
   /** Addresses of possible members, as the node was started: for finding each other only. */
@@ -65,9 +68,16 @@ export interface ClusterParts {
 
 /** Returns the groups on this node, that of the members first. */
 export function groupsOf(
-  { metaGroup, dataGroups }: Pick<ClusterParts, "metaGroup" | "dataGroups">,
+  parts: Pick<ClusterParts, "metaGroup" | "dataGroups" | "comingGroups">,
 ): AdminGroup[] {
-  return [metaGroup, ...dataGroups];
+  return [parts.metaGroup, ...parts.dataGroups, ...parts.comingGroups ?? []];
+}
+
+/** Returns the shards of the cluster, as far as the meta group on this node knows. */
+export function shardsOf(
+  { machine, identity }: Pick<ClusterParts, "machine" | "identity">,
+): ShardsState {
+  return machine.state.shards ?? firstShards(identity);
 }
 
 /** Returns true if a node still counts in a group, even if the members table no longer has it. */

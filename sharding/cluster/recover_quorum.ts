@@ -13,7 +13,8 @@
  * | 3. the first start rewrites the members table            | the next start does it                             |
  *
  * The new cluster id keeps the old members out: the handshake refuses them. A folder whose log lacks
- * committed entries is refused, before anything is changed.
+ * committed entries is refused, before anything is changed. So is one that has new shards which did not serve yet,
+ * unless that is forced: clients may have written to them through other nodes, and the folder may go on without them.
  *
  * @module
  */
@@ -25,8 +26,17 @@ import {
   type NodeId,
   NodeLog,
 } from "../../consensus/mod.ts";
-import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
-import { readAppliedState, StorageError } from "../../storage/mod.ts";
+import {
+  ByteReader,
+  type Clock,
+  type Disk,
+  type Logger,
+  type Random,
+} from "../../storage/env/mod.ts";
+import { type AppliedState, readAppliedState, StorageError } from "../../storage/mod.ts";
+import { decodeCommand } from "../shard/command.ts";
+import { entryHeaderSizeBytes } from "../shard/entry_header.ts";
+import { decodeMachineState } from "../shard/replica.ts";
 import {
   dataGroupIds,
   groupDirectory,
@@ -34,8 +44,9 @@ import {
   logDirectory,
   metaGroupId,
 } from "./data_folder.ts";
-import { IdentityFile, readIdentity } from "./identity.ts";
+import { heldShards, IdentityFile, readIdentity } from "./identity.ts";
 import { MetaMachine } from "./meta_machine.ts";
+import { idsOf, shardIdOf } from "./shards_state.ts";
 
 /** Dependencies of `recoverQuorum`. */
 export interface RecoverRequest {
@@ -46,6 +57,8 @@ export interface RecoverRequest {
   readonly dataDirectory: string;
   /** False makes only the report, and changes nothing. */
   readonly isConfirmed: boolean;
+  /** Set to go on though the folder may lose its `newGroupIds`. */
+  readonly isForced?: boolean;
 }
 
 /** The position of a group's log. */
@@ -69,6 +82,8 @@ export interface RecoverReport {
   /** The names of the other members, which are given up. */
   readonly lostMembers: readonly string[];
   readonly groups: readonly GroupStand[];
+  /** Groups of new shards that are whole here, and did not serve here yet. */
+  readonly newGroupIds: readonly number[];
 }
 
 const clusterIdSizeBytes = 16;
@@ -112,8 +127,21 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   const { members } = machine.state;
   const known = members.length === 0 ? founders : members;
   const lostMembers = known.filter((member) => member.nodeId !== nodeId).map(({ name }) => name);
-  const report = { nodeName, nodeId, clusterId, lostMembers, groups };
+  const newGroupIds = idsOf(heldShards(identity).coming).filter((groupId) =>
+    isWhole(log, groupId, readAppliedState({ disk, directory: directoryOf(groupId) }))
+  );
+  const report = { nodeName, nodeId, clusterId, lostMembers, groups, newGroupIds };
   if (!isConfirmed) return { ...report, newClusterId: undefined };
+  if (newGroupIds.length > 0 && request.isForced !== true) {
+    throw new StorageError(
+      "io",
+      `Cannot recover ${dataDirectory}: it was just getting the new shards ` +
+        `${
+          newGroupIds.map(shardIdOf).join(", ")
+        }, and may lose what was written to them; take another ` +
+        "survivor, restore from an archive, or force it",
+    );
+  }
   const newClusterId = random.bytes(clusterIdSizeBytes).toHex();
   await file.change({
     clusterId: newClusterId,
@@ -132,6 +160,20 @@ function standOf(log: NodeLog, groupId: number, applied: EntryId): GroupStand {
   const lastTerm = stored.termOf(lastIndex) ?? stored.base.term;
   const { term = 0, commit: committedIndex = 0 } = stored.hardState ?? {};
   return { groupId, term, lastIndex, lastTerm, committedIndex };
+}
+
+/** Tells whether a target of a split or a merge has its last piece, in its tree or in its log. */
+function isWhole(log: NodeLog, groupId: number, applied: AppliedState): boolean {
+  if (decodeMachineState(applied.machine).tenure?.isWhole === true) return true;
+  for (const { kind, payload } of log.entriesOf(groupId, applied.index + 1)) {
+    if (kind !== "command") continue;
+    for (const reader = new ByteReader(payload, entryHeaderSizeBytes); reader.remaining > 0;) {
+      const bytes = reader.bytes(reader.u32());
+      const { command } = decodeCommand(bytes, 0, bytes.length);
+      if (command.kind === "reshard" && command.step === "complete") return true;
+    }
+  }
+  return false;
 }
 
 /** Returns a new term, and a membership with one voter after the last entry. */

@@ -1,5 +1,6 @@
 /**
- * The division of all keys among shards. It is fixed when the cluster is made, and the same on every node.
+ * The division of all keys among shards with which a cluster is made. It is the same on every node. The rule stays
+ * for ever; shards may be split and merged (`shards_state.ts`).
  *
  * @module
  */

@@ -8,13 +8,15 @@
  */
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
-import { ShardMap } from "../shard/partition.ts";
 import type { CopyView, Member, ShardState, ShardView } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
-import type { ClusterParts } from "./parts.ts";
+import { type ClusterParts, shardsOf } from "./parts.ts";
+import { dataGroupId, idsOf, kindOf, shardIdOf, type ShardRecord } from "./shards_state.ts";
 
 /** The copy of one shard, as its node knows it. */
 export interface CopyReport {
+  /** Older versions tell the first shards in order, without it. */
+  readonly groupId?: number;
   /** The leader of the shard, if known, and its term. */
   readonly leaderId?: NodeId;
   readonly term: number;
@@ -25,7 +27,7 @@ export interface CopyReport {
   readonly writesPerSecond: number;
 }
 
-/** A node with data, and its copies in the order of the shards; none if it has not told. */
+/** A node with data, and its copies; none if it has not told. */
 interface DataNode extends Pick<Member, "name" | "zone"> {
   readonly isAlive: boolean;
   readonly copies: readonly CopyReport[];
@@ -75,34 +77,46 @@ export async function shardsView(
     isAlive: nodeId === identity.nodeId || channel.isConnected(nodeId),
     copies: await copiesAt(nodeId),
   })));
-  const map = new ShardMap(identity.shardCount, identity.partition);
+  const { current, job } = shardsOf(parts);
   const nameOf = (nodeId: NodeId) => memberOfId(state, nodeId)?.name;
-  return Array.from({ length: map.count }, (_, place) => shardView(map, place, { nodes, nameOf }));
+  return current.map((shard) => {
+    const view = shardView(shard, { nodes, nameOf });
+    if (job?.sources.includes(shard.groupId) !== true) return view;
+    const targets = idsOf(job.targets);
+    const copiedAt = (node: DataNode) =>
+      targets.reduce((sum, groupId) => sum + (copyOf(node, groupId)?.sizeBytes ?? 0), 0);
+    const copiedBytes = Math.max(0, ...nodes.map(copiedAt));
+    return { ...view, job: { kind: kindOf(job), into: targets.map(shardIdOf), copiedBytes } };
+  });
+}
+
+function copyOf({ copies }: DataNode, wanted: number): CopyReport | undefined {
+  return copies.find(({ groupId }, place) => (groupId ?? dataGroupId + place) === wanted);
 }
 
 function shardView(
-  map: ShardMap,
-  place: number,
+  { groupId, start, end }: ShardRecord,
   { nodes, nameOf }: {
     readonly nodes: readonly DataNode[];
     nameOf(nodeId: NodeId): string | undefined;
   },
 ): ShardView {
-  const reports = nodes.flatMap(({ copies }) => copies.slice(place, place + 1));
+  const reports = nodes.flatMap((node) => copyOf(node, groupId) ?? []);
   const [newest] = reports.filter(({ leaderId }) => leaderId !== undefined)
     .sort((left, right) => right.term - left.term);
   const leader = newest?.leaderId === undefined ? undefined : nameOf(newest.leaderId);
-  const replicas = nodes.map(({ name: node, zone, isAlive, copies }): CopyView => ({
-    node,
-    zone,
-    isAlive,
-    lagMs: copies.at(place)?.lagMs,
+  const replicas = nodes.map((node): CopyView => ({
+    node: node.name,
+    zone: node.zone,
+    isAlive: node.isAlive,
+    lagMs: copyOf(node, groupId)?.lagMs,
   }));
   // The leader's copy has everything.
-  const whole = nodes.find(({ name }) => name === leader)?.copies.at(place) ?? reports.at(0);
+  const leading = nodes.find(({ name }) => name === leader);
+  const whole = (leading && copyOf(leading, groupId)) ?? reports.at(0);
   return {
-    id: place + 1,
-    hashes: map.hashesOf(place),
+    id: shardIdOf(groupId),
+    hashes: { start, end },
     leader,
     state: leader === undefined ? "leaderless" : stateOf(replicas),
     sizeBytes: whole?.sizeBytes,

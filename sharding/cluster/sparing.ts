@@ -21,7 +21,8 @@ import type { Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../errors.ts";
 import { jsonKind, packBody, unpackBody } from "../shard/group_calls.ts";
 import { memberOfId } from "./meta_state.ts";
-import { type AdminGroup, type ClusterParts, groupsOf } from "./parts.ts";
+import { type AdminGroup, type ClusterParts, groupsOf, shardsOf } from "./parts.ts";
+import { idsOf } from "./shards_state.ts";
 
 /** The member that wants to give up its data. */
 export interface SpareRequest {
@@ -29,8 +30,8 @@ export interface SpareRequest {
   readonly nodeId: NodeId;
 }
 
-/** Asks the leader of a group whether it can do without a member. */
-const spareKind = jsonKind<NodeId, void>("spare");
+/** Asks the leader of a group whether it can do without a member. It answers with the groups of all shards. */
+const spareKind = jsonKind<NodeId, readonly number[] | null>("spare");
 const answerMsMax = 4_000;
 const askMsMax = 5_000;
 const pauseMs = 150;
@@ -83,29 +84,31 @@ export async function answerSpare(parts: ClusterParts, body: Uint8Array): Promis
   }
   const deadlineMs = clock.monotonicMs() + answerMsMax;
   // All at once: each may wait for a follower.
-  await Promise.all(
-    groupsOf(parts).map(async (group) => {
+  const groups = groupsOf(parts);
+  const [named] = await Promise.all(
+    groups.map(async (group) => {
       try {
         const call = { kind: spareKind, group, question: nodeId };
-        await calls.atLeader(call, { deadlineMs, effect: "read" });
+        return await calls.atLeader(call, { deadlineMs, effect: "read" });
       } catch (error) {
         if (!(error instanceof ShardError)) throw error;
         throw new PeerCallError("refused", `Group ${group.groupId}: ${error.message}`);
       }
     }),
   );
+  if (named?.some((groupId) => !idsOf(groups).includes(groupId))) {
+    throw new PeerCallError("refused", `${identity.nodeName} does not know the newest shards yet`);
+  }
   return packBody({});
 }
 
-/** Answers other nodes for the groups that this node leads. */
-export function serveSpare(parts: ClusterParts): void {
-  for (const group of groupsOf(parts)) {
-    parts.calls.handle(
-      spareKind,
-      group,
-      (nodeId, options) => confirmSpared(parts, { group, nodeId }, options),
-    );
-  }
+/** Answers other nodes for a group, while this node leads it. */
+export function serveSpare(parts: ClusterParts, group: AdminGroup): void {
+  parts.calls.handle(spareKind, group, async (nodeId, options) => {
+    await confirmSpared(parts, { group, nodeId }, options);
+    const { current, job } = shardsOf(parts);
+    return idsOf([...current, ...job?.targets ?? []]);
+  });
 }
 
 /**

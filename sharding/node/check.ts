@@ -25,9 +25,9 @@ import {
   StorageError,
 } from "../../storage/mod.ts";
 import {
-  dataGroupId,
   dataGroupIds,
   groupDirectory,
+  groupIdsIn,
   groupName,
   logDirectory,
   metaGroupId,
@@ -156,15 +156,6 @@ export async function checkDataFolder(request: FolderCheckRequest): Promise<Node
   } finally {
     lock.release();
   }
-}
-
-/** Returns the groups of the shards that have a folder, and always the first one. */
-function groupIdsIn(disk: Disk, dataDirectory: string): readonly number[] {
-  const groupIds = [dataGroupId];
-  for (let next = dataGroupId + 1; disk.exists(groupDirectory(dataDirectory, next)); next++) {
-    groupIds.push(next);
-  }
-  return groupIds;
 }
 
 function lockForCheck(disk: Disk, dataDirectory: string) {

@@ -63,8 +63,9 @@ export class Node {
     this.#parts = parts;
     this.#opened = opened;
     const { shards, router } = parts;
-    const { replica, leader, gate } = router ?? shards[0];
-    const damaged = () => shards.find(({ engine }) => engine.damage !== undefined) ?? shards[0];
+    const { replica, leader, gate, watches } = router;
+    const damaged = () =>
+      parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards[0];
     this.database = new LocalDatabase({
       replica,
       leader,
@@ -78,8 +79,8 @@ export class Node {
       clock: config.clock,
       valueSizeBytesMax: nodeOptions(config.options).valueSizeBytesMax,
       nodeName: config.nodeName,
-      watches: parts.watches,
-      identify: router === undefined ? undefined : (touched) => router.identify(touched),
+      watches,
+      identify: (touched) => router.identify(touched),
       olderMember: () => olderMember(parts, newerSince)?.name,
       standbyReason: () => parts.standby?.reason,
       mend: (error, options) => damaged().repair.mend(error, options),

@@ -5,7 +5,8 @@
  * 2. the channel to other nodes, and the node's identity (`cluster/founding.ts`);
  * 3. the folders, the node log, and the trees of the shards as of their last flush;
  * 4. the meta group and the groups of the shards;
- * 5. the services: watches, the administration of the cluster, the work on each shard (`shard.ts`).
+ * 5. the services: watches, the administration of the cluster, the work on each shard (`shard.ts`), and
+ *    splits and merges (`shard_set.ts`).
  *
  * After a crash at any step the folder opens again: each step uses what is durable and creates what is
  * missing. Other nodes learn the identity only after step 4, because damage in steps 3 and 4 may make this
@@ -14,7 +15,6 @@
  * @module
  */
 import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
-import type { Clock } from "../../storage/env/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
 import { Archives } from "../backup/archives.ts";
@@ -33,18 +33,19 @@ import {
 } from "./damaged_data.ts";
 import { dataGroupIds, groupTitle, lockDataFolder, makeFolders } from "../cluster/data_folder.ts";
 import { GroupCalls } from "../shard/group_calls.ts";
-import { ShardMap } from "../shard/partition.ts";
-import type { Oracle } from "../cluster/oracle.ts";
+import { mapOf } from "../cluster/shards_state.ts";
 import { proposeMeta } from "../cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
 import { Router } from "../router/router.ts";
-import { IdentityFile, type NodeIdentity, writeRemoval } from "../cluster/identity.ts";
+import { heldShards, IdentityFile, type NodeIdentity, writeRemoval } from "../cluster/identity.ts";
 import { LogEnds } from "../cluster/log_ends.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { checkReturn } from "../cluster/returning_node.ts";
 import { layoutFrom, layoutText, type ShardLayout } from "../cluster/shard_layout.ts";
 import { type NodeOptions, nodeOptions } from "./options.ts";
-import { openShard, type ShardParts, type ShardTree } from "./shard.ts";
+import { Resharder } from "./resharder.ts";
+import { openShard, type ShardGroup, type ShardParts } from "./shard.ts";
+import { ShardSet } from "./shard_set.ts";
 import type { StatisticsSources } from "./statistics.ts";
 import {
   type Groups,
@@ -55,7 +56,6 @@ import {
   type StoresConfig,
 } from "./stores.ts";
 import type { StateDifference } from "../shard/state_comparison.ts";
-import { WatchHub } from "../shard/watch/hub.ts";
 import { WriteRates } from "./write_rates.ts";
 
 /** A node's way into its cluster. */
@@ -103,135 +103,102 @@ export interface NodeParts extends StatisticsSources {
   readonly standby: Standby | undefined;
 }
 
+const pieceSizeBytesMax = 131_072;
+
 /** Opens all parts. `opened` closes them in reverse order. */
 export async function openParts(
   config: NodeConfig,
   opened: AsyncDisposableStack,
 ): Promise<NodeParts> {
-  const { clock, disk, dataDirectory } = config;
+  const { clock, dataDirectory } = config;
   const options = nodeOptions(config.options);
   const startedMs = clock.monotonicMs();
   const lock = await lockDataFolder(config);
   opened.defer(() => lock.release());
   const stopping: Promise<void>[] = [];
   opened.defer(() => Promise.all(stopping).then(() => {}));
-  const { stores, groups, logEnds, identity, who, channel, time, damage } = await openSound(
-    config,
-    {
-      options,
-      opened,
-    },
-  );
+  const held = await openSound(config, { options, opened });
+  const { stores, groups, identity, channel, time, damage } = held;
   const holdsData = identity.role === "data" || identity.role === "learner";
   let isClosing = false;
   const { nodeId } = identity;
   const calls = new GroupCalls({ nodeId, channel, clock, isClosing: () => isClosing });
-  const { trees, oracle, archived } = stores;
+  const { oracle, archived } = stores;
   const { machine, metaGroup } = groups;
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
-  const router = oracle === undefined || !holdsData
-    ? undefined
-    : openRouter(config, { identity, trees, oracle, calls, options, opened });
-  const watches = router?.watches ?? openWatches(trees[0], { clock, options, opened });
-  const held = holdsData ? trees : [];
-  const writes = new WriteRates({ clock, replicas: held.map(({ replica }) => replica) });
-  opened.defer(() => writes.stop());
-  const control = new ClusterControl({
-    ...groups,
-    identity,
-    who,
-    channel,
+  const { router, control, shards } = openShards(config, {
+    ...held,
     calls,
-    clock,
-    time,
-    logger: config.logger,
-    replicas: held.map(({ replica }) => replica),
-    replicaFigures: () => {
-      const { perSecond } = writes;
-      return held.map(({ engine: { tableSizeBytes, memtableSizeBytes } }, place) => ({
-        sizeBytes: tableSizeBytes + memtableSizeBytes,
-        writesPerSecond: perSecond[place],
-      }));
-    },
-    isSoundAt: async ({ groupId }, other) => {
-      const shard = shards.find((shard) => shard.groupId === groupId);
-      return await shard?.repair.isSoundAt(other) === true;
-    },
-    logEnds,
-    hints: hintsOf(config.cluster ?? {}),
-    keepRemoval: (reason) => writeRemoval({ disk, directory: dataDirectory }, identity, reason),
+    holdsData,
+    options,
+    opened,
+    stopping,
   });
-  opened.defer(() => {
-    // What it has under way may end only with the groups and the channel.
-    stopping.push(control.stop());
-  });
-  const shards: readonly ShardParts[] = groups.shards.map((shard) => {
-    const about = groups.shards.length === 1 ? "" : `${groupTitle(shard.groupId, identity)}: `;
-    return openShard(shard, {
-      ...config,
-      nodeId,
-      calls,
-      options,
-      holdsData,
-      shardCount: groups.shards.length,
-      oracle,
-      across: router?.transactions,
-      watches: router?.watchesOf(shard.replica) ?? watches,
-      opened,
-      onDamage: (what) => {
-        control.damage = shards.find(({ repair }) => repair.damage !== undefined)?.repair.damage;
-        control.noteDamage(about + what);
-      },
-      onDifference: (difference) => {
-        const { nodeId: other, version } = difference;
-        control.noteDamage(`${about}node ${other} holds something else at version ${version}`);
-        config.onDifference?.(difference);
-      },
-    });
-  });
-  const gate = () => router?.gate ?? shards[0].gate;
   const archives = new Archives({
     ...config,
-    ...groups,
+    machine,
+    metaGroup,
     identity,
     channel,
     calls,
     control,
     time,
     targets: holdsData ? config.archives ?? [] : [],
-    gate: {
-      version: (reading) => gate().version(reading),
-      reach: (version, reaching) => gate().reach(version, reaching),
-    },
-    replica: router?.replica ?? trees[0].replica,
-    shards,
+    gate: router.gate,
+    replica: router.replica,
+    shards: () => shards.serving,
     isStandby: () => standby?.isActive === true,
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
     jobsOf: (work, schedule) => new ArchiveJobs(work, schedule),
   });
   opened.defer(() => archives.stop());
+  const resharder = new Resharder({
+    ...config,
+    identity,
+    machine,
+    control,
+    shards,
+    oracle,
+    gate: router.gate,
+    pieceSizeBytes: Math.min(
+      pieceSizeBytesMax,
+      stores.log.payloadSizeBytesMax / 2,
+      (options.raft.proposalSizeBytesMax ?? Infinity) / 2,
+    ),
+  });
   opened.defer(() => {
+    stopping.push(resharder.stop());
     isClosing = true;
   });
-  oracle?.start({
-    group: groups.metaGroup,
+  oracle.start({
+    group: metaGroup,
     calls,
-    windowEnd: () => groups.machine.state.windowEnd,
+    windowEnd: () => machine.state.windowEnd,
     commitWindow: (end, committing) => proposeMeta(groups, { kind: "window", end }, committing),
   });
-  router?.start(shards);
+  router.start(shards.serving);
+  // Before the control: a recovered cluster keeps the shards that serve.
+  if (identity.role !== "router") shards.start();
   control.start();
+  for (
+    const { group, replica } of identity.role === "router"
+      ? []
+      : [...shards.serving, ...shards.coming]
+  ) {
+    control.add(group, holdsData ? replica : undefined);
+  }
   const standby = !holdsData ? undefined : new Standby({
     ...config,
-    ...groups,
+    machine,
     control,
     channel,
-    shards,
+    // A cluster that follows an archive has its first shards.
+    shards: shards.serving,
     map: control.shardMap,
-    replica: router?.replica ?? shards[0].replica,
-    oracle,
+    replica: router.replica,
+    oracle: shards.serving[0].replica.isShared ? oracle : undefined,
     calls,
     directory: `${dataDirectory}/standby`,
     open: config.openArchive,
@@ -242,64 +209,153 @@ export async function openParts(
   });
   standby?.start();
   archives.start();
+  if (holdsData) resharder.start();
   time.observe((view) => control.noteClock(view));
   if (damage !== undefined) control.noteDamage(damage);
+  const { log, memory, blockCache } = stores;
   return {
-    ...stores,
-    ...groups,
-    identity,
-    channel,
-    clock,
-    time,
-    startedMs,
-    holdsData,
-    watches,
-    router,
-    control,
-    archives,
-    standby,
-    shards,
+    ...{ log, memory, blockCache, oracle, host: groups.host, machine, identity, channel },
+    ...{ clock, time, startedMs, holdsData, router, control, archives, standby },
+    get shards() {
+      return shards.serving;
+    },
     damagedSetCount: damagedSetCount(config),
   };
 }
 
-function openRouter(
-  { clock, random, logger }: NodeConfig,
-  { identity, trees, oracle, calls, options, opened }: Setting & {
-    readonly identity: NodeIdentity;
-    readonly trees: readonly ShardTree[];
-    readonly oracle: Oracle;
+/** Opens the work on each shard, the router over all, and the administration of their groups. */
+function openShards(
+  config: NodeConfig,
+  given: Held & Setting & {
     readonly calls: GroupCalls;
+    readonly holdsData: boolean;
+    /** Takes work that ends only with the groups and the channel. */
+    readonly stopping: Promise<void>[];
   },
-): Router {
+): { readonly router: Router; readonly control: ClusterControl; readonly shards: ShardSet } {
+  const { clock, logger, disk, dataDirectory: directory } = config;
+  const { stores, groups, identity, calls, holdsData, options, opened } = given;
+  const { machine, metaGroup, host } = groups;
   const { watchCountMax, watchLagMsMax } = options;
+  const serving = groups.shards.filter(({ replica }) => replica.isServing);
   const router = new Router({
-    map: new ShardMap(identity.shardCount, identity.partition),
-    replicas: trees.map(({ replica }) => replica),
-    oracle,
+    map: mapOf(serving.map(({ record }) => record), identity),
+    replicas: serving.map(({ replica }) => replica),
+    oracle: stores.oracle,
     calls,
     clock,
-    random: random.fork("router"),
+    random: config.random.fork("router"),
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });
   opened.defer(() => router.stop());
-  return router;
-}
-
-function openWatches(
-  { engine, replica }: ShardTree,
-  { clock, options, opened }: Setting & { readonly clock: Clock },
-): WatchHub {
-  const { watchCountMax, watchLagMsMax } = options;
-  const watches = new WatchHub({
-    store: engine,
-    replica,
-    clock,
-    options: { ...options.watch, watchCountMax, watchLagMsMax },
+  const shards: ShardSet = new ShardSet({
+    ...config,
+    machine,
+    holdsData,
+    held: heldShards(identity),
+    keep: (shards) => given.file.change({ shards }),
+    open: async (record) => {
+      const tree = await stores.openTree(record);
+      const shard = start(
+        await groups.openGroup(tree).catch(async (error) => {
+          await stores.closeTree(tree);
+          throw error;
+        }),
+      );
+      control.add(shard.group, holdsData ? shard.replica : undefined);
+      return shard;
+    },
+    route: (next) => router.use(mapOf(next.map(({ record }) => record), identity), next),
+    remove: async (shard) => {
+      const { groupId, group } = shard;
+      control.forget(group);
+      calls.forget(groupId);
+      await Promise.all([
+        work.get(groupId)?.disposeAsync(),
+        host.closeGroup(groupId, { handOverMs: 0 }),
+      ]);
+      work.delete(groupId);
+      await stores.removeTree(shard);
+    },
   });
-  opened.defer(() => watches.close());
-  return watches;
+  const allShards = () => [...shards.serving, ...shards.coming];
+  const writes = new WriteRates({
+    clock,
+    replicas: () => allShards().map(({ replica }) => replica),
+  });
+  opened.defer(() => writes.stop());
+  const groupsIn = (some: readonly ShardParts[]) =>
+    identity.role === "router" ? [] : some.map(({ group }) => group);
+  const shardOf = (groupId: number) => allShards().find((shard) => shard.groupId === groupId);
+  const control = new ClusterControl({
+    ...given,
+    machine,
+    metaGroup,
+    clock,
+    logger,
+    get dataGroups() {
+      return groupsIn(shards.serving);
+    },
+    get comingGroups() {
+      return groupsIn(shards.coming);
+    },
+    servingShards: () => ({
+      current: shards.serving.map(({ record }) => record),
+      epoch: Math.max(...shards.serving.map(({ replica }) => replica.tenure.epoch)),
+    }),
+    freeBytes: () => disk.freeSpaceBytes(directory),
+    replicaFigures: (groupId) => {
+      const { engine, replica } = shardOf(groupId) ?? shards.serving[0];
+      const sizeBytes = engine.tableSizeBytes + engine.memtableSizeBytes;
+      return { sizeBytes, writesPerSecond: writes.perSecondOf(replica) };
+    },
+    isSoundAt: async ({ groupId }, other) =>
+      await shardOf(groupId)?.repair.isSoundAt(other) === true,
+    hints: hintsOf(config.cluster ?? {}),
+    keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
+  });
+  opened.defer(() => {
+    given.stopping.push(control.stop());
+  });
+  /** Each stops the work on a shard. */
+  const work = new Map<number, AsyncDisposableStack>();
+  opened.defer(async () => {
+    await shards.stop();
+    for (const stack of [...work.values()].reverse()) await stack.disposeAsync();
+  });
+  const start = (shard: ShardGroup): ShardParts => {
+    const { groupId, replica } = shard;
+    const about = replica.isShared ? `${groupTitle(groupId, identity)}: ` : "";
+    const stack = new AsyncDisposableStack();
+    work.set(groupId, stack);
+    return openShard(shard, {
+      ...config,
+      nodeId: identity.nodeId,
+      calls,
+      options,
+      holdsData,
+      shardCount: Math.max(serving.length, shards.serving.length),
+      oracle: replica.isShared ? stores.oracle : undefined,
+      across: replica.isShared ? router.transactions : undefined,
+      watches: router.watchesOf(replica),
+      successor: () => replica.isServing || shardOf(groupId) !== undefined ? undefined : router,
+      onFilled: () => shards.look(),
+      opened: stack,
+      onDamage: (what) => {
+        control.damage = allShards().find(({ repair }) => repair.damage !== undefined)?.repair
+          .damage;
+        control.noteDamage(about + what);
+      },
+      onDifference: (difference) => {
+        const { nodeId: other, version } = difference;
+        control.noteDamage(`${about}node ${other} holds something else at version ${version}`);
+        config.onDifference?.(difference);
+      },
+    });
+  };
+  shards.adopt(groups.shards.map(start));
+  return { router, control, shards };
 }
 
 interface Membered {
@@ -310,6 +366,7 @@ interface Membered {
 
 /** The open contents of a folder. */
 interface Held extends Membered {
+  readonly file: IdentityFile;
   readonly stores: Stores;
   readonly groups: Groups;
   readonly logEnds: LogEnds;
@@ -358,20 +415,16 @@ async function openHeld(
   await using held = new AsyncDisposableStack();
   const membered = await openMembership(config, channel);
   if (config.cluster !== undefined) checkNote(config, membered.identity.clusterId);
-  const groupIds = dataGroupIds(membered.identity);
-  await makeFolders(config.disk, config.dataDirectory, groupIds);
-  const { newestSegment } = new IdentityFile(
-    config.disk,
-    config.dataDirectory,
-    membered.identity,
-  );
   const { identity, who: { peerAddress } } = membered;
+  await makeFolders(config.disk, config.dataDirectory, dataGroupIds(identity));
+  const file = new IdentityFile(config.disk, config.dataDirectory, identity);
+  const { newestSegment } = file;
   const { nodeId, clusterId } = identity;
   const { clock } = config;
   const time = new ClusterTime({ nodeId, clock, channel, offsetMsMax: options.clockOffsetMsMax });
   held.defer(() => time.stop());
   const setting = { options, opened: held };
-  const stores = await openStores(config, { ...setting, time, newestSegment, groupIds });
+  const stores = await openStores(config, { ...setting, time, newestSegment, identity });
   // A node that has just come into its cluster has no past to be asked about.
   if (identity.lastSegment > 0) {
     const addresses = configuredAddresses(config.cluster);
@@ -383,7 +436,7 @@ async function openHeld(
   time.start(() => groups.metaGroup.membership.voters);
   channel.identify({ nodeId, clusterId });
   opened.use(held.move());
-  return { ...membered, stores, groups, logEnds, time };
+  return { ...membered, file, stores, groups, logEnds, time };
 }
 
 async function openMembership(config: NodeConfig, channel: PeerChannel): Promise<Membered> {

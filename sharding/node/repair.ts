@@ -34,6 +34,8 @@ import type { ContentExchange } from "./content_exchange.ts";
 
 /** Dependencies of `Repair`. */
 export interface RepairConfig {
+  /** Returns false while requests on this node go to other shards. */
+  isServing?(): boolean;
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -67,6 +69,8 @@ export interface ReplicaHealth {
   /** Entries are being applied. */
   readonly isApplying: boolean;
   readonly appliedIndex: number;
+  /** Set while requests on its node go to other shards: as a leader it would take no writes. */
+  readonly isComing?: true;
 }
 
 /** Asks a member how its replica is. */
@@ -132,6 +136,7 @@ export class Repair {
       isSound: this.#damage === undefined && applyFailure?.code !== "corruption",
       isApplying: applyFailure === undefined,
       appliedIndex,
+      ...this.#config.isServing?.() === false && { isComing: true },
     };
   }
 
@@ -279,9 +284,10 @@ export class Repair {
       .filter((other) => other !== nodeId && !witnesses.includes(other));
   }
 
-  /** Asks another member if its replica is sound. @returns `false` without an answer. */
+  /** Asks another member if its replica is sound, and serves. @returns `false` without an answer. */
   async isSoundAt(nodeId: NodeId): Promise<boolean> {
-    return (await this.#ask(nodeId))?.isSound === true;
+    const health = await this.#ask(nodeId);
+    return health?.isSound === true && health.isComing !== true;
   }
 
   /** Returns the state of all others that answer. */

@@ -8,6 +8,8 @@
 import type { NodeId, RaftGroup } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import type { Engine } from "../../storage/mod.ts";
+import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { Router } from "../router/router.ts";
 import type { AppliedResult } from "../shard/command_result.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
@@ -25,6 +27,7 @@ import { Repair } from "./repair.ts";
 export interface ShardTree {
   /** The id of its group and its folder. */
   readonly groupId: number;
+  readonly record: ShardRecord;
   readonly engine: Engine;
   readonly replica: Replica;
 }
@@ -53,9 +56,13 @@ export interface ShardConfig {
   readonly options: NodeOptions;
   /** Shards on this node. */
   readonly shardCount: number;
-  /** The source of versions, and who runs what spans several shards; if there are several. */
+  /** The source of versions, and who runs what spans several shards; unless the shard has versions of its own. */
   readonly oracle: VersionGiver | undefined;
   readonly across: AcrossShards | undefined;
+  /** Returns the way to all shards once others have taken the place of this one; undefined until then. */
+  successor(): Pick<Router, "leader" | "gate"> | undefined;
+  /** Called when a shard that does not serve here may have become whole. */
+  onFilled(): void;
   /** False on a witness and a router, whose groups do not use the replica. */
   readonly holdsData: boolean;
   readonly watches: Pick<WatchHub, "isWatched" | "applied" | "restored">;
@@ -72,8 +79,19 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   const { engine, replica, group } = shard;
   const { nodeId, calls, clock, logger, holdsData, across, oracle, opened } = config;
   const met = (error: unknown) => repair.met(error);
-  const leader = new Leader({ group, replica, calls, clock, across, met });
-  const gate = new ReadGate({ replica, group, leader, calls, clock, oracle });
+  const shared = { group, replica, calls, clock };
+  const leader = new Leader({
+    ...shared,
+    across,
+    met,
+    successor: () => config.successor()?.leader,
+  });
+  const gate = new ReadGate({
+    ...shared,
+    leader,
+    oracle,
+    successor: () => config.successor()?.gate,
+  });
   opened.defer(() => gate.stop());
   const repair = new Repair({
     nodeId,
@@ -83,6 +101,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     calls,
     content: new ContentExchange({ engine, group, calls, clock }),
     treeDamage: () => engine.damage,
+    isServing: () => replica.isServing,
     onChange: (what) => config.onDamage(what),
   });
   const upkeep = openUpkeep({ ...shard, gate, repair }, config);
@@ -94,7 +113,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
 
 function openUpkeep(
   { engine, replica, group, gate, repair }: ShardGroup & Pick<ShardParts, "gate" | "repair">,
-  { watches, clock, logger, options, oracle, opened }: ShardConfig,
+  { watches, clock, logger, options, oracle, opened, onFilled }: ShardConfig,
 ): Upkeep {
   const upkeep = new Upkeep({
     replica,
@@ -105,7 +124,7 @@ function openUpkeep(
     upkeepMs: options.upkeepMs,
     // The other shards wait for this one before they forget what all have settled.
     isWatched: () =>
-      !replica.isFollowing &&
+      !replica.isFollowing && replica.isServing && replica.versionLimit === Infinity &&
       (watches.isWatched || (oracle?.known ?? 0) > replica.closedVersion),
     // What was given is enough for them. A new version would have all shards close another one, for ever.
     reach: (version, reaching) =>
@@ -122,10 +141,12 @@ function openUpkeep(
     applied: (entry) => {
       if (entry.earliestDue < Infinity) upkeep.written(entry.earliestDue);
       watches.applied(entry);
+      if (!replica.isServing && replica.tenure.isWhole) onFilled();
     },
     restored: () => {
       gate.restored();
       watches.restored();
+      if (!replica.isServing && replica.tenure.isWhole) onFilled();
     },
     damaged: (error) => repair.met(error),
   });

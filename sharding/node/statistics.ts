@@ -28,7 +28,7 @@ import type { Router } from "../router/router.ts";
 import type { TransactionCounts } from "../router/transactions.ts";
 import type { ShardParts } from "./shard.ts";
 import type { ComparisonCounts } from "../shard/state_comparison.ts";
-import type { WatchHub, WatchStatistics } from "../shard/watch/hub.ts";
+import type { WatchStatistics } from "../shard/watch/hub.ts";
 
 /** Positions in the log and in time. */
 export interface ProgressStatistics {
@@ -71,6 +71,7 @@ export interface ShardStatistics {
 
 /** Progress of one shard on this node. */
 export interface ShardProgress {
+  readonly groupId: number;
   readonly isLeader: boolean;
   readonly term: number;
   readonly lastIndex: number;
@@ -145,14 +146,11 @@ export interface StatisticsSources {
   readonly shards: readonly ShardParts[];
   /** False on a witness and a router. */
   readonly holdsData: boolean;
-  /** Undefined if there is one shard, or no data here. */
-  readonly router: Router | undefined;
-  /** Undefined if there is one shard. */
-  readonly oracle: Oracle | undefined;
+  readonly router: Router;
+  readonly oracle: Oracle;
   readonly log: NodeLog;
   readonly memory: MemoryBudget;
   readonly blockCache: BlockCache;
-  readonly watches: WatchHub;
   readonly host: GroupHost;
   readonly channel: PeerChannel;
   readonly damagedSetCount: number;
@@ -168,7 +166,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
     uptimeMs: clock.monotonicMs() - startedMs,
     progress: progressStatistics(shards),
     time: timeStatistics(shards, clock),
-    watch: sources.watches.statistics(),
+    watch: sources.router.watches.statistics(),
     shards: shardStatistics(sources),
     commands: { ...sumOf(shards.map(({ replica }) => replica.counts)) },
     memory: {
@@ -196,10 +194,11 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
 
 /** Returns the place of one shard in its log and in time. */
 export function shardProgress(
-  { group, replica: { closedVersion, watermark } }: ShardParts,
+  { groupId, group, replica: { closedVersion, watermark } }: ShardParts,
 ): ShardProgress {
   const { term, lastIndex, appliedIndex } = group.statistics();
-  return { isLeader: group.isLeader, term, lastIndex, appliedIndex, closedVersion, watermark };
+  const { isLeader } = group;
+  return { groupId, isLeader, term, lastIndex, appliedIndex, closedVersion, watermark };
 }
 
 function shardStatistics(
@@ -207,12 +206,12 @@ function shardStatistics(
 ): ShardStatistics {
   const heldCount = holdsData ? shards.length : 0;
   const ledCount = holdsData ? shards.filter(({ group }) => group.isLeader).length : 0;
-  if (oracle === undefined) return { heldCount, ledCount };
+  if (!shards[0].replica.isShared) return { heldCount, ledCount };
   return {
     heldCount,
     ledCount,
     lockedKeyCount: sumOf(shards.map(({ replica }) => replica.locks.keyCount)),
-    transactions: router?.transactions.counts,
+    transactions: holdsData ? router.transactions.counts : undefined,
     versions: oracle.counts,
   };
 }

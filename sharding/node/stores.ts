@@ -20,6 +20,7 @@ import {
   type CompactionExecutor,
   Engine,
   MemoryBudget,
+  removeFolder,
   treeOptions,
   VersionClock,
 } from "../../storage/mod.ts";
@@ -29,8 +30,10 @@ import { MetaMachine } from "../cluster/meta_machine.ts";
 import { Oracle } from "../cluster/oracle.ts";
 import { GivenVersions } from "../shard/given_versions.ts";
 import type { AppliedResult } from "../shard/command_result.ts";
-import { groupDirectory, logDirectory, metaGroupId } from "../cluster/data_folder.ts";
-import type { NodeIdentity } from "../cluster/identity.ts";
+import { groupDirectory, groupIdsIn, logDirectory, metaGroupId } from "../cluster/data_folder.ts";
+import { heldShards, type NodeIdentity } from "../cluster/identity.ts";
+import { dataGroupId, idsOf, type ShardRecord } from "../cluster/shards_state.ts";
+import { hashCount } from "../shard/partition.ts";
 import type { NodeOptions } from "./options.ts";
 import type { ShardGroup, ShardTree } from "./shard.ts";
 import { Replica } from "../shard/replica.ts";
@@ -55,10 +58,15 @@ export interface Stores {
   readonly log: NodeLog;
   readonly memory: MemoryBudget;
   readonly blockCache: BlockCache;
-  /** In order of the shards. */
+  /** Those that the folder has at the start: the serving ones in order, then the coming ones. */
   readonly trees: readonly ShardTree[];
-  /** The source of versions if there are several shards. */
-  readonly oracle: Oracle | undefined;
+  /** The source of versions, unless the cluster has had one shard from the start. */
+  readonly oracle: Oracle;
+  /** Opens the tree of a shard that does not serve yet. @throws {StorageError} */
+  openTree(record: ShardRecord): Promise<ShardTree>;
+  closeTree(tree: ShardTree): Promise<void>;
+  /** Closes a tree, and removes it from the log and the disk. @throws {ConsensusError} @throws {DiskError} */
+  removeTree(tree: ShardTree): Promise<void>;
   /** The log as far as it is archived. Nothing is vacuumed before it is started. */
   readonly archived: ArchivePositions;
 }
@@ -72,11 +80,10 @@ export interface Setting {
 /** Opens log and trees. @throws {ConsensusError} `corruption`. @throws {StorageError} */
 export async function openStores(
   config: StoresConfig,
-  { options, opened, time, newestSegment: newest, groupIds }: Setting & {
+  { options, opened, time, newestSegment: newest, identity }: Setting & {
     readonly time: ClusterTime;
     readonly newestSegment: NewestSegment;
-    /** Of the shards, in order. */
-    readonly groupIds: readonly number[];
+    readonly identity: NodeIdentity;
   },
 ): Promise<Stores> {
   const { disk, clock, logger, dataDirectory, executor, onFatal } = config;
@@ -93,38 +100,87 @@ export async function openStores(
   const memory = new MemoryBudget(options.memoryBudgetBytes);
   const blockCache = new BlockCache(options.blockCacheBytes);
   const tree = treeOptions(options.tree);
-  const oracle = groupIds.length === 1 ? undefined : new Oracle({
-    clock,
-    time,
-    newestVersion: () => Math.max(...trees.map(({ replica }) => replica.lastVersion)),
+  const open = new Set<ShardTree>();
+  opened.defer(async () => {
+    for (const { engine } of open) await engine.close();
   });
-  opened.defer(() => oracle?.stop());
+  const newestVersion = () => {
+    let newest = 0;
+    for (const { replica } of open) newest = Math.max(newest, replica.lastVersion);
+    return newest;
+  };
+  const settled = () => {
+    let least = Infinity;
+    for (const { replica } of open) {
+      if (replica.isServing) least = Math.min(least, replica.closedVersion);
+    }
+    return least;
+  };
+  const heldInServing = () => {
+    const held = [...open].flatMap(({ replica }) =>
+      replica.isServing ? replica.holders.slice(0, 1) : []
+    );
+    return held.length === 0 ? undefined : Math.min(...held.map(({ version }) => version));
+  };
+  const oracle = new Oracle({ clock, time, newestVersion });
+  opened.defer(() => oracle.stop());
   const archived = new ArchivePositions();
-  const settled = () => Math.min(...trees.map(({ replica }) => replica.closedVersion));
-  const trees: readonly ShardTree[] = await openAll(
-    groupIds,
-    async (groupId): Promise<ShardTree> => {
-      const engine = await Engine.open({
-        disk,
-        clock,
-        logger,
-        directory: groupDirectory(dataDirectory, groupId),
-        options: { ...tree, table: { ...tree.table, expiryFlag } },
-        memory,
-        blockCache,
-        executor,
-        onFatal,
-      });
-      opened.defer(() => engine.close());
-      const versions = oracle === undefined
-        ? new VersionClock(time)
-        : new GivenVersions(oracle, time, settled);
-      const { retentionMs } = options;
-      const replica = new Replica({ engine, versions, retentionMs, archived });
-      return { groupId, engine, replica };
-    },
-  );
-  return { log, memory, blockCache, trees, oracle, archived };
+  const openTree = async (record: ShardRecord, isServing = false): Promise<ShardTree> => {
+    const { groupId } = record;
+    const engine = await Engine.open({
+      disk,
+      clock,
+      logger,
+      directory: groupDirectory(dataDirectory, groupId),
+      options: { ...tree, table: { ...tree.table, expiryFlag } },
+      memory,
+      blockCache,
+      executor,
+      onFatal,
+    });
+    await using failed = new AsyncDisposableStack();
+    failed.defer(() => engine.close());
+    const isTarget = record.founders !== undefined;
+    const versions = isTarget || (identity.shardCount > 1 && identity.role !== "router")
+      ? new GivenVersions(oracle, time, settled)
+      : new VersionClock(time);
+    const { retentionMs } = options;
+    const replica = new Replica({
+      engine,
+      versions,
+      retentionMs,
+      archived,
+      isTarget,
+      heldInServing,
+    });
+    replica.isServing = isServing;
+    failed.move();
+    const made = { groupId, record, engine, replica };
+    open.add(made);
+    return made;
+  };
+  const remove = async (groupId: number) => {
+    // The folder goes last: by it the next start finds what is left.
+    await log.removeGroup(groupId);
+    await removeFolder({ disk, clock, directory: groupDirectory(dataDirectory, groupId) });
+  };
+  const closeTree = ({ engine }: ShardTree) => {
+    for (const one of open) if (one.engine === engine) open.delete(one);
+    return engine.close();
+  };
+  const removeTree = async (gone: ShardTree) => {
+    await closeTree(gone);
+    await remove(gone.groupId);
+  };
+  const { serving, coming } = heldShards(identity);
+  const records = identity.role === "router"
+    ? [{ groupId: dataGroupId, start: 0, end: hashCount }]
+    : [...serving, ...coming];
+  for (const groupId of identity.shards === undefined ? [] : groupIdsIn(disk, dataDirectory)) {
+    if (!idsOf(records).includes(groupId)) await remove(groupId);
+  }
+  const trees = await openAll(records, (record) => openTree(record, !coming.includes(record)));
+  return { log, memory, blockCache, trees, oracle, archived, openTree, closeTree, removeTree };
 }
 
 /** The groups that a node takes part in. */
@@ -132,10 +188,10 @@ export interface Groups {
   readonly host: GroupHost;
   readonly machine: MetaMachine;
   readonly metaGroup: RaftGroup<AdminOutcome>;
-  /** In order of the shards. None on a router. */
-  readonly dataGroups: readonly RaftGroup<AppliedResult>[];
-  /** The shards over their groups. A router has one, without data, over the meta group. */
+  /** The trees of the start over their groups. A router has one, without data, over the meta group. */
   readonly shards: readonly ShardGroup[];
+  /** Opens the group of a new tree. @throws {ConsensusError} */
+  openGroup(tree: ShardTree): Promise<ShardGroup>;
 }
 
 /** Opens the groups from the log. @throws {ConsensusError} `corruption`. */
@@ -168,27 +224,32 @@ export async function openGroups(
     machine,
     initialMembership: foundersOf(identity, { isMeta: true }),
   });
-  if (identity.role === "router") {
-    const group = metaGroup as unknown as RaftGroup<AppliedResult>;
-    return { host, machine, metaGroup, dataGroups: [], shards: [{ ...trees[0], group }] };
-  }
-  const shards = await openAll(trees, async (tree): Promise<ShardGroup> => {
-    const { groupId, engine, replica } = tree;
+  const openGroup = async (tree: ShardTree): Promise<ShardGroup> => {
+    const { groupId, engine, replica, record } = tree;
     const group = await host.openGroup<AppliedResult>({
       groupId,
       machine: identity.role === "witness" ? new WitnessMachine<AppliedResult>() : replica,
-      initialMembership: foundersOf(identity, { isMeta: false }),
+      initialMembership: firstMembersOf(record, identity),
     });
     const setFlushes = (membership: Membership) => {
       engine.memtableFullFraction = memtableFullFraction(membership, identity.nodeId);
     };
     setFlushes(group.membership);
-    opened.defer(
-      group.observe({ membershipChanged: ({ membership }) => setFlushes(membership) }),
-    );
+    group.observe({ membershipChanged: ({ membership }) => setFlushes(membership) });
     return { ...tree, group };
-  });
-  return { host, machine, metaGroup, dataGroups: shards.map(({ group }) => group), shards };
+  };
+  const shards = identity.role === "router"
+    ? [{ ...trees[0], group: metaGroup as unknown as RaftGroup<AppliedResult> }]
+    : await openAll(trees, openGroup);
+  return { host, machine, metaGroup, shards, openGroup };
+}
+
+/** Returns the first membership of a shard's group, if this node is in it. Others learn theirs from the log. */
+function firstMembersOf({ founders }: ShardRecord, identity: NodeIdentity): Membership | undefined {
+  if (founders === undefined) return foundersOf(identity, { isMeta: false });
+  return [...founders.voters, ...founders.learners].includes(identity.nodeId)
+    ? founders
+    : undefined;
 }
 
 /**

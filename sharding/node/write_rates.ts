@@ -9,14 +9,18 @@ import type { ApplyCounts } from "../shard/apply.ts";
 /** Dependencies of {@linkcode WriteRates}. */
 export interface WriteRatesConfig {
   readonly clock: Clock;
-  /** Those of the shards, in order. */
-  readonly replicas: readonly { readonly counts: Readonly<ApplyCounts> }[];
+  /** Returns those of the shards. */
+  replicas(): readonly Counting[];
+}
+
+interface Counting {
+  readonly counts: Readonly<ApplyCounts>;
 }
 
 /** Writes until a moment, by shard. */
 interface Sample {
   readonly atMs: number;
-  readonly counts: readonly number[];
+  readonly counts: ReadonlyMap<Counting, number>;
 }
 
 const sampleMs = 5_000;
@@ -36,11 +40,11 @@ export class WriteRates {
     this.#timer = this.#arm();
   }
 
-  /** Writes per second, in the order of the shards. */
-  get perSecond(): readonly number[] {
-    const { atMs, counts } = this.#sample();
-    const spanMs = Math.max(spanMsMin, atMs - this.#before.atMs);
-    return counts.map((count, place) => (count - this.#before.counts[place]) * 1_000 / spanMs);
+  /** Returns the writes per second of a shard. */
+  perSecondOf(replica: Counting): number {
+    const { atMs, counts } = this.#before;
+    const spanMs = Math.max(spanMsMin, this.#config.clock.monotonicMs() - atMs);
+    return (writeCount(replica.counts) - (counts.get(replica) ?? 0)) * 1_000 / spanMs;
   }
 
   stop(): void {
@@ -57,7 +61,8 @@ export class WriteRates {
 
   #sample(): Sample {
     const { clock, replicas } = this.#config;
-    return { atMs: clock.monotonicMs(), counts: replicas.map(({ counts }) => writeCount(counts)) };
+    const counts = new Map(replicas().map((replica) => [replica, writeCount(replica.counts)]));
+    return { atMs: clock.monotonicMs(), counts };
   }
 }
 

@@ -112,6 +112,15 @@ export class ChangeFeed {
     this.#position = Math.max(this.#position, this.#config.replica.closedVersion);
   }
 
+  /** Notes that other shards have taken the place of some. @param position The watches were told up to it. */
+  resharded({ position, newestVersion }: { position: number; newestVersion: number }): void {
+    this.#position = position;
+    this.#newest = Math.max(this.#newest, newestVersion);
+    this.#drop();
+    this.#tell();
+    this.wake();
+  }
+
   /** Somebody watches, and a shard has applied more than the others have closed. */
   get #isNeeded(): boolean {
     return !this.#isStopped && this.#hub?.isWatched === true && this.#newest > this.#position;

@@ -38,6 +38,8 @@ interface Gathering {
   readonly version: Promise<number>;
 }
 
+const allKeys = {};
+
 /** The gates of several shards as one. */
 export class MergedGate {
   readonly #config: MergedGateConfig;
@@ -54,8 +56,8 @@ export class MergedGate {
    */
   version(options: GateOptions, key?: string): number | Promise<number> {
     const { map, gates, replica } = this.#config;
-    const { freshness, range } = options;
-    const only = key === undefined ? range && map.onlyShardOf(range) : map.shardOf(key);
+    const { freshness, range = allKeys } = options;
+    const only = key === undefined ? map.onlyShardOf(range) : map.shardOf(key);
     if (only !== undefined) return gates[only].version(options, key);
     const { closedVersion } = replica;
     // An idle shard closes versions late: the horizons of a busy one may have passed them.
@@ -74,7 +76,8 @@ export class MergedGate {
   async reach(version: number, options: { readonly deadlineMs: number }): Promise<void> {
     const { gates, replica, oracle } = this.#config;
     if (version <= replica.closedVersion) return;
-    await checkGiven(version, oracle, options.deadlineMs);
+    // A single shard may have versions of its own.
+    if (gates.length > 1) await checkGiven(version, oracle, options.deadlineMs);
     await Promise.all(gates.map((gate) => gate.reach(version, options)));
   }
 

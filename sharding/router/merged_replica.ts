@@ -2,11 +2,12 @@
  * The replicas of all shards on a node, seen as one.
  *
  * A version is closed once all shards have closed it, and readable as long as all of them keep it. A hold is one
- * on each shard that its range touches, and ends as a whole.
+ * on each shard that its range touches, and ends as a whole. It moves to the shards that take the place of others.
  *
  * @module
  */
 import type { Horizons, RetentionRule, SnapshotHolder as TreeHolder } from "../../storage/mod.ts";
+import { ShardError } from "../errors.ts";
 import type { HoldOptions, KeyRange, SnapshotHold, SnapshotHolder } from "../shard/database.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import type { ArchivePosition } from "../shard/horizon_drawing.ts";
@@ -17,15 +18,20 @@ import { MergedStore } from "./merged_store.ts";
 /** A hold on several shards. */
 interface SharedHold {
   /** By shard; sparse. */
-  readonly parts: (SnapshotHold | undefined)[];
+  parts: (SnapshotHold | undefined)[];
+  /** Takes the parts on the present shards. @throws {ShardError} */
+  take(before?: ReadonlyMap<ReplicaView, SnapshotHold | undefined>): void;
   end(): void;
 }
+
+/** More than there are shards: the last two digits of a hold's number name its shard. */
+const idStep = 100;
 
 /** Several replicas as one. */
 export class MergedReplica implements ReplicaView {
   readonly store: MergedStore;
-  readonly #map: ShardMap;
-  readonly #replicas: readonly ReplicaView[];
+  #map: ShardMap;
+  #replicas: readonly ReplicaView[];
   readonly #holds = new Map<number, SharedHold>();
   #lastId = 0;
 
@@ -34,6 +40,26 @@ export class MergedReplica implements ReplicaView {
     this.#map = map;
     this.#replicas = replicas;
     this.store = new MergedStore(map, replicas.map(({ store }) => store));
+  }
+
+  /** Shows other replicas from now on. A hold that they cannot grant ends. */
+  use(map: ShardMap, replicas: readonly ReplicaView[]): void {
+    const before = this.#replicas;
+    this.#map = map;
+    this.#replicas = replicas;
+    this.store.use(map, replicas.map(({ store }) => store));
+    const lost: SharedHold[] = [];
+    for (const hold of this.#holds.values()) {
+      const { parts } = hold;
+      try {
+        hold.take(new Map(before.map((replica, shard) => [replica, parts[shard]])));
+      } catch (error) {
+        if (!(error instanceof ShardError)) throw error;
+        lost.push(hold);
+      }
+      for (const part of parts) if (!hold.parts.includes(part)) part?.release();
+    }
+    for (const hold of lost) hold.end();
   }
 
   get closedVersion(): number {
@@ -102,11 +128,10 @@ export class MergedReplica implements ReplicaView {
   hold(holder: SnapshotHolder, options: HoldOptions = {}): SnapshotHold {
     const { version = this.closedVersion, range = {}, onEnded } = options;
     const id = this.#idOf(++this.#lastId, 0);
-    const parts: (SnapshotHold | undefined)[] = [];
     let isEnded = false;
     const release = () => {
       this.#holds.delete(id);
-      for (const part of parts) part?.release();
+      for (const part of shared.parts) part?.release();
     };
     const end = () => {
       if (isEnded || !this.#holds.has(id)) return;
@@ -114,15 +139,23 @@ export class MergedReplica implements ReplicaView {
       release();
       onEnded?.();
     };
-    try {
-      for (const shard of this.#shardsOf(range)) {
-        parts[shard] = this.#replicas[shard].hold(holder, { ...options, version, onEnded: end });
+    const take: SharedHold["take"] = (before) => {
+      shared.parts = [];
+      // After a split, the change records of a key may be in another shard.
+      for (const shard of this.#shardsOf(options.readsChanges === true ? {} : range)) {
+        const replica = this.#replicas[shard];
+        shared.parts[shard] = before?.get(replica) ??
+          replica.hold(holder, { ...options, version, onEnded: end });
       }
+    };
+    const shared: SharedHold = { parts: [], take, end };
+    try {
+      take();
     } catch (error) {
       release();
       throw error;
     }
-    this.#holds.set(id, { parts, end });
+    this.#holds.set(id, shared);
     return {
       id: String(id),
       version,
@@ -134,9 +167,8 @@ export class MergedReplica implements ReplicaView {
   }
 
   endHold(id: number): boolean {
-    const count = this.#replicas.length + 1;
-    const shard = id % count - 1;
-    if (shard >= 0) return this.#replicas[shard].endHold(Math.floor(id / count));
+    const shard = id % idStep - 1;
+    if (shard >= 0) return this.#replicas.at(shard)?.endHold(Math.floor(id / idStep)) === true;
     const hold = this.#holds.get(id);
     hold?.end();
     return hold !== undefined;
@@ -144,7 +176,7 @@ export class MergedReplica implements ReplicaView {
 
   /** Returns a number for a hold: that of a shard (from 1), or of all (0). */
   #idOf(id: number, shard: number): number {
-    return id * (this.#replicas.length + 1) + shard;
+    return id * idStep + shard;
   }
 
   #shardsOf(range: KeyRange): Iterable<number> {

@@ -21,11 +21,17 @@ import type {
 
 /** Several trees as one. */
 export class MergedStore implements ReadStore {
-  readonly #map: ShardMap;
-  readonly #stores: readonly ReadStore[];
+  #map: ShardMap;
+  #stores: readonly ReadStore[];
 
   /** @param stores The trees of the shards, in order. */
   constructor(map: ShardMap, stores: readonly ReadStore[]) {
+    this.#map = map;
+    this.#stores = stores;
+  }
+
+  /** Reads other trees from now on. Open cursors stay on theirs. */
+  use(map: ShardMap, stores: readonly ReadStore[]): void {
     this.#map = map;
     this.#stores = stores;
   }
@@ -48,11 +54,13 @@ export class MergedStore implements ReadStore {
   }
 
   #storeOf(treeKey: string): ReadStore {
+    if (this.#stores.length === 1) return this.#stores[0];
     invariant(treeKey[0] === userSpace, "Only keys of users belong to one of the shards");
     return this.#stores[this.#map.shardOf(userKeyOf(treeKey))];
   }
 
   #onlyStoreOf({ start, end }: StoreRange): ReadStore | undefined {
+    if (this.#stores.length === 1) return this.#stores[0];
     if (start[0] !== userSpace || end === undefined || end > userSpaceEnd) return undefined;
     const shard = this.#map.onlyShardOf({
       start: userKeyOf(start),

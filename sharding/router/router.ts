@@ -8,7 +8,8 @@
  * ranges, watches  ─▶ all trees, merged                                                  merged_store.ts
  * ```
  *
- * Every data node has a replica of every shard. A cluster with one shard has no router.
+ * Every data node has a replica of every shard. A split or a merge changes the shards behind the router in one step.
+ * The only shard of a cluster that was made with one draws its own versions, and tells the watches by itself.
  *
  * @module
  */
@@ -21,7 +22,6 @@ import type { Leader } from "../shard/leader.ts";
 import type { ShardMap } from "../shard/partition.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
-import { identitySizeBytes } from "../shard/request_memory.ts";
 import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";
 import type { WatchOptions } from "../shard/watch/queue.ts";
 import { ChangeFeed } from "./change_feed.ts";
@@ -45,42 +45,53 @@ export interface RouterConfig {
 
 /** An open shard, as the router uses it. */
 export interface RoutedShard extends TransactionShard {
+  readonly replica: Replica;
   readonly leader: Leader;
   readonly gate: ReadGate;
 }
-
-/** Identity of a request whose client has given none: only the router asks with it. */
-const noFingerprint = new Uint8Array(identitySizeBytes);
 
 /** All shards of a node as one. */
 export class Router {
   readonly replica: MergedReplica;
   readonly watches: WatchHub;
   readonly transactions: Transactions;
+  /** Chooses the versions of reads. */
+  readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach"> = {
+    version: (options, key) => this.#opened.gate.version(options, key),
+    versionNow: (key) => this.#opened.gate.versionNow(key),
+    reach: (version, options) => this.#opened.gate.reach(version, options),
+  };
+  /** Sends commands to their leaders. */
+  readonly leader: Pick<Leader, "run"> = {
+    run: (offer, options) => this.#opened.leader.run(offer, options),
+  };
   readonly #config: RouterConfig;
   readonly #feed: ChangeFeed;
+  #replicas: readonly Replica[];
   #open: { readonly gate: MergedGate; readonly leader: MergedLeader } | undefined;
 
   constructor(config: RouterConfig) {
     const { map, replicas, clock, watchOptions } = config;
-    const newestVersion = Math.max(...replicas.map(({ lastVersion }) => lastVersion));
     this.#config = config;
+    this.#replicas = replicas;
     this.replica = new MergedReplica(map, replicas);
     this.transactions = new Transactions(config);
     const { replica } = this;
-    const feed = new ChangeFeed({ replica, newestVersion, clock });
+    const feed = new ChangeFeed({ replica, newestVersion: newestOf(replicas), clock });
     this.#feed = feed;
+    const position = () => this.#position;
+    const isShared = () => this.#replicas[0].isShared;
     this.watches = new WatchHub({
       store: replica.store,
       replica: {
         get lastVersion() {
-          return feed.position;
+          return position();
         },
         get closedVersion() {
           return replica.closedVersion;
         },
         get quietVersion() {
-          return feed.quietVersion;
+          return isShared() ? feed.quietVersion : undefined;
         },
         get horizons() {
           return replica.horizons;
@@ -89,33 +100,29 @@ export class Router {
       },
       clock,
       options: watchOptions,
-      onLive: () => feed.wake(),
+      onLive: () => {
+        if (isShared()) feed.wake();
+      },
     });
   }
 
-  /** Chooses the versions of reads. */
-  get gate(): MergedGate {
-    return this.#opened.gate;
-  }
-
-  /** Sends commands to their leaders. */
-  get leader(): MergedLeader {
-    return this.#opened.leader;
-  }
-
-  /** Returns the watches as one shard tells them its entries. */
+  /** Returns the watches as one shard tells them its entries. They hear nothing of one that does not serve. */
   watchesOf(replica: Replica): Pick<WatchHub, "isWatched" | "applied" | "restored"> {
     const { watches } = this;
     const feed = this.#feed;
-    const shard = this.#config.replicas.indexOf(replica);
     return {
       get isWatched() {
-        return watches.isWatched;
+        return replica.isServing && watches.isWatched;
       },
-      applied: (entry: HubEntry) =>
-        feed.applied(entry, { shard, lastVersion: replica.lastVersion }),
+      applied: (entry: HubEntry) => {
+        if (!replica.isServing) return;
+        if (!replica.isShared) return watches.applied(entry);
+        const shard = this.#replicas.indexOf(replica);
+        feed.applied(entry, { shard, lastVersion: replica.lastVersion });
+      },
       restored: () => {
-        feed.restored(replica.lastVersion);
+        if (!replica.isServing) return;
+        if (replica.isShared) feed.restored(replica.lastVersion);
         watches.restored();
       },
     };
@@ -123,13 +130,32 @@ export class Router {
 
   /** Begins to route. @param shards In order. */
   start(shards: readonly RoutedShard[]): void {
-    const { map, oracle, clock } = this.#config;
+    this.#route(this.#config.map, shards);
+    this.#feed.start(this.watches, this.gate);
+  }
+
+  /** Routes to other shards from now on. They have all that those before had. */
+  use(map: ShardMap, shards: readonly RoutedShard[]): void {
+    const position = this.#position;
+    this.#replicas = shards.map(({ replica }) => replica);
+    this.#route(map, shards);
+    this.replica.use(map, this.#replicas);
+    this.#feed.resharded({ position, newestVersion: newestOf(this.#replicas) });
+  }
+
+  #route(map: ShardMap, shards: readonly RoutedShard[]): void {
+    const { oracle, clock } = this.#config;
     const gates = shards.map(({ gate }) => gate);
     const gate = new MergedGate({ map, gates, replica: this.replica, oracle, clock });
     const leader = new MergedLeader(map, shards.map((shard) => shard.leader));
     this.#open = { gate, leader };
-    this.transactions.start(shards);
-    this.#feed.start(this.watches, gate);
+    if (this.#replicas[0].isShared) this.transactions.use(map, shards);
+  }
+
+  /** The watches were told everything up to this version. */
+  get #position(): number {
+    const [first] = this.#replicas;
+    return first.isShared ? this.#feed.position : Math.min(first.lastVersion, first.versionLimit);
   }
 
   /** Stops. Resolves once nothing is running. */
@@ -141,12 +167,15 @@ export class Router {
 
   /** Returns an identity for a command whose keys are in several shards: it may have to be sent again. */
   identify(touched: Footprint): RequestIdentity | undefined {
-    if (!this.transactions.spans(touched)) return undefined;
-    return { id: this.#config.random.bytes(identitySizeBytes), fingerprint: noFingerprint };
+    return this.transactions.spans(touched) ? this.transactions.drawIdentity() : undefined;
   }
 
   get #opened(): { readonly gate: MergedGate; readonly leader: MergedLeader } {
     if (this.#open === undefined) throw new TypeError("A router is used once it is started");
     return this.#open;
   }
+}
+
+function newestOf(replicas: readonly Replica[]): number {
+  return Math.max(...replicas.map(({ lastVersion }) => lastVersion));
 }

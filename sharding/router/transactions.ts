@@ -27,7 +27,7 @@
  *
  *  1. An attempt commits once, in the log of its home, under the leader and in the term in which it began.
  *  2. Nothing follows before every shard that was asked to prepare has answered, or failed.
- *  3. The name of an attempt is never used twice.
+ *  3. The name of an attempt is never used twice. It begins with the id of its home's group.
  *  4. All or nothing rests on no lease and no clock.
  *
  * @module
@@ -61,7 +61,13 @@ import {
   rangeDeletionPart,
 } from "../shard/commands/part.ts";
 import type { RequestIdentity } from "../shard/database.ts";
-import { answerMsMax, isRetryable, isUncertain, toShardError } from "../shard/failures.ts";
+import {
+  answerMsMax,
+  isRetryable,
+  isUncertain,
+  resharding,
+  toShardError,
+} from "../shard/failures.ts";
 import { firstKey, type Footprint, noKeys, probe } from "../shard/footprint.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
 import type { AcrossShards, Leader, Offer } from "../shard/leader.ts";
@@ -73,7 +79,7 @@ import { commitOf, identitySizeBytes, requestTreeKey } from "../shard/request_me
 /** A shard, as transactions use it. */
 export interface TransactionShard {
   readonly leader: Pick<Leader, "runStep" | "decide">;
-  readonly replica: Pick<Replica, "locks" | "store" | "newestVersion">;
+  readonly replica: Pick<Replica, "locks" | "store" | "newestVersion" | "tenure">;
   readonly group: GroupView & {
     readonly term: number;
     confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void>;
@@ -84,7 +90,7 @@ export interface TransactionShard {
 /** Dependencies of {@linkcode Transactions}. */
 export interface TransactionsConfig {
   readonly map: ShardMap;
-  readonly calls: Pick<GroupCalls, "handle" | "atLeader">;
+  readonly calls: Pick<GroupCalls, "handle" | "atLeaderOnce" | "retry">;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -101,6 +107,8 @@ export interface TransactionCounts {
 
 /** A command, cut by shard. */
 interface Plan {
+  /** All shards when it was cut. Their places count here. */
+  readonly shards: readonly TransactionShard[];
   readonly home: number;
   readonly parts: ReadonlyMap<number, CommandPart>;
   readonly touched: Footprint;
@@ -136,11 +144,14 @@ const settleMsMax = 10_000;
 const pauseMsMax = 20;
 /** Time after which a lock is looked after. */
 const orphanMs = 200;
+/** Of a request whose client has given no identity: only nodes ask with it. */
+const noFingerprint = new Uint8Array(identitySizeBytes);
 const noTouch: Footprint = { reads: noKeys, writes: noKeys };
 
 /** Runs transactions over several shards, and looks after their locks. */
 export class Transactions implements AcrossShards {
   readonly #config: TransactionsConfig;
+  #map: ShardMap;
   #shards: readonly TransactionShard[] = [];
   /** Names of attempts that this node may commit. */
   readonly #running = new Set<string>();
@@ -156,23 +167,30 @@ export class Transactions implements AcrossShards {
 
   constructor(config: TransactionsConfig) {
     this.#config = config;
+    this.#map = config.map;
   }
 
   get counts(): TransactionCounts {
     return this.#counts;
   }
 
-  /** Begins to answer other nodes, and to look after locks. @param shards In their order. */
-  start(shards: readonly TransactionShard[]): void {
+  /** Answers other nodes for some shards from now on, and looks after their locks. @param shards In their order. */
+  use(map: ShardMap, shards: readonly TransactionShard[]): void {
+    this.#map = map;
     this.#shards = shards;
-    for (const { group } of shards) {
+    for (const shard of shards) {
       this.#config.calls.handle(
         outcomeKind,
-        group,
-        (question, options) => this.#outcomeOf(group.groupId, question, options.deadlineMs),
+        shard.group,
+        (question, options) => this.#outcomeOf(shard, question, options.deadlineMs),
       );
     }
-    this.#arm();
+    if (this.#timer === undefined) this.#arm();
+  }
+
+  /** Returns an identity for a command without one. Its decision is remembered under it. */
+  drawIdentity(): RequestIdentity {
+    return { id: this.#config.random.bytes(identitySizeBytes), fingerprint: noFingerprint };
   }
 
   /** Stops. Resolves once nothing is running. */
@@ -183,7 +201,8 @@ export class Transactions implements AcrossShards {
   }
 
   spans({ reads, writes, range }: Footprint): boolean {
-    const { map } = this.#config;
+    const map = this.#map;
+    if (map.count === 1) return false;
     if (range !== undefined) return map.onlyShardOf(range) === undefined;
     const keys = reads.length === 0 ? writes : writes.length === 0 ? reads : [...reads, ...writes];
     if (keys.length < 2) return false;
@@ -198,7 +217,7 @@ export class Transactions implements AcrossShards {
     const { clock, random } = this.#config;
     const plan = this.#plan(command);
     // An attempt that waits for nobody would only be in the way of others.
-    let isOrdered = this.#shards.some(({ replica }) => replica.locks.isBlocked(plan.touched));
+    let isOrdered = plan.shards.some(({ replica }) => replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;
     for (;; isOrdered = true) {
       const result = await this.#attempt(plan, { deadlineMs, isOrdered });
@@ -211,10 +230,10 @@ export class Transactions implements AcrossShards {
   }
 
   #plan(command: Uint8Array): Plan {
-    const { map } = this.#config;
+    const map = this.#map;
     const reader = new ByteReader(command);
-    const { request, writer } = decodeHead(reader);
-    invariant(request !== undefined, "A command over several shards has an identity");
+    // Its keys may have been in one shard when it came, before a split.
+    const { request = this.drawIdentity(), writer } = decodeHead(reader);
     const touched = footprint(decodeCommand(command, 0, command.length).command);
     const first = firstKey(touched);
     const keyCount = touched.reads.length + touched.writes.length;
@@ -225,7 +244,8 @@ export class Transactions implements AcrossShards {
     const parts = touched.range === undefined
       ? cutTransaction(reader, (key) => map.shardOf(key))
       : this.#rangeParts(reader.bytes(reader.remaining));
-    return { home: map.shardOf(first), parts, touched, request, firstKey: first, writer };
+    const shards = this.#shards;
+    return { shards, home: map.shardOf(first), parts, touched, request, firstKey: first, writer };
   }
 
   #rangeParts(body: Uint8Array): Map<number, CommandPart> {
@@ -242,12 +262,15 @@ export class Transactions implements AcrossShards {
     plan: Plan,
     { deadlineMs, isOrdered }: { readonly deadlineMs: number; readonly isOrdered: boolean },
   ): Promise<CommandResult | ShardError> {
-    const { group } = this.#shards[plan.home];
+    const { group, replica } = plan.shards[plan.home];
+    // The caller sends it again, and it is cut anew.
+    if (plan.shards !== this.#shards || replica.tenure.cededAt > 0) throw resharding();
     // A candidate would keep its term, while the leader before it says that this attempt never commits.
     if (!group.isLeader) {
       throw new ConsensusError("not_leader", "Cannot coordinate: another node may lead");
     }
     const bytes = this.#config.random.bytes(identitySizeBytes);
+    new DataView(bytes.buffer, bytes.byteOffset).setUint32(0, group.groupId);
     const name = latin1Decode(bytes, 0, bytes.length);
     const attempt = { name, requestId: plan.request.id, firstKey: plan.firstKey };
     const running = { plan, attempt, deadlineMs, term: group.term, asked: new Set<number>() };
@@ -259,7 +282,7 @@ export class Transactions implements AcrossShards {
     } catch (error) {
       if (isUncertain(error)) {
         // Its entry may still be applied: until then the attempt runs, and others settle it.
-        this.#inBackground(this.#forgetOnceDecided(plan.home, name));
+        this.#inBackground(this.#forgetOnceDecided(group, name));
         throw error;
       }
       this.#end(running, never);
@@ -324,7 +347,7 @@ export class Transactions implements AcrossShards {
     const command: StepCommand = { kind: "prepare", attempt, isPatient, part };
     const offer = offerOf(command, { ...plan, request: undefined }, { isImpatient: !isPatient });
     try {
-      return await this.#shards[shard].leader.runStep(offer, { deadlineMs });
+      return await plan.shards[shard].leader.runStep(offer, { deadlineMs });
     } catch (error) {
       // Prepared or not, it will not be committed.
       if (!isUncertain(error)) throw error;
@@ -341,7 +364,7 @@ export class Transactions implements AcrossShards {
       readonly validUntil: number;
     },
   ): Promise<AppliedResult> {
-    const { leader, replica } = this.#shards[plan.home];
+    const { leader, replica } = plan.shards[plan.home];
     const part = plan.parts.get(plan.home);
     invariant(part !== undefined, "The home shard has a part");
     const { places, bytes } = part;
@@ -364,20 +387,20 @@ export class Transactions implements AcrossShards {
     for (const shard of asked) {
       // What home held went with the decision.
       if (shard === plan.home && version !== never) continue;
-      this.#inBackground(this.#settle(shard, name, version));
+      this.#inBackground(this.#settle(plan.shards[shard], name, version));
     }
   }
 
   /** Settles an attempt in a shard. If that fails, its leader asks for the outcome. */
-  async #settle(shard: number, name: string, version: number): Promise<void> {
+  async #settle({ leader }: TransactionShard, name: string, version: number): Promise<void> {
     const command: StepCommand = { kind: "settle", name, version };
     const offer = offerOf(command, {}, { isRemembered: true });
     const deadlineMs = this.#config.clock.monotonicMs() + settleMsMax;
-    await this.#shards[shard].leader.runStep(offer, { deadlineMs });
+    await leader.runStep(offer, { deadlineMs });
   }
 
-  async #forgetOnceDecided(home: number, name: string): Promise<void> {
-    await this.#shards[home].group.whenCaughtUp({ deadlineMs: Infinity });
+  async #forgetOnceDecided(home: TransactionShard["group"], name: string): Promise<void> {
+    await home.whenCaughtUp({ deadlineMs: Infinity });
     this.#running.delete(name);
   }
 
@@ -391,13 +414,10 @@ export class Transactions implements AcrossShards {
 
   /** Answers what became of an attempt whose home this node leads. */
   async #outcomeOf(
-    groupId: number,
+    { group, replica }: TransactionShard,
     { name, requestId, firstKey }: OutcomeQuestion,
     deadlineMs: number,
   ): Promise<number> {
-    const shard = this.#shards.find(({ group }) => group.groupId === groupId);
-    invariant(shard !== undefined, () => `Group ${groupId} has a shard`);
-    const { group, replica } = shard;
     const { term } = group;
     // After a suspension that nobody has noticed, a lease lets it deny what a later leader runs.
     await group.confirmByQuorum({ deadlineMs });
@@ -405,6 +425,9 @@ export class Transactions implements AcrossShards {
     if (!group.isLeader || group.term !== term) {
       throw new ConsensusError("not_leader", "Cannot tell the outcome: another node may lead");
     }
+    // Its targets, which have larger ids, may run the attempt. A merge waits for the outcomes of all others.
+    const homeId = parseInt(name.slice(0, 8), 16);
+    if (replica.tenure.cededAt > 0 && homeId > group.groupId) throw resharding();
     const attempt = textOf(name);
     if (this.#running.has(attempt)) return runs;
     const key = String.fromCharCode(...firstKey);
@@ -426,10 +449,11 @@ export class Transactions implements AcrossShards {
     const { clock } = this.#config;
     const nowMs = clock.monotonicMs();
     const held = new Set<string>();
-    for (const [shard, { group, replica: { locks } }] of this.#shards.entries()) {
+    for (const shard of this.#shards) {
+      const { group, replica: { locks } } = shard;
       if (!group.isLeader || locks.size === 0) continue;
       for (const { name, firstKey, requestId } of locks.attempts) {
-        const id = `${shard} ${name}`;
+        const id = `${group.groupId} ${name}`;
         held.add(id);
         const sinceMs = this.#seenAtMs.get(id) ?? nowMs;
         this.#seenAtMs.set(id, sinceMs);
@@ -443,17 +467,22 @@ export class Transactions implements AcrossShards {
     for (const id of this.#seenAtMs.keys()) if (!held.has(id)) this.#seenAtMs.delete(id);
   }
 
-  async #settleOrphan(shard: number, { name, firstKey, requestId }: Attempt): Promise<void> {
-    const { calls, clock, map } = this.#config;
-    const { group } = this.#shards[map.shardOf(firstKey)];
+  async #settleOrphan(
+    shard: TransactionShard,
+    { name, firstKey, requestId }: Attempt,
+  ): Promise<void> {
+    const { calls, clock } = this.#config;
     const question: OutcomeQuestion = {
       name: hexOf(name),
       requestId: requestId.toHex(),
       firstKey: [...firstKey].map((character) => character.charCodeAt(0)),
     };
-    const deadlineMs = clock.monotonicMs() + settleMsMax;
-    const call = { kind: outcomeKind, group, question };
-    const outcome = await calls.atLeader(call, { deadlineMs, effect: "read" });
+    const options = { deadlineMs: clock.monotonicMs() + settleMsMax, effect: "read" } as const;
+    const outcome = await calls.retry(() => {
+      // Home may be split or merged meanwhile.
+      const { group } = this.#shards[this.#map.shardOf(firstKey)];
+      return calls.atLeaderOnce({ kind: outcomeKind, group, question }, options);
+    }, options);
     if (outcome === runs) return;
     await this.#settle(shard, name, outcome);
     this.#counts.orphanCount++;

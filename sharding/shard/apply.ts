@@ -8,7 +8,7 @@
  *
  *  1. Same state and same entry give the same effects and the same results, everywhere, always.
  *  2. A command that does not answer `committed` has changed no user key. One that meets a lock of a
- *     transaction over several shards answers `blocked`, and leaves no trace.
+ *     transaction over several shards, or a shard that has ceded, answers `blocked`, and leaves no trace.
  *  3. Versions of the effects of command i are base + i: strictly rising over the log.
  *
  * @module
@@ -33,8 +33,12 @@ import { firstKey, hasKeys } from "./footprint.ts";
 import { Locks } from "./locks.ts";
 import type { ReplicaStore } from "./replica_store.ts";
 import { type RequestIdentity, RequestMemory, requestTreeKey } from "./request_memory.ts";
+import { firstTenure, type Tenure } from "./tenure.ts";
 
 const lengthSizeBytes = 4;
+
+/** Kinds of commands that a shard applies after it has ceded: they change no key and no rule. */
+const kindsOfCeded: ReadonlySet<CommandName> = new Set(["advance", "settle", "reshard"]);
 
 /** Commands applied since the start, by kind, and what became of them. */
 export interface ApplyCounts extends Record<CommandName, number> {
@@ -56,6 +60,8 @@ export interface AppliedEntry {
   readonly abandoned: AbandonedSpan | undefined;
   /** The place in the archive that the cluster follows, from now on. */
   readonly following: Following | undefined;
+  /** That of the replica from now on. */
+  readonly tenure: Tenure;
   /** Earliest expiry among the values that were written; `Infinity` if none expires. */
   readonly earliestDue: number;
 }
@@ -95,6 +101,7 @@ export class Applier {
    * @param options.horizons Those of the replica.
    * @param options.abandoned That of the replica.
    * @param options.following That of the replica.
+   * @param options.tenure That of the replica.
    * @param options.changes Receives the changes of the entry, if a watch wants them.
    * @throws {MalformedBytesError} if it is no entry: the log's checksums have ruled that out.
    * @throws {StorageError} What reading the tree throws. The caller takes back the writes of the entry.
@@ -106,15 +113,17 @@ export class Applier {
       readonly horizons: Horizons;
       readonly abandoned?: AbandonedSpan;
       readonly following?: Following;
+      readonly tenure?: Tenure;
       readonly changes?: AppliedChange[];
     },
   ): AppliedEntry {
-    const { base, horizons, abandoned, following, changes } = options;
+    const { base, horizons, abandoned, following, tenure = firstTenure, changes } = options;
     const commit = this.#commit;
     this.locks.check(this.#store);
     commit.horizons = horizons;
     commit.abandoned = abandoned;
     commit.following = following;
+    commit.tenure = tenure;
     commit.earliestDue = Infinity;
     commit.observed = changes;
     this.#counted.length = 0;
@@ -134,6 +143,7 @@ export class Applier {
       horizons: commit.horizons,
       abandoned: commit.abandoned,
       following: commit.following,
+      tenure: commit.tenure,
       earliestDue: commit.earliestDue,
     };
   }
@@ -162,6 +172,7 @@ export class Applier {
     commit.writer = writer;
     commit.request = request;
     this.#counted.push(command.kind);
+    if (commit.tenure.cededAt > 0 && !kindsOfCeded.has(command.kind)) return { outcome: "blocked" };
     if (isFollowing(commit.following) && hasKeys(footprint(command))) return refusalOf(command);
     if (request === undefined) return this.#evaluate(command);
     const treeKey = requestTreeKey(firstKey(footprint(command)), request);

@@ -27,6 +27,7 @@ import { deletion, rangeDeletion } from "./commands/delete.ts";
 import { importing } from "./commands/import.ts";
 import type { CommandContext, CommandKind } from "./commands/kind.ts";
 import { put } from "./commands/put.ts";
+import { type Reshard, reshard } from "./commands/reshard.ts";
 import { retention } from "./commands/retention.ts";
 import { revert } from "./commands/revert.ts";
 import { transaction } from "./commands/transaction.ts";
@@ -53,6 +54,7 @@ const kinds = {
   decide,
   settle,
   import: importing,
+  reshard,
 };
 
 type Asked<Kinds> = { [Name in keyof Kinds]: AskedOf<Kinds[Name]> }[keyof Kinds];
@@ -138,7 +140,7 @@ export function applyCommand(command: DecodedCommand["command"], commit: Commit)
 /** Appends the bytes of a command. Everything is copied. */
 export function encodeCommand(
   out: ByteWriter,
-  command: Command | UpkeepCommand | StepCommand | ImportCommand,
+  command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard,
   context: CommandContext,
 ): void {
   const kind = kindOf(command);

@@ -21,6 +21,7 @@ import { expiryTreeKey } from "./expiry_index.ts";
 import { stampedKey, stampOf, treeKeyOf, userKeyOf } from "./key_codec.ts";
 import type { ReplicaStore, StoreValue } from "./replica_store.ts";
 import type { RequestIdentity } from "./request_memory.ts";
+import { firstTenure, type Tenure } from "./tenure.ts";
 import { encodeTombstone, TombstoneCause, valueExpiry, withLaterExpiry } from "./value.ts";
 
 const noBytes = new Uint8Array(0);
@@ -49,6 +50,8 @@ export class Commit {
   abandoned: AbandonedSpan | undefined;
   /** The place in the archive that the cluster follows, or may begin to follow. */
   following: Following | undefined;
+  /** That of the replica, as commands change it. */
+  tenure: Tenure = firstTenure;
   /** Earliest expiry that was written; `Infinity` if none was. */
   earliestDue = Infinity;
   /** Receives every change, if set. */

@@ -212,7 +212,7 @@ export interface HoldOptions {
 
 /** Owner of a snapshot, as an operator sees it. */
 export interface SnapshotHolder {
-  readonly kind: "cursor" | "stream" | "read" | "export" | "backup" | "watch";
+  readonly kind: "cursor" | "stream" | "read" | "export" | "backup" | "watch" | "copy";
   /** Name of a token, or an address. */
   readonly owner: string;
 }

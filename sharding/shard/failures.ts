@@ -151,3 +151,8 @@ export function noLeader(cause?: unknown): ShardError {
   const message = "Cannot answer: no leader was found before the deadline";
   return new ShardError("no_leader", message, { cause });
 }
+
+/** Returns the failure of an attempt on a shard whose keys are about to be in others. The next one may find them. */
+export function resharding(): ConsensusError {
+  return new ConsensusError("not_leader", "Cannot answer: the shard is being split or merged");
+}

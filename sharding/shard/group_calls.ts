@@ -121,6 +121,11 @@ export class GroupCalls {
     handlers.set(group.groupId, { group, handler: handler as Registered["handler"] });
   }
 
+  /** Forgets the handlers of a group that has left this node. */
+  forget(groupId: number): void {
+    for (const handlers of this.#handlers.values()) handlers.delete(groupId);
+  }
+
   /**
    * Calls the leader of a group until it answers or the deadline passes.
    *

@@ -19,6 +19,8 @@
  *     remembers its request (`retry.ts`).
  *  2. Among several shards, a version is closed only after all that was on its way when the question came
  *     is decided, by a leader that still leads in the same term.
+ *  3. A shard that has ceded answers for nothing after that. Callers try again, until it has reclaimed its keys
+ *     or other shards have taken its place on their node.
  *
  * @module
  */
@@ -32,7 +34,7 @@ import {
   decodeResult,
   encodeResult,
 } from "./command_result.ts";
-import { answerMsMax, checkDeadline, isUncertain, repairing } from "./failures.ts";
+import { answerMsMax, checkDeadline, isUncertain, repairing, resharding } from "./failures.ts";
 import { type Footprint, hasKeys, probe } from "./footprint.ts";
 import type { CallKind, GroupCalls, GroupView, LeaderCallOptions } from "./group_calls.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
@@ -112,6 +114,8 @@ export interface LeaderConfig {
   readonly clock: Clock;
   /** Set if there are other shards, and one source of versions for all. */
   readonly across?: AcrossShards;
+  /** Returns the way to the shards that have taken the place of this one; undefined if none has. */
+  successor?(): Pick<Leader, "run"> | undefined;
   /** Is told what reading failed with. @returns Whether other members can mend it. */
   met(error: unknown): boolean;
 }
@@ -229,6 +233,12 @@ export class Leader {
     const effect = offer.isRemembered ? "idempotent" : "once";
     let attemptCount = 0;
     return calls.retry(() => {
+      const successor = this.#config.successor?.();
+      if (successor !== undefined) {
+        return offer.isStep === true
+          ? Promise.resolve(blocked)
+          : successor.run(offer, { deadlineMs });
+      }
       const isFirst = attemptCount++ === 0;
       const isBehind = offer.before !== undefined &&
         // Among several shards, the one before may have to wait for a lock.
@@ -256,6 +266,7 @@ export class Leader {
   /** Returns whether this node, if it leads, can answer a reader of a key without waiting for writes. */
   isClear(key: string | undefined): boolean {
     const { across, replica } = this.#config;
+    if (this.#hasCeded) return false;
     if (across === undefined) return true;
     return key !== undefined && replica.isCurrent && !this.#isWritten(key) &&
       !replica.locks.isWritten(key);
@@ -273,6 +284,7 @@ export class Leader {
     options: { readonly deadlineMs: number },
   ): Promise<void> {
     const { across, replica, group } = this.#config;
+    this.#checkKept();
     if (across === undefined) return;
     const { term } = group;
     await this.#catchUp(keys, options);
@@ -281,6 +293,16 @@ export class Leader {
       keys?.some((key) => replica.locks.isWritten(key)) ?? replica.closedVersion < newestVersion;
     while (isLocked()) await this.#whenUnlocked(options.deadlineMs);
     this.#checkTerm(term);
+    this.#checkKept();
+  }
+
+  get #hasCeded(): boolean {
+    return this.#config.replica.tenure.cededAt > 0;
+  }
+
+  /** Checks that the shard has not ceded: others may have newer values. @throws {ConsensusError} `not_leader`. */
+  #checkKept(): void {
+    if (this.#hasCeded) throw resharding();
   }
 
   /** Waits until all that is on its way to some keys, or to any, is decided. */
@@ -390,7 +412,8 @@ export class Leader {
       throw met(error) ? repairing(error) : error;
     }
     const encode = (out: ByteWriter) => out.bytes(bytes);
-    const isStep = command.kind === "prepare" || command.kind === "settle";
+    const isStep = command.kind === "prepare" || command.kind === "settle" ||
+      command.kind === "reshard";
     const isImpatient = command.kind === "prepare" && !command.isPatient;
     const offer = { encode, touched, freesRoom: freesRoom(command, touched), isStep, isImpatient };
     return await this.#propose(offer, deadlineMs);
@@ -403,7 +426,11 @@ export class Leader {
       const message = "Cannot write: the cluster follows an archive";
       return Promise.reject(new ShardError("standby", message));
     }
-    if (across === undefined) return this.#offer(offer, deadlineMs);
+    // Only the map of a shard that serves here tells if a command spans others.
+    if (offer.isStep !== true && (this.#hasCeded || !replica.isServing)) {
+      return Promise.reject(resharding());
+    }
+    if (across === undefined) return this.#offer(offer, deadlineMs).then(unlessBlocked);
     if (offer.isStep === true || !across.spans(offer.touched)) {
       return this.#offerUnlocked(offer, deadlineMs);
     }
@@ -431,6 +458,8 @@ export class Leader {
         if (isStep !== true) place = this.#leave(place);
         const result = await offered;
         if (result.outcome !== "blocked" || isImpatient === true) return result;
+        // A transaction must not wait here: the locks that it has elsewhere keep other shards from ceding.
+        if (this.#hasCeded) return isStep === true ? result : unlessBlocked(result);
         // Perhaps there is no room for more locks.
         if (!locks.isBlocked(touched)) await this.#whenUnlocked(deadlineMs, blockedPauseMs);
       }
@@ -540,7 +569,7 @@ export class Leader {
         `Cannot read at version ${version}: the shard follows an archive, and is at ${mark}`,
       );
     }
-    if (across !== undefined && version === 0) {
+    if (version === 0) {
       await this.clear(keys, { deadlineMs });
     } else if (across !== undefined && version > replica.closedVersion) {
       const { term } = group;
@@ -548,9 +577,12 @@ export class Leader {
       this.#checkTerm(term);
       if (version > replica.newestVersion) replica.promise(version);
       // Transactions that may commit at or below it have to be settled first.
-      while (version > replica.closedVersion) await this.#whenUnlocked(deadlineMs);
+      while (version > replica.closedVersion && !this.#hasCeded) {
+        await this.#whenUnlocked(deadlineMs);
+      }
     }
     while (version > replica.closedVersion) {
+      this.#checkKept();
       if (version > replica.versionNow) {
         throw new ShardError(
           "version_to_come",
@@ -562,4 +594,10 @@ export class Leader {
     }
     return { mark: replica.closedVersion, index: replica.appliedIndex };
   }
+}
+
+/** Returns the result of a command that no lock can have blocked. @throws {ConsensusError} if `cede` came first. */
+function unlessBlocked(result: AppliedResult): AppliedResult {
+  if (result.outcome === "blocked") throw resharding();
+  return result;
 }

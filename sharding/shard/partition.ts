@@ -1,6 +1,6 @@
 /**
- * Divides keys among shards: a part of the key, the **partition key**, is hashed, and each shard has an equal
- * range of the 2^32 hashes, in order.
+ * Divides keys among shards: a part of the key, the **partition key**, is hashed, and each shard has a
+ * range of the 2^32 hashes, in order. Those of a new cluster are equal.
  *
  * | rule       | partition key                                                                    |
  * | ---------- | -------------------------------------------------------------------------------- |
@@ -32,7 +32,14 @@ export interface HashRange {
   readonly end: number;
 }
 
-const hashCount = 2 ** 32;
+/** A shard in a map: the number by which operators know it, and its first hash. */
+export interface MappedShard {
+  readonly id: number;
+  readonly start: number;
+}
+
+/** Number of all hashes. */
+export const hashCount = 2 ** 32;
 
 /** Returns the hash of a text, one character a byte. */
 export function hashOf(text: string): number {
@@ -55,6 +62,11 @@ export function hashOf(text: string): number {
 function scrambled(word: number): number {
   const mixed = Math.imul(word, 0xcc9e2d51);
   return Math.imul(mixed << 15 | mixed >>> 17, 0x1b873593);
+}
+
+/** Returns the hash that decides about the shard of a key. */
+export function hashOfKey(key: string, rule: PartitionRule): number {
+  return hashOf(partitionKeyOf(key, rule));
 }
 
 /** Returns the partition key of a key. */
@@ -97,16 +109,28 @@ function segmentsEnd(text: string, count: number): number | undefined {
 export class ShardMap {
   readonly count: number;
   readonly rule: PartitionRule;
+  readonly #shards: readonly MappedShard[];
 
-  constructor(count: number, rule: PartitionRule) {
+  /** @param shards In the order of their hashes, or a number of equal ones. */
+  constructor(shards: number | readonly MappedShard[], rule: PartitionRule) {
+    const count = typeof shards === "number" ? shards : shards.length;
     invariant(Number.isSafeInteger(count) && count >= 1, () => `There are 1 or more: ${count}`);
+    this.#shards = typeof shards !== "number" ? shards : Array.from(
+      { length: count },
+      (_, place) => ({ id: place + 1, start: Math.ceil(place * hashCount / count) }),
+    );
     this.count = count;
     this.rule = rule;
   }
 
   /** Returns the shard of a key. */
   shardOf(key: string): number {
-    return this.count === 1 ? 0 : this.#shardOfHash(hashOf(partitionKeyOf(key, this.rule)));
+    return this.count === 1 ? 0 : this.#shardOfHash(hashOfKey(key, this.rule));
+  }
+
+  /** Returns the number by which operators know a shard. */
+  idOf(shard: number): number {
+    return this.#shards[shard].id;
   }
 
   /** Returns the only shard that can have keys of a range; undefined if there may be several. */
@@ -133,12 +157,20 @@ export class ShardMap {
 
   /** Returns the hashes of a shard. */
   hashesOf(shard: number): HashRange {
-    const startOf = (place: number) => Math.ceil(place * hashCount / this.count);
-    return { start: startOf(shard), end: startOf(shard + 1) };
+    return {
+      start: this.#shards[shard].start,
+      end: this.#shards.at(shard + 1)?.start ?? hashCount,
+    };
   }
 
   #shardOfHash(hash: number): number {
-    return Math.floor(hash * this.count / hashCount);
+    let [low, high] = [0, this.count - 1];
+    while (low < high) {
+      const middle = (low + high + 1) >>> 1;
+      if (this.#shards[middle].start <= hash) low = middle;
+      else high = middle - 1;
+    }
+    return low;
   }
 
   /** Returns the partition key that all keys with a prefix share; undefined if they may have others. */

@@ -58,7 +58,7 @@ export interface GateGroup {
 /** Dependencies of a {@linkcode ReadGate}. */
 export interface ReadGateConfig {
   readonly replica:
-    & Pick<Replica, "closedVersion" | "newestVersion" | "appliedIndex" | "marked">
+    & Pick<Replica, "closedVersion" | "newestVersion" | "appliedIndex" | "marked" | "versionLimit">
     & { readonly locks: Pick<Locks, "isWritten" | "writtenAbove"> };
   readonly group: GateGroup;
   readonly leader: Pick<Leader, "readIndex" | "isClear" | "clear">;
@@ -66,6 +66,8 @@ export interface ReadGateConfig {
   readonly clock: Clock;
   /** The source of versions if there are other shards. */
   readonly oracle?: VersionGiver;
+  /** Returns the gate of the shards that have taken the place of this one; undefined if none has. */
+  successor?(): Pick<ReadGate, "version" | "reach"> | undefined;
 }
 
 /** Options of a read. */
@@ -153,12 +155,16 @@ export class ReadGate {
 
   /** Resolves once `version` is closed here. The leader extends its log beyond it. @throws {ShardError} */
   async reach(version: number, { deadlineMs }: { readonly deadlineMs: number }): Promise<void> {
-    const { replica, calls, oracle } = this.#config;
+    const { replica, calls, oracle, successor } = this.#config;
     if (version > replica.closedVersion && oracle !== undefined) {
       await checkGiven(version, oracle, deadlineMs);
     }
     while (version > replica.closedVersion) {
-      await calls.retry(() => this.#ask({ version }, deadlineMs), { deadlineMs, effect: "read" });
+      const attempt = () =>
+        successor?.()?.reach(version, { deadlineMs }) ?? this.#ask({ version }, deadlineMs);
+      await calls.retry(attempt, { deadlineMs, effect: "read" });
+      const next = successor?.();
+      if (next !== undefined) return await next.reach(version, { deadlineMs });
     }
   }
 
@@ -192,6 +198,7 @@ export class ReadGate {
     if (kind === "linearizable") return false;
     if (kind === "eventual") return true;
     const { oracle, replica } = this.#config;
+    if (replica.versionLimit < Infinity) return false;
     // What another shard has committed may have to be settled here yet.
     if (oracle !== undefined && (key === undefined || replica.locks.isWritten(key))) return false;
     const nowMs = this.#config.clock.monotonicMs();
@@ -206,15 +213,17 @@ export class ReadGate {
   }
 
   async #confirmed(
-    { deadlineMs, freshness = linearizable }: GateOptions,
+    options: GateOptions,
     key: string | undefined,
   ): Promise<number> {
-    const { group, calls } = this.#config;
+    const { deadlineMs, freshness = linearizable } = options;
+    const { group, calls, successor } = this.#config;
     const { sessionVersion = 0 } = freshness;
-    await calls.retry(
-      () => group.isLeader ? this.#confirmHere(deadlineMs, key) : this.#shared(deadlineMs, key),
-      { deadlineMs, effect: "read" },
-    );
+    const confirm = () => {
+      if (successor?.() !== undefined) return Promise.resolve();
+      return group.isLeader ? this.#confirmHere(deadlineMs, key) : this.#shared(deadlineMs, key);
+    };
+    await calls.retry(confirm, { deadlineMs, effect: "read" });
     const { replica } = this.#config;
     // A transaction that holds the key by now has not committed before the read came. But it may have by now,
     // below the newest version: a watch from there would miss it.
@@ -223,7 +232,7 @@ export class ReadGate {
         ? replica.closedVersion
         : Math.min(replica.newestVersion, replica.locks.writtenAbove(key));
     if (versionNow() < sessionVersion) await this.reach(sessionVersion, { deadlineMs });
-    return versionNow();
+    return successor?.()?.version(options, key) ?? versionNow();
   }
 
   async #confirmHere(deadlineMs: number, key: string | undefined): Promise<void> {

@@ -74,6 +74,14 @@ import type { ReplicaView } from "./replica_view.ts";
 import { ReplicaVersions, type ReplicaVersionSource } from "./replica_versions.ts";
 import { requestHorizon } from "./request_memory.ts";
 import { type RuleHorizon, withoutSpentRules } from "./retention_rules.ts";
+import {
+  decodeTenure,
+  emptyTenure,
+  encodeTenure,
+  firstTenure,
+  type Tenure,
+  versionLimitOf,
+} from "./tenure.ts";
 
 /** The part of the tree that a replica uses. */
 export type ReplicaEngine =
@@ -120,6 +128,10 @@ export interface ReplicaConfig {
   readonly retentionMs: number;
   /** The archives of the cluster, if there may be any. */
   readonly archived?: ArchivedLog;
+  /** Set if a split or a merge makes this shard. */
+  readonly isTarget?: boolean;
+  /** Returns the oldest version that is held in the shards that serve on this node; undefined if none is. */
+  heldInServing?(): number | undefined;
 }
 
 const noChanges: readonly AppliedChange[] = [];
@@ -134,25 +146,37 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   readonly #archived: ArchivedLog;
   /** Set if other shards have versions of the same source. */
   readonly isShared: boolean;
+  /**
+   * False while requests on this node go to other shards. Their holds will move here, so they count already.
+   */
+  isServing = true;
+  /** The tenure of a tree that names none. */
+  readonly #firstTenure: Tenure;
+  #tenure: Tenure;
+  readonly #heldInServing: ReplicaConfig["heldInServing"];
   #abandoned: AbandonedSpan | undefined;
   #following: Following | undefined;
   #observer: ReplicaObserver | undefined;
 
   constructor(config: ReplicaConfig) {
     const { engine, versions: source, archived = nothingArchived } = config;
-    const { windowEnd, abandoned, following } = decodeMachineState(engine.applied.machine);
+    const { windowEnd, abandoned, following, tenure } = decodeMachineState(engine.applied.machine);
+    this.#firstTenure = config.isTarget === true ? emptyTenure : firstTenure;
+    this.#tenure = tenure ?? this.#firstTenure;
     this.#engine = engine;
+    this.#heldInServing = config.heldInServing;
     this.#abandoned = abandoned;
     this.#following = following;
     this.#archived = archived;
     this.#applier = new Applier(engine);
-    const oldestLocked = () => this.locks.oldestVersion;
+    const oldestLocked = () => Math.min(this.locks.oldestVersion, this.versionLimit + 1);
     this.isShared = source.isShared === true;
     this.#reloadLocks();
     this.#versions = new ReplicaVersions({ engine, source, windowEnd, oldestLocked });
     this.#drawing = new HorizonDrawing({
       engine,
-      oldestLocked: () => Math.min(oldestLocked(), this.#oldestImported),
+      oldestLocked: () =>
+        Math.min(oldestLocked(), this.#oldestImported, this.#comingHold ?? Infinity),
       versions: source,
       retentionMicros: Math.floor(config.retentionMs * 1_000),
       archived,
@@ -186,7 +210,17 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 
   /** No entry will be applied at or below this version: single keys that nobody has locked are read at it. */
   get newestVersion(): number {
-    return this.#versions.newest;
+    return Math.min(this.#versions.newest, this.versionLimit);
+  }
+
+  /** The place of the shard in its life. */
+  get tenure(): Tenure {
+    return this.#tenure;
+  }
+
+  /** The largest version of which this shard can tell: what comes later may be in others. */
+  get versionLimit(): number {
+    return versionLimitOf(this.#tenure);
   }
 
   /** The versions that a restore has given up, if there was one. */
@@ -299,7 +333,8 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 
   /** Returns the closed version on a leader, and the oldest held version on a follower. */
   note(): number {
-    return this.isLeading ? this.closedVersion : this.#engine.holders().at(0)?.version ?? 0;
+    if (this.isLeading) return this.closedVersion;
+    return this.#comingHold ?? this.#engine.holders().at(0)?.version ?? 0;
   }
 
   noted(note: number, index?: number): void {
@@ -358,11 +393,12 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     invariant(entry.index === before.index + 1, () => `${entry.index} follows ${before.index}`);
     const header = readEntryHeader(entry.payload);
     this.#versions.check(header.base);
-    // An import may have raised it after this entry was sealed.
+    // An import, or the last piece of a copy, may have raised it after this entry was sealed.
     const importedVersion = this.#following?.target ?? this.#abandoned?.after ?? -1;
     invariant(
       header.watermark >= before.horizons.userVersion ||
-        before.horizons.userVersion <= importedVersion,
+        before.horizons.userVersion <= importedVersion ||
+        (header.watermark === 0 && this.#tenure.pieceCount > 0),
       () => `The watermark falls from ${before.horizons.userVersion} to ${header.watermark}`,
     );
     const changes: AppliedChange[] | undefined = this.#observer?.wantsChanges ? [] : undefined;
@@ -371,10 +407,12 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       horizons: before.horizons,
       abandoned: this.#abandoned,
       following: this.#following,
+      tenure: this.#tenure,
       changes,
     });
     this.#versions.applied(header.windowEnd);
-    const { abandoned, following } = applied;
+    const { abandoned, following, tenure } = applied;
+    this.#tenure = tenure;
     const hasBegun = !this.isFollowing && isFollowing(following);
     this.#abandoned = abandoned;
     this.#following = following;
@@ -383,7 +421,12 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       term: entry.term,
       lastVersion: applied.lastVersion,
       horizons: horizonsAfter(applied, header),
-      machine: encodeMachineState({ windowEnd: this.#versions.windowEnd, abandoned, following }),
+      machine: encodeMachineState({
+        windowEnd: this.#versions.windowEnd,
+        abandoned,
+        following,
+        tenure: tenure === this.#firstTenure ? undefined : tenure,
+      }),
     };
     this.#engine.commit(state);
     if (state.horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);
@@ -491,6 +534,11 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return (this.#following?.whole ?? Infinity) + 1;
   }
 
+  /** The oldest version of the holds that will move here. */
+  get #comingHold(): number | undefined {
+    return this.isServing ? undefined : this.#heldInServing?.();
+  }
+
   /** Reads the locks from the tree. Without other shards there are none. */
   #reloadLocks(): void {
     if (this.isShared) this.locks.reload(this.#engine);
@@ -498,7 +546,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 
   #restored(indexBefore: number): void {
     this.#reloadLocks();
-    const { windowEnd, abandoned, following } = decodeMachineState(this.#engine.applied.machine);
+    const { windowEnd, abandoned, following, tenure } = decodeMachineState(
+      this.#engine.applied.machine,
+    );
+    this.#tenure = tenure ?? this.#firstTenure;
     this.#abandoned = abandoned;
     this.#following = following;
     this.#versions.restored(windowEnd, indexBefore);
@@ -549,6 +600,8 @@ export interface MachineState {
   readonly abandoned: AbandonedSpan | undefined;
   /** The place in the archive that the cluster follows, or may begin to follow; undefined if it cannot. */
   readonly following?: Following;
+  /** Undefined if no split or merge has touched the shard. */
+  readonly tenure?: Tenure;
 }
 
 // On disk: never renumber.
@@ -557,17 +610,18 @@ const stateFormat = 3;
 const stateFormatWithFields = 4;
 const fieldAbandoned = 1;
 const fieldFollowing = 2;
-const fieldsKnown = fieldAbandoned | fieldFollowing;
+const fieldTenure = 4;
+const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure;
 /** Had the place up to which expired keys had been removed, after the window. */
 const stateFormatWithPlace = 2;
 
 /** Returns the state of a replica outside its tree as bytes, owned by the caller. */
 export function encodeMachineState(
-  { windowEnd, abandoned, following }: MachineState,
+  { windowEnd, abandoned, following, tenure }: MachineState,
 ): Uint8Array {
   const out = new ByteWriter(32);
   const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
-    (following === undefined ? 0 : fieldFollowing);
+    (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure);
   out.u8(fields === 0 ? stateFormat : stateFormatWithFields);
   out.u64(windowEnd);
   if (fields !== 0) out.u8(fields);
@@ -576,6 +630,7 @@ export function encodeMachineState(
     out.u64(abandoned.before);
   }
   if (following !== undefined) encodeFollowing(out, following);
+  if (tenure !== undefined) encodeTenure(out, tenure);
   return out.copy();
 }
 
@@ -607,6 +662,7 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
     ? undefined
     : { after: reader.u64(), before: reader.u64() };
   const following = (fields & fieldFollowing) === 0 ? undefined : decodeFollowing(reader);
+  const tenure = (fields & fieldTenure) === 0 ? undefined : decodeTenure(reader);
   reader.expectEnd();
-  return { windowEnd, abandoned, following };
+  return { windowEnd, abandoned, following, ...(tenure && { tenure }) };
 }

@@ -60,6 +60,11 @@ export function requestTreeKey(firstKey: string, { id }: Pick<RequestIdentity, "
     latin1Decode(id, 0, id.length);
 }
 
+/** Returns the first key of the command of a record. */
+export function firstKeyOfRequest(treeKey: string): string {
+  return treeKey.slice(requestSpace.length + 2, -identitySizeBytes);
+}
+
 /** Remembers the answers of requests in a replica's tree. */
 export class RequestMemory {
   readonly #store: ReplicaStore;

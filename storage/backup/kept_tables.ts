@@ -146,7 +146,7 @@ export class KeptTables {
       snapshot.release();
       return new Set(snapshot.tables.map(({ meta }) => meta.number));
     });
-    return this.left.filter(({ tree, meta }) => !live[tree].has(meta.number))
+    return this.left.filter(({ tree, meta }) => live.at(tree)?.has(meta.number) !== true)
       .reduce((total, { meta }) => total + meta.sizeBytes, 0);
   }
 

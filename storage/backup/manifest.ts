@@ -34,6 +34,8 @@ export interface ArchivedTable {
 export interface ArchivedCluster {
   readonly clusterId: string;
   readonly shardCount: number;
+  /** Set once shards were split or merged: their hashes are not those of a new cluster with as many. */
+  readonly isResharded?: true;
   /** As in the identity of a node. */
   readonly partition: { readonly kind: string; readonly count?: number };
 }

@@ -150,7 +150,7 @@ function deepTables(
 ): readonly FetchedTable[] {
   const found = fetched?.backup?.cluster;
   if (fetched === undefined || found === undefined) return [];
-  const isSame = found.shardCount === cluster.shardCount &&
+  const isSame = found.isResharded !== true && found.shardCount === cluster.shardCount &&
     (cluster.shardCount === 1 ||
       found.partition.kind === cluster.partition.kind &&
         found.partition.count === cluster.partition.count);

@@ -104,10 +104,10 @@ export function endOfPrefix(prefix: string): string {
 export function withCounts(next: Horizons, last: Horizons): Horizons {
   if (next.rules === last.rules) return next;
   const rules = next.rules.map((rule) => {
-    const { countedFrom: _, ...given } = rule;
+    const { countedFrom = 0, ...given } = rule;
     return rule.versionCount === 0
       ? given
-      : { ...given, countedFrom: countStart(rule, { next, last }) };
+      : { ...given, countedFrom: Math.max(countedFrom, countStart(rule, { next, last })) };
   });
   return { ...next, rules };
 }

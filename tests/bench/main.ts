@@ -2,7 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER]`.
  *
- * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, cluster, shards, failover, groups
+ * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, cluster, shards, split, failover, groups
  * and backup, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -24,6 +24,7 @@ import { markdownReport, type RunInfo } from "./report.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runShardsPart } from "./shards_part.ts";
+import { runSplitPart } from "./split_part.ts";
 import { runSpacePart } from "./space_part.ts";
 import { runTreesPart } from "./trees_part.ts";
 import { runVacuumPart } from "./vacuum_part.ts";
@@ -42,6 +43,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     watch: runWatchPart,
     cluster: runClusterPart,
     shards: runShardsPart,
+    split: runSplitPart,
     failover: runFailoverPart,
     groups: runGroupsPart,
     backup: runBackupPart,

@@ -63,8 +63,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a recovered cluster goes on in the archive of the one that was lost",
     file: "sharding/cluster/meta_state.ts",
-    find: "    archives: [],\n  };\n  const names",
-    replace: "  };\n  const names",
+    find: "    archives: [],\n    ...shards",
+    replace: "    ...shards",
     tests: ["tests/sharding/cluster/meta_state_test.ts"],
   },
   {

@@ -14,6 +14,7 @@ import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
+import { reshardBugs } from "./reshard_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
@@ -556,6 +557,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...restoreBugs,
   ...clusterBugs,
   ...shardBugs,
+  ...reshardBugs,
   ...backupBugs,
   ...archiveBugs,
   ...standbyBugs,

@@ -225,9 +225,9 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...transactions,
     name: "a leader looks for a decision as of before it was confirmed",
-    find: "const { group, replica } = shard;",
-    replace: `const { group, replica: { store, newestVersion } } = shard;
-      const replica = { store, newestVersion };`,
+    find: "// After a suspension that nobody has noticed,",
+    replace: `const { store, newestVersion, tenure } = replica;
+      replica = { store, newestVersion, tenure }; //`,
   },
   {
     ...transactions,

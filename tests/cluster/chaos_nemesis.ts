@@ -4,6 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
+import { shardCountMax } from "../../sharding/cluster/shards_state.ts";
 import type { Random } from "../../storage/env/mod.ts";
 import { sleep } from "./chaos_clients.ts";
 import { until } from "./cluster_life.ts";
@@ -87,6 +88,15 @@ export const faults: Readonly<Record<string, Fault>> = {
     await admin(leader, "cluster/transfer", { to: target.setting.name });
   },
   "replace a member": onlyIf(({ cluster }) => cluster.nodes.length < nodeCountMax, replaceMember),
+  "split or merge": async (nemesis) => {
+    await reshard(nemesis);
+    await sleep(2_000);
+  },
+  "split or merge, and kill a node": async (nemesis) => {
+    await reshard(nemesis);
+    await sleep(nemesis.random.below(1_500));
+    await killFor([anyNode(nemesis)], 100 + nemesis.random.below(2_000));
+  },
   "rolling restart": async ({ cluster }) => {
     for (const node of cluster.active) {
       await node.stop();
@@ -154,6 +164,26 @@ async function replaceMember({ cluster, random }: Nemesis): Promise<void> {
     return status === 200 || status === 404;
   });
   await cluster.retire(removed);
+}
+
+/** Begins to split a shard, or to merge it with the one before it. A refusal does not count. */
+async function reshard(nemesis: Nemesis): Promise<void> {
+  const { random } = nemesis;
+  const node = anyNode(nemesis);
+  const part = random.below(1_000) / 1_000;
+  const isSplit = random.below(3) === 0;
+  await until("a split or a merge to begin", async () => {
+    const answer = await node.ask("/v1/shards", { signal: AbortSignal.timeout(10_000) });
+    const { shards }: { readonly shards?: readonly { readonly id: number }[] } = await answer
+      .json();
+    if (shards === undefined) return false;
+    const place = Math.floor(part * shards.length);
+    const { id: shard } = shards[place];
+    const status = shards.length < shardCountMax && (isSplit || place === 0)
+      ? await admin(node, "cluster/split", { shard })
+      : await admin(node, "cluster/merge", { shard, with: shards[place === 0 ? 1 : place - 1].id });
+    return status === 200;
+  });
 }
 
 /** Posts to a path below `/v1/admin/`. @returns The status; 0 without an answer. */

@@ -35,6 +35,7 @@ const secret = "only-for-the-machines-of-a-test";
 export interface ClusterPicture {
   readonly dataLeader: string | null;
   readonly metaLeader: string | null;
+  readonly shardLeaders: readonly (string | null)[];
   readonly members: readonly {
     readonly name: string;
     readonly state: string;
@@ -131,11 +132,10 @@ export class ClusterProcesses {
    */
   async leader(timeoutMs = 20_000): Promise<NodeProcess> {
     const endMs = performance.now() + timeoutMs;
-    const { shardCount = 1 } = this.#options;
     while (performance.now() < endMs) {
       for (const node of this.running) {
         const picture = await this.picture(node);
-        const name = shardCount === 1 ? picture?.dataLeader : picture?.metaLeader;
+        const name = picture?.shardLeaders.length === 1 ? picture.dataLeader : picture?.metaLeader;
         const found = this.running.find(({ setting }) => setting.name === name);
         if (found !== undefined) return found;
       }

@@ -149,6 +149,36 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
       });
     },
 
+  "the one shard is split while clients write, and the two are merged after a restart":
+    async () => {
+      await withCluster({ nodeCount: 3 }, async (cluster) => {
+        const [first, second] = cluster.nodes;
+        let count = 0;
+        const writeUntil = (shardIds: string) =>
+          until(`shards ${shardIds}`, async () => {
+            await put(cluster.nodes[count % 3], `k${count}`, `v${count++}`);
+            const answer = await fetch(`${second.url}/v1/shards`);
+            const { shards }: { shards: { id: number }[] } = await answer.json();
+            return shards.map(({ id }) => id).join() === shardIds;
+          }, { pollMs: 1 });
+        const begin = (verb: string, body: object) =>
+          until(
+            `the ${verb} to begin`,
+            () => administer(first, verb, body).then(() => true, () => false),
+          );
+        await begin("split", { shard: 1 });
+        await writeUntil("2,3");
+        await second.kill();
+        second.start();
+        await second.whenReady();
+        await begin("merge", { shard: 2, with: 3 });
+        await writeUntil("4");
+        for (let index = 0; index < count; index++) {
+          equal(await get(second, `k${index}`), `v${index}`);
+        }
+      });
+    },
+
   "nodes of two versions of the peers' protocol run side by side, and one after the other":
     async () => {
       const options = {
@@ -160,7 +190,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
         for (const node of cluster.nodes) {
           await node.stop();
           // A newer version, or an older one again.
-          node.start(["--peer-protocol", node === cluster.nodes[0] ? "6" : "3"]);
+          node.start(["--peer-protocol", node === cluster.nodes[0] ? "7" : "3"]);
           await node.whenReady();
           for (const other of cluster.nodes) {
             await put(other, "during", node.setting.name);

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { Reshard } from "../../sharding/shard/commands/reshard.ts";
 import {
   encodeCommand,
   type ImportCommand,
@@ -29,7 +30,7 @@ export const draftValueSizeBytesMax = 100;
 /** Returns an entry's payload: the header, then each command behind its length. */
 export function buildEntry(
   header: Partial<EntryHeader> & Pick<EntryHeader, "base">,
-  drafts: readonly DraftCommand<Command | UpkeepCommand | StepCommand | ImportCommand>[],
+  drafts: readonly DraftCommand<Command | UpkeepCommand | StepCommand | ImportCommand | Reshard>[],
 ): Uint8Array {
   const out = new ByteWriter();
   out.reserve(entryHeaderSizeBytes);

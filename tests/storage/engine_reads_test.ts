@@ -442,3 +442,27 @@ Deno.test("runsInside() returns only tables that reach into the range, newest fi
   deepEqual(numbersIn("a", "b"), ["0: 4", "2: 1"]);
   close();
 });
+
+Deno.test("Engine.entries() yields a span of versions, those of a key oldest first, from one state", async () => {
+  const engine = await openEngine({ disk: memoryDisk() });
+  const written: string[] = [];
+  for (let version = 1; version <= 60; version++) {
+    const key = `k${version % 7}`;
+    const value = version % 5 === 0 ? undefined : `v${version}`;
+    applyEntry(engine, [{ key, value }]);
+    if (version > 20 && version <= 55) written.push(`${key} ${version} ${value ?? ""}`);
+    if (version % 16 === 0) await engine.flush();
+  }
+  const found: string[] = [];
+  for (const entry of engine.entries({ after: 20, through: 55 })) {
+    if (entry === undefined) continue;
+    const { key, version, value } = entry;
+    found.push(`${key} ${version} ${latin1Decode(value, 0, value.length)}`);
+    if (found.length > 1) continue;
+    applyEntry(engine, [{ key: "k6", value: undefined }], 60);
+    await engine.flush();
+    await engine.vacuum();
+  }
+  deepEqual(found, written.sort());
+  await engine.close();
+});

@@ -181,6 +181,20 @@ Deno.test("a removed group pins no segment, does not come back, and may begin an
   await third.log.close();
 });
 
+Deno.test("a group stays removed though its oldest segment goes while the removal is synced", async () => {
+  const { log } = await openLog(new FaultDisk());
+  await log.append([{ kind: "hardState", groupId: 2, hardState }, entryOf(1, "gone")]);
+  await fill3(log, 1, 9);
+  log.truncate(2, 1);
+  await settle();
+  const removing = log.removeGroup(2);
+  log.truncate(3, 9);
+  await removing;
+  await settle();
+  equal(log.statistics().groupCount, 1);
+  await log.close();
+});
+
 async function fill3(log: NodeLog, from: number, through: number): Promise<void> {
   for (let index = from; index <= through; index++) {
     await log.append([entryOf(index, "y".repeat(200), 3)]);

@@ -1,4 +1,5 @@
-import { equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/message_codec.ts";
 import { flagOf } from "../../../server/config/field.ts";
 import { configFields } from "../../../server/config/fields.ts";
 
@@ -19,4 +20,12 @@ Deno.test("configFields has defaults that fit their own bounds", () => {
     }
     if (field.choices !== undefined) ok(field.choices.includes(String(field.default)), field.name);
   }
+});
+
+Deno.test("configFields lets a node speak all versions of the peers' protocol, by default", () => {
+  const field = configFields.find(({ name }) => name === "peerProtocol");
+  deepEqual([field?.default, field?.bounds], [protocolVersionMax, [
+    protocolVersionMin,
+    protocolVersionMax,
+  ]]);
 });

@@ -176,8 +176,14 @@ export class DrivenArchive {
       random,
       logger: silentLogger,
       replica: new MergedReplica(this.map, replicas),
-      shards: engines.map((engine, shard) => ({ engine, replica: replicas[shard] })),
-      cluster: { clusterId: "c", shardCount: 2, partition: { kind: "tag" } },
+      shards: () =>
+        engines.map((engine, shard) => ({
+          groupId: shard + 2,
+          group: { isLeader: true },
+          engine,
+          replica: replicas[shard],
+        })),
+      cluster: { clusterId: "c", partition: { kind: "tag" } },
       shippedBytes: 0,
       signal,
       state: () => ({ position: this.position }) as ArchiveState,

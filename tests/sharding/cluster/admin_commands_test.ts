@@ -1,9 +1,10 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import {
   runAdminCommand,
-  serveLeaderships,
+  serveLeadership,
   whyUnsafeToRemove,
 } from "../../../sharding/cluster/admin_commands.ts";
+import { groupsOf } from "../../../sharding/cluster/parts.ts";
 import { ClusterKeeper } from "../../../sharding/cluster/keeper.ts";
 import type { AdminCommand, AdminOutcome } from "../../../sharding/cluster/member.ts";
 import { memberOfId, memberOfName } from "../../../sharding/cluster/meta_state.ts";
@@ -12,7 +13,7 @@ import { member } from "./member_fixture.ts";
 
 function run(cluster: FakeCluster, command: AdminCommand): Promise<AdminOutcome> {
   const { parts } = cluster;
-  serveLeaderships(parts);
+  for (const group of groupsOf(parts)) serveLeadership(parts, group);
   return runAdminCommand({ parts, keeper: new ClusterKeeper(parts) }, command, cluster.soon);
 }
 
@@ -200,10 +201,10 @@ Deno.test("A failover has a node campaign, by itself or by a call, and is among 
   deepEqual([kind, node], ["failover", "n1"]);
 });
 
-Deno.test("serveLeaderships() does what another node asks of a group, if it is here and led here", async () => {
+Deno.test("serveLeadership() does what another node asks of a group, if it is here and led here", async () => {
   const cluster = await FakeCluster.open();
   const { channel, data, meta, soon: { deadlineMs } } = cluster;
-  serveLeaderships(cluster.parts);
+  for (const group of groupsOf(cluster.parts)) serveLeadership(cluster.parts, group);
   await channel.receive("transfer", 2, 3, deadlineMs);
   await rejects(channel.receive("transfer", 2, 3, deadlineMs), { code: "not_leader" });
   await channel.receive("campaign", 2, null, deadlineMs);

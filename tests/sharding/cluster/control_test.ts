@@ -12,6 +12,7 @@ import { foundersOf, openMembers, SimMember, simWorld } from "./sim_members.ts";
 async function begun(cluster: FakeCluster): Promise<ClusterControl> {
   const control = new ClusterControl(cluster.parts);
   control.start();
+  for (const group of cluster.parts.dataGroups) control.add(group, cluster.replica);
   await cluster.pass(1);
   return control;
 }
@@ -127,7 +128,7 @@ Deno.test("ClusterControl.lagMs is none on a leader, and the time that is not cl
   equal(control.lagMs, 0);
   await control.stop();
   const { parts } = cluster;
-  const router = new ClusterControl({ ...parts, dataGroups: [], replicas: [] });
+  const router = new ClusterControl({ ...parts, dataGroups: [], holdsData: false });
   deepEqual([router.lagMs, router.holdsData, router.isDataLeader], [undefined, false, false]);
 });
 

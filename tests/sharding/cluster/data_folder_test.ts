@@ -60,9 +60,9 @@ Deno.test("lockDataFolder() says where it may not make the folder's name durable
 });
 
 Deno.test("dataGroupIds() are those of all shards; a router has one tree, without data", () => {
-  deepEqual(dataGroupIds({ role: "data", shardCount: 3 }), [2, 3, 4]);
-  deepEqual(dataGroupIds({ role: "witness", shardCount: 2 }), [2, 3]);
-  deepEqual(dataGroupIds({ role: "router", shardCount: 3 }), [2]);
+  deepEqual(dataGroupIds({ role: "data", shardCount: 3, partition: { kind: "tag" } }), [2, 3, 4]);
+  deepEqual(dataGroupIds({ role: "witness", shardCount: 2, partition: { kind: "tag" } }), [2, 3]);
+  deepEqual(dataGroupIds({ role: "router", shardCount: 3, partition: { kind: "tag" } }), [2]);
 });
 
 Deno.test("groupTitle() names a shard by its number if there are several", () => {

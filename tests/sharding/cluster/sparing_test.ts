@@ -7,6 +7,7 @@ import {
   hasWithout,
   serveSpare,
 } from "../../../sharding/cluster/sparing.ts";
+import { groupsOf } from "../../../sharding/cluster/parts.ts";
 import { packBody } from "../../../sharding/shard/group_calls.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
@@ -51,7 +52,7 @@ Deno.test("confirmSpared() waits until the others have what was committed when i
 
 Deno.test("answerSpare() asks the leaders of both groups, wherever they are", async () => {
   const cluster = await FakeCluster.open();
-  serveSpare(cluster.parts);
+  for (const group of groupsOf(cluster.parts)) serveSpare(cluster.parts, group);
   cluster.data.ledBy(2);
   const ask = (given = {}) =>
     cluster.scheduler.until(

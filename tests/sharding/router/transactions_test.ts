@@ -1,7 +1,9 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { Transactions } from "../../../sharding/router/transactions.ts";
-import { decodeCommand, encodeCommand } from "../../../sharding/shard/command.ts";
+import { decodeCommand, encodeCommand, type StepCommand } from "../../../sharding/shard/command.ts";
+import { rangeDeletionPart } from "../../../sharding/shard/commands/part.ts";
+import type { Reshard } from "../../../sharding/shard/commands/reshard.ts";
 import type { AppliedResult } from "../../../sharding/shard/command_result.ts";
 import type { Offer } from "../../../sharding/shard/leader.ts";
 import { stampedKey, treeKeyOf } from "../../../sharding/shard/key_codec.ts";
@@ -9,7 +11,7 @@ import { ShardMap } from "../../../sharding/shard/partition.ts";
 import { decodeValue } from "../../../sharding/shard/value.ts";
 import { ByteWriter, SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
-import { identity, transaction } from "../entry_building.ts";
+import { buildEntry, identity, transaction } from "../entry_building.ts";
 import { CallFixture } from "../shard/call_fixture.ts";
 
 const map = new ShardMap(2, { kind: "whole" });
@@ -50,22 +52,25 @@ class World {
         random: new SeededRandom(at + 1),
         logger: silentLogger,
       });
-      transactions.start(this.shards.map(({ replica }, shard) => {
-        const group = Object.assign(node.group(shard + 2), {
-          confirmByQuorum: () => this.confirming ?? Promise.resolve(),
-          whenCaughtUp: () => undefined,
-        });
-        Object.defineProperty(group, "term", { get: () => this.term });
-        const run = (offer: Offer) => this.#apply(shard, offer);
-        const leader = {
-          runStep: run,
-          decide: (offer: Pick<Offer, "encode">, { term }: { readonly term: number }) =>
-            term === this.term
-              ? this.#apply(shard, offer)
-              : Promise.reject(new ConsensusError("not_leader", "Another term")),
-        };
-        return { leader, replica, group: group as typeof group & { readonly term: number } };
-      }));
+      transactions.use(
+        map,
+        this.shards.map(({ replica }, shard) => {
+          const group = Object.assign(node.group(shard + 2), {
+            confirmByQuorum: () => this.confirming ?? Promise.resolve(),
+            whenCaughtUp: () => undefined,
+          });
+          Object.defineProperty(group, "term", { get: () => this.term });
+          const run = (offer: Offer) => this.#apply(shard, offer);
+          const leader = {
+            runStep: run,
+            decide: (offer: Pick<Offer, "encode">, { term }: { readonly term: number }) =>
+              term === this.term
+                ? this.#apply(shard, offer)
+                : Promise.reject(new ConsensusError("not_leader", "Another term")),
+          };
+          return { leader, replica, group: group as typeof group & { readonly term: number } };
+        }),
+      );
       return transactions;
     });
   }
@@ -317,4 +322,34 @@ Deno.test("A full disk lets all steps of a deletion pass, and those that let key
   equal(result.outcome === "committed" && result.deletedCount, 2);
   await world.fixture.clock.sleep(10);
   deepEqual(world.freeing, ["prepare", "decide", "settle"]);
+});
+
+Deno.test("A home that has ceded tells the outcome of its own attempts, and of none of its targets", async () => {
+  await using world = await open();
+  world.failing.set("settle", lost(false));
+  equal((await world.run(own, "x")).outcome, "committed");
+  const [home, locking] = world.shards;
+  const run = (shard: DrivenReplica, command: Reshard | StepCommand) => {
+    const payload = buildEntry({ base: 0 }, [{ command }]);
+    shard.replica.sealHeader(payload, 0, 1);
+    shard.replica.apply({ index: ++shard.index, term: 1, payload });
+  };
+  run(home, { kind: "reshard", step: "cede", epoch: 1 });
+  world.failing.clear();
+  await world.fixture.clock.sleep(1_000);
+  deepEqual([world.texts(), world.lockCount], [["x", "x"], 0]);
+  const out = new ByteWriter();
+  encodeCommand(out, { kind: "delete_range", range: {}, keyCountMax: 9 }, { valueSizeBytesMax: 9 });
+  const attempt = {
+    name: "\0\0\0\x09".padEnd(16, "."),
+    requestId: identity(1, 2).id,
+    firstKey: own,
+  };
+  const { bytes: part } = rangeDeletionPart(out.copy().subarray(2));
+  run(locking, { kind: "prepare", attempt, isPatient: false, part });
+  await world.fixture.clock.sleep(11_000);
+  equal(world.lockCount, 1);
+  run(home, { kind: "reshard", step: "reclaim", epoch: 2 });
+  await world.fixture.clock.sleep(1_000);
+  equal(world.lockCount, 0);
 });

@@ -136,6 +136,7 @@ Deno.test("Applier.counts tells commands by kind, conflicts and remembered answe
     decide: 0,
     settle: 0,
     import: 0,
+    reshard: 0,
     retention: 1,
     advance: 1,
     conflict: 2,

@@ -10,6 +10,7 @@ import {
   type StepCommand,
   type UpkeepCommand,
 } from "../../../sharding/shard/command.ts";
+import type { Reshard } from "../../../sharding/shard/commands/reshard.ts";
 import type { CommandContext } from "../../../sharding/shard/commands/kind.ts";
 import type { Command } from "../../../sharding/shard/database.ts";
 import { treeRange, userKeyOf, withoutStamp } from "../../../sharding/shard/key_codec.ts";
@@ -25,7 +26,7 @@ import { RecordingStore } from "../recording_store.ts";
 const defaults = { valueSizeBytesMax: 1_000 };
 
 function encoded(
-  given: Command | UpkeepCommand | StepCommand | ImportCommand,
+  given: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard,
   context: Partial<CommandContext> = {},
 ) {
   const out = new ByteWriter(16);
@@ -39,7 +40,7 @@ function decoded(bytes: Uint8Array) {
 
 interface Golden {
   readonly name: string;
-  readonly command: Command | UpkeepCommand | StepCommand | ImportCommand;
+  readonly command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard;
   readonly context?: Partial<CommandContext>;
   readonly hex: string;
 }
@@ -212,6 +213,35 @@ const golden: readonly Golden[] = [
     hex: "010c0201000000000000020000000000000003000000000000000900000000000000" +
       "02036b61620800000000000000010201" + "07036b6162090000000000000000" + "0100",
   },
+  {
+    name: "a piece of a split",
+    command: {
+      kind: "reshard",
+      step: "copy",
+      number: 2,
+      entries: [{ key: "kab", version: 8, kind: 1, value: Uint8Array.of(1, 7) }],
+    },
+    hex: "010d0002036b61620801020107",
+  },
+  {
+    name: "the last piece of a split",
+    command: {
+      kind: "reshard",
+      step: "complete",
+      number: 3,
+      horizons: {
+        userVersion: 4,
+        expiryVersion: 5,
+        changeVersion: 6,
+        requestVersion: 7,
+        rules: [],
+      },
+      abandoned: { after: 1, before: 2 },
+    },
+    hex: "010d010304050607000102",
+  },
+  { name: "a cede", command: { kind: "reshard", step: "cede", epoch: 9 }, hex: "010d0209" },
+  { name: "a reclaim", command: { kind: "reshard", step: "reclaim", epoch: 9 }, hex: "010d0309" },
 ];
 
 // They stand in logs since format 1: whatever becomes of the code, these bytes stay.

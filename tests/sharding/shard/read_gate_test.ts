@@ -33,6 +33,7 @@ class Fixture {
       writtenAbove: (key: string) => this.locked.has(key) ? 150 : Infinity,
     },
     appliedIndex: 10,
+    versionLimit: Infinity,
     marked: (mark: number, index: number) => {
       equal(index <= this.replica.appliedIndex, true);
       this.replica.closedVersion = Math.max(this.replica.closedVersion, mark);

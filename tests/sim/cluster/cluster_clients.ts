@@ -10,7 +10,7 @@ import type { Random } from "../../../storage/env/mod.ts";
 import type { RegisterEvent } from "../../cluster/chaos_clients.ts";
 import type { Scheduler } from "../scheduler.ts";
 import type { AppendEvent } from "../shards/list_append.ts";
-import type { RunKind } from "./run_kind.ts";
+import { hasOneShard, type RunKind } from "./run_kind.ts";
 import type { SimMember } from "./sim_member.ts";
 
 /** Notes of all clients. */
@@ -315,7 +315,7 @@ async function keepSession(stage: ClusterStage, member: SimMember, client: Clien
   stage.notes.sessionReadCount++;
   const found = read.value === undefined ? 0 : Number(decoder.decode(read.value.bytes));
   // With several shards, the newest value of a key may be older than what was seen of others.
-  const isBounded = freshness !== undefined || stage.kind.shardCount === 1;
+  const isBounded = freshness !== undefined || hasOneShard(stage.kind);
   if (isBounded && read.version < session) {
     stage.notes.wrongs.push(`${reader.name} goes back from version ${session} to ${read.version}`);
   }
@@ -355,7 +355,7 @@ export async function askInTime<Answer extends { readonly version: number }>(
   freshness?: Freshness,
 ): Promise<Answer | undefined> {
   const { notes, kind } = stage;
-  const least = freshness === undefined && kind.shardCount === 1 ? notes.toldVersion : 0;
+  const least = freshness === undefined && hasOneShard(kind) ? notes.toldVersion : 0;
   const read = await ask(stage, member, call);
   if (read === undefined) return undefined;
   const { version } = read;

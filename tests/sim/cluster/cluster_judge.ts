@@ -5,7 +5,6 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { dataGroupId } from "../../../sharding/cluster/data_folder.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { whyNotSerializable } from "../shards/list_append.ts";
 import { whyNotWatched } from "../shards/watch_order.ts";
@@ -48,6 +47,8 @@ export interface ClusterCounts {
   readonly comparedEntryCount: number;
   /** Moments that were restored from an archive, and were as somebody had seen them. */
   readonly restoredCount: number;
+  /** Splits and merges that were done. */
+  readonly reshardedCount: number;
 }
 
 const readMs = 20_000;
@@ -61,7 +62,7 @@ export async function judgeCluster(
     readonly watchers: readonly WatcherNotes[];
   },
   scheduler: Scheduler,
-): Promise<Omit<ClusterCounts, "httpAnswerCount" | "restoredCount">> {
+): Promise<Omit<ClusterCounts, "httpAnswerCount" | "restoredCount" | "reshardedCount">> {
   const holders = members.filter(({ node }) => node?.cluster.holdsData === true);
   // First of all: it meets damage that nobody else has met.
   const comparedReplicaCount = await scheduler.until(compareReplicas(holders, scheduler));
@@ -80,14 +81,14 @@ export async function judgeCluster(
   // A router has no log of the data.
   const logged = members.filter(({ setting }) => setting.role !== "router");
   let comparedEntryCount = 0;
-  for (let place = 0; place < members[0].world.shardCount; place++) {
+  for (const [place, { groupId }] of holders[0].node?.shardProgress().entries() ?? []) {
     const owners = logged.map((member): LogOwner => {
       const { name, node, disk } = member;
       ok(node !== undefined && disk !== undefined, `${name} is down`);
       const { appliedIndex } = node.shardProgress()[place];
       return { name, image: disk.image, appliedIndex };
     });
-    comparedEntryCount += await compareLogs(owners, dataGroupId + place);
+    comparedEntryCount += await compareLogs(owners, groupId);
   }
   const sum = (what: "resumeCount" | "resetCount") =>
     watchers.reduce((total, watcher) => total + watcher[what], 0);
@@ -168,7 +169,8 @@ async function compareReplicas(
 ): Promise<number> {
   for (let tries = 0; tries < comparisonTriesMax; tries++) {
     const shards = holders.flatMap(({ node }) => node?.shardProgress() ?? []);
-    let leaderlessCount = holders[0].world.shardCount -
+    const shardCount = shards.length / holders.length;
+    let leaderlessCount = shardCount -
       shards.filter(({ isLeader }) => isLeader).length;
     let comparedCount = 0;
     for (const leader of holders.filter(({ isLeading }) => isLeading)) {
@@ -179,7 +181,7 @@ async function compareReplicas(
       equal(differences.length, 0, JSON.stringify(differences));
       comparedCount += comparison?.comparedCount ?? 0;
     }
-    const isWhole = comparedCount === (holders.length - 1) * holders[0].world.shardCount;
+    const isWhole = comparedCount === (holders.length - 1) * shardCount;
     if (isWhole && leaderlessCount === 0) return comparedCount;
     await new Promise<void>((resolve) => scheduler.after(500, resolve));
   }

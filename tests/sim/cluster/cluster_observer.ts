@@ -72,12 +72,11 @@ export class ClusterObserver {
       this.#identify(member);
       if (node === undefined || !node.cluster.holdsData) continue;
       const { clusterId } = member.identity;
-      const shards = node.shardProgress();
-      shards.forEach((shard, place) => {
-        const name = shards.length === 1 ? "" : ` in shard ${place + 1}`;
+      for (const shard of node.shardProgress()) {
+        const name = ` in group ${shard.groupId}`;
         if (shard.isLeader) this.#lead(member, `${shard.term}${name} of ${clusterId}`);
         this.#lookAt(member, { name, shard });
-      });
+      }
     }
   }
 

@@ -26,12 +26,17 @@ export interface RunKind {
   readonly isNarrow: boolean;
   /** Latency of sound disks. */
   readonly latencyMs: number;
+  /** At the start. */
   readonly shardCount: number;
+  /** Set if shards are split and merged all the time. */
+  readonly isResharded: boolean;
 }
 
 /** Of so many runs one has several shards. */
 const shardedShare = 4;
 const shardCountMax = 8;
+/** Of so many runs with one shard at the start, and with several, one splits and merges them. */
+const reshardedShares = { one: 10, several: 3 };
 
 const usual: RunKind = {
   name: "run of a new cluster",
@@ -46,6 +51,7 @@ const usual: RunKind = {
   isNarrow: false,
   latencyMs: 0.2,
   shardCount: 1,
+  isResharded: false,
 };
 
 /** All kinds. */
@@ -103,7 +109,13 @@ export const busyKind: RunKind = {
 export function drawRunKind(random: Random): RunKind {
   const shards = random.fork("shards");
   const shardCount = shards.below(shardedShare) === 0 ? 2 + shards.below(shardCountMax - 1) : 1;
-  return { ...drawListed(random), shardCount };
+  const isResharded = shards.below(reshardedShares[shardCount === 1 ? "one" : "several"]) === 0;
+  return { ...drawListed(random), shardCount, isResharded };
+}
+
+/** Returns true if a run has one shard from its start to its end. */
+export function hasOneShard({ shardCount, isResharded }: RunKind): boolean {
+  return shardCount === 1 && !isResharded;
 }
 
 function drawListed(random: Random): RunKind {

@@ -57,6 +57,7 @@ export function noTotals(): SeedTotals {
       comparedReplicaCount: 0,
       comparedEntryCount: 0,
       restoredCount: 0,
+      reshardedCount: 0,
       termCount: 0,
     },
   };

@@ -42,7 +42,9 @@ import { runHeldVersions } from "./held_versions.ts";
 import { listPrefix, runListClient } from "./list_clients.ts";
 import { withRarities } from "./rarities.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
-import { drawRunKind, type RunKind } from "./run_kind.ts";
+import { administer } from "./faults/fault.ts";
+import { isResharded, reshardedCountOf, runReshardingOperator } from "./resharding_operator.ts";
+import { drawRunKind, hasOneShard, type RunKind } from "./run_kind.ts";
 import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./sim_archive.ts";
 import { type MemberWorld, SimMember } from "./sim_member.ts";
 import { SimNetwork } from "./sim_network.ts";
@@ -152,7 +154,7 @@ export async function simulateCluster(
   const watching = ["w1", "w2"].map((name) =>
     runClusterWatcher(stage, { name, prefix: setPrefix })
   );
-  if (kind.shardCount > 1) {
+  if (!hasOneShard(kind)) {
     const [ringId, ...ids] = Array.from({ length: 5 }, (_, index) => firstListClientId + index);
     await scheduler.until(makeRing(stage, ringId), mendedMsMax);
     clients.push(runRingClient(stage), runRingClient(stage));
@@ -160,13 +162,17 @@ export async function simulateCluster(
     clients.push(...ids.map((id) => runListClient(stage, id)));
     watching.push(runClusterWatcher(stage, { name: "w3", prefix: listPrefix }));
   }
+  const mended = new AbortController();
+  if (kind.isResharded) clients.push(runReshardingOperator(stage, mended.signal));
   const endMs = scheduler.nowMs + kind.durationMs;
   if (kind.quietMsMax === Infinity) await scheduler.run(kind.durationMs);
   while (scheduler.nowMs < endMs) await scheduler.until(strikeCluster(nemesis), strikeMsMax);
   mendCluster(nemesis);
+  mended.abort();
   try {
     await scheduler.until(retire(run), mendedMsMax);
     await scheduler.until(serving(run), mendedMsMax);
+    if (kind.isResharded) await scheduler.until(resharded(run), mendedMsMax);
   } catch (error) {
     throw new Error(`The cluster does not serve again:\n${await pictures(run)}`, { cause: error });
   }
@@ -186,6 +192,7 @@ export async function simulateCluster(
     ? 0
     : await scheduler.until(judgeArchive(stage, archive), archivedMsMax);
   observer.stop();
+  const reshardedCount = reshardedCountOf(judge);
   deepEqual(notes.wrongs, []);
   ok(notes.outcomes.has("committed"), "No client has written anything");
   for (const member of nemesis.members) member.kill();
@@ -201,6 +208,7 @@ export async function simulateCluster(
     ...counts,
     httpAnswerCount: asked.reduce((sum, { answerCount }) => sum + answerCount, 0),
     restoredCount,
+    reshardedCount,
     fingerprint: crc32(JSON.stringify(notes.registers), run.trace.crc),
   };
 }
@@ -214,6 +222,7 @@ function begin(
   const trace = new Trace(scheduler, tell);
   const kind = givenKind ?? drawRunKind(random);
   trace.note("run", kind.name, kind.shardCount > 1 ? { shardCount: kind.shardCount } : undefined);
+  if (kind.isResharded) trace.note("run", "splits and merges shards");
   const network = new SimNetwork(scheduler, random.fork("network"));
   const notes = noClusterNotes();
   notes.isTimeKept = random.below(3) > 0;
@@ -334,6 +343,18 @@ async function retire({ scheduler, nemesis: { members } }: ClusterRun): Promise<
 
 function pause(scheduler: Scheduler): Promise<void> {
   return new Promise((resolve) => scheduler.after(50, resolve));
+}
+
+/** Resolves once the last split or merge has reached all members. */
+async function resharded(run: ClusterRun): Promise<void> {
+  // An order may still be on its way.
+  for (let count = 0; count < 20; count++) await pause(run.scheduler);
+  while (!await isResharded(run.nemesis.members)) {
+    // Beside hundreds of clients on slow disks, a copy may take minutes.
+    if (run.kind.isNarrow) await administer(run.nemesis, { kind: "cancel" });
+    await pause(run.scheduler);
+  }
+  await serving(run);
 }
 
 /** Resolves once every node that holds data reads and writes. */

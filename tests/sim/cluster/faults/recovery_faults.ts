@@ -7,7 +7,6 @@
  *
  * @module
  */
-import { dataGroupId } from "../../../../sharding/cluster/data_folder.ts";
 import { recoverQuorum } from "../../../../sharding/mod.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { SimClock } from "../../sim_clock.ts";
@@ -26,7 +25,8 @@ interface Stand {
   readonly member: SimMember;
   /** Those of the table of members. */
   readonly members: readonly number[];
-  readonly shards: readonly (readonly number[])[];
+  /** By group. */
+  readonly shards: ReadonlyMap<number, readonly number[]>;
 }
 
 /** Loses all members but one for good, if all are whole, and recovers the cluster from that one. */
@@ -41,19 +41,22 @@ export async function loseMajority(nemesis: ClusterNemesis): Promise<void> {
   const stands: Stand[] = [];
   for (const member of holders) {
     const { groups } = await recover(nemesis, member, false);
-    for (const [place, { appliedIndex }] of applied.get(member)?.entries() ?? []) {
-      const groupId = dataGroupId + place;
+    for (const { groupId, appliedIndex } of applied.get(member) ?? []) {
       const { lastIndex = 0 } = groups.find((group) => group.groupId === groupId) ?? {};
       if (lastIndex < appliedIndex) {
         nemesis.wrong(`${member.name} counts as one with ${lastIndex} of ${appliedIndex} entries`);
       }
     }
-    const [members, ...shards] = groups.map(({ lastTerm, lastIndex }) => [lastTerm, lastIndex]);
-    stands.push({ member, members, shards });
+    const [[, members], ...shards] = groups.map(({ groupId, lastTerm, lastIndex }) =>
+      [groupId, [lastTerm, lastIndex]] as const
+    );
+    stands.push({ member, members, shards: new Map(shards) });
   }
   // Of several shards each may have its newest entries on another member.
   const whole = stands.filter(({ shards }) =>
-    stands.every((other) => shards.every((shard, place) => !isBehind(shard, other.shards[place])))
+    stands.every((other) =>
+      [...other.shards].every(([id, shard]) => !isBehind(shards.get(id) ?? [-1], shard))
+    )
   );
   const [best] = whole.filter((stand) =>
     whole.every((other) => !isBehind(stand.members, other.members))
@@ -88,6 +91,8 @@ function recover({ scheduler, random }: ClusterNemesis, member: SimMember, isCon
     logger: silentLogger,
     dataDirectory,
     isConfirmed,
+    // It has the longest logs of the new shards too.
+    isForced: true,
   });
 }
 

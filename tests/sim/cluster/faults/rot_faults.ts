@@ -55,8 +55,8 @@ export const rotFaults: Faults = {
     const sound = members.find((_, place) =>
       applied[place].length > 0 &&
       applied.every((others) =>
-        others.every(({ appliedIndex }, shard) =>
-          appliedIndex <= applied[place][shard].appliedIndex
+        others.every(({ groupId, appliedIndex }) =>
+          applied[place].some((own) => own.groupId === groupId && own.appliedIndex >= appliedIndex)
         )
       )
     );
