@@ -573,7 +573,8 @@ export function protocol(scenario: Scenario, mistake?: Mistake): Model<State> {
     for (const [op, operation] of state.operations.entries()) {
       const { phase, before } = operation;
       if (specs[op].kind !== "change") {
-        if (phase === Phase.waiting && (keysOf[op] & 1 << key) !== 0) operation.phase = Phase.open;
+        const isWaitingHere = phase === Phase.waiting && (keysOf[op] & 1 << key) !== 0;
+        if (isWaitingHere) Object.assign(operation, { phase: Phase.open, wait: 0 });
       } else if (phase === Phase.open && before >= 0 && firstKeyOf[op] === key) {
         beginAnew(state, op, operation.isOrdered);
       }
