@@ -2,6 +2,7 @@ import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { type Logger, silentLogger } from "../../storage/env/mod.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
 import { type Certificates, certificates, hasOpenssl } from "../certificates.ts";
+import { until } from "../cluster/cluster_life.ts";
 import { smallNode, withNode } from "./cli/harness.ts";
 import { withFolder } from "./cli/serve_process.ts";
 
@@ -108,7 +109,11 @@ Deno.test({
         const slow = await Deno.connectTls({ hostname, port: Number(port), caCerts: [old.ca] });
         const head = `PUT /v1/kv/b HTTP/1.1\r\nhost: ${hostname}\r\ncontent-length: 9\r\n\r\n1`;
         await slow.write(new TextEncoder().encode(head));
-        equal(await put(old), 200, "the slow request is in work");
+        equal(await put(old), 200);
+        await until("the slow request to be in work, beside this one", async () => {
+          const metrics = await server.fetch(new Request(`${url}/metrics`));
+          return /^ankylo_http_requests_in_work 2$/m.test(await metrics.text());
+        });
         await server.reload();
         const answer = new Uint8Array(10_000);
         const sizeBytes = await slow.read(answer) ?? 0;
