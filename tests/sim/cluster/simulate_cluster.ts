@@ -132,7 +132,7 @@ export async function simulateCluster(
   options: SimulationOptions = {},
 ): Promise<ClusterReport> {
   const rarities: FaultTable = new Map();
-  using _on = withRarities(new SeededRandom(seed).fork("rarities"), rarities);
+  using rareWays = withRarities(new SeededRandom(seed).fork("rarities"), rarities);
   const over = new AbortController();
   const run = begin(seed, { ...options, over: over.signal });
   const { scheduler, stage, nemesis, observer, random, kind, archive } = run;
@@ -156,7 +156,10 @@ export async function simulateCluster(
   );
   if (!hasOneShard(kind)) {
     const [ringId, ...ids] = Array.from({ length: 5 }, (_, index) => firstListClientId + index);
+    // If every third proposal is refused and leaders change all the time, nothing over all shards commits.
+    const calming = scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
     await scheduler.until(makeRing(stage, ringId), mendedMsMax);
+    calming.cancel();
     clients.push(runRingClient(stage), runRingClient(stage));
     clients.push(...ids.slice(0, 2).map((id) => runHeapClient(stage, id)));
     clients.push(...ids.map((id) => runListClient(stage, id)));
