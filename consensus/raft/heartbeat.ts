@@ -29,6 +29,7 @@ export function tickLeader(core: RaftState, leader: LeaderState): void {
   if (core.isQuiet) return;
   const { nowMs, isWitness } = core;
   const { electionTimeoutMs } = core.options;
+  leader.tickedAtMs = nowMs;
   if (quorumValue(core.membership, leader.heardAtOf) < nowMs - electionTimeoutMs) {
     return stepDown(core, "check-quorum: no quorum was heard");
   }
@@ -54,7 +55,10 @@ export function tickLeader(core: RaftState, leader: LeaderState): void {
 
 export function nextLeaderTickMs(core: RaftState, leader: LeaderState): number {
   if (core.isQuiet) return Infinity;
-  if (leader.followers.length > 0) return leader.heartbeatDueMs;
+  if (leader.followers.length > 0) {
+    // Each round for reads puts the next heartbeat off. The other duties of a tick must not wait for ever.
+    return Math.min(leader.heartbeatDueMs, leader.tickedAtMs + core.options.electionTimeoutMs / 2);
+  }
   if (leader.commitHeldUntilMs > core.nowMs) return leader.commitHeldUntilMs;
   return core.log.lastIndex < leader.startIndex ? leader.heartbeatDueMs : Infinity;
 }
@@ -84,6 +88,7 @@ export function wakeLeader(core: RaftState, leader: LeaderState): void {
   leader.quietRound = 0;
   if (!core.isQuiet) return;
   core.isQuiet = false;
+  leader.tickedAtMs = core.nowMs;
   for (const progress of leader.followers) {
     progress.sinceMs = core.nowMs;
     // It told nothing in the sleep.

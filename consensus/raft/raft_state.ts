@@ -265,6 +265,8 @@ export class LeaderState {
   followers: Progress[] = [];
   readonly byId: Map<NodeId, Progress> = new Map<NodeId, Progress>();
   heartbeatDueMs: number;
+  /** Time of the last tick, or of the end of a sleep. */
+  tickedAtMs: number;
   /**
    * Nothing is committed before: an older leader that an operator passed over may hold a lease until then.
    */
@@ -296,6 +298,7 @@ export class LeaderState {
     this.startIndex = log.lastIndex + 1;
     this.sinceMs = nowMs;
     this.heartbeatDueMs = nowMs;
+    this.tickedAtMs = nowMs;
     this.matchOf = (nodeId) => nodeId === id ? log.storedIndex : byId.get(nodeId)?.matchIndex ?? 0;
     this.roundOf = (nodeId) => nodeId === id ? Infinity : byId.get(nodeId)?.round ?? 0;
     this.roundSentAtOf = (nodeId) =>

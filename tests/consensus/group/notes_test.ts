@@ -112,6 +112,21 @@ Deno.test("notes travel to all followers, and theirs travel back", () =>
     await cluster.until(() => leader.machine.notedLast.note === 300, "the leader knows");
   }));
 
+Deno.test("a leader takes notes though its rounds for reads never end", () =>
+  TestCluster.run({ count: 3, options: { isLeaseOn: false } }, async (cluster) => {
+    const leader = await cluster.led();
+    await cluster.propose("a");
+    let isOver = false;
+    const reading = (async () => {
+      while (!isOver) await leader.group.confirmRead(cluster.deadline(leader));
+    })();
+    await cluster.pass(100);
+    for (const node of cluster.running) node.machine.ownNote = 300;
+    await cluster.until(() => leader.machine.notedLast.note === 300, "the leader knows", 1_000);
+    isOver = true;
+    await cluster.scheduler.until(reading);
+  }));
+
 Deno.test("a leader that wakes takes no note from before its sleep", () =>
   TestCluster.run({ count: 3, options: { quietAfterMs: 1_000 } }, async (cluster) => {
     await cluster.propose("a");
