@@ -607,8 +607,12 @@ export class LogShipping {
   /** Looks for a full backup that leads to now. @throws {ArchiveError} */
   async #survey(): Promise<void> {
     const { store, folder } = this.#config.work;
-    const objects = await store.list(`${folder}backup/`);
-    this.#noteReach(piecesIn(objects.map(({ name }) => name)));
+    const objects = await store.list(folder);
+    const pieces = piecesIn(objects.map(({ name }) => name))
+      .filter((piece) => piece.folder === folder);
+    // The listing at the start may have been old, and a backup that went on after a restart begins before it.
+    this.#wholeFrom = wholeFrom(pieces, this.#wholeFrom);
+    this.#noteReach(pieces);
   }
 
   #noteReach(pieces: readonly Piece[]): void {

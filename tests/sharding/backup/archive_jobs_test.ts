@@ -186,6 +186,31 @@ Deno.test("a node that loses its power in the middle of a full backup goes on wi
   await cluster[Symbol.asyncDispose]();
 });
 
+Deno.test("a full backup that goes on after a restart protects, though the first listing was old", async () => {
+  const cluster = ArchivedCluster.closed(["a"]);
+  const { store } = cluster;
+  store.beforePut = (name) => name.includes("/backup/") ? new Promise(() => {}) : Promise.resolve();
+  await cluster.start([["a", undefined]]);
+  for (const key of ["a", "b", "c", "d"]) {
+    await cluster.put(key, "1");
+    await cluster.run(2_000);
+  }
+  const { past } = cluster.state();
+  const image = cluster.kill("a");
+  store.beforePut = () => Promise.resolve();
+  const list = store.list.bind(store);
+  store.list = async (prefix) => {
+    const objects = await list(prefix);
+    if (prefix !== `${past}/`) return objects;
+    store.list = list;
+    return objects.filter(({ name }) => !name.includes("/log/"));
+  };
+  await cluster.start([["a", image]]);
+  await cluster.until(() => cluster.status()?.isProtected === true, 300_000);
+  equal(cluster.status()?.jobs?.full.successCount, 1);
+  await cluster[Symbol.asyncDispose]();
+});
+
 Deno.test("a node that starts with a full archive has what is too old expire", async () => {
   await using cluster = await ArchivedCluster.open(["a"]);
   await cluster.until(() => cluster.status()?.isProtected === true);
