@@ -61,7 +61,8 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
     raft: {
       electionTimeoutMs: one(electionTimeoutsMs),
       isLeaseOn: one([true, true, true, false]),
-      followerKeptMs: one([0, 1_000, 1_000, 60_000]),
+      // Under full load, a follower for which no entry is kept needs one raft snapshot after the other.
+      followerKeptMs: one([common.isNarrow ? 1_000 : 0, 1_000, 1_000, 60_000]),
       cacheSizeBytes: one([0, 4, 64]) * kibibyte,
       quietAfterMs: one([500, 1_500, 10_000]),
       entrySizeBytesMax,
