@@ -21,6 +21,9 @@ const environment = {
 /** False in `deno task test`, which leaves out tests of a minute that have a single case. */
 export const isLongRun = environment.seconds > 0 || environment.caseNumber > 0;
 
+/** True only in `deno task long` without a limit, which also runs tests that need gigabytes of disk. */
+export const isWholeRun = environment.seconds === Infinity;
+
 const startMs = performance.now();
 let testCount = 0;
 

@@ -4,6 +4,7 @@ import { piecesIn } from "../../storage/backup/piece.ts";
 import { reachOf } from "../../storage/backup/reach.ts";
 import { restoredState } from "../restored_state.ts";
 import { ArchivedCluster, target, TestStore } from "../sharding/backup/archive_fixture.ts";
+import { SimMember } from "../sharding/cluster/sim_members.ts";
 
 const names = ["a", "b", "c"];
 const dayMs = 86_400_000;
@@ -197,6 +198,40 @@ Deno.test("a node that is lost for good in the middle of a full backup does no h
   await history.go(other, 10);
   await history.archived();
   await history.judge();
+});
+
+Deno.test("every moment comes back while a member joins, and while the archiver is removed", async () => {
+  await using cluster = await ArchivedCluster.open(names, { retentionMs: 1, shardCount: 2 });
+  const history = new History(cluster);
+  await history.go("a", 1);
+  await history.archived();
+  const { name: removed } = await cluster.shipping();
+  const stays = names.find((name) => name !== removed) ?? "b";
+  const { node, clock } = cluster.member(stays);
+  const writeDuring = async <Result>(change: Promise<Result>): Promise<Result> => {
+    let isOver = false;
+    const changing = change.finally(() => isOver = true);
+    while (!isOver) await history.go(stays, 1);
+    // The groups change their members a moment after the table.
+    for (let count = 0; count < 20; count++) {
+      await history.go(stays, 1);
+      await cluster.run(50);
+    }
+    return await changing;
+  };
+  await history.go(stays, 1);
+  const first = Math.max(...history.states.keys());
+  const joined = await writeDuring(SimMember.open(cluster.world, "d", undefined, { join: stays }));
+  cluster.members.set("d", joined);
+  const removal = { kind: "remove", name: removed, isForced: false } as const;
+  const outcome = await writeDuring(
+    node.cluster.run(removal, { deadlineMs: clock.monotonicMs() + 60_000 }),
+  );
+  ok(outcome.isDone, JSON.stringify(outcome));
+  cluster.kill(removed);
+  await history.archived();
+  ok(await history.judge() <= first);
+  deepEqual(cluster.events(stays), []);
 });
 
 Deno.test("a data disk that is always 92 % full is backed up, and its log has no gap", async () => {
