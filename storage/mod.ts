@@ -48,6 +48,8 @@ export {
 } from "./backup/object_store.ts";
 export {
   deletePast,
+  deletePoint,
+  getPoint,
   hasPast,
   type Past,
   pasts,
@@ -56,6 +58,7 @@ export {
   putPoint,
   type RestorePoint,
 } from "./backup/past.ts";
+export { getSoundNote, putNote } from "./backup/note.ts";
 export { findRoute, isFull, type Piece, pieceName, piecesIn, versionName } from "./backup/piece.ts";
 export {
   type MergeOptions,

@@ -83,7 +83,7 @@ export async function runArchiveTask(
         ...found,
         problems: problems.map(({ version, ...problem }) => ({
           ...problem,
-          time: timeText(version),
+          time: timeOrNull(version),
         })),
         gaps: gaps.map(({ from, to }) => ({ from: timeText(from), to: timeText(to) })),
         lastGood: timeOrNull(lastGood),

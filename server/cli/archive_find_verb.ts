@@ -22,7 +22,7 @@ import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { prefixText } from "./key_argument.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
-import { printTable, Progress } from "./output.ts";
+import { printTable, Progress, writerText } from "./output.ts";
 import { wholeNumber, withExamples } from "./verb_options.ts";
 
 interface FindOptions extends ArchiveOptions {
@@ -99,13 +99,14 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
     );
   }
   if (options.output === "json") {
-    for (const { key, version, kind: op, node, token } of writes) {
+    for (const { key, version, kind: op, node, token, label } of writes) {
       const rest = {
         versionstamp: versionstampText(version),
         time: timeText(version),
         op,
         node,
         token,
+        label,
       };
       await io.write(`{${keyJson(key)},${JSON.stringify(rest).slice(1)}\n`);
     }
@@ -114,11 +115,11 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   await printTable(
     io,
     ["time", "op", "key", "by", "versionstamp"],
-    writes.map(({ key, version, kind, node, token }) => [
+    writes.map(({ key, version, kind, ...writer }) => [
       localTimeText(version),
       kind,
       keyText(key) ?? `base64:${btoa(key)}`,
-      [node, token].filter((name) => name !== "").join("/"),
+      writerText(writer),
       versionstampText(version),
     ]),
   );

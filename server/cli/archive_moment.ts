@@ -4,8 +4,9 @@
  * @module
  */
 import {
+  getPoint,
   type ObjectStore,
-  points as pointsOf,
+  points,
   surveyArchive,
   type SurveyedPast,
 } from "../../sharding/mod.ts";
@@ -131,13 +132,12 @@ async function findPoint(
   const rootOf = (folder: string) => folder.replace(/kept\/[^/]+\/$/, "");
   const names: string[] = [];
   for (const { folder } of pasts.toReversed()) {
-    const points = await pointsOf(store, folder);
-    const point = points.find((other) => other.name === name);
+    const point = await getPoint(store, folder, name);
     if (point !== undefined) {
       const among = pasts.filter((past) => rootOf(past.folder) === rootOf(folder));
       return { version: point.version, among };
     }
-    names.push(...points.map((other) => other.name));
+    names.push(...(await points(store, folder)).map((other) => other.name));
   }
   const known = names.length === 0
     ? "there are none"

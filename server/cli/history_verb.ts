@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { historyVersionCountMax } from "../wire/limits.ts";
 import type { CliIo } from "./cli_io.ts";
 import { keyBytes, keyPath, queryOf } from "./key_argument.ts";
-import { printJson, printTable, shorten } from "./output.ts";
+import { printJson, printTable, shorten, writerText } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
@@ -62,9 +62,8 @@ async function runHistory(io: CliIo, text: string, options: HistoryOptions): Pro
 }
 
 function rowOf(version: HistoryVersion, withValues: boolean): string[] {
-  const { versionstamp, time, op, contentType, expiresAt, node, token } = version;
-  const by = [node, token].filter((name) => name !== undefined && name !== "").join("/");
-  const row = [versionstamp, time, op, contentType ?? "", expiresAt ?? "", by];
+  const { versionstamp, time, op, contentType, expiresAt } = version;
+  const row = [versionstamp, time, op, contentType ?? "", expiresAt ?? "", writerText(version)];
   if (withValues) row.splice(3, 0, shownValue(version));
   return row;
 }
@@ -86,6 +85,7 @@ interface HistoryVersion {
   readonly expiresAt?: string | null;
   readonly node?: string;
   readonly token?: string;
+  readonly label?: string;
 }
 
 /** A page of a key's history, newest version first. */

@@ -157,3 +157,15 @@ export class Progress {
     this.#bar?.stop();
   }
 }
+
+/** Returns who has written a version: `node1/shop (restore to …)`. */
+export function writerText(
+  { node, token, label }: {
+    readonly node?: string;
+    readonly token?: string;
+    readonly label?: string;
+  },
+): string {
+  const names = [node, token].filter((name) => name !== undefined && name !== "").join("/");
+  return label === undefined ? names : `${names} (${label})`;
+}

@@ -17,6 +17,7 @@ export interface ClusterRestore extends ServerVerbOptions {
   readonly past?: string;
   /** The version to come back to; the newest by default. */
   readonly to?: number;
+  readonly renewTtl?: boolean;
 }
 
 /**
@@ -25,11 +26,16 @@ export interface ClusterRestore extends ServerVerbOptions {
  * @throws {CliError} if the cluster has keys, or the archive does not have the moment.
  */
 export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Promise<void> {
-  const { from, past, to, output } = restore;
+  const { from, past, to, renewTtl, output } = restore;
   const result = await runJob(io, clientOf(io, restore), {
     path: "/v1/admin/standby",
     name: "restore",
-    body: { from, past: past?.replace(/\/$/, ""), to: to === undefined ? undefined : timeText(to) },
+    body: {
+      from,
+      past: past?.replace(/\/$/, ""),
+      to: to === undefined ? undefined : timeText(to),
+      renewTtl,
+    },
   });
   if (output === "json") return await printJson(io, result);
   await io.write(`restored to ${result.time}; the cluster takes writes now\n`);

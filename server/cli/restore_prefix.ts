@@ -15,7 +15,7 @@
 import { archivedKeys, type StoredEntry } from "../../sharding/mod.ts";
 import { DenoDisk, latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../wire/limits.ts";
-import { durationText, parseTime, versionstampText } from "../wire/times.ts";
+import { durationText, parseTime, timeText, versionstampText } from "../wire/times.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, readLines } from "./cli_io.ts";
@@ -108,6 +108,7 @@ export async function restorePrefix(
       client,
       wanted,
       total,
+      label: `restore to ${timeText(moment.version)}`,
     });
     if (options.output === "json") {
       return await printJson(io, { restored: writtenCount, left, versionstamp });
@@ -284,10 +285,12 @@ async function showDifferences(
 async function writeBack(
   io: CliIo,
   path: string,
-  { client, wanted, total }: {
+  { client, wanted, total, label }: {
     readonly client: ServerCalls;
     readonly wanted: ReadonlySet<ChangeKind>;
     readonly total: number;
+    /** Names the commits in the history. */
+    readonly label: string;
   },
 ): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | null }> {
   const progress = new Progress(io, { unit: "keys", total });
@@ -302,7 +305,7 @@ async function writeBack(
     // As long as the last one took.
     if (tookMs > 0) await new Promise((resolve) => setTimeout(resolve, tookMs));
     const startMs = performance.now();
-    const done = await commitStep(client, step);
+    const done = await commitStep(client, step, label);
     tookMs = performance.now() - startMs;
     versionstamp = done.versionstamp ?? versionstamp;
     writtenCount += done.writtenCount;
@@ -337,6 +340,7 @@ async function writeBack(
 async function commitStep(
   client: ServerCalls,
   step: readonly Difference[],
+  label: string,
 ): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | undefined }> {
   const left: string[] = [];
   let rest = step;
@@ -346,7 +350,7 @@ async function commitStep(
     const answer = await client.json("/v1/txn", {
       method: "POST",
       headers: { "content-type": "application/json" },
-      body: JSON.stringify({ checks, mutations }),
+      body: JSON.stringify({ checks, mutations, label }),
       accepted: [409],
     });
     if (answer.ok === true) {

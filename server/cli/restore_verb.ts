@@ -110,16 +110,13 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
 
 /** Refuses options that have no meaning for what is restored. */
 function refuseOthers(
-  { dataDir, prefix, intoPrefix, diff, deleteNew, renewTtl, shards }: RestoreOptions,
+  { dataDir, prefix, intoPrefix, diff, deleteNew, shards }: RestoreOptions,
 ): void {
   const isForCluster = intoPrefix !== undefined || diff === true || deleteNew === true;
   if (isForCluster && (dataDir !== undefined || prefix === undefined)) {
     throw usageError(
       "Cannot restore so: --into-prefix, --diff and --delete-new go with --prefix and without --data-dir",
     );
-  }
-  if (renewTtl === true && dataDir === undefined && prefix === undefined) {
-    throw usageError("Cannot restore so: --renew-ttl goes with --data-dir or --prefix");
   }
   if (shards !== undefined && dataDir === undefined) {
     throw usageError("Cannot restore so: --shards is for a new folder, named by --data-dir");

@@ -3,7 +3,13 @@
  *
  * @module
  */
-import { type ArchiveState, type ObjectStore, points, putPoint } from "../../sharding/mod.ts";
+import {
+  type ArchiveState,
+  deletePoint,
+  type ObjectStore,
+  points,
+  putPoint,
+} from "../../sharding/mod.ts";
 import { archiveTasks, runArchiveTask, taskQuery } from "../archive/archive_tasks.ts";
 import { backupsSchema, readBackups } from "../archive/backups_view.ts";
 import type { AppContext } from "../context.ts";
@@ -165,9 +171,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       handle: (exchange, { name, target }) =>
         archivers.answer(exchange, target, async (archive) => {
           const store = storeOf(exchange.context, archive);
-          const folder = `${archive.past}/`;
-          const deleted = (await points(store, folder)).some((point) => point.name === name);
-          if (deleted) await store.delete(`${folder}point/${name}`);
+          const deleted = await deletePoint(store, `${archive.past}/`, name);
           return exchange.answerObject({ deleted });
         }),
     }),

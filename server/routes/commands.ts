@@ -37,11 +37,12 @@ const identitySizeBytes = 16;
 export function runCommand(
   exchange: Exchange,
   command: Command,
-  options: { readonly request?: RequestIdentity; readonly key?: string } = {},
+  options: { readonly request?: RequestIdentity; readonly key?: string; readonly label?: string } =
+    {},
 ): Promise<Committed> {
   const { context, deadlineMs, tokenName } = exchange;
-  const { request, key } = options;
-  const running = context.database.run(command, { deadlineMs, writer: tokenName, request });
+  const { request, key, label } = options;
+  const running = context.database.run(command, { deadlineMs, writer: tokenName, label, request });
   return running.then((result) => {
     if (result.outcome !== "committed") throw refusalOf(result, key);
     exchange.sawVersion(result.version, command);

@@ -78,6 +78,7 @@ export const historyRoutes: readonly Route[] = [
         "expiresAt?": expiresAt,
         node: described("string", "Node that took the request; empty for an expiry"),
         token: described("string", "Name of the access token; empty without one"),
+        "label?": described("string", "Label of the transaction, if it had one"),
       })),
       oldest: described(versionstamp, "Older versions may be gone"),
       oldestTime: time,
@@ -163,22 +164,24 @@ function answerHistory(
 
 /** Returns a version as a JSON object. */
 export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
-  const { version, kind, value, node, token } = entry;
+  const { version, kind, value, node, token, label } = entry;
   const stored = value === undefined
     ? ""
     : `,${contentJson(value, shape)},"expiresAt":${expiresAtJson(value)}`;
+  const writer = JSON.stringify({ node, token, label }).slice(1, -1);
   return `{"versionstamp":"${versionstampText(version)}","time":"${
     timeText(version)
-  }","op":"${kind}"${stored},"node":${JSON.stringify(node)},"token":${JSON.stringify(token)}}`;
+  }","op":"${kind}"${stored},${writer}}`;
 }
 
 /** Returns a version as an object for MessagePack. */
 export function keyVersionObject(entry: KeyVersion, shape: EntryShape): Record<string, unknown> {
-  const { version, kind, value, node, token } = entry;
+  const { version, kind, value, node, token, label } = entry;
   const stored = value === undefined ? {} : {
     ...contentObject(value, shape),
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
   };
   const versionstamp = versionstampText(version);
-  return { versionstamp, time: timeText(version), op: kind, ...stored, node, token };
+  const writer = label === undefined ? { node, token } : { node, token, label };
+  return { versionstamp, time: timeText(version), op: kind, ...stored, ...writer };
 }

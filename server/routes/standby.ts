@@ -8,12 +8,12 @@ import { pastName } from "../archive/archive_tasks.ts";
 import { RequestError, withTimes } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
-import { moment, readFields, required, schemaOf, text } from "../wire/fields.ts";
+import { boolean, moment, readFields, required, schemaOf, text } from "../wire/fields.ts";
 import { described, durationSchema, nullable, objectSchema, time } from "../wire/schemas.ts";
 import { durationText, timeText } from "../wire/times.ts";
 import { type Jobs, jobSchema } from "./jobs.ts";
 
-const restoreFields = { from: required(text), past: pastName, to: moment };
+const restoreFields = { from: required(text), past: pastName, to: moment, renewTtl: boolean };
 
 /** Time for which an order may wait for the archive. */
 const orderMsMax = 60_000;
@@ -61,11 +61,14 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       problems: ["refused", "no_leader"],
       async handle(exchange) {
         const { value } = await exchange.readMessage();
-        const { from, past, to: until = versionMax } = readFields(restoreFields, value);
+        const { from, past, to: until = versionMax, renewTtl: renewsTtl } = readFields(
+          restoreFields,
+          value,
+        );
         const standby = standbyOf(exchange);
         // The archive may take its time.
         const deadlineMs = exchange.startedAtMs + orderMsMax;
-        checkDone(await standby.follow({ from, past, until }, { deadlineMs }));
+        checkDone(await standby.follow({ from, past, until, renewsTtl }, { deadlineMs }));
         return jobs.start(exchange, {
           kind: "restore",
           parameters: { from },

@@ -54,10 +54,17 @@ const mutationFields = {
   window: ttl,
 };
 const readSchema = { anyOf: [plainBytes.schema, schemaOf(keyFields)] };
+const labelPattern = /^[\x20-\x7e]{1,100}$/;
+const labelField: Field<string> = {
+  rule: "1 to 100 printable ASCII characters",
+  schema: { type: "string", pattern: labelPattern.source },
+  parse: (given) => typeof given === "string" && labelPattern.test(given) ? given : undefined,
+};
 const transactionFields = {
   checks: list(schemaOf(checkFields), transactionCheckCountMax),
   mutations: list(schemaOf(mutationFields), transactionMutationCountMax),
   reads: list(readSchema, transactionReadCountMax),
+  label: labelField,
 };
 
 /** Route of transactions. */
@@ -83,14 +90,18 @@ export const transactionRoutes: readonly Route[] = [route({
     const { form, bytes, value } = await exchange.readMessage({
       sizeBytesMax: transactionSizeBytesMax,
     });
-    const command = readTransaction(value, exchange.context.config.valueSizeBytesMax);
+    const fields = readFields(transactionFields, value);
+    const command = readTransaction(fields, exchange.context.config.valueSizeBytesMax);
     if (command.reads.length > 0) exchange.admitAnswer();
     const request = identityOf(exchange, () => ({
       scope: ["POST", "/v1/txn", firstKey(command)],
       content: [form],
       body: bytes,
     }));
-    const { version, reads, numbers } = await runCommand(exchange, command, { request });
+    const { version, reads, numbers } = await runCommand(exchange, command, {
+      request,
+      label: fields.label,
+    });
     const results = numbers && resultsOf(command.mutations, numbers);
     const versionstamp = versionstampText(version);
     if (exchange.form === "msgpack") {
@@ -118,8 +129,10 @@ function resultsOf(
 }
 
 /** @throws {RequestError} for the first field that is wrong, by its path. */
-function readTransaction(body: unknown, valueSizeBytesMax: number): Transaction {
-  const { checks = [], mutations = [], reads = [] } = readFields(transactionFields, body);
+function readTransaction(
+  { checks = [], mutations = [], reads = [] }: ValuesOf<typeof transactionFields>,
+  valueSizeBytesMax: number,
+): Transaction {
   return {
     kind: "transaction",
     checks: checks.map((given, index) => readCheck(given, `checks[${index}]`)),

@@ -48,7 +48,13 @@ import type { Replica } from "../shard/replica.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
 import type { StoreCursor } from "../shard/replica_store.ts";
 import type { RetentionTerm } from "../shard/retention_rules.ts";
-import { encodeTombstone, TombstoneCause, valueBodyStart } from "../shard/value.ts";
+import {
+  encodeTombstone,
+  TombstoneCause,
+  valueBodyStart,
+  valueExpiry,
+  withLaterExpiry,
+} from "../shard/value.ts";
 import { ImportFeed, type StepSpan } from "./import_feed.ts";
 import { pause } from "./pause.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
@@ -318,6 +324,7 @@ export class ArchiveFollower {
     },
   ): Promise<void> {
     const { scratch, clock, signal } = this.#config;
+    const standby = this.#config.standby();
     const merge = await PieceMerge.open(steps, { scratch, clock, keeps });
     const own = isFull(first) ? new OwnKeys(this.#openOwn()) : undefined;
     try {
@@ -334,7 +341,7 @@ export class ArchiveFollower {
         const isHere = own?.take(treeKey) ?? true;
         // The newest comes first, and a tombstone of what is not here says nothing.
         if (!isHere && writes.at(0)?.kind === EntryKind.tombstone) continue;
-        for (const write of writes.reverse()) await this.#add(write);
+        for (const write of writes.reverse()) await this.#add(renewed(write, standby));
         if (keyCount % keysPerTurn !== 0) continue;
         signal.throwIfAborted();
         await clock.yield();
@@ -512,4 +519,13 @@ function termOf({ retentionMicros, versionCount }: RetentionRule): RetentionTerm
   return retentionMicros === undefined
     ? { kind: "versions", versionCount }
     : { kind: "duration", retentionMicros };
+}
+
+/** Returns a write with the expiry that a restore gives it. What had run out by its moment stays out. */
+function renewed(write: ImportedWrite, standby: StandbyState | undefined): ImportedWrite {
+  if (standby?.renewMicros === undefined || write.kind !== EntryKind.value) return write;
+  const { renewMicros, until = Infinity } = standby;
+  const due = valueExpiry(write.value, 0, write.value.length);
+  if (due === Infinity || due <= until) return write;
+  return { ...write, value: withLaterExpiry(write.value, renewMicros) };
 }

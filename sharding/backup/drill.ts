@@ -15,7 +15,9 @@ import {
   BlockCache,
   type CompactionExecutor,
   Engine,
+  getSoundNote,
   MemoryBudget,
+  putNote,
   removeFolder,
   StorageError,
   treeOptions,
@@ -91,24 +93,16 @@ export async function drill(
     keyCount: here.keyCount,
     reason,
   };
-  const text = `${JSON.stringify(report)}\n`;
-  await store.put(`${folder}drill/${versionName(version)}.json`, new TextEncoder().encode(text));
+  await putNote(store, `${folder}drill/${versionName(version)}.json`, report);
   return report;
 }
 
-/** Returns the report of the last drill; undefined if there was none. @throws {ArchiveError} */
+/** Returns the report of the last drill; undefined without a sound one. @throws {ArchiveError} */
 export async function lastDrill(
   { store, folder }: Pick<ArchiveWork, "store" | "folder">,
 ): Promise<DrillReport | undefined> {
   const last = (await store.list(`${folder}drill/`)).at(-1);
-  const bytes = last && await store.get(last.name);
-  if (bytes === undefined) return undefined;
-  try {
-    return JSON.parse(new TextDecoder().decode(bytes)) as DrillReport;
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined;
-    throw error;
-  }
+  return last && await getSoundNote<DrillReport>(store, last.name);
 }
 
 /** Restores a version into a scratch folder. Returns the reason if it is not what the cluster has. */

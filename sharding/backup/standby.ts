@@ -34,6 +34,7 @@ import {
 import { olderMember } from "./archiver.ts";
 import { endingStore } from "./ending_store.ts";
 import { pause } from "./pause.ts";
+import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 
 /** Opens the store of an archive by its URL. `past` is set if the URL names one. @throws {ArchiveError} */
 export type OpenArchive = (
@@ -192,6 +193,7 @@ export class Standby {
    *
    * @param request.past Folder of the past; by default the newest one that has the moment.
    * @param request.until The moment at which a restore ends; `versionMax` for the newest. Absent for a standby.
+   * @param request.renewsTtl Keys that were alive at `until` have as much time left from now on as they had then.
    * @throws {ShardError} `no_leader`, `outcome_unknown`.
    */
   async follow(
@@ -200,6 +202,7 @@ export class Standby {
       readonly past?: string;
       readonly until?: number;
       readonly delayMs?: number;
+      readonly renewsTtl?: boolean;
     },
     options: { readonly deadlineMs: number },
   ): Promise<AdminOutcome> {
@@ -224,10 +227,18 @@ export class Standby {
       );
     }
     try {
-      const found = await this.#findPast(await open(request.from), request);
+      const archive = await open(request.from);
+      const found = await this.#findPast(archive, request);
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
-      return await this.#propose({ step: "follow", request: { from, delayMs, ...found } }, options);
+      let followed: FollowRequest = { from, delayMs, ...found };
+      if (request.renewsTtl === true && found.until !== undefined) {
+        // The versions of this cluster will lie above those of the archive, which may be ahead of the clock.
+        const newest = await newestVersion(archive.store);
+        const renewedAt = firstVersionAfter(newest, shards[0].replica.versionNow);
+        followed = { ...followed, renewMicros: renewedAt - found.until };
+      }
+      return await this.#propose({ step: "follow", request: followed }, options);
     } catch (error) {
       if (error instanceof ArchiveError) return refused(error.code, error.message);
       throw error;

@@ -17,6 +17,8 @@ export interface FollowRequest {
   readonly delayMs: number;
   /** The version at which a restore ends; absent for a standby. */
   readonly until?: number;
+  /** Time that a restore adds to the life of each key that was alive at `until`. */
+  readonly renewMicros?: number;
 }
 
 /** A cluster that follows an archive, or has done so. Plain data, stored and sent as JSON. */
@@ -55,7 +57,8 @@ export function withStandby(
       const event = `the cluster ${what} ${request.from}, ${request.past}`;
       return { standby: { ...request, isEnding: false }, event };
     }
-    const isSame = standby.from === request.from && standby.until === request.until;
+    const isSame = standby.from === request.from && standby.until === request.until &&
+      (standby.renewMicros === undefined) === (request.renewMicros === undefined);
     if (isSame) return { standby };
     const reason = `The cluster takes its data from ${standby.from} already`;
     return { code: "already_there", reason };

@@ -99,6 +99,8 @@ export interface WriteOptions {
   readonly request?: RequestIdentity;
   /** Name of the client's token, for the change record; empty without tokens. */
   readonly writer?: string;
+  /** One line that the history shows beside the writer. */
+  readonly label?: string;
 }
 
 /** Options of a batch. */
@@ -286,6 +288,8 @@ export interface KeyVersion {
   readonly node: string;
   /** Name of the client's token; empty without tokens. */
   readonly token: string;
+  /** Label of the transaction, if it had one. */
+  readonly label?: string;
 }
 
 /** Options of a watch. */

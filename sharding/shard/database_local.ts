@@ -284,7 +284,8 @@ export class LocalDatabase implements Database {
     const { past } = touched;
     const { deadlineMs } = options;
     const request = options.request ?? this.#config.identify?.(touched);
-    const context = { request, writer: this.#writers.of(options.writer ?? ""), valueSizeBytesMax };
+    const writer = this.#writers.of(options.writer ?? "", options.label);
+    const context = { request, writer, valueSizeBytesMax };
     const encode = (out: ByteWriter) => encodeCommand(out, command, context);
     const offer = {
       encode,

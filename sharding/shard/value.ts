@@ -7,7 +7,7 @@
  *    bits 0–5  the code; 0: the content type follows in full
  *    bit 6     an expiry follows: in the tree the version from which on the value has expired, in a
  *              command the time to live after the command's version, in microseconds
- *    bit 7     a writer follows: node, "/", token, in UTF-8
+ *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8
  * ```
  *
  * Code 63 is free for an envelope with more fields: behind the writer, and with the code of the content type among them.
@@ -196,7 +196,8 @@ export function settledEnvelope(envelope: Uint8Array, version: number): Uint8Arr
 
 /** Returns a copy of an envelope that expires later by some microseconds. */
 export function withLaterExpiry(envelope: Uint8Array, micros: number): Uint8Array {
-  const later = envelope.slice();
+  // The `slice` of a Buffer is no copy.
+  const later = new Uint8Array(envelope);
   const expiry = expiryOf(valueExpiry(envelope, 0, envelope.length), micros);
   setU64(new DataView(later.buffer), 1, expiry);
   return later;
@@ -273,6 +274,8 @@ export interface WriterNames {
   readonly node: string;
   /** Empty without tokens. */
   readonly token: string;
+  /** Label of the transaction, if it had one. */
+  readonly label?: string;
 }
 
 /** Makes the writers that one node names in commands. */
@@ -285,7 +288,8 @@ export class WriterTexts {
   }
 
   /** Returns the writer for a token. */
-  of(token: string): string {
+  of(token: string, label?: string): string {
+    if (label !== undefined) return this.of(`${token}\n${label}`);
     let text = this.#known.get(token);
     if (text === undefined) {
       const bytes = new TextEncoder().encode(`${this.#node}/${token}`);
@@ -299,9 +303,10 @@ export class WriterTexts {
 
 /** Returns the names in a writer. */
 export function writerNames(writer: string): WriterNames {
-  const utf8 = new TextDecoder().decode(latin1Bytes(writer));
-  const slash = utf8.indexOf("/");
-  return slash < 0
-    ? { node: utf8, token: "" }
-    : { node: utf8.slice(0, slash), token: utf8.slice(slash + 1) };
+  const [who, label] = new TextDecoder().decode(latin1Bytes(writer)).split("\n");
+  const slash = who.indexOf("/");
+  const names = slash < 0
+    ? { node: who, token: "" }
+    : { node: who.slice(0, slash), token: who.slice(slash + 1) };
+  return label === undefined ? names : { ...names, label };
 }

@@ -11,11 +11,10 @@
  *
  * @module
  */
-import { crc32 } from "node:zlib";
 import type { RetentionRule } from "../key_space.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import { ArchiveError } from "./object_store.ts";
-import { seedOf } from "./piece.ts";
+import { checksumText } from "./piece.ts";
 
 /** A table of a backup. */
 export interface ArchivedTable {
@@ -61,7 +60,7 @@ const manifestFormat = 1;
 /** Returns the bytes of a manifest. @param name Of the object. */
 export function encodeManifest(name: string, backup: Backup): Uint8Array {
   const text = JSON.stringify(backup);
-  const head = `{"format":${manifestFormat},"checksum":"${checksumOf(name, text)}"`;
+  const head = `{"format":${manifestFormat},"checksum":"${checksumText(name, text)}"`;
   return new TextEncoder().encode(`${head},"backup":${text}}\n`);
 }
 
@@ -81,13 +80,9 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
     const message = `Cannot read ${name}: its format is ${format}, known is ${manifestFormat}`;
     throw new ArchiveError("invalid_archive", message);
   }
-  const wanted = checksumOf(name, JSON.stringify(backup) ?? "");
+  const wanted = checksumText(name, JSON.stringify(backup) ?? "");
   if (format !== manifestFormat) throw damaged(`its format is ${String(format)}`);
   if (checksum !== wanted) throw damaged(`its checksum is ${String(checksum)}, want ${wanted}`);
   // The checksum is right, so this module wrote it.
   return backup as Backup;
-}
-
-function checksumOf(name: string, text: string): string {
-  return crc32(text, seedOf(name)).toString(16).padStart(8, "0");
 }

@@ -85,7 +85,13 @@ export async function backUpNewer(
   let written: readonly TableMeta[] = [];
   try {
     const { reached, leftOut, note } = followed;
-    if (reached < to) return { fullBecause: `the log is damaged: ${leftOut.join("; ")}` };
+    if (reached < to) {
+      // Without damage, a piece was gone when its turn came.
+      const gap = `the log has a gap behind ${versionName(reached)}`;
+      return {
+        fullBecause: leftOut.length === 0 ? gap : `the log is damaged: ${leftOut.join("; ")}`,
+      };
+    }
     written = await newestWrites(followed.steps, request);
     const piece = { folder, from, to, job };
     const tables: ArchivedTable[] = [];

@@ -6,11 +6,13 @@
  * <past>/point/<name>     the version that a restore point means
  * ```
  *
- * On disk since format 1.
+ * Both are notes (`note.ts`). On disk since format 1.
  *
  * @module
  */
+import { getNote, getSoundNote, putNote } from "./note.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
+import { parseVersionName } from "./piece.ts";
 
 /** One history of a cluster. It ends where the cluster has lost commits, and where it is restored. */
 export interface Past {
@@ -35,17 +37,30 @@ const pastFolder = "past/";
 
 /** Tells of a past, before anything is written into it. */
 export async function putPast(store: ObjectStore, past: Past): Promise<void> {
-  await store.put(`${pastFolder}${past.name}.json`, encode(past));
+  await putNote(store, `${pastFolder}${past.name}.json`, past);
 }
 
-/** Tells whether an archive knows of a past. */
+/** Tells whether an archive has a sound note on a past. */
 export async function hasPast(store: ObjectStore, name: string): Promise<boolean> {
-  return await store.get(`${pastFolder}${name}.json`) !== undefined;
+  return await getSoundNote(store, `${pastFolder}${name}.json`) !== undefined;
 }
 
 /** Returns all pasts of an archive. The newest comes first: of those that have a moment, it counts. */
-export async function pasts(store: ObjectStore): Promise<readonly Past[]> {
-  const found = await readAll<Past>(store, pastFolder);
+export async function pasts(
+  store: ObjectStore,
+): Promise<readonly Pick<Past, "name" | "beganAt">[]> {
+  const found: Pick<Past, "name" | "beganAt">[] = [];
+  for (const object of await store.list(pastFolder)) {
+    try {
+      const past = await getNote<Past>(store, object.name);
+      if (past !== undefined) found.push(past);
+    } catch (error) {
+      if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
+      // Its pieces may be sound, and its name tells the second in which it began.
+      const name = object.name.slice(pastFolder.length, -".json".length);
+      found.push({ name, beganAt: parseVersionName(`${name.split("-")[0]}.999999`) || 0 });
+    }
+  }
   return found.sort((left, right) => right.beganAt - left.beganAt);
 }
 
@@ -67,22 +82,46 @@ export async function putPoint(
 ): Promise<void> {
   const { name, version } = point;
   checkName(name);
-  const path = `${folder}point/${name}`;
-  const bytes = await store.get(path);
-  const found = bytes === undefined ? undefined : decode<RestorePoint>(path, bytes);
+  const found = await getPoint(store, folder, name);
   if (found?.version === version) return;
   if (found !== undefined) {
     throw new ArchiveError("invalid_archive", `Cannot name a moment ${name}: the name is taken`);
   }
-  await store.put(path, encode(point));
+  await putNote(store, `${folder}point/${name}`, point);
 }
 
-/** Returns the restore points in the folder of a past, in order of their names. */
+/** Returns a restore point; undefined if there is none. @throws {ArchiveError} `object_damaged`. */
+export function getPoint(
+  store: ObjectStore,
+  folder: string,
+  name: string,
+): Promise<RestorePoint | undefined> {
+  return getNote<RestorePoint>(store, `${folder}point/${name}`);
+}
+
+/** Forgets a restore point, also a damaged one. Returns false if there was none. */
+export async function deletePoint(
+  store: ObjectStore,
+  folder: string,
+  name: string,
+): Promise<boolean> {
+  const path = `${folder}point/${name}`;
+  const isThere = (await store.list(`${folder}point/`)).some((object) => object.name === path);
+  if (isThere) await store.delete(path);
+  return isThere;
+}
+
+/** Returns the sound restore points in the folder of a past, in order of their names. */
 export async function points(
   store: ObjectStore,
   folder: string,
 ): Promise<readonly RestorePoint[]> {
-  return await readAll<RestorePoint>(store, `${folder}point/`);
+  const found: RestorePoint[] = [];
+  for (const { name } of await store.list(`${folder}point/`)) {
+    const point = await getSoundNote<RestorePoint>(store, name);
+    if (point !== undefined) found.push(point);
+  }
+  return found;
 }
 
 /** Refuses what cannot be a part of an object's name. @throws {ArchiveError} `invalid_archive`. */
@@ -90,27 +129,4 @@ export function checkName(name: string): void {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$/.test(name)) return;
   const allowed = "it has 1 to 100 letters, digits, dots, dashes and underscores";
   throw new ArchiveError("invalid_archive", `Cannot use the name ${name}: ${allowed}`);
-}
-
-/** Reads all objects of a folder. What was deleted meanwhile is passed over. */
-async function readAll<Content>(store: ObjectStore, folder: string): Promise<Content[]> {
-  const found: Content[] = [];
-  for (const { name } of await store.list(folder)) {
-    const bytes = await store.get(name);
-    if (bytes !== undefined) found.push(decode<Content>(name, bytes));
-  }
-  return found;
-}
-
-function encode(content: object): Uint8Array {
-  return new TextEncoder().encode(`${JSON.stringify(content)}\n`);
-}
-
-function decode<Content>(name: string, bytes: Uint8Array): Content {
-  try {
-    return JSON.parse(new TextDecoder().decode(bytes)) as Content;
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    throw new ArchiveError("object_damaged", `Cannot read ${name}: it is not JSON`);
-  }
 }

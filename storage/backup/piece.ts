@@ -94,6 +94,11 @@ export function seedOf(name: string): number {
   return crc32(name.replace(/kept\/[^/]+\//, ""));
 }
 
+/** Returns the checksum of the text in an object, as 8 hex digits. */
+export function checksumText(name: string, text: string): string {
+  return crc32(text, seedOf(name)).toString(16).padStart(8, "0");
+}
+
 /** Tells whether a piece is a full backup: the first step of a route, or none. */
 export function isFull({ from, job }: Piece): boolean {
   return from === 0 && job !== undefined;

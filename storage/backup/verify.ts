@@ -11,6 +11,7 @@ import type { Clock } from "../env/mod.ts";
 import { CopyPacer } from "./copy_pacer.ts";
 import { fetchManifest, fetchPiece } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
+import { getNote, isNote } from "./note.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { parsePieceName, type Piece, pieceName, piecesIn } from "./piece.ts";
 import { gapsOf, reachOf, type Span } from "./reach.ts";
@@ -29,8 +30,8 @@ export interface VerifyAccess {
 export interface ArchiveProblem {
   readonly name: string;
   readonly reason: string;
-  /** The newest version of its piece. */
-  readonly version: number;
+  /** The newest version of its piece; undefined for a note. */
+  readonly version: number | undefined;
   /** True if another way leads to that version. */
   readonly isCovered: boolean;
 }
@@ -100,6 +101,11 @@ export async function verifyArchive(
     const present = new Set([...piecesIn(now), ...piecesIn(now, "verified")].map(pieceName));
     damaged = new Map([...damaged].filter(([piece]) => present.has(pieceName(piece))));
   }
+  const damagedNotes: Damage[] = [];
+  const notes = past === undefined ? names : [`past/${past}.json`, ...names];
+  await inParallel(notes.filter(isNote), readCountMax, async (name) => {
+    await unlessDamaged(name, damagedNotes, () => getNote(store, name));
+  });
   const whole = Map.groupBy(pieces.filter((piece) => !damaged.has(piece)), ({ folder }) => folder);
   const reaches = new Map([...whole].map(([folder, pieces]) => [folder, reachOf(pieces)]));
   const isCovered = ({ folder, to }: Piece) =>
@@ -107,9 +113,12 @@ export async function verifyArchive(
   return {
     pieceCount: pieces.length,
     readBytes,
-    problems: [...damaged].flatMap(([piece, found]) =>
-      found.map((one) => ({ ...one, version: piece.to, isCovered: isCovered(piece) }))
-    ),
+    problems: [
+      ...[...damaged].flatMap(([piece, found]) =>
+        found.map((one) => ({ ...one, version: piece.to, isCovered: isCovered(piece) }))
+      ),
+      ...damagedNotes.map((one) => ({ ...one, version: undefined, isCovered: false })),
+    ],
     gaps: [...whole].flatMap(([folder, pieces]) =>
       gapsOf(pieces).map((gap) => ({ folder, ...gap }))
     ),

@@ -314,7 +314,7 @@ export class MemoryDatabase implements Database {
 
   #apply(command: Command, options: WriteOptions): CommandResult {
     const version = this.#nextVersion();
-    const writer = { node: "node1", token: options.writer ?? "" };
+    const writer = { node: "node1", token: options.writer ?? "", label: options.label };
     const commit = (changes: ReadonlyMap<string, Change>, deletedCount = 0): CommandResult => {
       this.#commit(changes, version, writer);
       return { outcome: "committed", version, reads: [], deletedCount };

@@ -1,6 +1,8 @@
-import { equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { restoreIntoCluster } from "../../../server/cli/restore_into_cluster.ts";
 import { versionMax } from "../../../storage/mod.ts";
+import { DenoDisk } from "../../../storage/env/mod.ts";
+import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
 import { writeArchive } from "./archive_folder.ts";
 import { fakeIo, withNode } from "./harness.ts";
 
@@ -23,8 +25,33 @@ Deno.test("restore without a folder or a prefix fills the running cluster", asyn
   await withNode(async (run, _server, folder) => {
     await writeArchive(`${folder}/archive`);
     const args = ["restore", "--from", `file://${folder}/archive`, "--to", "latest"];
-    equal((await run([...args, "--renew-ttl"])).exitCode, 2);
     match((await run(args)).stdout, /^restored to 2026-/);
     match((await run(args)).stderr, /refused: .*has keys/);
   });
+});
+
+Deno.test("restore into a running cluster leaves out keys that have run out since, or renews them", async () => {
+  const hour = 3_600_000_000;
+  const then = Date.now() * 1_000 - 5 * hour;
+  const hoursLeft = async (flags: readonly string[]) => {
+    const left: Record<string, number | null> = {};
+    await withNode(async (run, _server, folder) => {
+      await new HandArchive({ disk: new DenoDisk(), directory: folder }).full([
+        write("for ever", then - 9, "1"),
+        write("gone before", then - 9, "1", { expiresAt: then }),
+        write("gone since", then - 9, "1", { expiresAt: then + 2 * hour }),
+        write("lives on", then - 9, "1", { expiresAt: then + 8 * hour }),
+      ], then);
+      const from = ["--from", `file://${folder}/archive`, "--to", "latest"];
+      const restored = await run(["restore", ...from, ...flags]);
+      equal(restored.exitCode, 0, restored.stderr);
+      for (const line of (await run(["export", ""])).stdout.trim().split("\n")) {
+        const { key, expiresAt } = JSON.parse(line);
+        left[key] = expiresAt && Math.round((Date.parse(expiresAt) - Date.now()) * 1_000 / hour);
+      }
+    });
+    return left;
+  };
+  deepEqual(await hoursLeft([]), { "for ever": null, "lives on": 3 });
+  deepEqual(await hoursLeft(["--renew-ttl"]), { "for ever": null, "gone since": 2, "lives on": 8 });
 });

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { parseVersionstamp } from "../../../server/wire/times.ts";
+import { parseVersionstamp, timeText } from "../../../server/wire/times.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
 import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
 import { type RunVerb, withNode, withStub } from "./harness.ts";
@@ -97,6 +97,19 @@ Deno.test("restore --prefix brings back what was deleted or changed, in one comm
     const leftMs = Date.parse(deleted.expiresAt) - (start + 48 * hour) / 1_000;
     equal(Math.abs(leftMs) < 60_000, true, "it ends when it would have ended");
     match((await restore([])).stderr, /nothing to bring back/);
+  });
+});
+
+Deno.test("restore --prefix is named in the history of what it writes and deletes", async () => {
+  await withCities(async (restore, run) => {
+    await restore(["--delete-new"]);
+    const label = `restore to ${timeText(start + 9)}`;
+    for (const key of ["city/changed", "city/new"]) {
+      const rows = (await run(["history", key])).stdout.split("\n").filter((row) =>
+        /node1/.test(row)
+      );
+      deepEqual(rows.map((row) => row.includes(`node1 (${label})`)), [true, false], key);
+    }
   });
 });
 

@@ -89,7 +89,6 @@ Deno.test("restore refuses options that do not go together, before it looks at t
     const args of [
       ["--data-dir", "x", "--diff"],
       ["--into-prefix", "x"],
-      ["--renew-ttl"],
       ["--shards", "2", "--prefix", "a"],
       ["--data-dir", "x", "--prefix", "a", "--delete-new"],
     ]

@@ -246,3 +246,13 @@ Deno.test("keyVersionObject() is what keyVersionJson() says, with raw bytes", ()
   deepEqual(keyVersionObject(expired, {}), JSON.parse(keyVersionJson(expired, {})));
   equal("value" in keyVersionObject(set, { isKeysOnly: true }), false);
 });
+
+Deno.test("a history shows the label of a transaction, and none for other writes", async () => {
+  const h = harness();
+  const mutations = [{ op: "set", key: "a", value: 1 }];
+  for (const label of ['the "first"', undefined]) {
+    await (await h.post("/v1/txn", { mutations, label })).text();
+  }
+  const [plain, labelled] = (await history(h, "a")).versions;
+  deepEqual(["label" in plain, labelled.label], [false, 'the "first"']);
+});

@@ -115,6 +115,8 @@ const refused: [string, unknown, string][] = [
   ["both keys", { reads: [{ key: "a", keyBase64: "YQ==" }] }, "reads[0].key"],
   ["base64 that is none", { reads: [{ keyBase64: "Y" }] }, "reads[0].keyBase64"],
   ["half a surrogate pair", { reads: ["\ud800"] }, "reads[0]"],
+  ["a label of two lines", { label: "a\nb" }, "label"],
+  ["a label that is too long", { label: "x".repeat(101) }, "label"],
   ["no value", { mutations: [{ op: "set", key: "a" }] }, "mutations[0].value"],
   ["two values", { mutations: [{ ...set, valueBase64: "" }] }, "mutations[0].value"],
   ["a delete with a value", { mutations: [{ ...set, op: "delete" }] }, "mutations[0].value"],

@@ -3,6 +3,9 @@ import { FolderStore } from "../../../storage/backup/folder_store.ts";
 import { ArchiveError } from "../../../storage/backup/object_store.ts";
 import {
   deletePast,
+  deletePoint,
+  getPoint,
+  hasPast,
   type Past,
   pasts,
   points,
@@ -39,4 +42,29 @@ Deno.test("putPoint() never moves a name to another version", async () => {
   }
   deepEqual(await points(store, "a/"), [{ name: "before-upgrade", version: 7 }]);
   deepEqual(await points(store, "b/"), []);
+});
+
+Deno.test("pasts() keeps a past whose note is damaged, at the second of its name", async () => {
+  const store = new FolderStore(new MemoryDisk(), "archive");
+  const days = [1, 2, 3].map((day) =>
+    past(`2026120${day}T030000-ab`, Date.UTC(2026, 11, day, 3) * 1_000)
+  );
+  for (const each of days) await putPast(store, each);
+  await store.put(`past/${days[1].name}.json`, new Uint8Array(3));
+  deepEqual((await pasts(store)).map(({ name }) => name), days.map(({ name }) => name).reverse());
+  deepEqual(await Promise.all(days.map(({ name }) => hasPast(store, name))), [true, false, true]);
+});
+
+Deno.test("getPoint() refuses a damaged point, which can be deleted and hides no other", async () => {
+  const store = new FolderStore(new MemoryDisk(), "archive");
+  for (const name of ["x", "y"]) await putPoint(store, "a/", { name, version: 7 });
+  const text = new TextDecoder().decode(await store.get("a/point/x"));
+  await store.put("a/point/x", new TextEncoder().encode(text.replace(":7", ":6")));
+  await rejects(getPoint(store, "a/", "x"), failsWith("object_damaged"));
+  deepEqual(await points(store, "a/"), [{ name: "y", version: 7 }]);
+  deepEqual([await deletePoint(store, "a/", "x"), await deletePoint(store, "a/", "x")], [
+    true,
+    false,
+  ]);
+  deepEqual(await getPoint(store, "a/", "x"), undefined);
 });

@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { putNote } from "../../../storage/backup/note.ts";
 import { ArchiveError } from "../../../storage/backup/object_store.ts";
 import { parsePieceName, pieceName } from "../../../storage/backup/piece.ts";
 import { verifyArchive, verifyBackup } from "../../../storage/backup/verify.ts";
@@ -108,4 +109,20 @@ Deno.test("verifyArchive() needs no right to write", async () => {
   store.put = store.delete = () =>
     Promise.reject(new ArchiveError("store_refused", "Cannot write"));
   deepEqual((await verifyArchive(archive)).problems.map(({ name }) => name), [table]);
+});
+
+Deno.test("verifyArchive() names damaged notes on pasts, restore points and drills", async () => {
+  const archive = await filled();
+  const past = folder.slice(0, -1);
+  const notes = [`${folder}drill/1.json`, `${folder}point/x`, `past/${past}.json`].sort();
+  for (const name of notes) await putNote(archive.store, name, { version: 7 });
+  deepEqual((await verifyArchive(archive)).problems, []);
+  for (const name of notes) {
+    const bytes = await contentOf(archive, name);
+    await archive.store.put(name, bytes.with(bytes.indexOf(0x37), 0x36));
+  }
+  for (const request of [archive, { ...archive, past }]) {
+    const { problems, lastGood } = await verifyArchive(request);
+    deepEqual([problems.map(({ name }) => name).sort(), lastGood], [notes, 15]);
+  }
 });
