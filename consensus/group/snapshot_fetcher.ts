@@ -10,6 +10,8 @@
  * where it was if the offer is the same. If its own data is damaged, the fetch ends at once: another member
  * may have it.
  *
+ * A fetch that fails or is given up closes its transfer too: the other side serves few at once, for all groups.
+ *
  * @module
  */
 import { MalformedBytesError } from "../../storage/env/mod.ts";
@@ -85,21 +87,28 @@ export class SnapshotFetcher {
   async fetch(wish: SnapshotWish, signal: AbortSignal): Promise<FetchedSnapshot> {
     const task: FetchTask = { wish, signal, failureCount: 0 };
     let offer = await this.#open(task);
-    let target = receive(wish, offer);
+    let target: Target | undefined;
     try {
+      target = receive(wish, offer);
       while (!await this.#readAll(task, offer, target)) {
         const again = await this.#open(task);
-        if (!isSame(again, offer)) target = receive(wish, again);
+        const isOther = !isSame(again, offer);
         offer = again;
+        if (isOther) target = receive(wish, offer);
       }
     } catch (error) {
+      // The other side may be gone: nobody waits for it.
+      void this.#close(task, offer.transferId);
       // After a lost connection the sink keeps its bytes: the next fetch may go on with them.
-      if (error instanceof StorageError) await target.sink.abort();
+      if (error instanceof StorageError) await target?.sink.abort();
       throw error;
     }
     this.fetchedCount++;
     const { index, term, membership, transferId } = offer;
-    const release = () => this.#close(task, transferId);
+    const release = async () => {
+      const closing = this.#close(task, transferId);
+      if (!signal.aborted) await closing;
+    };
     return { index, term, membership, sink: target.sink, release };
   }
 
@@ -162,10 +171,10 @@ export class SnapshotFetcher {
     }
   }
 
-  /** The other side would release it by itself after a while. */
-  async #close(task: FetchTask, transferId: number): Promise<void> {
+  /** Never rejects: the other side would release it by itself after a while. */
+  async #close({ wish }: FetchTask, transferId: number): Promise<void> {
     try {
-      await this.#call(task, "snapshot_close", encodeTransferId(transferId));
+      await this.#call({ wish }, "snapshot_close", encodeTransferId(transferId));
     } catch (error) {
       this.#host.logger.log("info", "raft_snapshot_not_released", {
         transferId,
@@ -175,11 +184,11 @@ export class SnapshotFetcher {
   }
 
   #call(
-    { wish, signal }: FetchTask,
+    { wish, signal }: { readonly wish: SnapshotWish; readonly signal?: AbortSignal },
     kind: "snapshot_open" | "snapshot_read" | "snapshot_close",
     body: Uint8Array,
   ): Promise<Uint8Array> {
-    signal.throwIfAborted();
+    signal?.throwIfAborted();
     const deadlineMs = this.#host.clock.monotonicMs() + this.#options.callMs;
     return this.#channel.call(wish.source, kind, body, { deadlineMs, lane: "bulk" });
   }

@@ -228,6 +228,13 @@ const driverBugs: readonly PlantedBug[] = [
     tests: [twin("group/snapshot_fetcher")],
   },
   {
+    name: "a fetch that is given up keeps its place at the sender",
+    file: "consensus/group/snapshot_fetcher.ts",
+    find: "      void this.#close(task, offer.transferId);\n",
+    replace: "",
+    tests: [twin("group/snapshot_fetcher")],
+  },
+  {
     name: "a sleeping group does not notice that its leader's node is gone",
     file: "consensus/group/liveness.ts",
     find: "if (nowMs - Math.max(channel.heardAtMs(nodeId), sinceMs) <= this.#timeoutMs) return;",

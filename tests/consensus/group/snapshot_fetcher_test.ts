@@ -215,3 +215,20 @@ Deno.test("a fetch that is called off ends, and what came stays", async () => {
   equal(sinks[0].isAborted, false);
   server.close();
 });
+
+Deno.test("a fetch that is given up releases its source, before its last chunk or after it", async () => {
+  for (const writeCountMax of [1, 4]) {
+    const { fetcher, wish, abort, state, server } = open();
+    let writeCount = 0;
+    const sink = new Sink(state.parts.length);
+    sink.onWrite = () => {
+      if (++writeCount === writeCountMax) abort.abort();
+    };
+    const fetching = fetcher.fetch({ ...wish, receive: () => sink }, abort.signal);
+    if (writeCountMax === 1) await rejects(fetching, { name: "AbortError" });
+    else await (await fetching).release();
+    await settle();
+    equal(state.openCount, 0);
+    server.close();
+  }
+});
