@@ -340,7 +340,7 @@ async function writeBack(
 async function commitStep(
   client: ServerCalls,
   step: readonly Difference[],
-  label: string,
+  label: string | undefined,
 ): Promise<{ writtenCount: number; left: readonly string[]; versionstamp: string | undefined }> {
   const left: string[] = [];
   let rest = step;
@@ -351,12 +351,17 @@ async function commitStep(
       method: "POST",
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ checks, mutations, label }),
-      accepted: [409],
+      accepted: [400, 409],
     });
+    // A node of an older version knows no labels, and has applied nothing.
+    if (answer.field === "label" && label !== undefined) {
+      label = undefined;
+      continue;
+    }
     if (answer.ok === true) {
       return { writtenCount: rest.length, left, versionstamp: String(answer.versionstamp) };
     }
-    const failed = new Set(answer.failedChecks as readonly number[]);
+    const failed = new Set(answer.failedChecks as readonly number[] | undefined);
     if (failed.size === 0) throw new CliError(String(answer.code), String(answer.detail));
     left.push(...rest.filter((_, at) => failed.has(at)).map(({ keyBase64 }) => keyOf(keyBase64)));
     rest = rest.filter((_, at) => !failed.has(at));

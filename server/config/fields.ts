@@ -253,8 +253,8 @@ const clusterFields: readonly ConfigField[] = [
     kind: "integer",
     shape: "N",
     description: "newest version of the peers' protocol to speak; an older one allows a way back",
-    default: 7,
-    bounds: [3, 7],
+    default: 8,
+    bounds: [3, 8],
   },
   {
     name: "handOver",

@@ -96,6 +96,8 @@ const retryMsMin = 1_000;
 const retryMsMax = 30_000;
 const lookMs = 100;
 const proposalMsMax = 5_000;
+/** Version of the peers' protocol from which on a worker renews times to live. */
+const renewsSince = 8;
 /** Attempts in a term. */
 const attemptCountMax = 2 ** 24;
 
@@ -219,12 +221,11 @@ export class Standby {
         "The cluster has keys, or had some: only a new one can take its data from an archive",
       );
     }
-    const older = olderMember(this.#config);
+    const { renewsTtl = false } = request;
+    const older = olderMember(this.#config, renewsTtl ? renewsSince : undefined);
     if (older !== undefined) {
-      return refused(
-        "older_version",
-        `${older.name} runs an older version, which knows no archives`,
-      );
+      const lack = renewsTtl ? "cannot renew times to live" : "knows no archives";
+      return refused("older_version", `${older.name} runs an older version, which ${lack}`);
     }
     try {
       const archive = await open(request.from);
@@ -232,7 +233,7 @@ export class Standby {
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
       let followed: FollowRequest = { from, delayMs, ...found };
-      if (request.renewsTtl === true && found.until !== undefined) {
+      if (renewsTtl && found.until !== undefined) {
         // The versions of this cluster will lie above those of the archive, which may be ahead of the clock.
         const newest = await newestVersion(archive.store);
         const renewedAt = firstVersionAfter(newest, shards[0].replica.versionNow);

@@ -15,7 +15,7 @@ import { listPast } from "./archive_route.ts";
 import { fetchManifest } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
-import { checkName, pasts, points, putPoint } from "./past.ts";
+import { checkName, getPoint, pasts, putPoint } from "./past.ts";
 import { findRoute, type Piece, pieceName, versionName } from "./piece.ts";
 import type { Scratch } from "./scratch.ts";
 import { verifyBackup, verifyLog } from "./verify.ts";
@@ -58,7 +58,7 @@ export async function keepMoment(request: KeepRequest): Promise<KeptMoment> {
   checkName(name);
   const { past, version } = await findMoment(request);
   const folder = `${past}/kept/${name}/`;
-  const [taken] = await points(store, folder);
+  const taken = await getPoint(store, folder, name);
   if (taken !== undefined && taken.version !== version) {
     const message = `Cannot keep ${name}: the name is taken by ${versionName(taken.version)}`;
     throw new ArchiveError("invalid_archive", message);

@@ -32,7 +32,11 @@ export async function getNote<Content>(
   name: string,
 ): Promise<Content | undefined> {
   const bytes = await store.get(name);
-  if (bytes === undefined) return undefined;
+  return bytes && decodeNote<Content>(name, bytes);
+}
+
+/** Returns the content of a note. @throws {ArchiveError} `object_damaged`. */
+export function decodeNote<Content>(name: string, bytes: Uint8Array): Content {
   const damaged = (why: string) =>
     new ArchiveError("object_damaged", `Cannot read ${name}: ${why}`);
   const text = new TextDecoder().decode(bytes);

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { getNote, getSoundNote, putNote } from "./note.ts";
+import { decodeNote, getNote, getSoundNote, putNote } from "./note.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { parseVersionName } from "./piece.ts";
 
@@ -42,7 +42,7 @@ export async function putPast(store: ObjectStore, past: Past): Promise<void> {
 
 /** Tells whether an archive has a sound note on a past. */
 export async function hasPast(store: ObjectStore, name: string): Promise<boolean> {
-  return await getSoundNote(store, `${pastFolder}${name}.json`) !== undefined;
+  return typeof await readPast(store, name) === "object";
 }
 
 /** Returns all pasts of an archive. The newest comes first: of those that have a moment, it counts. */
@@ -51,15 +51,12 @@ export async function pasts(
 ): Promise<readonly Pick<Past, "name" | "beganAt">[]> {
   const found: Pick<Past, "name" | "beganAt">[] = [];
   for (const object of await store.list(pastFolder)) {
-    try {
-      const past = await getNote<Past>(store, object.name);
-      if (past !== undefined) found.push(past);
-    } catch (error) {
-      if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
-      // Its pieces may be sound, and its name tells the second in which it began.
-      const name = object.name.slice(pastFolder.length, -".json".length);
-      found.push({ name, beganAt: parseVersionName(`${name.split("-")[0]}.999999`) || 0 });
-    }
+    const name = object.name.slice(pastFolder.length, -".json".length);
+    const past = await readPast(store, name);
+    if (past === undefined) continue;
+    // Its pieces may be sound, and its name tells the second in which it began.
+    const beganAt = parseVersionName(`${name.split("-")[0]}.999999`) || 0;
+    found.push(past === "damaged" ? { name, beganAt } : past);
   }
   return found.sort((left, right) => right.beganAt - left.beganAt);
 }
@@ -129,4 +126,16 @@ export function checkName(name: string): void {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$/.test(name)) return;
   const allowed = "it has 1 to 100 letters, digits, dots, dashes and underscores";
   throw new ArchiveError("invalid_archive", `Cannot use the name ${name}: ${allowed}`);
+}
+
+/** Reads the note on a past. One that the store cannot decrypt is an error: the key may be the wrong thing. */
+async function readPast(store: ObjectStore, name: string): Promise<Past | "damaged" | undefined> {
+  const path = `${pastFolder}${name}.json`;
+  const bytes = await store.get(path);
+  try {
+    return bytes && decodeNote<Past>(path, bytes);
+  } catch (error) {
+    if (error instanceof ArchiveError) return "damaged";
+    throw error;
+  }
 }

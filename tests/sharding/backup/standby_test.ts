@@ -262,3 +262,20 @@ Deno.test("Standby removes the pieces that its node had when it lost its power",
   equal(member.disk.exists(`${dataDirectory}/standby`), false);
   member.kill();
 });
+
+Deno.test("Standby.follow() renews no time to live beside a member that would not", async () => {
+  const pairs = await PairArchive.begun();
+  const world = simWorld();
+  const given = { founders: foundersOf(["a", "b"]), standby: pairs.opening };
+  const [member] = await world.scheduler.until(Promise.all([
+    SimMember.open(world, "a", undefined, given),
+    SimMember.open(world, "b", undefined, { ...given, protocolVersion: 7 }),
+  ]));
+  const follow = (renewsTtl: boolean) =>
+    world.scheduler.until(
+      standbyOf(member).follow({ from: url, until: versionMax, renewsTtl }, member.soon),
+    );
+  const refused = await follow(true);
+  equal(refused.isDone || refused.code, "older_version");
+  done(await follow(false));
+});

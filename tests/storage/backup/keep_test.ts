@@ -87,3 +87,12 @@ Deno.test("keepMoment() finds the log though it is gathered while a backup is co
   };
   equal((await keepMoment({ ...archive, name: "year", at: 12 })).version, 12);
 });
+
+Deno.test("keepMoment() adds nothing to a kept moment whose note is damaged", async () => {
+  const archive = await filled();
+  const kept = await keepMoment({ ...archive, name: "year", at: 5 });
+  await archive.store.put(`${kept.folder}point/year`, new Uint8Array(2));
+  const before = await archive.store.list(kept.folder);
+  await rejects(keepMoment({ ...archive, name: "year", at: 15 }), { code: "object_damaged" });
+  deepEqual(await archive.store.list(kept.folder), before);
+});

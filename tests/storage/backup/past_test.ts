@@ -12,6 +12,8 @@ import {
   putPast,
   putPoint,
 } from "../../../storage/backup/past.ts";
+import { SealedStore } from "../../../storage/backup/sealed_store.ts";
+import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../memory_disk.ts";
 
 const past = (name: string, beganAt: number): Past => {
@@ -67,4 +69,16 @@ Deno.test("getPoint() refuses a damaged point, which can be deleted and hides no
     false,
   ]);
   deepEqual(await getPoint(store, "a/", "x"), undefined);
+});
+
+Deno.test("hasPast() does not take a plain archive for a damaged one, if it is opened with a key", async () => {
+  const store = new FolderStore(new MemoryDisk(), "archive");
+  await putPast(store, past("a", 1));
+  const sealed = new SealedStore(store, {
+    keys: [new Uint8Array(32)],
+    random: new SeededRandom(1),
+    clock: new SystemClock(),
+  });
+  await rejects(hasPast(sealed, "a"), /not encrypted/);
+  await rejects(pasts(sealed), /not encrypted/);
 });
