@@ -14,7 +14,9 @@
  * @module
  */
 import { durationText, parseDurationMs, parseTime } from "../wire/times.ts";
-import { valueForm } from "../wire/entries.ts";
+import { RequestError } from "../errors.ts";
+import { checkJson, valueForm } from "../wire/entries.ts";
+import { v8OfJson } from "../wire/v8_values.ts";
 
 /** A line that was not imported. */
 export interface LineFailure {
@@ -85,8 +87,10 @@ function readValue(
     return { valueBase64, contentType: contentType ?? "application/octet-stream" };
   }
   const type = contentType ?? (typeof value === "string" ? "text/plain" : "application/json");
-  const text = valueText(line, value, type);
-  return { valueBase64: encoder.encode(text).toBase64(), contentType: type };
+  const bytes = valueForm(type) === "v8"
+    ? v8Bytes(value)
+    : encoder.encode(valueText(line, value, type));
+  return { valueBase64: bytes.toBase64(), contentType: type };
 }
 
 /** Returns the remaining time as a duration, `over` for an expired entry, `undefined` without expiry. */
@@ -126,6 +130,16 @@ function parseObject(line: string): Record<string, unknown> {
     throw new TypeError("it is not a JSON object");
   }
   return parsed as Record<string, unknown>;
+}
+
+/** Returns a value of Deno KV that a list has shown as JSON. An export has the bytes. */
+function v8Bytes(value: unknown): Uint8Array {
+  try {
+    checkJson(value, "value", 0);
+  } catch (error) {
+    throw error instanceof RequestError ? new TypeError(error.message) : error;
+  }
+  return v8OfJson(value);
 }
 
 function valueText(line: string, value: unknown, contentType: string): string {

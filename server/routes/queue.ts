@@ -8,8 +8,8 @@ import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
-import { contentJson, contentObject } from "../wire/entries.ts";
-import { time } from "../wire/fields.ts";
+import { contentJson, contentObject, type EntryShape } from "../wire/entries.ts";
+import { flag, time } from "../wire/fields.ts";
 import { checkKey } from "../wire/keys.ts";
 import { keySizeBytesMax, queueDelayMsMax, queueHoldMsMax, waitMsMax } from "../wire/limits.ts";
 import {
@@ -96,7 +96,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       path: "/v1/queue/{queue}/take",
       operation: "takeItem",
       summary: "Gives the next item to one worker, for some time",
-      query: { for: time(1, queueHoldMsMax), wait: time(0, waitMsMax) },
+      query: { for: time(1, queueHoldMsMax), wait: time(0, waitMsMax), exact: flag },
       forms: jsonOrMsgpack,
       answer: objectSchema("Taken", {
         id,
@@ -107,7 +107,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       }),
       others: { 204: "Nothing is due" },
       problems: [...writeProblems, "key_too_large"],
-      async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0 }) {
+      async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0, exact: isExact }) {
         const { path, tokenName: writer } = exchange;
         exchange.admitAnswer();
         const line = lineOf(prefixOf(path.slice(pathPrefix.length, -takeEnding.length)));
@@ -128,7 +128,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
           // It may have got an item just now.
           return await promise;
         }));
-        return item === undefined ? exchange.answerEmpty(204) : answerItem(exchange, item);
+        return item === undefined
+          ? exchange.answerEmpty(204)
+          : answerItem(exchange, item, { isExact });
       },
     }),
     route({
@@ -227,11 +229,17 @@ function rememberedPut(
 function answerItem(
   exchange: Exchange,
   { id, value, version, tryCount: tries, until }: TakenItem,
+  shape: EntryShape,
 ): Response {
   exchange.sawVersion(version, id);
   if (exchange.form === "msgpack") {
-    return exchange.answerObject({ id, ...contentObject(value), tries, until: timeText(until) });
+    return exchange.answerObject({
+      id,
+      ...contentObject(value, shape),
+      tries,
+      until: timeText(until),
+    });
   }
   const rest = `"tries":${tries},"until":"${timeText(until)}"`;
-  return exchange.answerJson(`{"id":"${id}",${contentJson(value)},${rest}}`);
+  return exchange.answerJson(`{"id":"${id}",${contentJson(value, shape)},${rest}}`);
 }

@@ -34,6 +34,7 @@ const watchQuery = {
   from: moment,
   initial: flag,
   prev: flag,
+  exact: flag,
   progress: duration(100, 600_000),
 };
 
@@ -54,6 +55,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       const range = readWatched(query);
       const lastId = readLastId(exchange);
       const { prev: withPrevious = false, progress: progressMs, initial = false } = query;
+      const { exact: isExact = false } = query;
       if (initial && query.from !== undefined) {
         throw unreadable({ parameter: "initial" }, "it does not go with from=");
       }
@@ -75,7 +77,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
         ? openState(context, { range, version: watch.version, owner })
         : undefined;
       const onEnd = exchange.countStream("watches");
-      const parts = { watch, withPrevious, pacer, timeouts, oldestVersion, onEnd, state };
+      const parts = { watch, withPrevious, isExact, pacer, timeouts, oldestVersion, onEnd, state };
       const stream = new WatchStream(context, parts);
       unanswered.move();
       timeouts.add(stream);

@@ -26,6 +26,8 @@ export interface WatchStreamParts {
   readonly watch: Watch;
   /** True if events show the value before. */
   readonly withPrevious: boolean;
+  /** True if events show values to the byte. */
+  readonly isExact?: boolean;
   readonly pacer: StreamPacer;
   readonly timeouts: Timeouts;
   /** Returns the oldest version after which a new watch may begin. */
@@ -131,7 +133,8 @@ export class WatchStream
     const { pieces } = state;
     const entries = await pieces.next();
     if (this.#isEnded) return;
-    const shape = { withPrevious: this.#parts.withPrevious, isCommitEnd: false };
+    const { withPrevious, isExact } = this.#parts;
+    const shape = { withPrevious, isExact, isCommitEnd: false };
     let text = "";
     for (const value of entries) {
       const { key, version } = value;
@@ -187,13 +190,13 @@ export class WatchStream
 
   /** Sends events, up to a good size for one write. */
   #sendEvents(): void {
-    const { withPrevious } = this.#parts;
+    const { withPrevious, isExact } = this.#parts;
     const pieces: Uint8Array<ArrayBuffer>[] = [];
     let sizeBytes = 0;
     while (this.#position < this.#events.length && sizeBytes < chunkSizeBytesTarget) {
       const event = this.#events[this.#position++];
       const isCommitEnd = this.#events.at(this.#position)?.version !== event.version;
-      const bytes = eventBytes(event, { withPrevious, isCommitEnd });
+      const bytes = eventBytes(event, { withPrevious, isExact, isCommitEnd });
       if (isCommitEnd) this.#sentVersion = event.version;
       pieces.push(bytes);
       sizeBytes += bytes.length;
@@ -239,6 +242,7 @@ export class WatchStream
 /** Choices that decide the bytes of an event. */
 interface EventShape {
   readonly withPrevious: boolean;
+  readonly isExact?: boolean;
   /** Set for the last event of a commit: only that one has an id. */
   readonly isCommitEnd: boolean;
 }
@@ -248,22 +252,25 @@ const made = new WeakMap<WatchEvent, (Uint8Array<ArrayBuffer> | undefined)[]>();
 
 /** Returns the bytes of an event. All watches share them: not to be modified. */
 export function eventBytes(event: WatchEvent, shape: EventShape): Uint8Array<ArrayBuffer> {
-  const slot = (shape.withPrevious ? 2 : 0) + (shape.isCommitEnd ? 1 : 0);
+  const slot = (shape.isExact ? 4 : 0) + (shape.withPrevious ? 2 : 0) + (shape.isCommitEnd ? 1 : 0);
   let slots = made.get(event);
   if (slots === undefined) {
-    slots = [undefined, undefined, undefined, undefined];
+    slots = new Array(8);
     made.set(event, slots);
   }
   return slots[slot] ??= encoder.encode(eventText(event, shape));
 }
 
-function eventText(event: WatchEvent, { withPrevious, isCommitEnd }: EventShape): string {
+function eventText(event: WatchEvent, shape: EventShape): string {
+  const { withPrevious, isCommitEnd } = shape;
   const { kind, key, version, value, previous } = event;
   const versionstamp = versionstampText(version);
   const id = isCommitEnd ? `id: ${versionstamp}\n` : "";
-  const stored = value === undefined ? `"versionstamp":"${versionstamp}"` : storedJson(value);
+  const stored = value === undefined
+    ? `"versionstamp":"${versionstamp}"`
+    : storedJson(value, shape);
   const before = withPrevious
-    ? `,"prev":${previous === undefined ? "null" : `{${storedJson(previous)}}`}`
+    ? `,"prev":${previous === undefined ? "null" : `{${storedJson(previous, shape)}}`}`
     : "";
   return `event: ${kind}\n${id}data: {${keyJson(key)},${stored}${before}}\n\n`;
 }

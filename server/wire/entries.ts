@@ -2,7 +2,8 @@
  * Values and entries between the wire and the database.
  *
  * In a body a value is `value`: JSON if its type is `application/json`, and text if its type is
- * text in UTF-8. Any other value is `valueBase64` in JSON and raw bytes in MessagePack. So are stored
+ * text in UTF-8. A value of Deno KV is JSON too, if JSON can express it (v8_values.ts).
+ * Any other value is `valueBase64` in JSON and raw bytes in MessagePack. So are stored
  * bytes that are not what their type promises: nothing is lost.
  *
  * JSON is written by hand: a stored JSON value goes in as the text it is, and a page of small entries
@@ -10,13 +11,14 @@
  *
  * @module
  */
-import type { NewValue, StoredValue } from "../../sharding/mod.ts";
+import { contentTypeV8, type NewValue, type StoredValue } from "../../sharding/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
 import { keyText, utf8Text } from "./keys.ts";
 import { contentTypeLengthMax, jsonDepthMax } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
+import { jsonOfV8, v8OfJson } from "./v8_values.ts";
 
 const typePattern = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+\/[!#$%&'*+.^_`|~0-9A-Za-z-]+( *;.*)?$/;
 const printable = /^[\t\x20-\x7e]*$/;
@@ -28,7 +30,7 @@ const encoder = new TextEncoder();
 export interface EntryShape {
   /** Leaves the value out. */
   readonly isKeysOnly?: boolean;
-  /** Shows a JSON value as bytes if the answer cannot contain it as it is stored. */
+  /** Shows a value as bytes if the answer cannot contain it as it is stored. */
   readonly isExact?: boolean;
 }
 
@@ -75,14 +77,21 @@ export function expiresAtJson({ expiresAt }: StoredValue): string {
 
 function valueJson({ bytes, contentType }: StoredValue, isExact: boolean): string {
   const form = valueForm(contentType);
-  const text = form === "bytes" ? undefined : utf8Text(bytes);
+  const text = shownText(bytes, form, isExact);
   if (text !== undefined && form === "text") return `"value":${JSON.stringify(text)}`;
+  if (text !== undefined && form === "v8") return `"value":${text}`;
   if (text !== undefined && parsedJson(text) !== undefined) {
     // Line breaks stand between JSON's tokens only: inside a string they are escapes.
     const line = /[\r\n]/.test(text) ? text.replace(/[\r\n]/g, " ") : text;
     if (line === text || !isExact) return `"value":${line}`;
   }
   return `"valueBase64":"${bytes.toBase64()}"`;
+}
+
+/** Returns the text or the JSON that stands for stored bytes; `undefined` if there is none. */
+function shownText(bytes: Uint8Array, form: ValueForm, isExact: boolean): string | undefined {
+  if (form === "v8") return isExact ? undefined : jsonOfV8(bytes);
+  return form === "bytes" ? undefined : utf8Text(bytes);
 }
 
 /** Returns an entry as an object for MessagePack. */
@@ -106,7 +115,7 @@ export function contentObject(
 ): Record<string, unknown> {
   if (isKeysOnly) return { contentType };
   const form = valueForm(contentType);
-  const text = form === "bytes" ? undefined : utf8Text(bytes);
+  const text = shownText(bytes, form, isExact);
   const value = form === "text" || text === undefined
     ? text
     : isExact
@@ -124,11 +133,16 @@ function parsedJson(text: string): unknown {
   }
 }
 
+/** Form of a value in a body. */
+export type ValueForm = "json" | "text" | "v8" | "bytes";
+
 let formTypeKept = "";
-let formKept: "json" | "text" | "bytes" = "bytes";
+let formKept: ValueForm = "bytes";
 
 /** Returns the form that values of a media type have in a body. */
-export function valueForm(contentType: string): "json" | "text" | "bytes" {
+export function valueForm(contentType: string): ValueForm {
+  // Deno gets bytes for any other spelling.
+  if (contentType === contentTypeV8) return "v8";
   if (contentType !== formTypeKept) {
     formKept = formOfType(contentType.toLowerCase());
     formTypeKept = contentType;
@@ -136,7 +150,7 @@ export function valueForm(contentType: string): "json" | "text" | "bytes" {
   return formKept;
 }
 
-function formOfType(contentType: string): "json" | "text" | "bytes" {
+function formOfType(contentType: string): ValueForm {
   const essence = contentType.split(";", 1)[0].trim();
   if (essence === "application/json") return "json";
   if (!essence.startsWith("text/")) return "bytes";
@@ -209,6 +223,9 @@ function decodedValue(
     case "json":
       checkJson(value, field, 0);
       return { bytes: encoder.encode(JSON.stringify(value)), contentType: type };
+    case "v8":
+      checkJson(value, field, 0);
+      return { bytes: v8OfJson(value), contentType: type };
     case "text":
       if (typeof value === "string" && value.isWellFormed()) {
         return { bytes: encoder.encode(value), contentType: type };
@@ -219,8 +236,8 @@ function decodedValue(
   }
 }
 
-/** Refuses what MessagePack can say and JSON cannot, and what nests too deeply. */
-function checkJson(value: unknown, field: string, depth: number): void {
+/** Refuses what MessagePack can say and JSON cannot, and what nests too deeply. @throws {RequestError} */
+export function checkJson(value: unknown, field: string, depth: number): void {
   if (depth > jsonDepthMax) throw unreadable({ field }, `it nests deeper than ${jsonDepthMax}`);
   if (value === null || typeof value === "string" || typeof value === "boolean") return;
   if (typeof value === "number" && Number.isFinite(value)) return;

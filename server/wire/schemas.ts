@@ -91,7 +91,10 @@ export const prefixProperties = {
 
 /** Properties that show a value. */
 export const valueProperties = {
-  "value?": { description: "JSON for the type application/json, text for types of text" },
+  "value?": {
+    description:
+      "JSON for the types application/json and application/x-deno-v8, text for types of text",
+  },
   "valueBase64?": described("string", "Any other value"),
 };
 

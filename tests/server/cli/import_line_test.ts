@@ -76,6 +76,12 @@ Deno.test("readImportLine() leaves out what has expired by now", () => {
   equal(readImportLine(line, nowMicros - 1)?.ttl, "1ms");
 });
 
+Deno.test("readImportLine() refuses a value of Deno KV that nests too deeply", () => {
+  const value = "[".repeat(100) + "]".repeat(100);
+  const line = `{"key":"a","value":${value},"contentType":"application/x-deno-v8"}`;
+  throws(() => readImportLine(line, nowMicros), { name: "TypeError", message: /nests deeper/ });
+});
+
 Deno.test("rawField() finds each field's own text", () => {
   const texts = fc.array(fc.tuple(fc.string(), fc.json()), { minLength: 1 });
   fc.assert(fc.property(texts, fc.constantFrom("", " ", "\t "), (fields, gap) => {

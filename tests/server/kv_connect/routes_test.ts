@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { deserialize, serialize } from "node:v8";
 import { makeRemoteService } from "npm:@deno/kv@0.14.0";
+import { commitsOf } from "../../../client/mod.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
 import { combinations, withShare } from "../../share.ts";
 import { harness } from "../harness.ts";
@@ -118,7 +119,10 @@ Deno.test("@deno/kv watches, and its messages reach a listener", () =>
     deepEqual(await next(), [1, null]);
     await reader.cancel();
     const taken = await fetch(`${url}/v1/queue/messages/take?for=5s&wait=2m`, { method: "POST" });
-    deepEqual(deserialize(Uint8Array.fromBase64((await taken.json()).valueBase64)), { to: "Ada" });
+    deepEqual((await taken.json()).value, { to: "Ada" });
+    await kv.enqueue({ to: "Kay" });
+    const exact = await fetch(`${url}/v1/queue/messages/take?wait=2m&exact`, { method: "POST" });
+    deepEqual(deserialize(Uint8Array.fromBase64((await exact.json()).valueBase64)), { to: "Kay" });
     kv.close();
   }));
 
@@ -129,12 +133,58 @@ Deno.test("databases with a name have keys of their own, which REST shows", asyn
     await shop.set(["a"], 2);
     deepEqual([await entriesOf(kv), await entriesOf(shop)], [[[["a"], 1]], [[["a"], 2]]]);
     const response = await fetch(`${url}/v1/kv?prefix=db/shop/`);
-    const { entries: [{ key, contentType, valueBase64 }] } = await response.json();
+    const { entries: [{ key, contentType, value }] } = await response.json();
     deepEqual([key, contentType], ["db/shop/\x02a\0", "application/x-deno-v8"]);
-    equal(deserialize(Uint8Array.fromBase64(valueBase64)), 2);
+    equal(value, 2);
     shop.close();
   });
 });
+
+Deno.test("REST shows values of Deno as JSON where it can, and to the byte with exact", () =>
+  withKv(async (kv, { url }) => {
+    const plain = { name: "Ada ☃", born: 1815, tags: ["a", null] };
+    await kv.atomic().set(["a"], plain).set(["b"], new Date(5)).commit();
+    type Shown = { readonly value?: unknown; readonly valueBase64?: string };
+    const read = ({ value, valueBase64 }: Shown) =>
+      valueBase64 === undefined
+        ? value
+        : ["bytes", deserialize(Uint8Array.fromBase64(valueBase64))];
+    for (const [query, first] of [["", plain], ["exact", ["bytes", plain]]]) {
+      const expected = [first, ["bytes", new Date(5)]];
+      deepEqual((await (await fetch(`${url}/v1/kv?${query}`)).json()).entries.map(read), expected);
+      const { versions } = await (await fetch(`${url}/v1/history/%02a%00?${query}`)).json();
+      deepEqual(versions.map(read), [first]);
+      const watch = await fetch(`${url}/v1/watch?initial=true&${query}`);
+      for await (const { events } of commitsOf(watch, new AbortController().signal)) {
+        deepEqual(events.map(({ data }) => read(JSON.parse(data))), expected);
+        break;
+      }
+    }
+  }));
+
+Deno.test("Deno reads what REST writes as JSON with its type, and an export keeps its bytes", () =>
+  withNode(async (run, { url }) => {
+    using kv = await openKv(url);
+    const value = { name: "Ada ☃", born: 1815 };
+    const set = { op: "set", key: textKey("a"), value, contentType: "application/x-deno-v8" };
+    equal((await run(["txn", "-"], { stdin: JSON.stringify({ mutations: [set] }) })).exitCode, 0);
+    deepEqual((await kv.get(["a"])).value, value);
+
+    await kv.set(["a"], value);
+    const stored = async () => (await fetch(`${url}/v1/kv/%02a%00`)).bytes();
+    const before = await stored();
+    const [exported, shown] = [
+      await run(["export"]),
+      await run(["get", textKey("a"), "-o", "json"]),
+    ];
+    deepEqual(JSON.parse(shown.stdout).value, value);
+    for (const { stdout: stdin } of [shown, exported]) {
+      await kv.delete(["a"]);
+      equal((await run(["import", "-"], { stdin })).exitCode, 0);
+      deepEqual((await kv.get(["a"])).value, value);
+    }
+    deepEqual(await stored(), before);
+  }));
 
 Deno.test("a token of a database opens that one, and nothing else", async () => {
   const folder = await Deno.makeTempDir();

@@ -212,6 +212,7 @@ Deno.test("eventBytes() encodes each form of an event once", () => {
   const shape = { withPrevious: false, isCommitEnd: true };
   equal(eventBytes(event, shape), eventBytes(event, { ...shape }));
   notEqual(eventBytes(event, shape), eventBytes(event, { ...shape, isCommitEnd: false }));
+  match(new TextDecoder().decode(eventBytes(event, { ...shape, isExact: true })), /"valueBase64"/);
 });
 
 Deno.test("progress has an id, a reset has none", () => {

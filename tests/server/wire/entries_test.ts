@@ -53,6 +53,8 @@ const forms: [string, string][] = [
   ["text/html; charset=UTF-8", "text"],
   ["text/plain; charset=latin1", "bytes"],
   ["image/png", "bytes"],
+  ["application/x-deno-v8", "v8"],
+  ["application/x-deno-v8; a=b", "bytes"],
 ];
 for (const [type, form] of forms) {
   Deno.test(`valueForm() shows ${type} as ${form}`, () => equal(valueForm(type), form));
@@ -69,6 +71,12 @@ Deno.test("contentJson() shows bytes where they are not what their type promises
   }
   const marked = stored("\xef\xbb\xbfa", "text/plain");
   equal(contentJson(marked), '"value":"\ufeffa","contentType":"text/plain"');
+});
+
+Deno.test("contentObject() shows a value of Deno KV as JSON, unless it is to be exact", () => {
+  const value = stored("\xff\x0fA\x010$\0\x01", "application/x-deno-v8");
+  deepEqual(contentObject(value).value, [null]);
+  deepEqual(contentObject(value, { isExact: true }).value, value.bytes);
 });
 
 Deno.test("JSON stays as it is stored, on one line, and with isExact to the byte", () => {

@@ -1,6 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import {
   compareLines,
+  isEditable,
   sizeOfBase64,
   summarise,
   toLines,
@@ -8,6 +9,12 @@ import {
 
 const json = (value: unknown) => ({ op: "set", contentType: "application/json", value });
 const text = (value: string) => ({ op: "set", contentType: "text/plain", value });
+
+Deno.test("isEditable() refuses values whose text is not what is stored", () => {
+  const ofDeno = { ...json(1), contentType: "application/x-deno-v8" };
+  const versions = [json(1), text("a"), ofDeno, { contentType: "text/plain", valueBase64: "/w==" }];
+  deepEqual(versions.map(isEditable), [true, true, false, false]);
+});
 
 Deno.test("toLines() shows JSON in lines, text as it is, and bytes as digits", () => {
   deepEqual(toLines(json({ a: 1 })), ["{", '  "a": 1', "}"]);
