@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
+import { serialize } from "node:v8";
 import { type RequestIdentity, ShardError, type ShardErrorCode } from "../../../sharding/mod.ts";
 import { parseItemName } from "../../../server/routes/queue_item.ts";
 import { harness, idleNode } from "../harness.ts";
@@ -27,6 +28,29 @@ Deno.test("atomic_write does nothing if one mutation does not fit, and says why"
     const reason = /Failed to perform 'sum' mutation on a non-U64 value in the database/;
     await rejects(() => kv.atomic().set(["a"], 1).sum(["text"], 1n).commit(), reason);
     deepEqual(await entriesOf(kv), [[["text"], "x"]]);
+  });
+});
+
+Deno.test("atomic_write keeps a sum within its bounds, and names types that do not mix", async () => {
+  await withKv(async (kv, { url }) => {
+    const sum = (key: string, n: unknown, ...more: [number, number | Uint8Array][]) => {
+      const operand = message([1, serialize(n)], [2, 1]);
+      const mutation = message([1, textKey(key)], [2, operand], [3, 3], ...more);
+      return call(url, "atomic_write", message([2, mutation]));
+    };
+    for (const as of [Number, BigInt]) {
+      await kv.set(["n"], as(5));
+      const bounds: [number, Uint8Array][] = [[5, serialize(as(0))], [6, serialize(as(10))]];
+      for (const [n, clamped] of [[20, 10], [-20, 0]]) {
+        match(await sum("n", as(n), ...bounds), /^400 .* would exceed its range limit$/);
+        match(await sum("n", as(n), ...bounds, [7, 1]), /^200 0801/);
+        equal((await kv.get(["n"])).value, as(clamped));
+      }
+    }
+    await kv.set(["u"], new Deno.KvU64(2n ** 64n - 1n));
+    equal(await sum("u", 1), "400 Cannot sum KvU64 with Number");
+    match(await sum("u", 3n), /^200 0801/);
+    deepEqual((await kv.get(["u"])).value, new Deno.KvU64(2n));
   });
 });
 

@@ -1,10 +1,12 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
+import { connect } from "../../../client/mod.ts";
 import { ShardError } from "../../../sharding/mod.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import { type Harness, harness, put } from "../harness.ts";
 import { settled } from "../queue_client.ts";
-import { message, textKey, withKv } from "./kv_client.ts";
+import { withNode } from "../cli/harness.ts";
+import { call, message, openKv, textKey, withKv } from "./kv_client.ts";
 
 Deno.test("answerCall() begins before a larger body has come, and tells the same then", async () => {
   await withKv(async (kv) => {
@@ -21,6 +23,29 @@ Deno.test("answerCall() begins before a larger body has come, and tells the same
     const found = await kv.getMany(names.map((name) => [name]));
     deepEqual(found.map((entry) => entry.value), names);
   });
+});
+
+Deno.test("answerCall() tells why it refuses a larger commit over HTTP/1.1, and through a router", () => {
+  const member = { peerListen: "127.0.0.1:0" };
+  return withNode(async (_run, { url }) => {
+    let join: string | undefined;
+    while (join === undefined) {
+      await new Promise((resolve) => setTimeout(resolve, 5));
+      join = (await (await fetch(`${url}/v1/cluster`)).json()).members?.[0]?.peerAddress;
+    }
+    const large = new Uint8Array(10_000);
+    const set = message([1, textKey("a")], [2, message([1, large], [2, 3])], [3, 1]);
+    const sum = message([1, textKey("a")], [2, message([1, new Uint8Array(8)], [2, 2])], [3, 3]);
+    const reason = /Failed to perform 'sum' mutation on a non-U64 value/;
+    match(await call(url, "atomic_write", message([2, set], [2, sum])), reason);
+    await withNode(async (_run, router) => {
+      // The router must know the data node.
+      await using db = connect(router.url, { timeout: "2m" });
+      await db.get("a");
+      using kv = await openKv(router.url);
+      await rejects(kv.atomic().set(["a"], large).sum(["a"], 1n).commit(), reason);
+    }, { ...member, name: "router", role: "router", join });
+  }, member);
 });
 
 Deno.test("answerCall() does not end an answer that has begun over trouble of the cluster", async () => {

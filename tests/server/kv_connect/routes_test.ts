@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { deserialize, serialize } from "node:v8";
 import { makeRemoteService } from "npm:@deno/kv@0.14.0";
 import { commitsOf } from "../../../client/mod.ts";
@@ -257,13 +257,23 @@ Deno.test(
       const [own] = cluster.nodes.filter((node) => node !== leader);
       const kv = client === "Deno" ? await openKv(own.url) : await openWithNpm(own.url);
       stack.defer(() => kv.close());
+      // Without `raw`, `@deno/kv` hides a first frame in which no key has a value.
+      const watch = kv.watch([["count"]], { raw: true }).getReader();
+      await watch.read();
       let [count, isDone] = [0n, false];
       // The answer to the largest commit begins early.
       const committing = Promise.all([1, 2, 3, 5_000].map(async (size) => {
         while (!isDone) {
           const operation = kv.atomic().sum(["count"], 1n).set([size], new Uint8Array(size));
-          equal((await operation.commit()).ok, true);
+          const result = await operation.commit();
+          ok(result.ok);
           count++;
+          const { versionstamp } = result;
+          equal((await kv.get([size])).versionstamp, versionstamp);
+          for await (const entry of kv.list({ start: [size], end: [size + 1] })) {
+            equal(entry.versionstamp, versionstamp);
+          }
+          equal((await kv.atomic().check({ key: [size], versionstamp: null }).commit()).ok, false);
         }
       })).finally(() => isDone = true);
       const goOn = async () => {
@@ -287,6 +297,12 @@ Deno.test(
       await Promise.allSettled([committing, striking]);
       await Promise.all([committing, striking]);
       equal(((await kv.get(["count"])).value as Deno.KvU64).value, count);
+      for (let seen = 0n; seen < count;) {
+        const { value: entries } = await watch.read();
+        ok(entries, "the watch has ended");
+        seen = (entries[0].value as Deno.KvU64 | null)?.value ?? 0n;
+      }
+      await watch.cancel();
     }
   }),
 );
