@@ -192,6 +192,21 @@ export const examples: Readonly<Record<string, (db: Client) => Promise<void>>> =
     deepEqual(heard, ["Grace", "delete user/1", "Kay", "Joan", "Jean", "expire user/4"]);
   },
 
+  async "a watch without a version begins now"(db) {
+    await db.set(user("1"), { name: "Ada" });
+    const changes = db.watch(user)[Symbol.asyncIterator]();
+    let isHeard = false;
+    const first = changes.next().finally(() => isHeard = true);
+    // Nothing tells when the watch has begun.
+    while (!isHeard) {
+      await db.set(user("5"), { name: "Grace" });
+      await new Promise((resolve) => setTimeout(resolve, 5));
+    }
+    const { value: change } = await first;
+    equal(change.value.name, "Grace");
+    await changes.return?.();
+  },
+
   async "a mirror is read without waiting"(db) {
     await db.set(flag("new-ui"), true);
     await using flags = await db.mirror(flag);

@@ -21,6 +21,28 @@ Deno.test("ankylo shell runs the verbs of a script, and ends with the code of th
     equal(exitCode, 2);
   }));
 
+Deno.test("ankylo shell brings back the lines of an earlier run with the arrow up", () =>
+  withNode(async (_run, { url }, folder) => {
+    // The shell reads keys from the input of its process.
+    const program = `
+      import process from "node:process";
+      import { cli } from "${import.meta.resolve("./harness.ts")}";
+      Object.defineProperty(process.stdout, "isTTY", { value: true });
+      const given = { isTerminal: true, environment: { HOME: "${folder}" } };
+      await cli(["shell", "--url", "${url}"], given);`;
+    const config = new URL("../../../deno.json", import.meta.url).pathname;
+    const history = `${folder}/.ankylo_history`;
+    await Deno.writeTextFile(history, "get a\nexit");
+    const shell = new Deno.Command(Deno.execPath(), {
+      args: ["eval", "--config", config, program],
+      stdin: "piped",
+      stdout: "null",
+    }).spawn();
+    await new Blob(["\x1b[A\x1b[A\r"]).stream().pipeTo(shell.stdin);
+    equal((await shell.status).code, 0);
+    equal(await Deno.readTextFile(history), "exit\nget a");
+  }));
+
 Deno.test("wordsOf() reads words as a shell does", () => {
   const lines: [string, string[] | undefined][] = [
     ["", []],
