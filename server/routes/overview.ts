@@ -76,6 +76,12 @@ const archiveSchema = objectSchema("ArchiveOverview", {
   waiting: described("string|null", "Reason why nothing is archived now"),
   lastDrill: nullable(objectSchema("DrillOverview", { time: "string", passed: "boolean" })),
 });
+const standbySchema = objectSchema("StandbyOverview", {
+  from: "string",
+  isRestore: described("boolean", "True if it ends by itself, at a moment of the archive"),
+  lagMs: described("number|null", "Age of the data; null while there is none"),
+  delayMs: described("number", "Part of the lag that is wanted"),
+});
 const column = listSchema({ type: ["number", "null"] });
 
 /** Routes of the state of the whole cluster. */
@@ -111,6 +117,10 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
         metaLeaderSince: described("string|null", "Null where no event tells it any more"),
         canWrite: described("boolean", "True if every shard has a leader"),
         canLoseCount: described("integer", "More nodes, whichever they are, that may fail now"),
+        standby: described(
+          nullable(standbySchema),
+          "The archive that the cluster follows. It takes no writes then",
+        ),
         nodes: listSchema(nodeSchema),
         shards: objectSchema("ShardsOverview", {
           count: "integer",
@@ -257,6 +267,7 @@ function overviewOf(
     metaLeaderSince: led === undefined ? null : new Date(led.atMicros / 1_000).toISOString(),
     canWrite,
     canLoseCount: Math.max(0, livingCount - majority),
+    standby: standbyObject(context),
     nodes,
     shards: {
       count: shards.length,
@@ -265,6 +276,18 @@ function overviewOf(
     },
     archives,
     problems: findProblems(facts),
+  };
+}
+
+function standbyObject({ node }: AppContext) {
+  const here = node.standby?.here;
+  if (here === undefined || here.end !== undefined) return null;
+  const { from, until, position, lagMs, delayMs } = here;
+  return {
+    from,
+    isRestore: until !== undefined,
+    lagMs: position === 0 ? null : Math.round(lagMs),
+    delayMs,
   };
 }
 

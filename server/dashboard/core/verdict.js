@@ -8,7 +8,7 @@ import { ago, bytes, count, duration, list, many, percent } from "./words.js";
 const votes = ({ role }) => role === "data" || role === "witness";
 
 /** Returns `{ tone, headline, detail }`; `tone` is `good`, `warning` or `critical`. */
-export function judge({ nodes, shards, canWrite, canLoseCount, problems }) {
+export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems }) {
   const voters = nodes.filter(votes);
   const living = voters.filter(({ alive }) => alive);
   const silent = nodes.filter(({ alive }) => !alive);
@@ -48,6 +48,7 @@ export function judge({ nodes, shards, canWrite, canLoseCount, problems }) {
   if (worst !== undefined) {
     return { tone: "warning", headline: "Working, but look at this", detail: `${worst.detail}.` };
   }
+  if (standby) return judgeStandby(standby);
   if (voters.length === 1) {
     return {
       tone: "good",
@@ -67,6 +68,26 @@ export function judge({ nodes, shards, canWrite, canLoseCount, problems }) {
     tone: "good",
     headline: "All is well",
     detail: `All ${nodes.length} nodes answer, and ${led}. ${spare}`,
+  };
+}
+
+/** Lag beyond the wanted one from which a standby is late. */
+const standbyLagMsMax = 120_000;
+
+function judgeStandby({ from, isRestore, lagMs, delayMs }) {
+  if (isRestore) {
+    const detail = `The data comes from ${from}. Reads and writes begin when all of it is here.`;
+    return { tone: "warning", headline: "A restore is under way", detail };
+  }
+  const isLate = lagMs === null || lagMs - delayMs > standbyLagMsMax;
+  const state = lagMs === null ? "has no data yet" : `is ${duration(lagMs)} behind`;
+  return {
+    tone: isLate ? "warning" : "good",
+    headline: isLate ? "Standing by, but behind" : "Standing by",
+    detail: `This cluster follows ${from}, and ${state}. ` +
+      (isLate
+        ? "If that stays so, /v1/admin/standby tells why."
+        : "It takes writes after ankylo promote-standby."),
   };
 }
 

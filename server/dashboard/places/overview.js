@@ -102,7 +102,7 @@ export function Overview({ overview }) {
   const { value: map } = useAnswer(`/v1/shards?${shape}`, 5000);
   const { value: happened } = useAnswer("/v1/events?limit=100", 5000);
   const events = happened?.events ?? [];
-  const isEmpty = map?.shards?.every(({ sizeBytes }) => sizeBytes === 0) ?? false;
+  const isEmpty = !overview.standby && map?.shards?.every(({ sizeBytes }) => sizeBytes === 0);
   return html`
     <${Verdict} overview=${overview} />
     ${problems.length > 0 && html`<${Todo} problems=${problems} />`}

@@ -56,6 +56,17 @@ Deno.test("getStandby shows the archive, and the time whose data clients see", a
   match(metrics, /^ankylo_standby_lag_seconds 0\.012$/m);
 });
 
+Deno.test("getOverview tells of a standby until it has ended", async () => {
+  const read = async (given: Partial<StandbyView>) => {
+    const h = withStandby({ here: { ...view, ...given } });
+    return (await (await h.send("GET", "/v1/overview")).json()).standby;
+  };
+  const told = { from: "file:///backup", isRestore: false, lagMs: 12, delayMs: 3_600_000 };
+  deepEqual(await read({}), told);
+  deepEqual(await read({ until: 1, position: 0 }), { ...told, isRestore: true, lagMs: null });
+  equal(await read({ end: "promoted" }), null);
+});
+
 Deno.test("startRestore begins a job, to the newest moment unless one is given", async () => {
   const asked: unknown[] = [];
   const h = withStandby({

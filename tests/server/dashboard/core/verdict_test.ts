@@ -37,6 +37,7 @@ function overview(given: object = {}) {
     metaLeaderSince: null,
     canWrite: true,
     canLoseCount: 1,
+    standby: null,
     nodes: ["node1", "node2", "node3"].map((name) => node(name)),
     shards: { count: 8, copies: 3, latest: { shard: 1, node: "node2", lagMs: 6 } },
     archives: [archive],
@@ -46,6 +47,9 @@ function overview(given: object = {}) {
 }
 
 const silent = [node("node1"), node("node2"), node("node3", { alive: false, disk: null })];
+const standby = (given: object) => ({
+  standby: { from: "s3://backups/shop", isRestore: false, lagMs: 3_000, delayMs: 0, ...given },
+});
 const verdicts: [string, object, string, string][] = [
   ["three nodes", {}, "good", "All is well"],
   ["one node", { nodes: [node("node1")], canLoseCount: 0 }, "good", "Running alone"],
@@ -56,6 +60,11 @@ const verdicts: [string, object, string, string][] = [
     "Working, with nothing to spare",
   ],
   ["one of five silent", { nodes: silent, canLoseCount: 1 }, "warning", "Working, one node short"],
+  ["a standby", standby({}), "good", "Standing by"],
+  ["a delayed standby", standby({ lagMs: 3_603_000, delayMs: 3_600_000 }), "good", "Standing by"],
+  ["a late standby", standby({ lagMs: 3_603_000 }), "warning", "Standing by, but behind"],
+  ["an empty standby", standby({ lagMs: null }), "warning", "Standing by, but behind"],
+  ["a restore", standby({ isRestore: true }), "warning", "A restore is under way"],
   ["no leader", { nodes: silent, canWrite: false }, "critical", "Writes have stopped"],
   [
     "a full disk",
