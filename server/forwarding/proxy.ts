@@ -53,6 +53,7 @@ const ownOperations: ReadonlySet<string> = new Set([
   "getOverview",
   "getSeries",
   "getEvents",
+  "listJobs",
   "runClusterVerb",
   // They pass the request on to the one node that knows the answer.
   "getJob",

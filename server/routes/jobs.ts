@@ -1,5 +1,5 @@
 /**
- * `/v1/admin/check` and `/v1/admin/jobs/{id}`: long work that one request starts and others follow.
+ * `/v1/admin/check` and `/v1/admin/jobs`: long work that one request starts and others follow.
  *
  * A job is known to the node that runs it until that node stops. Its id begins with the name of the
  * node, so that any node can ask there.
@@ -15,10 +15,11 @@
 import { InvariantError } from "../../storage/env/mod.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
+import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Proxy } from "../forwarding/proxy.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
-import { described, nullable, objectSchema } from "../wire/schemas.ts";
+import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 
 const jobKinds = ["check", "vacuum", "vacuumReport", "backup", "restore", "promotion"] as const;
 type JobKind = typeof jobKinds[number];
@@ -51,6 +52,8 @@ interface Job {
 }
 
 const jobCountMax = 100;
+/** Time for the lists of other nodes. */
+const askMsMax = 250;
 const pathPrefix = "/v1/admin/jobs/";
 
 /** Schema of a job. */
@@ -62,7 +65,7 @@ export const jobSchema = objectSchema("Job", {
   startedAt: "string",
   finishedAt: "string|null",
   progress: nullable(objectSchema("Progress", { doneBytes: "number", totalBytes: "number" })),
-  result: described("object|null", "Null until the job is done"),
+  result: described("object|null", "Null until the job is done, and in a list"),
   reason: described("string|null", "Reason why the job failed"),
 });
 
@@ -70,12 +73,29 @@ export const jobSchema = objectSchema("Job", {
 export class Jobs {
   readonly #context: AppContext;
   readonly #jobs = new Map<string, Job>();
+  readonly #lists: NodeQuestion<null, readonly Job[]>;
   /** Starts at the time in seconds: a node does not start a job every second. */
   #nextNumber: number;
 
   constructor(context: AppContext) {
     this.#context = context;
     this.#nextNumber = Math.floor(context.clock.wallMicros() / 1_000_000);
+    this.#lists = new NodeQuestion(context, {
+      kind: "jobs",
+      // A result may be large, and a page asks every second.
+      answer: () => [...this.#jobs.values()].reverse().map((job) => ({ ...job, result: null })),
+    });
+  }
+
+  /** Returns the jobs of all nodes that answer, without results: running ones first, then the newest. */
+  async list(deadlineMs: number): Promise<readonly Job[]> {
+    const endMs = Math.min(deadlineMs, this.#context.clock.monotonicMs() + askMsMax);
+    const isOver = ({ state }: Job) => Number(state !== "running");
+    return [...(await this.#lists.ask(null, endMs)).values()].flat()
+      .sort((left, right) =>
+        isOver(left) - isOver(right) || Date.parse(right.startedAt) - Date.parse(left.startedAt)
+      )
+      .slice(0, jobCountMax);
   }
 
   /** Returns a job; `undefined` if this node does not know it. */
@@ -161,6 +181,19 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
               onProgress({ doneBytes: checkedBytes, totalBytes })
             ),
         }),
+    }),
+    route({
+      method: "GET",
+      path: "/v1/admin/jobs",
+      operation: "listJobs",
+      summary: "Lists the jobs of all nodes that answer, without their results",
+      isAboutNode: true,
+      forms: ["json"],
+      answer: objectSchema("Jobs", {
+        jobs: described(listSchema(jobSchema), "Running ones first, then the newest; 100 at most"),
+      }),
+      handle: async (exchange) =>
+        exchange.answerObject({ jobs: await jobs.list(exchange.deadlineMs) }),
     }),
     route({
       method: "GET",

@@ -100,6 +100,41 @@ export function list(names, most = 3) {
   return shown.length < 2 ? shown.join("") : `${shown.slice(0, -1).join(", ")} and ${shown.at(-1)}`;
 }
 
+const jobTitles = {
+  check: "Check of every byte",
+  vacuum: "VACUUM",
+  vacuumReport: "Count of all keys",
+};
+const backupTitles = {
+  drill: "Test restore",
+  verify: "Reading of the archive",
+  check: "Check of the archive",
+  expire: "Removal of old backups",
+  keep: "Keeping of a backup",
+};
+
+/** A job as `{ title, part, detail }`. `part` is from 0 to 1, or null where it is not known. */
+export function tellJob(
+  { kind, parameters, state, startedAt, finishedAt, progress, reason },
+  now = Date.now(),
+) {
+  const title = jobTitles[kind] ?? backupTitles[parameters.type] ?? titleOf(kind);
+  if (state === "done") return { title, part: 1, detail: `done ${ago(finishedAt, now)}` };
+  if (state === "failed") {
+    return { title, part: null, detail: `failed ${ago(finishedAt, now)}: ${reason}` };
+  }
+  const spentMs = Math.max(0, now - Date.parse(startedAt));
+  if (!(progress?.doneBytes > 0 && progress.totalBytes > 0)) {
+    return { title, part: null, detail: `at work for ${duration(spentMs)}` };
+  }
+  const part = Math.min(1, progress.doneBytes / progress.totalBytes);
+  return {
+    title,
+    part,
+    detail: `${percent(part)}, about ${duration(spentMs / part - spentMs)} left`,
+  };
+}
+
 /** The groups that an event is about: `shards 2, 5 and 7`. */
 function groupsOf({ groups }) {
   if (groups.includes("meta")) {

@@ -1,18 +1,36 @@
 /**
- * The events of the cluster, in sentences.
+ * The jobs of all nodes, and the events of the cluster in sentences.
  *
  * @module
  */
 import { html } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
+import { many, tellJob } from "../core/words.js";
 import { Events } from "../parts/events.js";
-import { Headline } from "../parts/heading.js";
+import { Headline, Section } from "../parts/heading.js";
+import { Bar } from "../parts/node_table.js";
+
+const endedCountMax = 3;
+
+function Job({ job }) {
+  const { title, part, detail } = tellJob(job);
+  return html`<div class="job">
+    <span><b>${title}</b> <span class="soft small">${job.id}</span></span>
+    <${Bar} parts=${[{ name: "live", size: part ?? 0 }]} whole=${1} label=${detail} />
+    <span class=${job.state === "failed" ? "critical" : "soft"}>${detail}</span>
+  </div>`;
+}
 
 export function Activity() {
+  const { value: { jobs } = { jobs: [] } } = useAnswer("/v1/admin/jobs", 1000);
   const { value } = useAnswer("/v1/events?limit=1000", 5000);
+  const runningCount = jobs.filter(({ state }) => state === "running").length;
   return html`
-    <${Headline} title="What happened">
+    <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} at work` : "What happened"}>
       Why leaders changed, which nodes came and went, and what became of the backups.
     </${Headline}>
+    ${jobs.length > 0 && html`<${Section} title="Jobs that somebody has started">
+      ${jobs.slice(0, runningCount + endedCountMax).map((job) => html`<${Job} key=${job.id} job=${job} />`)}
+    </${Section}><br />`}
     ${value && html`<${Events} events=${value.events} most=${200} isLong />`}`;
 }

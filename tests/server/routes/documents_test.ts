@@ -83,6 +83,7 @@ const answers: [string, string, string, unknown?][] = [
   ["Events", "GET", "/v1/events"],
   ["ClusterDone", "POST", "/v1/admin/cluster/drain", { name: "node1" }],
   ["Job", "POST", "/v1/admin/check"],
+  ["Jobs", "GET", "/v1/admin/jobs"],
   ["Archives", "GET", "/v1/admin/archive"],
   ["Backups", "GET", "/v1/admin/backups"],
   ["Job", "POST", "/v1/admin/backups?type=verify"],

@@ -34,6 +34,26 @@ Deno.test("a check is a job that can be followed to its end", async () => {
   equal((await (await h.send("POST", "/v1/admin/check")).json()).id, idOf(2));
 });
 
+Deno.test("listJobs has running jobs first, then the newest, and no results", async () => {
+  const h = harness(
+    {},
+    idleNode({
+      vacuum: () => Promise.withResolvers<object>().promise,
+      check: () => Promise.resolve({ filesRead: 2 }),
+    }),
+  );
+  for (const kind of ["vacuum", "check", "check"]) {
+    await (await h.send("POST", `/v1/admin/${kind}`)).text();
+    h.clock.advance(1_000);
+  }
+  const { jobs } = await (await h.send("GET", "/v1/admin/jobs")).json();
+  deepEqual(jobs.map(({ id, state, result }: Record<string, unknown>) => [id, state, result]), [
+    [idOf(1), "running", null],
+    [idOf(3), "done", null],
+    [idOf(2), "done", null],
+  ]);
+});
+
 Deno.test("a check that fails says why, and is logged", async () => {
   const check = () => Promise.reject(new Error("Cannot read block 7"));
   const h = harness({}, idleNode({ check }));

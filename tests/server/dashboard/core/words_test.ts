@@ -9,6 +9,7 @@ import {
   list,
   percent,
   sentence,
+  tellJob,
   tone,
 } from "../../../../server/dashboard/core/words.js";
 
@@ -88,4 +89,27 @@ Deno.test("leaderChanges() has one mark for elections side by side, and none for
     election(50, "node1"),
   ];
   deepEqual(leaderChanges(events), [events[1], events[4]].map(({ time }) => Date.parse(time)));
+});
+
+Deno.test("tellJob() takes the time that is left from the pace so far", () => {
+  const startedAt = "2026-12-17T14:00:00Z";
+  const job = { kind: "backup", parameters: { type: "drill" }, state: "running", startedAt };
+  const tell = (given: object) => {
+    const ended = { finishedAt: startedAt, progress: null, reason: null };
+    const { title, part, detail } = tellJob(
+      { ...job, ...ended, ...given },
+      Date.parse(startedAt) + 20_000,
+    );
+    return [title, part, detail.replaceAll("\u00a0", " ")];
+  };
+  const progress = { doneBytes: 1, totalBytes: 4 };
+  deepEqual(tell({ progress }), ["Test restore", 0.25, "25 %, about 60 s left"]);
+  deepEqual(tell({ progress: { doneBytes: 0, totalBytes: 0 } }).slice(1), [
+    null,
+    "at work for 20 s",
+  ]);
+  deepEqual(tell({ state: "failed", reason: "No room" }).slice(1), [
+    null,
+    "failed 20 s ago: No room",
+  ]);
 });
