@@ -1,5 +1,5 @@
-# Three data nodes on Kubernetes. First push the image of deploy/Dockerfile to your registry and name it
-# below. Then make the secrets, and start:
+# Three data nodes on Kubernetes 1.30 or later, with three machines or more. First push the image of
+# deploy/Dockerfile to your registry and name it below. Then make the secrets, and start:
 #
 #   kubectl create secret generic ankylo --from-literal=tokens=$(openssl rand -hex 32) \
 #     --from-literal=secret=$(openssl rand -hex 32)
@@ -58,6 +58,9 @@ spec:
   serviceName: ankylo-peers
   # A new cluster begins when all its first members are there.
   podManagementPolicy: Parallel
+  # A new pod has a new address, and the name servers remember the old one for 30 s. An upgrade goes on only
+  # when all members can have found it.
+  minReadySeconds: 30
   selector:
     matchLabels: *labels
   template:
@@ -142,6 +145,11 @@ spec:
               port: api
             periodSeconds: 2
             timeoutSeconds: 2
+          # The service sends clients here for a moment after the pod is told to end.
+          lifecycle:
+            preStop:
+              sleep:
+                seconds: 5
           resources:
             requests:
               cpu: 500m
