@@ -3,11 +3,18 @@
  *
  * @module
  */
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, fail, ok } from "node:assert/strict";
+import { put } from "../cluster/cluster_life.ts";
 import { runCommand } from "../command_process.ts";
 import { sh } from "../programs.ts";
 import { RunningProcess } from "../running_process.ts";
 import { eventually, generated, root, tell, trial } from "./trials.ts";
+
+/** A query of a panel of Grafana. */
+interface Query {
+  readonly expr: string;
+  readonly legendFormat?: string;
+}
 
 async function ask(path: string) {
   const { status, error, data } = await (await fetch(`http://127.0.0.1:9090/api/v1/${path}`))
@@ -16,7 +23,7 @@ async function ask(path: string) {
   return data;
 }
 
-trial("Prometheus finds every metric of alerts and panels, and notices a dead node", [
+trial("Prometheus has every metric of alerts, data for every panel, and notices a dead node", [
   "prometheus",
   "promtool",
 ], async ({ folder, stack, startCluster }) => {
@@ -42,10 +49,13 @@ trial("Prometheus finds every metric of alerts and panels, and notices a dead no
     async () => deepEqual([...used.difference(new Set(await ask("label/__name__/values")))], []),
     120_000,
   );
-  const queries = [...panels.matchAll(/"expr": (".*")/g)].map(([, text]) =>
-    JSON.parse(text).replaceAll(/\$__\w+/g, "1m").replaceAll(/\$\w+/g, ".*")
-  );
-  for (const query of queries) await ask(`query?${new URLSearchParams({ query })}`);
+  const queries = (JSON.parse(panels).panels as { targets?: Query[] }[])
+    .flatMap(({ targets }) => targets ?? []);
+  await eventually(async () => {
+    await put(node, "user/1", "Ada");
+    await (await node.ask("/v1/kv/none")).bytes();
+    for (const query of queries) await checkPanel(query);
+  });
   tell(`${used.size} metrics, ${queries.length} queries of panels`);
 
   await node.kill();
@@ -54,3 +64,18 @@ trial("Prometheus finds every metric of alerts and panels, and notices a dead no
     equal((await ask(`query?${new URLSearchParams({ query })}`)).result.length > 0, true)
   );
 });
+
+/** Checks that a panel has a number to show, and that no two of its lines have the same name. */
+async function checkPanel({ expr, legendFormat = "" }: Query): Promise<void> {
+  const query = expr.replaceAll("$__rate_interval", "1m");
+  const lines: { metric: Record<string, string>; value: [number, string] }[] =
+    (await ask(`query?${new URLSearchParams({ query })}`)).result;
+  ok(lines.some(({ value }) => Number.isFinite(Number(value[1]))), `${expr} has no data`);
+  const names = lines.map(({ metric }) =>
+    legendFormat.replaceAll(
+      /\{\{(\w+)\}\}/g,
+      (_, label) => metric[label] ?? fail(`${expr} has no ${label}`),
+    )
+  );
+  equal(new Set(names).size, names.length, `${expr} has the lines ${names}`);
+}
