@@ -2,7 +2,8 @@
  * The files of the dashboard, as a browser gets them.
  *
  * They are imported as text: the process needs no permission to read them, and whatever packs the program packs
- * them too. No step of a build changes them.
+ * them too. Modules and style sheets are joined when the node starts: each request costs a browser more than the
+ * bytes in it.
  *
  * @module
  */
@@ -20,6 +21,7 @@ import shortcuts from "./core/shortcuts.js" with { type: "text" };
 import verdict from "./core/verdict.js" with { type: "text" };
 import words from "./core/words.js" with { type: "text" };
 import home from "./index.html" with { type: "text" };
+import { joinModules } from "./join_modules.ts";
 import logo from "./logo.svg" with { type: "text" };
 import chart from "./parts/chart.js" with { type: "text" };
 import command from "./parts/command.js" with { type: "text" };
@@ -54,8 +56,8 @@ export interface DashboardFile {
   readonly etag: string;
 }
 
-/** Texts by their path below `/dashboard/`. */
-const texts: Readonly<Record<string, string>> = {
+/** Sources of the modules, by their path. */
+const modules: Readonly<Record<string, string>> = {
   "app.js": app,
   "core/ask.js": ask,
   "core/changes.js": changes,
@@ -64,9 +66,7 @@ const texts: Readonly<Record<string, string>> = {
   "core/place.js": place,
   "core/shortcuts.js": shortcuts,
   "core/verdict.js": verdict,
-  "core/view.js": preact,
   "core/words.js": words,
-  "logo.svg": logo,
   "parts/chart.js": chart,
   "parts/command.js": command,
   "parts/dialog.js": dialog,
@@ -88,11 +88,15 @@ const texts: Readonly<Record<string, string>> = {
   "places/keys.js": keys,
   "places/overview.js": overview,
   "places/storage.js": storage,
-  "style/frame.css": frameStyle,
-  "style/keys.css": keysStyle,
-  "style/places.css": placesStyle,
-  "style/tokens.css": tokensStyle,
-  "uplot.css": plotStyle,
+};
+
+/** Texts by their path below `/dashboard/`. */
+const texts: Readonly<Record<string, string>> = {
+  "app.js": joinModules(modules, "app.js"),
+  "core/view.js": preact,
+  "index.html": home,
+  "logo.svg": logo,
+  "style/all.css": [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle].join("\n"),
   "uplot.js": plot,
 };
 
@@ -105,16 +109,9 @@ const types: Readonly<Record<string, string>> = {
 
 /** All files by their path below `/dashboard/`; `index.html` is answered at `/`. */
 export const dashboardFiles: ReadonlyMap<string, DashboardFile> = new Map(
-  Object.entries({ ...texts, "index.html": withPreloads(home) }).map(([path, text]) => [path, {
+  Object.entries(texts).map(([path, text]) => [path, {
     type: types[path.slice(path.lastIndexOf(".") + 1)],
     text,
     etag: `"${hash("sha256", text).slice(0, 20)}"`,
   }]),
 );
-
-/** Names all modules in the page, so that a browser asks for them at once and not one after the other. */
-function withPreloads(page: string): string {
-  const links = Object.keys(texts).filter((path) => path.endsWith(".js") && path !== "uplot.js")
-    .map((path) => `    <link rel="modulepreload" href="dashboard/${path}">\n`);
-  return page.replace("  </head>", `${links.join("")}  </head>`);
-}

@@ -1,7 +1,8 @@
-import { equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { dashboardFiles } from "../../../server/dashboard/files.ts";
 
-const sizeBytesMax = 200_000;
+/** Without uPlot. */
+const sizeBytesMax = 150_000;
 
 Deno.test("dashboardFiles has every file that another one names", () => {
   for (const [path, { text, type }] of dashboardFiles) {
@@ -19,6 +20,11 @@ Deno.test("dashboardFiles has every file that another one names", () => {
   }
 });
 
+Deno.test("dashboardFiles has no import or export that could not be joined", () => {
+  const lines = dashboardFiles.get("app.js")?.text.match(/^(import|export)\b.*/gm);
+  deepEqual(lines?.map((line) => line.split(" ").at(-1)), ['"./core/view.js";']);
+});
+
 Deno.test("dashboardFiles asks no other host, has no script within the page, and is small", () => {
   for (const [path, { text }] of dashboardFiles) {
     const hosts = [...text.matchAll(/(?:from|import|src|href|url)\s*[(=]?\s*["']https?:/g)];
@@ -26,7 +32,9 @@ Deno.test("dashboardFiles asks no other host, has no script within the page, and
   }
   const page = dashboardFiles.get("index.html")?.text ?? "";
   equal(/<script>|<style|\son\w+=|\sstyle=/.test(page), false);
-  const sizes = [...dashboardFiles.values()].map(({ text }) => text.length);
+  const sizes = [...dashboardFiles].map(([path, { text }]) =>
+    path === "uplot.js" ? 0 : text.length
+  );
   const size = sizes.reduce((sum, length) => sum + length);
   ok(size < sizeBytesMax, `${size} bytes`);
 });

@@ -27,12 +27,12 @@ Deno.test("GET / lets a browser in without a token, to ask for one; all others g
 
 Deno.test("GET /dashboard/{file} answers 304 to who has the file", async () => {
   const h = harness();
-  const file = await h.send("GET", "/dashboard/core/words.js");
+  const file = await h.send("GET", "/dashboard/app.js");
   equal(file.headers.get("content-type"), "text/javascript; charset=utf-8");
   equal(file.headers.get("x-content-type-options"), "nosniff");
   const etag = file.headers.get("etag") ?? "";
   ok((await file.text()).length > 1_000);
-  const same = await h.send("GET", "/dashboard/core/words.js", {
+  const same = await h.send("GET", "/dashboard/app.js", {
     headers: { "if-none-match": etag },
   });
   equal(same.status, 304);
