@@ -1,15 +1,17 @@
 /**
- * The dashboard in Chromium, while its cluster loses nodes.
+ * The dashboard in Chromium, in the states that one node cannot show.
  *
  * @module
  */
-import { deepEqual } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
 import axe from "npm:axe-core@4.14.1/axe.min.js" with { type: "text" };
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../server/dashboard/core/place.js";
 import { launchChromium } from "../chromium.ts";
 import { put } from "../cluster/cluster_life.ts";
-import { tell, timed, trial } from "./trials.ts";
+import { runCommand } from "../command_process.ts";
+import { spawnServe } from "../server/cli/serve_process.ts";
+import { eventually, tell, timed, type Trial, trial } from "./trials.ts";
 
 trial("the dashboard tells of a killed leader and a lost majority, and has no barriers", [
   "chromium",
@@ -44,6 +46,9 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
   await says(well);
 
   for (const value of ["Ada", "Grace"]) await put(asked, "user/1", value);
+  await (await other.ask("/v1/admin/check", { method: "POST" })).bytes();
+  await page.keyboard.type("ga");
+  await page.locator(".job", { hasText: other.name }).getByText("done").waitFor();
   for (const width of [1_280, 390]) {
     await page.setViewportSize({ width, height: 800 });
     for (const name of placeNames) {
@@ -65,6 +70,87 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
   found.push(...await barriers(page, "its own node is silent"));
   deepEqual(found, []);
 });
+
+trial("the dashboard of a standby is read only until that is promoted", [
+  "chromium",
+], async (given) => {
+  const archive = `file://${given.folder}/archive`;
+  const first = await given.startCluster({ nodeCount: 1, arguments: ["--archive", archive] });
+  await put(first.nodes[0], "user/1", "Ada");
+  const url = await startNode(given, ["--follow", archive]);
+  const page = await openPage(given, url);
+  await page.locator(".headline h1", { hasText: /^(Standing by|.*look at this)$/ }).waitFor();
+  const found = await barriers(page, "a standby");
+  await page.setViewportSize({ width: 390, height: 800 });
+  await page.evaluate('location.hash = "#/keys/user/1"');
+  await page.locator(".value", { hasText: "Ada" }).waitFor();
+  await page.locator(".top").getByText("read only").waitFor();
+  deepEqual(await page.locator(".deeds :disabled:visible").allInnerTexts(), ["Edit", "Delete"]);
+  found.push(...await barriers(page, "a key of a standby"));
+
+  await runCommand("promote-standby", "--url", url);
+  await page.getByText("read only").waitFor({ state: "detached" });
+  await page.keyboard.press("x");
+  await page.locator(".toast", { hasText: "is deleted" }).waitFor();
+  deepEqual(found, []);
+});
+
+trial("the dashboard says why a token does not open it", ["chromium"], async (given) => {
+  Deno.writeTextFileSync(`${given.folder}/tokens`, "db.shop:of-one-database\nweb:of-everything\n");
+  const url = await startNode(given, ["--access-token-file", `${given.folder}/tokens`]);
+  const page = await openPage(given, url);
+  const answers = {
+    "unknown": /does not know this token/,
+    "of-one-database": /opens the database shop/,
+    "of-everything": /Who leads/,
+  };
+  for (const [token, answer] of Object.entries(answers)) {
+    await page.fill("input[name=token]", token);
+    await page.keyboard.press("Enter");
+    await page.getByText(answer).waitFor();
+    deepEqual(await barriers(page, token), []);
+  }
+});
+
+trial("the dashboard gathers 50 nodes and 64 shards", ["chromium"], async (given) => {
+  const page = await openPage(given, await startNode(given, ["--shards", "64"]));
+  // So many processes do not fit on a small machine: the answer of one is multiplied.
+  await page.route("**/v1/overview", async (route) => {
+    const overview = await (await route.fetch()).json();
+    const nodes = Array.from({ length: 50 }, (_, index) => ({
+      ...overview.nodes[0],
+      name: `node${index + 1}`,
+      zone: "abc"[index % 3],
+    }));
+    await route.fulfill({ json: { ...overview, nodes } });
+  });
+  await page.getByText("45 more nodes").waitFor();
+  await page.keyboard.type("gc");
+  await page.getByText("the 20 that need you most").waitFor();
+  await eventually(async () => equal(await page.locator(".plate.thin").count() >= 64, true));
+  equal(await page.locator(".zone").count(), 3);
+  equal(await page.locator(".fleet button").count(), 50);
+  deepEqual(await barriers(page, "50 nodes"), []);
+  await page.unrouteAll({ behavior: "wait" });
+});
+
+/** Starts a lone node. @returns Its URL. */
+async function startNode({ folder, stack }: Trial, flags: string[]): Promise<string> {
+  const node = await spawnServe(folder, flags);
+  stack.defer(async () => {
+    node.child.kill("SIGTERM");
+    await node.finish();
+  });
+  return node.url;
+}
+
+async function openPage({ stack }: Trial, url: string): Promise<Page> {
+  const page = await stack.use(await launchChromium()).newPage({ reducedMotion: "reduce" });
+  page.setDefaultTimeout(60_000);
+  await page.goto(url);
+  await page.evaluate(axe);
+  return page;
+}
 
 async function barriers(page: Page, where: string): Promise<string[]> {
   const found: { id: string; nodes: { html: string }[] }[] = await page.evaluate(

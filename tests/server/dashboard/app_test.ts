@@ -40,11 +40,14 @@ Deno.test({
   sanitizeResources: false,
   fn: (test) =>
     withVisit(async (visit) => {
+      await test.step("a new node shows first steps", () => showFirstSteps(visit));
       await test.step("an old value comes back", () => bringBack(visit));
       await test.step("no place has a complaint or a barrier", () => visitPlaces(visit));
       await test.step("an edit overwrites nobody's change", () => editLate(visit));
       await test.step("a lost answer is asked for again", () => loseAnswer(visit));
       await test.step("a write during a read is shown", () => writeMeanwhile(visit));
+      await test.step("a deleted key comes back", () => undelete(visit));
+      await test.step("a long line can be shown whole", () => showWhole(visit));
       await test.step("bytes can be downloaded", () => downloadBytes(visit));
     }),
 });
@@ -71,7 +74,10 @@ function withVisit(run: (visit: Visit) => Promise<void>): Promise<void> {
     page.on("pageerror", (error) => void errors.push(String(error)));
     // A browser notes each failed request too. Some steps want one.
     page.on("console", (message) => {
-      if (!/status of 412|ERR_ABORTED/.test(message.text())) errors.push(message.text());
+      if (
+        !/status of 412|ERR_ABORTED/.test(message.text()) &&
+        !message.location().url.includes("/never")
+      ) errors.push(message.text());
     });
     const ask = async (key: string, init?: RequestInit) => {
       const headers = { authorization: `Bearer ${token}`, ...patience };
@@ -84,6 +90,10 @@ function withVisit(run: (visit: Visit) => Promise<void>): Promise<void> {
     await run({ page, put, get: ask });
     deepEqual(errors, []);
   });
+}
+
+async function showFirstSteps({ page }: Visit): Promise<void> {
+  await page.locator(".command", { hasText: "curl -X PUT" }).waitFor();
 }
 
 /** Finds a key by its beginning, goes one version back, and makes it the newest one. */
@@ -175,6 +185,27 @@ async function writeMeanwhile({ page, put }: Visit): Promise<void> {
   await put("busy", "second");
   await shows(page, "third");
   await page.unrouteAll({ behavior: "wait" });
+}
+
+async function undelete({ page, put, get }: Visit): Promise<void> {
+  await page.evaluate('location.hash = "#/keys/never"');
+  await page.getByText("There is no key never").waitFor();
+  await put("gone", "back again");
+  await openKey(page, "gone");
+  await page.getByRole("button", { name: "Delete", exact: true }).click();
+  await page.waitForSelector(".gone-note");
+  await shows(page, "back again");
+  await page.getByRole("button", { name: "Undelete" }).click();
+  await page.locator(".toast", { hasText: "gone is as it was" }).waitFor();
+  equal(await get("gone"), "back again");
+}
+
+async function showWhole({ page, put }: Visit): Promise<void> {
+  await put("long", `${"a".repeat(3_000)} the end`);
+  await openKey(page, "long");
+  await shows(page, "a…");
+  await page.getByRole("button", { name: "Show all" }).click();
+  await shows(page, "a the end");
 }
 
 async function downloadBytes({ page, put }: Visit): Promise<void> {
