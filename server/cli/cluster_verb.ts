@@ -48,7 +48,7 @@ export function addCluster(program: Command, io: CliIo): void {
       ),
       4_512,
     )
-    .option("--data-dir <dir>", "folder for the data of all nodes", "./data/cluster");
+    .option("--data-dir <dir>", "folder for the data of all nodes", "./data-cluster");
   withExamples(command, ["cluster", "cluster --nodes 5 --shards 4 --base-port 5000"]);
   command.action((options: ClusterOptions) => runCluster(io, options));
 }

@@ -30,8 +30,8 @@ export function addRecoverQuorum(program: Command, io: CliIo): void {
     .option("--force", "do it even if the node was just getting new shards, and may lose them");
   withOutput(command);
   withExamples(command, [
-    "recover-quorum --data-dir ./data/cluster/node1",
-    "recover-quorum --data-dir ./data/cluster/node1 --yes",
+    "recover-quorum --data-dir ./data-cluster/node1",
+    "recover-quorum --data-dir ./data-cluster/node1 --yes",
   ]);
   command.action((options: RecoverOptions) => runRecover(io, options));
 }

@@ -15,6 +15,7 @@ const skipped: ReadonlySet<string> = new Set([
   ".tmp",
   "node_modules",
   "data",
+  "data-cluster",
   "coverage",
 ]);
 
