@@ -46,9 +46,9 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
   await says(well);
 
   for (const value of ["Ada", "Grace"]) await put(asked, "user/1", value);
-  await (await other.ask("/v1/admin/check", { method: "POST" })).bytes();
+  const job = await (await other.ask("/v1/admin/check", { method: "POST" })).json();
   await page.keyboard.type("ga");
-  await page.locator(".job", { hasText: other.name }).getByText("done").waitFor();
+  await page.locator(".job", { hasText: job.id }).getByText("done").waitFor();
   for (const width of [1_280, 390]) {
     await page.setViewportSize({ width, height: 800 });
     for (const name of placeNames) {
