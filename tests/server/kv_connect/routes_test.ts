@@ -260,6 +260,10 @@ Deno.test(
       // Without `raw`, `@deno/kv` hides a first frame in which no key has a value.
       const watch = kv.watch([["count"]], { raw: true }).getReader();
       await watch.read();
+      await kv.atomic().set(["short"], 1, { expireIn: 1 }).set(["long"], 1, { expireIn: 3_600_000 })
+        .commit();
+      // Deno itself sends no message to another host.
+      if (client === "npm") await kv.enqueue("before the fault");
       let [count, isDone] = [0n, false];
       // The answer to the largest commit begins early.
       const committing = Promise.all([1, 2, 3, 5_000].map(async (size) => {
@@ -303,6 +307,20 @@ Deno.test(
         seen = (entries[0].value as Deno.KvU64 | null)?.value ?? 0n;
       }
       await watch.cancel();
+      while ((await kv.get(["short"])).value !== null) {
+        await new Promise((resolve) => setTimeout(resolve, 10));
+      }
+      equal((await kv.get(["long"])).value, 1);
+      const checks = Array(101).fill([1, message([1, textKey("a")])]);
+      equal(
+        await call(own.url, "atomic_write", message(...checks)),
+        "400 Too many checks (max 100)",
+      );
+      if (client !== "npm") continue;
+      const take = (query: string) =>
+        fetch(`${own.url}/v1/queue/messages/take?for=1h${query}`, { method: "POST" });
+      equal((await (await take("&wait=2m")).json()).value, "before the fault");
+      equal((await take("")).status, 204);
     }
   }),
 );
