@@ -93,9 +93,16 @@ export const archiveBugs: readonly PlantedBug[] = [
   },
   {
     ...source("manifest"),
+    file: "storage/backup/piece.ts",
     name: "a backup under the name of another one is accepted",
     find: "crc32(text, seedOf(name))",
     replace: 'crc32(text, name === "" ? 1 : 0)',
+  },
+  {
+    ...source("note"),
+    name: "a restore point with a wrong checksum is read",
+    find: "checksum === undefined || checksum === wanted",
+    replace: 'wanted !== ""',
   },
   {
     ...source("folder_store"),
