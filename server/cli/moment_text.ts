@@ -30,6 +30,10 @@ export function reachText(
 ): string {
   if (from === null || to === null) return "nothing yet: there is no whole full backup";
   if (from === to) return `only ${localTimeText(parseTime(to) ?? 0)}`;
+  // No whole second lies in it.
+  if (firstSecond(from) > momentText(to) && Date.parse(to) - Date.parse(from) < 1_000) {
+    return [from, to].map((time) => localTimeText(parseTime(time) ?? 0)).join(" to ");
+  }
   const ageMs = nowMs - Date.parse(to);
   const end = ageMs <= nowMsMax ? "now" : `${momentText(to)} (${ageText(ageMs)} ago)`;
   const shown = gaps.slice(-gapCountMax).map((gap) => spanText(momentText(gap.from), gap.to));

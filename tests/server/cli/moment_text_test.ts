@@ -40,3 +40,8 @@ Deno.test("reachText() begins with the first second that can be asked for", () =
     /^2026-12-03 03:00:01 to/,
   );
 });
+
+Deno.test("reachText() shows a span within one second exactly", () => {
+  const span = { from: at(3, 3, 0, 0, 100_000), to: at(3, 3, 0, 0, 900_000), gaps: [] };
+  match(reachText(span, nowMs), /^2026-12-03 03:00:00\.1\d* \S+ to 2026-12-03 03:00:00\.9/);
+});
