@@ -98,7 +98,7 @@ export class SnapshotFetcher {
       }
     } catch (error) {
       // The other side may be gone: nobody waits for it.
-      void this.#close(task, offer.transferId);
+      this.#close(task, offer.transferId).catch(this.#host.onFatal);
       // After a lost connection the sink keeps its bytes: the next fetch may go on with them.
       if (error instanceof StorageError) await target?.sink.abort();
       throw error;

@@ -230,7 +230,7 @@ const driverBugs: readonly PlantedBug[] = [
   {
     name: "a fetch that is given up keeps its place at the sender",
     file: "consensus/group/snapshot_fetcher.ts",
-    find: "      void this.#close(task, offer.transferId);\n",
+    find: "      this.#close(task, offer.transferId).catch(this.#host.onFatal);\n",
     replace: "",
     tests: [twin("group/snapshot_fetcher")],
   },
