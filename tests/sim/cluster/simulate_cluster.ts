@@ -172,8 +172,13 @@ export async function simulateCluster(
   while (scheduler.nowMs < endMs) await scheduler.until(strikeCluster(nemesis), strikeMsMax);
   mendCluster(nemesis);
   mended.abort();
-  // Under full load, a follower never catches up if its leader lets the log go every other moment.
-  if (kind.isNarrow) scheduler.after(mendedMsMax / 2, () => rareWays[Symbol.dispose]());
+  if (kind.isNarrow) {
+    // Under full load, a follower that lags may never gain.
+    scheduler.after(mendedMsMax / 2, () => {
+      rareWays[Symbol.dispose]();
+      stage.isOver = true;
+    });
+  }
   try {
     await scheduler.until(retire(run), mendedMsMax);
     await scheduler.until(serving(run), mendedMsMax);
