@@ -81,10 +81,15 @@ Deno.test("startRestore begins a job, to the newest moment unless one is given",
   deepEqual([kind, parameters], ["restore", { from: "file:///backup" }]);
   const job = await (await h.send("GET", `/v1/admin/jobs/${id}`)).json();
   deepEqual([job.state, job.result.ended], ["done", "over"]);
-  await h.post(path, { from: "file:b", past: "p", to: "2026-09-21T14:13:20.000001Z" });
+  await h.post(path, {
+    from: "file:b",
+    past: "p",
+    to: "2026-09-21T14:13:20.000001Z",
+    renewTtl: true,
+  });
   deepEqual(asked, [
-    { from: "file:///backup", past: undefined, until: versionMax },
-    { from: "file:b", past: "p", until: 1_790_000_000_000_001 },
+    { from: "file:///backup", past: undefined, until: versionMax, renewsTtl: undefined },
+    { from: "file:b", past: "p", until: 1_790_000_000_000_001, renewsTtl: true },
   ]);
   await problem(await h.post(path, {}), 400, "invalid_request");
 });
