@@ -172,13 +172,12 @@ export async function simulateCluster(
   while (scheduler.nowMs < endMs) await scheduler.until(strikeCluster(nemesis), strikeMsMax);
   mendCluster(nemesis);
   mended.abort();
-  if (kind.isNarrow) {
+  const easing = scheduler.after(mendedMsMax / 2, () => {
+    // Rare ways are faults too: together they may let nothing through.
+    rareWays[Symbol.dispose]();
     // Under full load, a follower that lags may never gain.
-    scheduler.after(mendedMsMax / 2, () => {
-      rareWays[Symbol.dispose]();
-      stage.isOver = true;
-    });
-  }
+    if (kind.isNarrow) stage.isOver = true;
+  });
   try {
     await scheduler.until(retire(run), mendedMsMax);
     await scheduler.until(serving(run), mendedMsMax);
@@ -186,6 +185,7 @@ export async function simulateCluster(
   } catch (error) {
     throw new Error(`The cluster does not serve again:\n${await pictures(run)}`, { cause: error });
   }
+  easing.cancel();
   stage.isOver = true;
   await scheduler.until(Promise.all(clients), mendedMsMax);
   const watchers = await scheduler.until(Promise.all(watching), mendedMsMax);
