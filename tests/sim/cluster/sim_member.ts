@@ -83,6 +83,8 @@ export class SimMember {
   port = 4_513;
   /** Number of starts. */
   startCount = 0;
+  /** Time of its last start. */
+  startedAtMs = 0;
   /** Set while it speaks the oldest version of the peers' protocol. */
   isOld = false;
   /** Last time when it was seen to end a life in which it spoke that. */
@@ -155,6 +157,7 @@ export class SimMember {
     const { scheduler, network, random } = this.world;
     const { rate } = this.setting;
     this.startCount++;
+    this.startedAtMs = scheduler.nowMs;
     this.isRemoved = false;
     this.world.note(this.name, "started");
     const clock = new MemberClock(scheduler, {
