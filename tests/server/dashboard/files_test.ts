@@ -1,8 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { dashboardFiles } from "../../../server/dashboard/files.ts";
 
-/** Without uPlot. */
-const sizeBytesMax = 150_000;
+const sizeBytesMax = 200_000;
 
 Deno.test("dashboardFiles has every file that another one names", () => {
   for (const [path, { text, type }] of dashboardFiles) {
@@ -32,9 +31,7 @@ Deno.test("dashboardFiles asks no other host, has no script within the page, and
   }
   const page = dashboardFiles.get("index.html")?.text ?? "";
   equal(/<script>|<style|\son\w+=|\sstyle=/.test(page), false);
-  const sizes = [...dashboardFiles].map(([path, { text }]) =>
-    path === "uplot.js" ? 0 : text.length
-  );
+  const sizes = [...dashboardFiles.values()].map(({ text }) => text.length);
   const size = sizes.reduce((sum, length) => sum + length);
   ok(size < sizeBytesMax, `${size} bytes`);
 });
