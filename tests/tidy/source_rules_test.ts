@@ -131,7 +131,7 @@ Deno.test("forbiddenWords() lets ordinary words pass", () => {
 
 Deno.test("machinePaths() finds a home folder and lets routes pass", () => {
   finds(machinePaths(plant({ "a.md": "see `/ho" + "me/x/a`" }).tree), /a.md:1/);
-  deepEqual(machinePaths(plant({ "a.ts": 'get("/v1/work/home")' }).tree), []);
+  deepEqual(machinePaths(plant({ "a.ts": 'get("/v1/kv/Users/ada")' }).tree), []);
 });
 
 Deno.test("unusedPackages() finds an import of deno.json that no file uses", () => {
