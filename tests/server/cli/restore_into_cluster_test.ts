@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { restoreIntoCluster } from "../../../server/cli/restore_into_cluster.ts";
+import { timeText } from "../../../server/wire/times.ts";
 import { versionMax } from "../../../storage/mod.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
 import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
@@ -45,6 +46,9 @@ Deno.test("restore into a running cluster leaves out keys that have run out sinc
       const from = ["--from", `file://${folder}/archive`, "--to", "latest"];
       const restored = await run(["restore", ...from, ...flags]);
       equal(restored.exitCode, 0, restored.stderr);
+      const readThen = (key: string) => run(["get", key, "--at", timeText(then)]);
+      equal((await readThen("gone since")).stdout.trim(), "1");
+      match((await readThen("gone before")).stderr, /key_not_found/);
       for (const line of (await run(["export", ""])).stdout.trim().split("\n")) {
         const { key, expiresAt } = JSON.parse(line);
         left[key] = expiresAt && Math.round((Date.parse(expiresAt) - Date.now()) * 1_000 / hour);

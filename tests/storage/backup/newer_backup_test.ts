@@ -79,3 +79,17 @@ Deno.test("backUpNewer() ends in the middle of its merge once its signal is abor
   await rejects(backup, /The node stops/);
   deepEqual(archive.disk.list(scratch.directory), []);
 });
+
+Deno.test("backUpNewer() calls it a gap if a piece that was listed is gone", async () => {
+  const archive = new TestArchive();
+  await archive.backup({ from: 0, to: 1 }, [large]);
+  await archive.log(1, 5, all);
+  const { store } = archive;
+  const get = store.get.bind(store);
+  store.get = async (name) => {
+    if (name.includes("/log/")) await store.delete(name);
+    return await get(name);
+  };
+  const made = await backUp(archive, "incremental", { position: 5 });
+  match(made?.fullBecause ?? "", /^the log has a gap behind /);
+});
