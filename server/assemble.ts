@@ -140,6 +140,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       nodeName: config.word("name"),
       options: nodeOptions(config),
       layout: setup.layout,
+      replicaCount: config.number("replicas"),
       openArchive: (url) => Promise.resolve(openStore(url, storeAccess(config))),
       follow: followedArchive(config),
       cluster: transport && clusterConfig(options, transport),

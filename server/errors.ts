@@ -113,6 +113,7 @@ const codeOfShardError: Record<ShardErrorCode, ProblemCode> = {
   repairing: "repairing",
   storage_failed: "storage_failed",
   not_archiver: "refused",
+  no_shard: "refused",
   stopped: "stopping",
 };
 

@@ -22,6 +22,7 @@
  *  - `repairing`: bytes on the disk are damaged, and being fetched from another member; waiting helps.
  *  - `storage_failed`: bytes on the disk are damaged, or the disk fails; an operator is needed.
  *  - `not_archiver`: another node works for this archive, or none does.
+ *  - `no_shard`: it is about the trees of this node, which holds none of the placed shards.
  *  - `stopped`: the node is closing.
  */
 export const shardErrorCodes = [
@@ -40,6 +41,7 @@ export const shardErrorCodes = [
   "repairing",
   "storage_failed",
   "not_archiver",
+  "no_shard",
   "stopped",
 ] as const;
 

@@ -37,8 +37,19 @@ export {
 export { FolderStore } from "./backup/folder_store.ts";
 export { type FetchedPiece, fetchManifest, fetchPiece } from "./backup/fetched_piece.ts";
 export { CopyPacer } from "./backup/copy_pacer.ts";
-export { type KeptPlace, KeptTables, type ReadTable, removeFolder } from "./backup/kept_tables.ts";
-export type { ArchivedCluster, ArchivedTable, Backup } from "./backup/manifest.ts";
+export {
+  type KeptPlace,
+  KeptTables,
+  type ReadTable,
+  removeFolder,
+  tablesOf,
+} from "./backup/kept_tables.ts";
+export {
+  type ArchivedCluster,
+  type ArchivedTable,
+  type Backup,
+  encodeManifest,
+} from "./backup/manifest.ts";
 export { keepMoment, type KeepRequest, type KeptMoment } from "./backup/keep.ts";
 export {
   ArchiveError,

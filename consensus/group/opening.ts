@@ -25,6 +25,8 @@ export interface GroupConfig<Result> {
   readonly machine: StateMachine<Result>;
   /** The founders, the same on every member; undefined on a member that joins later. */
   readonly initialMembership?: Membership;
+  /** Set if this node may have been a member before, with another log: an entry that was committed without it. */
+  readonly floor?: EntryId;
 }
 
 /** The core of a group, and the options that hold for it. */
@@ -72,6 +74,7 @@ export async function openCore<Result>(
     isWitness,
     log: stored,
     appliedIndex: machine.appliedIndex,
+    floor: config.floor,
     random: random.fork(`group ${groupId}`),
     nowMs: clock.monotonicMs(),
     options: isAlone(stored, nodeId)

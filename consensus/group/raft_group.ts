@@ -243,7 +243,7 @@ export class RaftGroup<Result> implements Ticked {
       this.#truncation.relieve();
     });
     this.#truncation.review();
-    const isLone = isLoneVoter(node.membership, nodeId) && !isWitness;
+    const isLone = isLoneVoter(node.membership, nodeId) && !isWitness && node.hasFloor;
     const start = isLone ? Promise.withResolvers<void>() : undefined;
     this.#start = start;
     this.#run();

@@ -287,7 +287,7 @@ export class NodeLog {
   }
 
   /**
-   * Forgets a closed group, durably: it pins no segment any more, and does not come back.
+   * Forgets a closed group, durably: it pins no segment any more. If it comes back, it begins empty.
    *
    * @throws {ConsensusError} As `append`.
    */

@@ -8,8 +8,9 @@
  * Numbers are varints, booleans one byte. Version 4 added the marks of heartbeats and of their
  * answers: messages to and from a node of version 3 have none. Versions 5 to 8 changed no message:
  * whoever speaks them knows the archives in the log of the meta group, since 6 the mutations that
- * `sharding/shard/commands/mutation.ts` calls newer, since 7 splits and merges, and since 8 restores
- * that renew times to live. Versions before 3 are refused: their calls have no identity.
+ * `sharding/shard/commands/mutation.ts` calls newer, since 7 splits and merges, since 8 restores
+ * that renew times to live, and since 9 shards that only some nodes hold. Versions before 3 are
+ * refused: their calls have no identity.
  *
  * @module
  */
@@ -21,7 +22,7 @@ import type { Entry, EntryKind } from "../raft/types.ts";
 /** Oldest version of the peers' protocol that this release speaks. */
 export const protocolVersionMin = 3;
 /** Newest version of the peers' protocol that this release speaks. */
-export const protocolVersionMax = 8;
+export const protocolVersionMax = 9;
 
 const notesSince = 4;
 

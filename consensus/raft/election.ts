@@ -138,6 +138,7 @@ function hearsLeader(core: RaftState): boolean {
  * not committed. The others may need its log to commit that, and it leads until then (Raft §4.2.2).
  */
 function mayStand(core: RaftState): boolean {
+  if (!core.hasFloor(core.log)) return false;
   if (isVoter(core.membership, core.id)) return true;
   const { membershipIndex } = core.log;
   return membershipIndex > core.commitIndex &&

@@ -182,7 +182,7 @@ export class RaftNode {
       if (message.from !== core.id) return;
       core.log.acknowledge(message);
       advanceCommit(core);
-    } else if (settleTerm(core, message)) {
+    } else if (!isForEarlierLog(core, message) && settleTerm(core, message)) {
       if (isOfLeader(message) && message.from !== core.id) hearLeader(core, message.from);
       this.#dispatch(message);
     }
@@ -212,6 +212,11 @@ export class RaftNode {
     core.log.append(entry);
     core.isPumpDue = true;
     return entry;
+  }
+
+  /** False while the log lacks the floor: its membership is one of the past then. */
+  get hasFloor(): boolean {
+    return this.#core.hasFloor(this.#core.log);
   }
 
   /** Begins to change the membership, or returns why it cannot. */
@@ -413,4 +418,14 @@ export class RaftNode {
         return;
     }
   }
+}
+
+/** Tells whether the sender of a message may count on a log that this member has thrown away. */
+function isForEarlierLog(core: RaftState, message: Message): boolean {
+  if (message.kind === "vote" || message.kind === "preVote") return !core.hasFloor(message);
+  if (!isOfLeader(message)) return false;
+  if (message.term < core.floor.term) return true;
+  if (message.kind === "timeoutNow") return !core.hasFloor(core.log);
+  // It names what the other log had. A log that began empty in this process has lost no entries.
+  return message.kind === "heartbeat" && core.isAnew && message.commitIndex > core.log.lastIndex;
 }

@@ -15,7 +15,7 @@ import type { Message, SnapshotOffer } from "./message.ts";
 import { Progress } from "./progress.ts";
 import { RaftLog } from "./raft_log.ts";
 import type { ConfirmedRead, RoleState, StoredLog } from "./ready.ts";
-import type { Membership, NodeId, Role } from "./types.ts";
+import type { EntryId, Membership, NodeId, Role } from "./types.ts";
 
 /** Election timeouts after which a removed member is forgotten, if it has not learned of its removal. */
 const leaveElectionTimeouts = 10;
@@ -72,6 +72,11 @@ export interface RaftConfig {
   readonly log: StoredLog;
   /** The last entry that the state machine has applied. */
   readonly appliedIndex: number;
+  /**
+   * A committed entry, for a member that may have had another log of this group and has thrown it away. Who lacks
+   * the entry may still count on that log, and gets nothing of this member.
+   */
+  readonly floor?: EntryId;
   readonly random: Random;
   /** Time on the monotonic clock. */
   readonly nowMs: number;
@@ -81,6 +86,9 @@ export interface RaftConfig {
 export class RaftState {
   readonly id: NodeId;
   readonly isWitness: boolean;
+  readonly floor: EntryId;
+  /** Set if it has a floor, and had no entry when it was opened. */
+  readonly isAnew: boolean;
   readonly options: RaftOptions;
   readonly random: Random;
   nowMs: number;
@@ -156,6 +164,8 @@ export class RaftState {
     const { term, vote, commit } = hardState ?? { term: 0, vote: 0, commit: 0 };
     this.id = id;
     this.isWitness = isWitness;
+    this.floor = config.floor ?? { index: 0, term: 0 };
+    this.isAnew = config.floor !== undefined && config.log.lastIndex === 0;
     this.options = options;
     this.random = random;
     this.nowMs = nowMs;
@@ -188,7 +198,14 @@ export class RaftState {
    * its way out may hold a lease by this member's answers.
    */
   get isAlone(): boolean {
-    return isLoneVoter(this.membership, this.id) && this.log.membershipIndex <= this.commitIndex;
+    return isLoneVoter(this.membership, this.id) && this.log.membershipIndex <= this.commitIndex &&
+      this.hasFloor(this.log);
+  }
+
+  /** Tells whether a log with this last entry has the floor. */
+  hasFloor(last: { readonly lastIndex: number; readonly lastTerm: number }): boolean {
+    const { index, term } = this.floor;
+    return last.lastTerm > term || (last.lastTerm === term && last.lastIndex >= index);
   }
 
   /** Entries up to here may be applied: committed, and durable in the own log. */
@@ -312,9 +329,8 @@ export class LeaderState {
   syncFollowers({ id, log, membership, nowMs, options }: RaftState): void {
     const members = membersOf(membership);
     for (const nodeId of members) {
-      const known = this.byId.get(nodeId);
-      if (known !== undefined) known.leaveByMs = Infinity;
-      else if (nodeId !== id) {
+      // One that was removed and comes back may have thrown its log away.
+      if (nodeId !== id && this.byId.get(nodeId)?.leaveByMs !== Infinity) {
         this.byId.set(nodeId, new Progress(nodeId, log.lastIndex + 1, nowMs));
       }
     }

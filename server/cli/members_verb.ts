@@ -12,6 +12,7 @@ import {
   clientOf,
   duration,
   type ServerVerbOptions,
+  size,
   wholeNumber,
   withExamples,
   withServer,
@@ -206,18 +207,35 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
   const settings = program
     .command("cluster-settings")
     .description("change the settings of the whole cluster")
-    .requiredOption(
+    .option(
       "--auto-replace-after <duration>",
-      "time after which a learner replaces a dead data node; 0s for never",
+      "time after which a learner, or the other nodes, replace a dead data node; 0s for never",
       duration,
+    )
+    .option("--split-size <size>", "size from which a shard is split; 0 for never", size)
+    .option(
+      "--split-writes <n>",
+      "writes a second from which a shard is split; 0 for never",
+      wholeNumber(0, Number.MAX_SAFE_INTEGER),
     );
-  withExamples(withServer(settings), ["cluster-settings --auto-replace-after 5m"]);
-  settings.action((options: ServerVerbOptions & { autoReplaceAfter: string }) =>
-    run(io, options, {
-      verb: "settings",
-      body: { autoReplaceAfter: options.autoReplaceAfter },
-    })
-  );
+  withExamples(withServer(settings), [
+    "cluster-settings --auto-replace-after 5m",
+    "cluster-settings --split-size 2GiB --split-writes 20000",
+  ]);
+  settings.action((options: SettingsOptions) => {
+    const { autoReplaceAfter, splitSize: splitSizeBytes, splitWrites } = options;
+    const body = { autoReplaceAfter, splitSizeBytes, splitWritesPerSecond: splitWrites };
+    if (Object.values(body).every((value) => value === undefined)) {
+      throw usageError("Cannot change the settings: name one; --help lists them");
+    }
+    return run(io, options, { verb: "settings", body });
+  });
+}
+
+interface SettingsOptions extends ServerVerbOptions {
+  readonly autoReplaceAfter?: string;
+  readonly splitSize?: number;
+  readonly splitWrites?: number;
 }
 
 function addLeadershipVerbs(program: Command, io: CliIo): void {
@@ -251,12 +269,13 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
     .command("drain")
     .description("take all leaderships from a member, so that it can be stopped without a gap")
     .argument("<member>", "name of the member")
-    .option("--undo", "let it lead again");
-  withExamples(withServer(drain), ["drain node1", "drain node1 --undo"]);
-  drain.action((name: string, options: ServerVerbOptions & { undo?: boolean }) =>
+    .option("--shards", "also move its placed shards to other nodes, before it is removed")
+    .option("--undo", "let it lead, and take shards, again");
+  withExamples(withServer(drain), ["drain node1", "drain node1 --shards", "drain node1 --undo"]);
+  drain.action((name: string, options: ServerVerbOptions & { shards?: boolean; undo?: boolean }) =>
     run(io, options, {
       verb: options.undo === true ? "undrain" : "drain",
-      body: { name },
+      body: { name, ...options.shards && !options.undo && { shards: true } },
       mayLead: (member) => options.undo === true || member.name !== name,
     })
   );

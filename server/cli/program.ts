@@ -37,6 +37,7 @@ import { addRetention } from "./retention_verb.ts";
 import { addServe, printConfigHelp } from "./serve_verb.ts";
 import { addShell } from "./shell_verb.ts";
 import { addShards } from "./shards_verb.ts";
+import { addMove } from "./move_verb.ts";
 import { addSplit } from "./split_verb.ts";
 import { addStatus } from "./status_verb.ts";
 import { addTransaction } from "./transaction_verb.ts";
@@ -89,6 +90,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addMembershipVerbs(program, io);
   addShards(program, io);
   addSplit(program, io);
+  addMove(program, io);
   addHot(program, io);
   addRecoverQuorum(program, io);
   addPromoteStandby(program, io);
@@ -176,8 +178,6 @@ function codeOf(error: unknown): string {
 
 /** Verbs of later features, with their descriptions. */
 export const laterVerbs: Readonly<Record<string, string>> = {
-  move: "move a replica",
-  rebalance: "spread replicas anew",
   analyze: "gather statistics",
   explain: "tell how a read would be served",
   stats: "show statistics",

@@ -66,7 +66,11 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   await io.write(advice(report));
 }
 
-function advice({ newClusterId, groups }: RecoverReport): string {
+function advice({ newClusterId, groups, lackingGroupIds: { length } }: RecoverReport): string {
+  if (length > 0) {
+    return `This folder lacks ${length} of the shards, and cannot be recovered. Take a survivor with ` +
+      "all, such as a learner, or restore from an archive.\n";
+  }
   if (newClusterId !== undefined) {
     return `done: this is the new cluster ${newClusterId}. Start the node without --cluster. Let other ` +
       "nodes join it with --join and empty folders.\n";

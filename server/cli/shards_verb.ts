@@ -37,6 +37,7 @@ export interface ShardRow {
     readonly node: string;
     readonly alive: boolean;
     readonly lagMs: number | null;
+    readonly move?: string;
   }[];
   readonly job?: {
     readonly kind: string;
@@ -109,7 +110,8 @@ export function hashesText({ start, end }: Pick<ShardRow, "start" | "end">): str
 }
 
 /** Returns the name of a node, and what is wrong with its copy. */
-function copyText({ node, alive, lagMs }: ShardRow["replicas"][number]): string {
+function copyText({ node, alive, lagMs, move }: ShardRow["replicas"][number]): string {
+  if (move !== undefined) return `${node} (${move}${alive ? "" : ", away"})`;
   if (!alive) return `${node} (away)`;
   if (lagMs === null) return `${node} (silent)`;
   return lagMs > lateMs ? `${node} (${ageText(lagMs)} late)` : node;

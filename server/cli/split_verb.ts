@@ -54,12 +54,13 @@ export function addSplit(program: Command, io: CliIo): void {
   );
 }
 
-function withJobOptions(command: Command): Command {
+/** Adds the options that all verbs have which change the shards. */
+export function withJobOptions(command: Command): Command {
   return withServer(
     command
       .option("--dry-run", "tell what would be made, and change nothing")
       .option("--no-wait", "return once the job is asked for; `shards` shows it")
-      .option("--cancel", "give up the split or merge that is under way"),
+      .option("--cancel", "give up the split or merge that is under way, or else all moves"),
   );
 }
 
@@ -132,7 +133,12 @@ async function follow(
   }
 }
 
-function order(client: ServerCalls, verb: string, body: object): Promise<Record<string, unknown>> {
+/** Sends an order about the cluster. */
+export function order(
+  client: ServerCalls,
+  verb: string,
+  body: object,
+): Promise<Record<string, unknown>> {
   return client.json(`/v1/admin/cluster/${verb}`, {
     method: "POST",
     headers: { "content-type": "application/json" },
@@ -140,7 +146,8 @@ function order(client: ServerCalls, verb: string, body: object): Promise<Record<
   });
 }
 
-async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]> {
+/** Returns all shards. */
+export async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]> {
   return (await client.json("/v1/shards")).shards as ShardRow[];
 }
 

@@ -253,8 +253,8 @@ const clusterFields: readonly ConfigField[] = [
     kind: "integer",
     shape: "N",
     description: "newest version of the peers' protocol to speak; an older one allows a way back",
-    default: 8,
-    bounds: [3, 8],
+    default: 9,
+    bounds: [3, 9],
   },
   {
     name: "handOver",
@@ -287,10 +287,10 @@ const clusterFields: readonly ConfigField[] = [
     name: "replicas",
     kind: "integer",
     shape: "N",
-    description: "copies of each shard; for now, every data node holds all shards",
-    default: 1,
-    bounds: [1, 7],
-    awaits: "shards on some of the nodes",
+    description:
+      "data nodes that hold each of several shards of a new cluster; later, `rebalance` changes it",
+    default: 3,
+    bounds: [1, 1_000],
   },
 ];
 

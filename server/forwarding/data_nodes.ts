@@ -1,18 +1,22 @@
 /**
  * Choice of the node that is to answer a passed request: the leader of the data, or a replica by
- * the read policy.
+ * the read policy. A request for one key goes to the leader of its shard, or to a node that holds it.
+ *
+ * The choice saves a hop and no more: any node with data can answer any request.
  *
  * A node that has just failed is asked for a while only if there is no other.
  *
  * @module
  */
-import type { ClusterView, MemberView, NodeId } from "../../sharding/mod.ts";
+import type { ClusterView, MemberView, NodeId, ShardView } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 
 /** A node with data. */
 export type DataNode = Pick<MemberView, "nodeId" | "name" | "zone">;
 
 const viewMsMax = 250;
+/** Time after which the nodes are asked again for the leaders of their shards. */
+const shardsMsMax = 1_000;
 const suspectMs = 1_000;
 /** A node that lacks more entries is catching up: its reads would be too old. */
 const lagEntriesMax = 10_000;
@@ -33,20 +37,38 @@ export class DataNodes {
   #view: ClusterView | undefined;
   #viewedAtMs = -Infinity;
   #viewing: Promise<void> | undefined;
+  #shards: ReadonlyMap<number, ShardView> = new Map();
+  #shardsAtMs = -Infinity;
   #turn = 0;
 
   constructor(context: Pick<AppContext, "cluster" | "clock" | "config" | "peers">) {
     this.#context = context;
   }
 
+  /** Returns the shard of a key as it was a moment ago, if there are several. No request waits for the news. */
+  shardOf(key: string): ShardView | undefined {
+    const { cluster, clock } = this.#context;
+    const { shardMap } = cluster;
+    if (shardMap.count === 1) return undefined;
+    if (clock.monotonicMs() - this.#shardsAtMs > shardsMsMax) {
+      this.#shardsAtMs = clock.monotonicMs();
+      cluster.shards({ deadlineMs: this.#shardsAtMs + shardsMsMax }).then(
+        (shards) => this.#shards = new Map(shards.map((shard) => [shard.id, shard])),
+        () => this.#shards = new Map(),
+      );
+    }
+    return this.#shards.get(shardMap.idOf(shardMap.shardOf(key)));
+  }
+
   /**
    * Returns the leader, if it can be asked now. A router knows only the leader of the members,
-   * which follows it. With several shards there is none.
+   * which follows it. With several shards only a shard has one.
    */
-  leader(): DataNode | undefined {
+  leader(shard?: ShardView): DataNode | undefined {
     const { cluster, peers } = this.#context;
-    if (cluster.shardMap.count > 1) return undefined;
-    const { leaderId } = cluster.leader;
+    const leaderId = cluster.shardMap.count === 1
+      ? cluster.leader.leaderId
+      : shard && cluster.members().find(({ name }) => name === shard.leader)?.nodeId;
     if (leaderId === undefined || this.#isSuspect(leaderId)) return undefined;
     const member = cluster.members().find(({ nodeId }) => nodeId === leaderId);
     const isReady = member?.role === "data" && peers.isConnected(leaderId);
@@ -54,7 +76,10 @@ export class DataNodes {
   }
 
   /** Returns a node by the read policy; `undefined` if none can be asked. @throws {ShardError} */
-  async spread({ deadlineMs }: { readonly deadlineMs: number }): Promise<DataNode | undefined> {
+  async spread(
+    { deadlineMs }: { readonly deadlineMs: number },
+    shard?: ShardView,
+  ): Promise<DataNode | undefined> {
     const { cluster, clock, config: { readPolicy, zone } } = this.#context;
     if (clock.monotonicMs() - this.#viewedAtMs > viewMsMax) {
       this.#viewing ??= cluster.view({ deadlineMs }).then((view) => {
@@ -65,7 +90,10 @@ export class DataNodes {
     }
     const usable = this.#view?.members.filter(isUsable) ?? [];
     const sound = usable.filter(({ nodeId }) => !this.#isSuspect(nodeId));
-    let nodes = sound.length > 0 ? sound : usable;
+    const holders = sound.filter(({ name }) =>
+      shard?.replicas.some(({ node, move }) => node === name && move !== "coming")
+    );
+    let nodes = [holders, sound].find(({ length }) => length > 0) ?? usable;
     if (readPolicy === "nearest-zone" && zone !== "") {
       const near = nodes.filter((node) => node.zone === zone);
       if (near.length > 0) nodes = near;

@@ -25,6 +25,7 @@ import type { BodyReader } from "../middleware/body.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
 import { waitMsIn } from "../wire/parameters.ts";
+import { percentDecode } from "../wire/url.ts";
 import { DataNodes } from "./data_nodes.ts";
 import { forwardedHeader, type PassedRequests } from "./passed_requests.ts";
 
@@ -79,6 +80,10 @@ const ownOperations: ReadonlySet<string> = new Set([
 ]);
 /** Reads that any replica may answer if the client allows it. */
 const spreadOperations: ReadonlySet<string> = new Set(["getKey", "listKeys", "getHistory"]);
+/** Operations on the key that follows `/v1/<word>/` in their path. */
+const keyOperations: ReadonlySet<string> = new Set(
+  ["getKey", "putKey", "deleteKey", "getHistory", "revertKey"],
+);
 /** Reads whose question is in the body of a `POST`. */
 const postedReads: ReadonlySet<string> = new Set(["readKv", "watchKv"]);
 /** Operations that may wait for a change. */
@@ -197,15 +202,18 @@ export class Proxy {
   async #attempt(passed: Passed): Promise<Response | undefined> {
     const { operation, exchange, body, name, effect, troubles } = passed;
     const { context: { cluster, clock, config: { nodeName } }, requests } = this.#config;
-    const leader = isSpreadable(operation, exchange) ? undefined : this.#nodes.leader();
-    const node = leader ?? await this.#nodes.spread(exchange);
+    const shard = keyOperations.has(operation) && cluster.shardMap.count > 1
+      ? this.#nodes.shardOf(keyOf(exchange))
+      : undefined;
+    const leader = isSpreadable(operation, exchange) ? undefined : this.#nodes.leader(shard);
+    const node = leader ?? await this.#nodes.spread(exchange, shard);
     if (node === undefined) throw new ShardError("no_leader", "Cannot answer: no node has data");
     if (node.name === nodeName) return undefined;
     const onEnd = this.#nodes.begin(node);
     const sentAtMs = clock.monotonicMs();
     const answering = requests.send(node.nodeId, exchange, { body, name, onEnd });
     try {
-      const isReplaceable = leader !== undefined && effect !== "once";
+      const isReplaceable = leader !== undefined && shard === undefined && effect !== "once";
       const answer =
         await (isReplaceable ? untilReplaced(cluster.leader, node.nodeId, answering) : answering);
       // Other requests differ too much in their work, and a refusal is no sign of speed.
@@ -223,6 +231,11 @@ export class Proxy {
       throw error;
     }
   }
+}
+
+/** @throws {RequestError} As the node with data would. */
+function keyOf({ path }: Exchange): string {
+  return percentDecode(path.slice(path.indexOf("/", "/v1/".length) + 1), "the key");
 }
 
 function isSpreadable(operation: string, { query }: Exchange): boolean {

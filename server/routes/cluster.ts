@@ -55,6 +55,8 @@ function order<Shape extends Fields>(
 }
 
 const shardId = required(integer(1, Number.MAX_SAFE_INTEGER));
+const amount = integer(0, Number.MAX_SAFE_INTEGER);
+const replicaCountMax = 1_000;
 const named = { name: required(memberName) };
 
 /** Orders by verb. */
@@ -75,7 +77,10 @@ const orders: Readonly<Record<string, Order>> = {
   promote: order(named, ({ name }) => ({ kind: "promote", name })),
   transfer: order({ to: memberName }, ({ to }) => ({ kind: "transfer", to })),
   failover: order({ to: required(memberName) }, ({ to }) => ({ kind: "failover", to })),
-  drain: order(named, ({ name }) => ({ kind: "drain", name })),
+  drain: order(
+    { ...named, shards: boolean },
+    ({ name, shards: isEmptying }) => ({ kind: "drain", name, ...isEmptying && { isEmptying } }),
+  ),
   undrain: order(named, ({ name }) => ({ kind: "undrain", name })),
   split: order(
     { shard: shardId, at: integer(0, 2 ** 32), dryRun: boolean },
@@ -85,10 +90,24 @@ const orders: Readonly<Record<string, Order>> = {
     { shard: shardId, with: shardId, dryRun: boolean },
     ({ shard, with: other, dryRun: isDry }) => ({ kind: "merge", shards: [shard, other], isDry }),
   ),
+  move: order(
+    { shard: shardId, from: required(memberName), to: required(memberName), dryRun: boolean },
+    ({ dryRun: isDry, ...rest }) => ({ kind: "move", ...rest, isDry }),
+  ),
+  rebalance: order(
+    { replicas: integer(1, replicaCountMax), dryRun: boolean },
+    ({ replicas: replicaCount, dryRun: isDry }) => ({ kind: "rebalance", replicaCount, isDry }),
+  ),
   cancel: order({}, () => ({ kind: "cancel" })),
   settings: order(
-    { autoReplaceAfter: required(duration()) },
-    ({ autoReplaceAfter }) => ({ kind: "set", settings: { autoReplaceAfterMs: autoReplaceAfter } }),
+    { autoReplaceAfter: duration(), splitSizeBytes: amount, splitWritesPerSecond: amount },
+    ({ autoReplaceAfter: autoReplaceAfterMs, ...others }) => {
+      const given = Object.entries({ autoReplaceAfterMs, ...others })
+        .filter(([, value]) => value !== undefined);
+      if (given.length > 0) return { kind: "set", settings: Object.fromEntries(given) };
+      const names = "autoReplaceAfter, splitSizeBytes or splitWritesPerSecond";
+      throw new RequestError("invalid_request", `Cannot change the settings: name ${names}`);
+    },
   ),
 };
 
@@ -124,7 +143,10 @@ const clusterSchema = objectSchema("Cluster", {
   changing: described("boolean", "True while a change of the members is under way"),
   settings: objectSchema("ClusterSettings", {
     autoReplaceAfterMs: described("number", "0 for never"),
+    splitSizeBytes: described("integer", "Size from which a shard is split; 0 for never"),
+    splitWritesPerSecond: described("integer", "Load from which a shard is split; 0 for never"),
   }),
+  replicas: described("integer|null", "Replicas of each shard; null while all data nodes hold all"),
   members: listSchema(memberSchema),
 });
 const eventSchema = objectSchema("ClusterEvent", {
@@ -191,6 +213,14 @@ export const clusterRoutes: readonly Route[] = [
         listSchema(objectSchema("HashRange", { start: "integer", end: "integer" })),
         "Hashes of the shards that a split or a merge makes",
       ),
+      "moves?": described(
+        listSchema(objectSchema("ShardMove", {
+          shard: "integer",
+          from: listSchema({ type: "string" }),
+          to: listSchema({ type: "string" }),
+        })),
+        "Shards that move: the nodes that give each up, and those that get it",
+      ),
     }),
     problems: [...writeProblems, "not_found", "refused", "changing"],
     async handle(exchange) {
@@ -204,8 +234,12 @@ export const clusterRoutes: readonly Route[] = [
       const { deadlineMs, context } = exchange;
       const outcome = await context.cluster.run(command, { deadlineMs });
       if (outcome.isDone) {
-        const { nodeId = null, isChanging, ranges } = outcome;
-        const more = { ...isChanging && { changing: true }, ...ranges && { ranges } };
+        const { nodeId = null, isChanging, ranges, moves } = outcome;
+        const more = {
+          ...isChanging && { changing: true },
+          ...ranges && { ranges },
+          ...moves && { moves },
+        };
         return exchange.answerObject({ done: true, nodeId, ...more });
       }
       const { code, reason } = outcome;
@@ -232,7 +266,12 @@ function clusterObject(view: ClusterView): object {
     metaTerm: view.metaTerm,
     dataTerm: view.dataTerm,
     changing: view.isChanging,
-    settings: { autoReplaceAfterMs: view.settings.autoReplaceAfterMs },
+    settings: {
+      autoReplaceAfterMs: view.settings.autoReplaceAfterMs,
+      splitSizeBytes: view.settings.splitSizeBytes ?? 0,
+      splitWritesPerSecond: view.settings.splitWritesPerSecond ?? 0,
+    },
+    replicas: view.replicaCount ?? null,
     members: view.members.map((member) => ({
       name: member.name,
       nodeId: member.nodeId,

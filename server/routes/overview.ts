@@ -237,8 +237,14 @@ function overviewOf(
       { phase: "silent" as const, protected: null, rpoMs: null, waiting: null, lastDrill: null }),
   }));
   const voters = nodes.filter(({ role }) => role === "data" || role === "witness");
-  const livingCount = voters.filter(({ alive }) => alive).length;
-  const majority = Math.floor(voters.length / 2) + 1;
+  const shardVoters = shards.map(({ replicas }) =>
+    voters.filter(({ name, role }) =>
+      role === "witness" || replicas.some(({ node, move }) => node === name && move !== "coming")
+    )
+  );
+  const spareCounts = [voters, ...shardVoters].map((group) =>
+    group.filter(({ alive }) => alive).length - Math.floor(group.length / 2) - 1
+  );
   const canWrite = shards.every(({ leader }) => leader !== undefined);
   const leads = cluster.events({ limit: 1_000 })
     .filter(({ groupId, kind }) => groupId === metaGroupId && leadKinds.includes(kind));
@@ -266,12 +272,15 @@ function overviewOf(
     metaLeader,
     metaLeaderSince: led === undefined ? null : new Date(led.atMicros / 1_000).toISOString(),
     canWrite,
-    canLoseCount: Math.max(0, livingCount - majority),
+    canLoseCount: Math.max(0, Math.min(...spareCounts)),
     standby: standbyObject(context),
     nodes,
     shards: {
       count: shards.length,
-      copies: Math.max(0, ...shards.map(({ replicas }) => replicas.length)),
+      copies: Math.max(
+        0,
+        ...shards.map(({ replicas }) => replicas.filter(({ move }) => move !== "leaving").length),
+      ),
       latest: latest === undefined ? null : { ...latest, lagMs: Math.round(latest.lagMs) },
     },
     archives,

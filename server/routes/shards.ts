@@ -21,7 +21,10 @@ const shardSchema = objectSchema("Shard", {
   id: "integer",
   ...hashRange,
   leader: described("string|null", "Node that leads the shard; null where unknown"),
-  state: described(state, "short: a copy is away. lagging: a copy is a second late, or silent"),
+  state: described(
+    state,
+    "short: a copy is away or missing. lagging: a copy is a second late, or silent",
+  ),
   sizeBytes: described("integer|null", "Size of one copy with its old versions"),
   putsPerSecond: described("number|null", "Writes of any kind, over the last seconds"),
   replicas: listSchema(objectSchema("Replica", {
@@ -29,6 +32,10 @@ const shardSchema = objectSchema("Shard", {
     zone: "string",
     alive: described("boolean", "True if the node that answers is connected to this one"),
     lagMs: described("integer|null", "Time by which the copy may be behind; null where unknown"),
+    "move?": described(
+      { type: "string", enum: ["coming", "leaving"] },
+      "Set while the shard moves to this node, or away from it",
+    ),
   })),
   "job?": objectSchema("ShardJob", {
     kind: { type: "string", enum: ["split", "merge"] },
@@ -113,11 +120,12 @@ function shardObject(shard: ShardView): object {
     state,
     sizeBytes: sizeBytes ?? null,
     putsPerSecond: writesPerSecond === undefined ? null : rounded(writesPerSecond),
-    replicas: replicas.map(({ node, zone, isAlive, lagMs }) => ({
+    replicas: replicas.map(({ node, zone, isAlive, lagMs, move }) => ({
       node,
       zone,
       alive: isAlive,
       lagMs: lagMs === undefined ? null : Math.round(lagMs),
+      ...move && { move },
     })),
     ...job && { job },
   };

@@ -56,7 +56,7 @@ import {
   withLaterExpiry,
 } from "../shard/value.ts";
 import { ImportFeed, type StepSpan } from "./import_feed.ts";
-import { pause } from "./pause.ts";
+import { pause } from "../shard/pause.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 
 /** A shard, as the worker uses it. */

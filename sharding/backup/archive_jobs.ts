@@ -169,7 +169,7 @@ export class ArchiveJobs {
 
   /** The time of versions. It asks for none: a cluster in which nobody writes would log that. */
   get #nowMs(): number {
-    return this.#work.shards()[0].replica.versionNow / 1_000;
+    return this.#work.replica.versionNow / 1_000;
   }
 
   /** Returns the job that is due; undefined if none is. @throws {ArchiveError} @throws {ShardError} */

@@ -9,6 +9,7 @@ import type { ArchiveState } from "../cluster/archive_state.ts";
 import type { EventText } from "../cluster/meta_state.ts";
 import type { Replica } from "../shard/replica.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
+import type { PlacedData } from "./placed_data.ts";
 import type { BackupSchedule } from "./schedule.ts";
 
 /** An archive that a node may work for. */
@@ -47,8 +48,10 @@ export interface ArchiveWork {
   readonly logger: Logger;
   /** The data of all shards on this node. */
   readonly replica: ReplicaView;
-  /** Returns the shards as they are now, in order. */
+  /** Returns the shards on this node as they are now, in order. */
   shards(): readonly ArchivedShard[];
+  /** The way to all shards, once they are placed. */
+  readonly placed?: PlacedData;
   readonly cluster: Pick<ArchivedCluster, "clusterId" | "partition">;
   /** Bytes of log pieces put since this node became the archiver. */
   readonly shippedBytes: number;
@@ -69,4 +72,16 @@ export interface ArchiveWork {
   isProtected(): Promise<boolean>;
   /** Writes an event for operators, if the meta group takes it. */
   tell(event: EventText): void;
+}
+
+/** Returns the newest version that any shard is known to have applied. */
+export function newestOf({ shards, placed }: Pick<ArchiveWork, "shards" | "placed">): number {
+  const others = placed?.others.newestVersion ?? 0;
+  return Math.max(others, ...shards().map(({ replica }) => replica.lastVersion));
+}
+
+/** Tells whether the disk of any shard is known to be full. */
+export function isAnyFull({ shards, placed }: Pick<ArchiveWork, "shards" | "placed">): boolean {
+  return placed?.others.isFull === true ||
+    shards().some(({ engine }) => engine.failure?.code === "disk_full");
 }

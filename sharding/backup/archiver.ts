@@ -73,6 +73,7 @@ export interface ArchivingNode {
   };
   readonly replica: ArchiveWork["replica"];
   readonly shards: ArchiveWork["shards"];
+  readonly placed?: ArchiveWork["placed"];
   /** Called with errors after which the process must end. */
   onFatal(error: unknown): void;
   /** Returns true while the cluster takes its data from an archive: then it has no log of its own to ship. */
@@ -281,7 +282,7 @@ export class Archiver {
       return await this.#change(known, { ...place, isCompared: isWarm });
     }
     const at = await this.#present();
-    const past = newPastName(node.shards()[0].replica.versionNow, random);
+    const past = newPastName(node.replica.versionNow, random);
     const began = { at, reason: "new" } as const;
     return await this.#change(undefined, { ...place, past, began, position: at, isCompared: true });
   }
@@ -301,7 +302,7 @@ export class Archiver {
     const nowMs = clock.monotonicMs();
     this.#freeSinceMs = Math.min(this.#freeSinceMs, nowMs);
     const shards = node.shards();
-    const ledPart = shards.filter(({ group }) => group.isLeader).length / shards.length;
+    const ledPart = shards.filter(({ group }) => group.isLeader).length / (shards.length || 1);
     const waitMs = goneMs + busyWaitMs * ledPart + (isWarm ? 0 : coldWaitMs);
     if (nowMs - this.#freeSinceMs < waitMs) return false;
     this.#freeSinceMs = Infinity;
@@ -395,6 +396,7 @@ export class Archiver {
       logger,
       replica: node.replica,
       shards: node.shards,
+      placed: node.placed,
       cluster: { clusterId, partition },
       signal,
       present: () => unlessAborted(signal, () => this.#present()),

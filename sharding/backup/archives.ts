@@ -12,7 +12,7 @@ import type { ArchiveState } from "../cluster/archive_state.ts";
 import type { AdminOutcome } from "../cluster/member.ts";
 import { ShardError } from "../errors.ts";
 import type { ArchiveAdmin, ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
-import type { ArchiveTarget } from "./archive_work.ts";
+import { type ArchiveTarget, isAnyFull, newestOf } from "./archive_work.ts";
 import {
   Archiver,
   type ArchivingNode,
@@ -47,9 +47,10 @@ export class Archives implements ArchiveAdmin {
   #isStopped = false;
 
   constructor(config: ArchivesConfig) {
-    const { targets, machine: { state }, shards, clock, time } = config;
-    const newestVersion = () => Math.max(...shards().map(({ replica }) => replica.lastVersion));
-    const written = new WrittenBytes({ newestVersion, totalBytes: () => config.writtenBytes() });
+    const { targets, machine: { state }, placed, clock, time } = config;
+    const newestVersion = () => newestOf(config);
+    const totalBytes = () => Math.max(config.writtenBytes(), placed?.others.writtenBytes ?? 0);
+    const written = new WrittenBytes({ newestVersion, totalBytes });
     const shared = {
       node: config,
       written,
@@ -101,7 +102,7 @@ export class Archives implements ArchiveAdmin {
     const { brokenAt } = status;
     if (brokenAt === undefined) return status;
     // The shipping knows what it has put, not what the store still has.
-    const ageMs = Math.round((this.#config.shards()[0].replica.versionNow - brokenAt) / 1_000);
+    const ageMs = Math.round((this.#config.replica.versionNow - brokenAt) / 1_000);
     return { ...status, isProtected: false, rpoMs: brokenAt === 0 ? undefined : ageMs };
   }
 
@@ -192,9 +193,11 @@ export class Archives implements ArchiveAdmin {
 
   /** Forgets archives to which nobody ships, if they keep too much. Never rejects. */
   async #look(): Promise<void> {
-    const { shards, clock, logger } = this.#config;
+    const { shards, placed, clock, logger } = this.#config;
     this.#written.sample();
-    if (!shards()[0].group.isLeader) return;
+    // Of placed shards every leader looks, after its own disk.
+    const looking = placed?.isPlaced === true ? shards() : shards().slice(0, 1);
+    if (!looking.some(({ group }) => group.isLeader)) return;
     for (const archive of this.states()) {
       const { target, position } = archive;
       try {
@@ -210,10 +213,10 @@ export class Archives implements ArchiveAdmin {
   }
 
   #isTooMuch(position: number): boolean {
-    const { disk, dataDirectory, shards } = this.#config;
+    const { disk, dataDirectory } = this.#config;
     const roomBytes = disk.freeSpaceBytes(dataDirectory) ?? Infinity;
     return this.#written.since(position) > Math.min(backlogBytesDefault, roomBytes) ||
-      shards().some(({ engine }) => engine.failure?.code === "disk_full");
+      isAnyFull(this.#config);
   }
 
   #forget(

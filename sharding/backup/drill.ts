@@ -32,6 +32,7 @@ import { hashState, type StateHash } from "../shard/state_hash.ts";
 import { expiryFlag } from "../shard/value.ts";
 import type { JobProgress } from "./archive_admin.ts";
 import type { ArchiveWork } from "./archive_work.ts";
+import { unlessAborted } from "./ending_store.ts";
 import { restoreFolder } from "./restored_folder.ts";
 
 /** The report of a drill. On disk since format 1. */
@@ -66,22 +67,14 @@ export async function drill(
   work: ArchiveWork,
   onProgress: (progress: JobProgress) => void = () => {},
 ): Promise<DrillReport> {
-  const { store, folder, clock, replica, signal } = work;
+  const { store, folder, clock, signal } = work;
   const version = await work.present();
   const startedMs = clock.monotonicMs();
   const archiving = work.archived(version).then(() => Math.round(clock.monotonicMs() - startedMs));
   let isWanted = true;
   archiving.catch(() => isWanted = false);
-  const hashing = hashState({
-    store: replica.store,
-    clock,
-    version,
-    deadlineMs: Infinity,
-    pauseMs: hashPauseMs,
-    // A disk may need what it holds: then the log was let go too.
-    isWanted: () => isWanted && !signal.aborted,
-    hold: () => replica.hold({ kind: "backup", owner: "drill" }, { version }),
-  });
+  // A disk may need what it holds: then the log was let go too.
+  const hashing = hashCluster(work, version, () => isWanted && !signal.aborted);
   const [here, rpoMs] = await Promise.all([hashing, archiving]);
   const { rtoMs, reason } = await restoreAndCompare(work, { version, here, onProgress });
   const report: DrillReport = {
@@ -103,6 +96,22 @@ export async function lastDrill(
 ): Promise<DrillReport | undefined> {
   const last = (await store.list(`${folder}drill/`)).at(-1);
   return last && await getSoundNote<DrillReport>(store, last.name);
+}
+
+/** Hashes the state of the cluster. */
+async function hashCluster(
+  { replica, placed, clock, signal }: ArchiveWork,
+  version: number,
+  isWanted: () => boolean,
+): Promise<StateHash> {
+  const hold = () => replica.hold({ kind: "backup", owner: "drill" }, { version });
+  if (placed?.isPlaced === true) {
+    const { release } = hold();
+    return await unlessAborted(signal, () => placed.hashState(version, isWanted)).finally(release);
+  }
+  const { store } = replica;
+  const options = { store, clock, version, deadlineMs: Infinity, pauseMs: hashPauseMs };
+  return await hashState({ ...options, isWanted, hold });
 }
 
 /** Restores a version into a scratch folder. Returns the reason if it is not what the cluster has. */

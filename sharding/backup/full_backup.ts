@@ -10,7 +10,7 @@
  * 5. It writes the manifest.
  *
  * If the store is away, it waits. If the disk needs the room of the tables that it keeps, it ends, and the next one
- * begins anew.
+ * begins anew. The tables of placed shards are kept by their holders (`placed_data.ts`).
  *
  * @module
  */
@@ -20,9 +20,7 @@ import {
   type ArchivedTable,
   ArchiveError,
   CopyPacer,
-  type EngineSnapshot,
   findRoute,
-  horizonOver,
   type KeptPlace,
   KeptTables,
   pieceName,
@@ -30,11 +28,12 @@ import {
   type ReadTable,
   StorageError,
 } from "../../storage/mod.ts";
-import { dataGroupId } from "../cluster/data_folder.ts";
+import { dataGroupId, idsOf } from "../cluster/shards_state.ts";
 import { ShardError } from "../errors.ts";
-import { treeRange } from "../shard/key_codec.ts";
 import type { JobProgress } from "./archive_admin.ts";
-import type { ArchivedShard, ArchiveWork } from "./archive_work.ts";
+import type { ArchiveWork } from "./archive_work.ts";
+import type { LeasedTables } from "./placed_data.ts";
+import { holdForBackup, takeSnapshots } from "./tree_snapshots.ts";
 
 /** A backup that was made. */
 export interface BackupOutcome {
@@ -51,6 +50,9 @@ export interface FullBackupOptions {
   readonly bytesPerSecond: number;
   onProgress(progress: JobProgress): void;
 }
+
+/** The tables of a backup: on this disk, or with the holders of placed shards. */
+type Tables = KeptTables | LeasedTables;
 
 /** Versions that are tried before VACUUM has not passed one. */
 const versionCountMax = 5;
@@ -72,11 +74,11 @@ export async function backUpFull(
   { bytesPerSecond, onProgress }: FullBackupOptions,
 ): Promise<BackupOutcome> {
   const place = keptPlace(work);
-  let kept = await KeptTables.find(place);
+  let kept: Tables | undefined = await KeptTables.find(place);
   try {
     if (kept === undefined || !await leadsToNow(work, kept)) {
+      if (work.placed?.isPlaced === true) await kept?.remove();
       kept = await keepTables(work, place);
-      await syncFolders(work);
     }
     await putTables(work, kept, { pacer: new CopyPacer(work.clock, bytesPerSecond), onProgress });
     await work.archived(kept.piece.to + 1);
@@ -103,34 +105,35 @@ export function keptPlace({ scratch, clock, directory }: ArchiveWork): KeptPlace
 }
 
 /** Keeps the tables of all trees, with all that a read at one version needs. */
-async function keepTables(work: ArchiveWork, place: KeptPlace): Promise<KeptTables> {
+async function keepTables(work: ArchiveWork, place: KeptPlace): Promise<Tables> {
   const { clock, folder, random, replica } = work;
   const startedAtMs = Math.floor(clock.wallMicros() / 1_000);
   for (let count = 1; count <= versionCountMax; count++) {
     const to = await work.present();
+    const factsOf = (groupIds: readonly number[]) => {
+      const isFirst = groupIds.every((groupId, place) => groupId === dataGroupId + place);
+      const cluster: ArchivedCluster = {
+        ...work.cluster,
+        shardCount: groupIds.length,
+        ...!isFirst && { isResharded: true },
+      };
+      const job = random.below(2 ** 32).toString(16).padStart(8, "0");
+      const piece = { folder, from: 0, to, job };
+      const { rules } = replica.horizons;
+      return { piece, kind: "full", from: 0, to, cluster, rules, startedAtMs, tookMs: 0 } as const;
+    };
+    if (work.placed?.isPlaced === true) {
+      const hold = holdForBackup(replica, to);
+      const leased = hold && await work.placed.keepTables(to, factsOf).finally(hold.release);
+      if (leased !== undefined) return leased;
+      continue;
+    }
     const shards = work.shards();
     const snapshots = await takeSnapshots({ replica, shards }, to);
     if (snapshots === undefined) continue;
-    const isFirst = shards.every(({ groupId }, place) => groupId === dataGroupId + place);
-    const cluster: ArchivedCluster = {
-      ...work.cluster,
-      shardCount: shards.length,
-      ...!isFirst && { isResharded: true },
-    };
-    const job = random.below(2 ** 32).toString(16).padStart(8, "0");
-    const piece = { folder, from: 0, to, job };
-    const { rules } = replica.horizons;
-    const facts = {
-      piece,
-      kind: "full",
-      from: 0,
-      to,
-      cluster,
-      rules,
-      startedAtMs,
-      tookMs: 0,
-    } as const;
-    return await KeptTables.keep(place, facts, snapshots);
+    const kept = await KeptTables.keep(place, factsOf(idsOf(shards)), snapshots);
+    await syncFolders(work);
+    return kept;
   }
   const message = `Cannot back up: VACUUM has passed ${versionCountMax} versions in a row`;
   throw new ShardError("version_vacuumed", message);
@@ -145,42 +148,10 @@ async function syncFolders({ scratch: { disk }, directory }: ArchiveWork): Promi
 }
 
 /**
- * Takes a snapshot of each tree with all that a read at a version needs. Undefined if VACUUM has passed the
- * version, or a tree was replaced.
- */
-async function takeSnapshots(
-  { replica, shards }: Pick<ArchiveWork, "replica"> & { readonly shards: readonly ArchivedShard[] },
-  version: number,
-): Promise<readonly EngineSnapshot[] | undefined> {
-  const engines = shards.map(({ engine }) => engine);
-  const closedIndexes = engines.map(({ applied }) => applied.index);
-  let hold;
-  try {
-    hold = replica.hold({ kind: "backup", owner: "full backup" }, { version });
-  } catch (error) {
-    if (error instanceof ShardError && error.code === "version_vacuumed") return undefined;
-    throw error;
-  }
-  try {
-    await Promise.all(engines.map((engine) => engine.flush()));
-  } finally {
-    hold.release();
-  }
-  const snapshots = engines.map((engine) => engine.snapshot());
-  const { start, end } = treeRange({});
-  const isWhole = snapshots.every(({ index, applied }, tree) =>
-    index >= closedIndexes[tree] && horizonOver(applied.horizons, start, end) <= version
-  );
-  if (isWhole) return snapshots;
-  for (const snapshot of snapshots) snapshot.release();
-  return undefined;
-}
-
-/**
  * Tells whether the log leads from the version of a backup to now, or has not passed it yet. A gap may lie between.
  * An old listing may lack pieces, and show them a minute later.
  */
-async function leadsToNow(work: ArchiveWork, kept: KeptTables): Promise<boolean> {
+async function leadsToNow(work: ArchiveWork, kept: Tables): Promise<boolean> {
   const { folder, store, clock, signal } = work;
   const { to } = kept.piece;
   if (kept.piece.folder !== folder) return false;
@@ -198,7 +169,7 @@ async function leadsToNow(work: ArchiveWork, kept: KeptTables): Promise<boolean>
 /** Puts the tables that the store lacks. While one is on its way, the next one is read. */
 async function putTables(
   work: ArchiveWork,
-  kept: KeptTables,
+  kept: Tables,
   { pacer, onProgress }: Pick<FullBackupOptions, "onProgress"> & { readonly pacer: CopyPacer },
 ): Promise<void> {
   const totalBytes = kept.sizeBytes;
@@ -229,7 +200,7 @@ async function putTables(
 /** Reads a table of a tree. If it is damaged, the tree hears of that, and has it repaired for the next backup. */
 async function readTable(
   work: ArchiveWork,
-  kept: KeptTables,
+  kept: Tables,
   { table, pacer }: { readonly table: ArchivedTable; readonly pacer: CopyPacer },
 ): Promise<ReadTable> {
   try {
@@ -272,7 +243,7 @@ async function meetDamage(
  */
 async function patiently<Result>(
   work: ArchiveWork,
-  kept: KeptTables,
+  kept: Tables,
   call: () => Promise<Result>,
 ): Promise<Result> {
   for (let pauseMs = pauseMsMin;; pauseMs = Math.min(pauseMs * 2, pauseMsMax)) {
@@ -289,7 +260,7 @@ async function patiently<Result>(
 }
 
 /** Lets go before the tables that only the backup needs have more of the disk than is free. */
-function checkRoom({ scratch, shards }: ArchiveWork, kept: KeptTables): void {
+function checkRoom({ scratch, shards }: ArchiveWork, kept: Tables): void {
   const engines = shards().map(({ engine }) => engine);
   const isFull = engines.some(({ failure }) => failure?.code === "disk_full");
   const freeBytes = isFull ? 0 : scratch.disk.freeSpaceBytes(scratch.directory) ?? Infinity;

@@ -13,7 +13,7 @@ import type { ImportedWrite, ImportEnd } from "../shard/commands/import.ts";
 import { toShardError } from "../shard/failures.ts";
 import { noKeys } from "../shard/footprint.ts";
 import type { Leader } from "../shard/leader.ts";
-import { pause } from "./pause.ts";
+import { pause } from "../shard/pause.ts";
 
 /** Dependencies of an {@linkcode ImportFeed}. */
 export interface ImportFeedConfig {

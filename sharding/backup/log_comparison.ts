@@ -16,7 +16,7 @@ import { readLog } from "./log_reader.ts";
 /** The means of a comparison. */
 export type ComparedWork = Pick<
   ArchiveWork,
-  "target" | "store" | "scratch" | "clock" | "signal" | "replica" | "reach"
+  "target" | "store" | "scratch" | "clock" | "signal" | "replica" | "placed" | "reach"
 >;
 
 const entriesPerTurn = 1_024;
@@ -63,9 +63,12 @@ async function differenceIn(
     return `cannot be compared: ${error.message}`;
   }
   const here = new StateSum();
-  const { replica, clock, target: owner } = work;
+  const { replica, placed, clock, target: owner } = work;
   for (let from = after; from < piece.to;) {
-    const part = await readLog({ replica, clock, owner }, { after: from, through: piece.to });
+    const part = await readLog({ replica, placed, clock, owner }, {
+      after: from,
+      through: piece.to,
+    });
     if (part === undefined) return `has commits after ${timeOf(from)} that VACUUM has passed here`;
     if (part.through === from) return "cannot be compared while the data of this node is replaced";
     for (const { key, version, value } of part.writes) {

@@ -6,11 +6,13 @@
  *
  * @module
  */
+import { ConsensusError } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { type PieceWrite, Slices, versionMax } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { changeTreeKey } from "../shard/change_record.ts";
 import type { SnapshotHold } from "../shard/database.ts";
+import { toShardError } from "../shard/failures.ts";
 import { treeKeyOf } from "../shard/key_codec.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
 import { changesOf, changeSpaceEnd } from "../shard/watch/catch_up.ts";
@@ -36,6 +38,13 @@ export interface LogReading {
   readonly clock: Clock;
   /** Name of the holder, for operators. */
   readonly owner: string;
+  /** The part of the usual size at which it ends; all by default. */
+  readonly share?: number;
+  /** The way to all shards, once they are placed. */
+  readonly placed?: {
+    readonly isPlaced: boolean;
+    readLog(span: LogSpan, owner: string): Promise<LogPart | undefined>;
+  };
 }
 
 /** Bytes and writes after which a part ends with the commit. */
@@ -54,6 +63,7 @@ export const shippingThreadShare = 0.25;
  * @throws {ShardError} @throws {StorageError} as reads of the tree do.
  */
 export async function readLog(reading: LogReading, span: LogSpan): Promise<LogPart | undefined> {
+  if (reading.placed?.isPlaced === true) return await reading.placed.readLog(span, reading.owner);
   const hold = holdAt(reading, span.after);
   if (hold === undefined) return undefined;
   try {
@@ -66,6 +76,9 @@ export async function readLog(reading: LogReading, span: LogSpan): Promise<LogPa
     if (again === undefined) return undefined;
     // All is there, but was read from two trees, or while nothing kept it.
     return hold.isEnded ? nothing : part;
+  } catch (error) {
+    // The shards were placed meanwhile.
+    throw error instanceof ConsensusError ? toShardError(error) : error;
   } finally {
     hold.release();
   }
@@ -82,7 +95,7 @@ function holdAt({ replica, owner }: LogReading, version: number): SnapshotHold |
 }
 
 async function readHeld(
-  { replica: { store }, clock }: LogReading,
+  { replica: { store }, clock, share = 1 }: LogReading,
   { after, through }: LogSpan,
 ): Promise<LogPart | undefined> {
   using opened = new DisposableStack();
@@ -105,7 +118,7 @@ async function readHeld(
     if (++stepCount % writesPerStep === 0 || commit === undefined) await slices.next();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
-    if (sizeBytes >= sizeBytesMax || writes.length >= writeCountMax) {
+    if (sizeBytes >= share * sizeBytesMax || writes.length >= share * writeCountMax) {
       return { writes, through: reached };
     }
     for (const { key: userKey } of changes) {

@@ -41,7 +41,7 @@ import type { EventText } from "../cluster/meta_state.ts";
 import { ShardError } from "../errors.ts";
 import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.ts";
 import { eventOf, timeOf } from "./archive_event.ts";
-import type { ArchiveTarget, ArchiveWork } from "./archive_work.ts";
+import { type ArchiveTarget, type ArchiveWork, isAnyFull, newestOf } from "./archive_work.ts";
 import { compareLog } from "./log_comparison.ts";
 import { readLog, shippingThreadShare as threadShare } from "./log_reader.ts";
 import { PatientStore } from "./patient_store.ts";
@@ -206,10 +206,10 @@ export class LogShipping {
   }
 
   get figures(): ShippingFigures {
-    const { written, work: { shards } } = this.#config;
+    const { written, work: { replica } } = this.#config;
     const reached = this.#isProtected ? Math.max(this.#shipped, this.#quiet) : this.#restorable;
-    const isAllThere = this.#isProtected && newestOf(shards) <= reached;
-    const ageMs = Math.max(0, Math.round((shards()[0].replica.versionNow - reached) / 1_000));
+    const isAllThere = this.#isProtected && newestOf(this.#config.work) <= reached;
+    const ageMs = Math.max(0, Math.round((replica.versionNow - reached) / 1_000));
     const phase = this.#store.isAway ? "waiting" : this.#phase;
     return {
       phase,
@@ -285,10 +285,10 @@ export class LogShipping {
 
   /** Looks for pieces that another cluster puts. */
   async #watch(): Promise<void> {
-    const { work: { clock, shards }, lastWindow } = this.#config;
+    const { work: { clock, replica }, lastWindow } = this.#config;
     this.#phase = "watching";
     const known = new Set((await this.#logPieces(lastWindow)).map(pieceName));
-    const startVersion = shards()[0].replica.versionNow;
+    const startVersion = replica.versionNow;
     const startMs = clock.monotonicMs();
     for (let passedMs = 0; passedMs < watchMs; passedMs = clock.monotonicMs() - startMs) {
       await this.#pause(watchPauseMs);
@@ -348,13 +348,13 @@ export class LogShipping {
 
   /** Ships for ever. */
   async #ship(): Promise<never> {
-    const { work: { clock, shards }, archive: { everyMs } } = this.#config;
+    const { work: { clock }, archive: { everyMs } } = this.#config;
     this.#phase = "shipping";
     for (;;) {
       const startMs = clock.monotonicMs();
       if (await this.#untilCalm(() => this.#shipNext())) continue;
       if (this.#shipped > this.#state.position) {
-        const isIdle = newestOf(shards) <= Math.max(this.#shipped, this.#quiet);
+        const isIdle = newestOf(this.#config.work) <= Math.max(this.#shipped, this.#quiet);
         if (isIdle || clock.monotonicMs() - this.#committedAtMs >= commitMs) await this.#commit();
       }
       await this.#pause(Math.max(1, startMs + everyMs - clock.monotonicMs()));
@@ -397,11 +397,11 @@ export class LogShipping {
    * @param wanted Set to have it reach this version, and the present.
    */
   async #closed(wanted: number | undefined): Promise<number> {
-    const { replica, shards, reach, present } = this.#config.work;
+    const { replica, reach, present } = this.#config.work;
     try {
       if (wanted !== undefined) {
-        await reach(Math.max(wanted, shards()[0].replica.versionNow - toleranceMicros));
-      } else if (newestOf(shards) > replica.closedVersion) {
+        await reach(Math.max(wanted, replica.versionNow - toleranceMicros));
+      } else if (newestOf(this.#config.work) > replica.closedVersion) {
         await present();
       }
     } catch (error) {
@@ -513,7 +513,7 @@ export class LogShipping {
 
   /** Says why the backlog is too large; undefined if it is not. */
   #excess(): string | undefined {
-    const { archive, written, roomBytes, work: { clock, shards } } = this.#config;
+    const { archive, written, roomBytes, work: { clock } } = this.#config;
     const backlogBytes = written.since(this.#shipped);
     const size = `${Math.round(backlogBytes / 1_048_576)} MiB`;
     // Writes alone are no reason: a gap would follow the other, and no full backup would ever end.
@@ -524,10 +524,12 @@ export class LogShipping {
       return `${size} were written since, and the data disk has no room for as much`;
     }
     const nowMs = clock.monotonicMs();
-    const isFull = shards().some(({ engine }) => engine.failure?.code === "disk_full");
+    const isFull = isAnyFull(this.#config.work);
     // Only VACUUM may make room.
     const isStuck = isFull && this.#stuckMs >= fullMs && nowMs - this.#letGoAtMs >= fullMs;
-    return isStuck && newestOf(shards) > this.#shipped ? "the data disk is full" : undefined;
+    return isStuck && newestOf(this.#config.work) > this.#shipped
+      ? "the data disk is full"
+      : undefined;
   }
 
   /** Gives the versions up to now up. @throws {LetGoError} always, or {ShardError}. */
@@ -582,9 +584,9 @@ export class LogShipping {
   }
 
   async #changePast(reason: PastBeginning["reason"], why: string): Promise<void> {
-    const { work: { present, random, shards } } = this.#config;
+    const { work: { present, random, replica } } = this.#config;
     const at = await present();
-    const past = newPastName(shards()[0].replica.versionNow, random);
+    const past = newPastName(replica.versionNow, random);
     const text = `${why}. ${past} begins at ${timeOf(at)}, with a full backup; before it was ` +
       `${this.#state.past}, up to ${timeOf(this.#shipped)}`;
     const began = { at, reason, origin: this.#state.past };
@@ -624,8 +626,8 @@ export class LogShipping {
   }
 
   get #reading() {
-    const { replica, clock } = this.#config.work;
-    return { replica, clock, owner: this.#state.target };
+    const { replica, placed, clock } = this.#config.work;
+    return { replica, placed, clock, owner: this.#state.target };
   }
 
   async #pause(delayMs: number): Promise<void> {
@@ -667,10 +669,6 @@ function lastingRules(rules: readonly RetentionRule[]): readonly RetentionRule[]
     isRetired: false,
     version: 0,
   }));
-}
-
-function newestOf(shards: ArchiveWork["shards"]): number {
-  return Math.max(...shards().map(({ replica }) => replica.lastVersion));
 }
 
 function letGoFailure(version: number, { from, to, reason }: ArchiveGap): ArchiveError {

@@ -33,7 +33,7 @@ import {
 } from "./archive_follower.ts";
 import { olderMember } from "./archiver.ts";
 import { endingStore } from "./ending_store.ts";
-import { pause } from "./pause.ts";
+import { pause } from "../shard/pause.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 
 /** Opens the store of an archive by its URL. `past` is set if the URL names one. @throws {ArchiveError} */
@@ -121,7 +121,10 @@ export class Standby {
 
   /** Starts, and works whenever this node leads the first shard of a cluster that follows. */
   start(): void {
-    const { calls, shards: [{ group }], machine, follow, logger } = this.#config;
+    const { calls, shards, machine, follow, logger } = this.#config;
+    // The shards are placed, and none is here: the cluster is on its own for good.
+    if (shards.length === 0) return;
+    const [{ group }] = shards;
     if (follow !== undefined && machine.state.standby === undefined && !this.#isToFollow) {
       logger.log("warn", "follow_ignored", { url: follow.url, reason: "the cluster has keys" });
     }
@@ -172,11 +175,11 @@ export class Standby {
 
   /** The state as this node knows it; undefined if the cluster has never followed an archive. */
   get here(): Omit<StandbyView, keyof WorkerReport> | undefined {
-    const { machine: { state: { standby } }, replica, shards: [first] } = this.#config;
+    const { machine: { state: { standby } }, replica } = this.#config;
     if (standby === undefined) return undefined;
     const { from, past, delayMs, until, end } = standby;
     const position = replica.abandoned?.after ?? replica.closedVersion;
-    const lagMs = Math.max(0, first.replica.versionNow - position) / 1_000;
+    const lagMs = Math.max(0, replica.versionNow - position) / 1_000;
     return { from, past, delayMs, until, end, position, lagMs };
   }
 
@@ -211,7 +214,10 @@ export class Standby {
     const { open, shards } = this.#config;
     if (open === undefined) return refused("unsupported", "This node cannot open archives");
     if (this.#config.machine.state.shards !== undefined) {
-      return refused("not_empty", "Shards were split or merged: only a new cluster can follow");
+      return refused(
+        "not_empty",
+        "Shards were split, merged or moved: only a new cluster can follow",
+      );
     }
     // It may lack the newest writes.
     await catchUp(this.#config, options);
@@ -271,13 +277,14 @@ export class Standby {
   get #isToFollow(): boolean {
     const { machine, follow, shards } = this.#config;
     return follow !== undefined && machine.state.standby === undefined &&
+      machine.state.shards?.replicaCount === undefined &&
       shards.every(({ replica: { following } }) => following !== undefined);
   }
 
   /** True while this node is to work. */
   get #isWanted(): boolean {
-    const { machine, shards: [{ group }] } = this.#config;
-    return !this.#isStopped && group.isLeader &&
+    const { machine, shards } = this.#config;
+    return !this.#isStopped && shards.at(0)?.group.isLeader === true &&
       (isStandby(machine.state.standby) || this.#isToFollow);
   }
 

@@ -20,7 +20,17 @@ import {
   memberOfId,
   memberOfName,
 } from "./meta_state.ts";
-import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta, shardsOf } from "./parts.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  groupsOf,
+  type KnownGroup,
+  knownGroupsOf,
+  proposeMeta,
+  shardGroupsOf,
+  shardsOf,
+} from "./parts.ts";
+import { cancelMoves, orderMoves, whyUnknown } from "./placement_orders.ts";
 
 /** Asks the leader of a group to hand over to a node. */
 const transferKind = jsonKind<NodeId, void>("transfer");
@@ -55,16 +65,22 @@ export async function runAdminCommand(
       return await proposeMeta(parts, { kind: "expect", who, goneIds }, options);
     }
     case "set": {
-      const after = command.settings.autoReplaceAfterMs;
-      if (after !== undefined && !(Number.isSafeInteger(after) && after >= 0)) {
-        return refused("invalid", "autoReplaceAfterMs is a number of milliseconds from 0 on");
+      for (const [name, value] of Object.entries(command.settings)) {
+        if (Number.isSafeInteger(value) && value >= 0) continue;
+        return refused("invalid", `${name} is a whole number from 0 on`);
       }
       return await proposeMeta(parts, command, options);
     }
     case "split":
     case "merge":
       return await reshard(parts, command, options);
+    case "move":
+    case "rebalance":
+      return await orderMoves(parts, command, options);
     case "cancel": {
+      if (state.shards?.job === undefined && state.shards?.replicaCount !== undefined) {
+        return await cancelMoves(parts, options);
+      }
       const change = { step: "cancel", reason: "an operator has cancelled it" } as const;
       return await proposeMeta(parts, { kind: "shards", change }, options);
     }
@@ -88,7 +104,7 @@ async function onMember(
   { command, member }: {
     command: Exclude<
       AdminCommand,
-      { kind: "add" | "set" | "transfer" | "split" | "merge" | "cancel" }
+      { kind: "add" | "set" | "transfer" | "split" | "merge" | "move" | "rebalance" | "cancel" }
     >;
     member: Member;
   },
@@ -112,12 +128,15 @@ async function onMember(
         options,
       );
     case "drain":
-    case "undrain":
+    case "undrain": {
+      const isDraining = command.kind === "drain";
+      const { isEmptying } = command;
       return await proposeMeta(
         parts,
-        { kind: "drain", nodeId, isDraining: command.kind === "drain" },
+        { kind: "drain", nodeId, isDraining, ...isDraining && isEmptying && { isEmptying } },
         options,
       );
+    }
     case "failover":
       return await failover(parts, member, options);
   }
@@ -144,7 +163,7 @@ async function transfer(
     keeper.bestVoter(metaGroup);
   if (target === undefined) return refused("no_target", "No other voter could lead");
   // The data first: the meta group follows it anyway.
-  const groups = groupsOf(parts).reverse();
+  const groups = groupsFor(parts, target);
   if (groups.every(({ leaderId }) => leaderId === target)) {
     return refused("already_there", `${to ?? `Node ${target}`} leads already`);
   }
@@ -155,7 +174,9 @@ async function transfer(
     return refused("no_voter", `${to ?? `Node ${target}`} does not vote in group ${groupId}`);
   }
   // Several shards would go back to their places.
-  if (dataGroups.length > 1) await noteOrder(parts, { kind: "transfer", nodeId: target }, options);
+  if (shardGroupsOf(parts).length > 1) {
+    await noteOrder(parts, { kind: "transfer", nodeId: target }, options);
+  }
   for (const group of moving) {
     const call = { kind: transferKind, group, question: target };
     await parts.calls.atLeader(call, { ...options, effect: "idempotent" });
@@ -170,7 +191,7 @@ async function failover(
   options: { readonly deadlineMs: number },
 ): Promise<AdminOutcome> {
   const { identity, calls, channel } = parts;
-  const groups = groupsOf(parts).reverse();
+  const groups = groupsFor(parts, nodeId);
   const refusing = groups.find(({ membership }) => !membership.voters.includes(nodeId));
   if (refusing !== undefined) {
     return refused("no_voter", `${name} does not vote in group ${refusing.groupId}`);
@@ -180,10 +201,19 @@ async function failover(
   }
   await noteOrder(parts, { kind: "failover", nodeId }, options);
   for (const group of groups) {
-    if (nodeId === identity.nodeId) group.campaign({ isForced: true });
+    const own = groupsOf(parts).find(({ groupId }) => groupId === group.groupId);
+    if (nodeId === identity.nodeId) own?.campaign({ isForced: true });
     else await calls.atNode(nodeId, { kind: campaignKind, group, question: null }, options);
   }
   return { isDone: true, nodeId };
+}
+
+/** Returns the groups that a node is to lead by an order, that of the members last: of placed shards those it has. */
+function groupsFor(parts: ClusterParts, nodeId: NodeId): KnownGroup[] {
+  const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
+  return knownGroupsOf(parts).filter((group) =>
+    !isPlaced || group === parts.metaGroup || group.membership.voters.includes(nodeId)
+  ).reverse();
 }
 
 /** Writes into the events that an operator moves all leaders. The keepers leave them there for a while. */
@@ -208,24 +238,20 @@ export function serveLeadership({ calls }: ClusterParts, group: AdminGroup): voi
 }
 
 /** Begins a split or a merge, or tells what it would make. */
-async function reshard(
+export async function reshard(
   parts: ClusterParts,
   command: Extract<AdminCommand, { kind: "split" | "merge" }>,
   options: { readonly deadlineMs: number },
 ): Promise<AdminOutcome> {
-  const { machine, channel, identity } = parts;
+  const { machine, identity } = parts;
   const state = shardsOf(parts);
   const job = command.kind === "split"
     ? planSplit(state, command)
     : planMerge(state, command.shards);
   if ("code" in job) return refused(job.code, job.reason);
-  // One that is away may be older too, and would stop at the first entry of it.
-  const unknown = machine.state.members.find(({ nodeId, isExpected }) =>
-    !isExpected && nodeId !== identity.nodeId && channel.protocolOf(nodeId) < reshardSince
-  );
+  const unknown = whyUnknown(parts, reshardSince);
   if (unknown !== undefined) {
-    const found = channel.isConnected(unknown.nodeId) ? "runs an older version" : "is away";
-    return refused("member_missing", `${unknown.name} ${found}, and all members make new shards`);
+    return refused("member_missing", `${unknown}, and all members make new shards`);
   }
   const lack = await whyNoRoom(parts, job.sources, options);
   if (lack !== undefined) return refused("no_room", lack);
@@ -288,7 +314,7 @@ function refused(code: string, reason: string): AdminOutcome {
 
 /** Returns the refusal if a member is the last one that votes and holds data, or `undefined`. */
 function whyLast(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
-  const isLast = groupsOf(parts).some(({ membership: { voters, witnesses } }) =>
+  const isLast = knownGroupsOf(parts).some(({ membership: { voters, witnesses } }) =>
     voters.includes(nodeId) &&
     !voters.some((voter) =>
       voter !== nodeId && !witnesses.includes(voter) &&
@@ -302,7 +328,7 @@ function whyLast(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined 
 export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
   const { identity, channel, machine } = parts;
   const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
-  for (const { membership, isChanging } of groupsOf(parts)) {
+  for (const { membership, isChanging } of knownGroupsOf(parts)) {
     const { voters } = membership;
     if (!voters.includes(nodeId)) continue;
     const leaving = voters.filter((voter) => memberOfId(machine.state, voter) === undefined);

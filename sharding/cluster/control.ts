@@ -22,7 +22,9 @@ import {
   serveLeadership,
   serveRoom,
 } from "./admin_commands.ts";
+import { serveAdmission } from "./admission.ts";
 import { Announcer } from "./announcer.ts";
+import { Balancer } from "./balancer.ts";
 import { serveClaims } from "./founding.ts";
 import { checkIntroduction, type MembershipGrant } from "./introduction.ts";
 import { ClusterJournal, whyLeaderless } from "./journal.ts";
@@ -50,6 +52,7 @@ import {
   groupsOf,
   hasLeft,
   proposeMeta,
+  shardGroupsOf,
   shardsOf,
 } from "./parts.ts";
 import { goneFrom, PeerBook } from "./peer_book.ts";
@@ -87,7 +90,8 @@ export class ClusterControl implements ClusterAdmin {
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
-    this.#keeper = new ClusterKeeper(parts);
+    const balancer = new Balancer(parts, (options) => this.shards(options));
+    this.#keeper = new ClusterKeeper(parts, balancer);
     this.#peers = new PeerBook(parts);
     this.#journal = new ClusterJournal(parts, () => this.removal !== undefined);
     this.#announcer = new Announcer({
@@ -163,8 +167,7 @@ export class ClusterControl implements ClusterAdmin {
   }
 
   get leader(): LeaderView {
-    const { dataGroups, metaGroup } = this.#parts;
-    return dataGroups.at(0) ?? metaGroup;
+    return shardGroupsOf(this.#parts).at(0) ?? this.#parts.metaGroup;
   }
 
   get isMetaLeader(): boolean {
@@ -172,8 +175,8 @@ export class ClusterControl implements ClusterAdmin {
   }
 
   get isDataLeader(): boolean {
-    const { dataGroups } = this.#parts;
-    return dataGroups.length > 0 && dataGroups.every(({ isLeader }) => isLeader);
+    const groups = shardGroupsOf(this.#parts);
+    return groups.length > 0 && groups.every(({ isLeader }) => isLeader);
   }
 
   get holdsData(): boolean {
@@ -181,7 +184,13 @@ export class ClusterControl implements ClusterAdmin {
   }
 
   get lagMs(): number | undefined {
-    const lags = this.#parts.dataGroups.map((group) => this.#lags.get(group)?.lagMs);
+    const { dataGroups, placedGroups, identity: { nodeId } } = this.#parts;
+    // Nobody reads a replica that is still on its way here.
+    const read = dataGroups.filter(({ membership: { voters, learners } }) =>
+      placedGroups === undefined || voters.includes(nodeId) || learners.includes(nodeId)
+    );
+    if (placedGroups !== undefined && read.length === 0) return 0;
+    const lags = read.map((group) => this.#lags.get(group)?.lagMs);
     const known = lags.filter((lagMs) => lagMs !== undefined);
     return known.length === 0 || known.length < lags.length ? undefined : Math.max(...known);
   }
@@ -241,9 +250,10 @@ export class ClusterControl implements ClusterAdmin {
    * group may need its vote for the change. A router cannot tell.
    */
   async #hasGone(nodeId: NodeId, deadlineMs: number): Promise<boolean> {
-    const { clock, dataGroups } = this.#parts;
+    const { clock } = this.#parts;
+    const isRouter = shardGroupsOf(this.#parts).length === 0;
     while (!hasLeft(this.#parts, nodeId) && this.removal === undefined) {
-      if (dataGroups.length === 0 || this.#isStopped || clock.monotonicMs() >= deadlineMs) {
+      if (isRouter || this.#isStopped || clock.monotonicMs() >= deadlineMs) {
         return false;
       }
       await clock.sleep(goneLookMs);
@@ -320,6 +330,7 @@ export class ClusterControl implements ClusterAdmin {
     );
     calls.handle(joinKind, metaGroup, (who, { deadlineMs }) => this.#take(who, deadlineMs));
     serveRoom(parts);
+    serveAdmission(parts);
     serveCopies(parts, () => this.#copies());
   }
 
@@ -400,7 +411,9 @@ export class ClusterControl implements ClusterAdmin {
     const members = identity.founders.map((member) =>
       member.nodeId === identity.nodeId ? { ...member, ...who } : member
     );
-    await proposeMeta(this.#parts, { kind: "create", clusterId, members }, { deadlineMs });
+    const { replicaCount } = this.#parts;
+    const command = { kind: "create", clusterId, members, replicaCount } as const;
+    await proposeMeta(this.#parts, command, { deadlineMs });
   }
 
   #tellRole(group: AdminGroup, { isLeader, term, why }: RoleChange): void {

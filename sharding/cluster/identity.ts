@@ -16,6 +16,7 @@
  * only if the cluster has several shards or another partition rule, so that older versions open all other
  * folders. Format 2 has no `lastSegment`. Format 1 belongs to a lone node and has neither id, nonce, role nor
  * founders. They are read, and written anew. Format 5 is format 4 and `"shards"`, once one was split or merged.
+ * Format 6 is the same for a folder that need not hold all shards: older versions would take it for the whole.
  *
  * `CLAIM` holds the nonce of a node that is not in a cluster yet: see `founding.ts`. It goes once `NODE` is
  * there, because a nonce counts once.
@@ -37,8 +38,9 @@ import type { Member, MemberRole } from "./member.ts";
 import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "./shard_layout.ts";
 import { firstShards, type ShardRecord } from "./shards_state.ts";
 
-/** The newest format, the one of a cluster with its first shards, and the one with the plain layout. */
-const identityFormat = 5;
+/** The newest format, and those of a folder with all shards, with the first ones, and with the plain layout. */
+const identityFormat = 6;
+const shardsFormat = 5;
 const layoutFormat = 4;
 const plainFormat = 3;
 /** The name of the file with the identity. */
@@ -47,7 +49,7 @@ export const identityName = "NODE";
 export const restoreMarkName = "RESTORE";
 const claimName = "CLAIM";
 const removalName = "REMOVED";
-const identitySizeBytesMax = 65_536;
+const identitySizeBytesMax = 1_048_576;
 const clusterIdSizeBytes = 16;
 
 /** The contents of `NODE`. */
@@ -73,11 +75,13 @@ export interface NodeIdentity extends ShardLayout {
 
 /** The shards of a folder (`node/shard_set.ts`). */
 export interface HeldShards {
-  /** That of the meta group's list, when they were noted. */
+  /** The step of the meta group's list (`stepOf`), when they were noted. */
   readonly epoch: number;
-  /** They cover all hashes, in order. */
+  /** In order. They cover all hashes, unless shards are placed. */
   readonly serving: readonly ShardRecord[];
   readonly coming: readonly ShardRecord[];
+  /** All shards of the cluster, once each is on some nodes only. */
+  readonly placed?: readonly ShardRecord[];
 }
 
 /** Returns the shards of a folder. */
@@ -268,7 +272,7 @@ export function readIdentity(disk: Disk, directory: string): NodeIdentity | unde
 export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   const fields = parseFields(readText(disk, path), path);
   const { format, clusterId, nodeName, checksum } = fields;
-  if (![1, 2, plainFormat, layoutFormat, identityFormat].includes(Number(format))) {
+  if (![1, 2, plainFormat, layoutFormat, shardsFormat, identityFormat].includes(Number(format))) {
     throw new StorageError(
       "unsupported_format",
       `Cannot open ${path}: it has format ${String(format)}, known is ${identityFormat}`,
@@ -305,8 +309,9 @@ export async function writeIdentity(
 ): Promise<void> {
   const { shardCount, partition, shards, ...others } = identity;
   const isPlain = layoutText(identity) === layoutText(plainLayout);
+  const format = shards?.placed === undefined ? shardsFormat : identityFormat;
   const fields = shards !== undefined
-    ? { format: identityFormat, ...others, shardCount, partition, shards }
+    ? { format, ...others, shardCount, partition, shards }
     : isPlain
     ? { format: plainFormat, ...others }
     : { format: layoutFormat, ...others, shardCount, partition };

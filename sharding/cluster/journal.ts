@@ -19,7 +19,7 @@ import type { LogLevel, Timer } from "../../storage/env/mod.ts";
 import { groupTitle } from "./data_folder.ts";
 import type { ClusterEvent } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
-import { type ClusterParts } from "./parts.ts";
+import { type ClusterParts, shardGroupsOf } from "./parts.ts";
 
 const lookMs = 1_000;
 const gapMsMax = 3_000;
@@ -159,7 +159,7 @@ function levelOf({ kind }: ClusterEvent): LogLevel {
  */
 export function whyLeaderless(parts: ClusterParts): string | undefined {
   const { machine, channel, identity } = parts;
-  const group = [parts.metaGroup, ...parts.dataGroups].find(({ leaderId }) =>
+  const group = [parts.metaGroup, ...shardGroupsOf(parts)].find(({ leaderId }) =>
     leaderId === undefined
   );
   if (group === undefined) return undefined;

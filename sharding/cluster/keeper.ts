@@ -11,11 +11,12 @@
  *               `GET /leader`
  * each shard    several shards: moves its leader to its own place among the voters with data
  *               hands it over if the shard is new, and serves on others before it does here
+ *               placed: adds the nodes that are to have it, removes the others, and tells the meta group
  * ```
  *
  * Shard n leads at place n among the voters with data, counted round. So all of them lead as many, and a node
  * that comes back gets its shards again. For a minute after an operator has moved the leaders they stay where
- * they are.
+ * they are. Placed shards, and those that were too much for a node, have other places (`placement.ts`).
  *
  * Invariant: nothing here throws. The next look repeats a failed step.
  *
@@ -23,10 +24,18 @@
  */
 import type { FollowerStatus, Membership, MembershipTarget, NodeId } from "../../consensus/mod.ts";
 import { buggify, type Timer } from "../../storage/env/mod.ts";
+import { admit, isNewest, tellMoved } from "./admission.ts";
 import type { Member } from "./member.ts";
 import { isLeaderOrder, memberOfId, type MetaState } from "./meta_state.ts";
-import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta } from "./parts.ts";
-import { idsOf } from "./shards_state.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  groupsOf,
+  proposeMeta,
+  shardGroupsOf,
+} from "./parts.ts";
+import { leadersOf } from "./placement.ts";
+import { idsOf, type Placement, recordsOf } from "./shards_state.ts";
 
 const lookMs = 200;
 const workMsMax = 10_000;
@@ -37,9 +46,16 @@ const spreadMs = 2_000;
 /** Time for which the leaders stay where an operator has put them. */
 const orderedMicros = 60_000_000;
 
+/** More work of the meta group's leader (`balancer.ts`). */
+export interface Balancing {
+  /** @param lostSinceMs The time of the last connection to each lost member. */
+  look(lostSinceMs: ReadonlyMap<NodeId, number>): Promise<void>;
+}
+
 /** Looks after the groups that a node leads. */
 export class ClusterKeeper {
   readonly #parts: ClusterParts;
+  readonly #balancer: Balancing | undefined;
   #timer: Timer | undefined;
   #working: Promise<void> | undefined;
   #isStopped = false;
@@ -48,8 +64,9 @@ export class ClusterKeeper {
   #apartSinceMs = Infinity;
   #spreadAtMs = -Infinity;
 
-  constructor(parts: ClusterParts) {
+  constructor(parts: ClusterParts, balancer?: Balancing) {
     this.#parts = parts;
+    this.#balancer = balancer;
   }
 
   start(): void {
@@ -88,6 +105,7 @@ export class ClusterKeeper {
     }
     try {
       if (metaGroup.isLeader && !this.#isStopped) await this.#replaceDead();
+      if (metaGroup.isLeader && !this.#isStopped) await this.#balancer?.look(this.#lostSinceMs);
     } catch (error) {
       logger.log("info", "keeper_failed", { groupId: metaGroup.groupId, reason: String(error) });
     }
@@ -95,20 +113,45 @@ export class ClusterKeeper {
 
   async #keep(group: AdminGroup): Promise<void> {
     const { machine, metaGroup, identity, clock, time } = this.#parts;
-    const { members, removedIds, clusterId } = machine.state;
+    const { state } = machine;
+    const { members, removedIds, clusterId } = state;
     // The table is empty until the cluster is created.
     if (clusterId === "") return;
+    const isMeta = group === metaGroup;
+    const placement = isMeta ? undefined : this.#placementOf(group);
+    // It was split or merged, or this node has not heard of it again since its start.
+    if (placement === undefined && !isMeta && state.shards?.replicaCount !== undefined) return;
     const deadlineMs = clock.monotonicMs() + workMsMax;
-    const target = planMembership({
+    const inputOf = (admitted?: readonly NodeId[]): PlanInput => ({
       members,
       removedIds,
       membership: group.membership,
-      followers: group.followers(),
+      followers: group.followers().filter(({ nodeId }) =>
+        placement === undefined || this.#parts.channel.isConnected(nodeId)
+      ),
       lastIndex: group.statistics().lastIndex,
-      isMeta: group === metaGroup,
+      isMeta,
+      placed: placement && { nodes: placement.nodes, leaderId: identity.nodeId },
+      admitted,
+      needed: isMeta ? this.#stillCounted() : [],
     });
+    let target = planMembership(inputOf());
+    const { voters, learners } = group.membership;
+    const added = target?.learners.filter((id) => !voters.includes(id) && !learners.includes(id));
+    if (added !== undefined && added.length > 0 && !isMeta && !group.isChanging) {
+      target = planMembership(inputOf(await admit(this.#parts, { group, state, added })));
+    }
+    const isShrunk = voters.some((id) => !target?.voters.includes(id) && !removedIds.includes(id));
+    if (target !== undefined && !group.isChanging && placement !== undefined && isShrunk) {
+      // By an old list it would take back a move that is done, and leave too few replicas for a while.
+      const { term } = group;
+      if (!await isNewest(this.#parts, state) || group.term !== term) return;
+    }
     if (target !== undefined && !group.isChanging) {
       return await group.changeMembership(target, { deadlineMs });
+    }
+    if (placement?.before !== undefined && await this.#endMove(group, placement, deadlineMs)) {
+      return;
     }
     const own = members.find(({ nodeId }) => nodeId === identity.nodeId);
     if (own?.isDraining === true || time.isOff) {
@@ -119,9 +162,39 @@ export class ClusterKeeper {
       return;
     }
     if (this.#parts.comingGroups?.includes(group)) return await this.#yield(group, deadlineMs);
-    const isOnly = this.#parts.dataGroups.length === 1;
+    const isOnly = shardGroupsOf(this.#parts).length === 1;
     if (group === metaGroup && isOnly) await this.#follow(deadlineMs);
     if (group !== metaGroup && !isOnly) await this.#spread(group, deadlineMs);
+  }
+
+  /** Returns the removed members that placed shards still count. Without news they might lead one for ever. */
+  #stillCounted(): readonly NodeId[] {
+    const { placedGroups = [], machine: { state }, identity } = this.#parts;
+    return state.leaving.map(({ nodeId }) => nodeId).filter((nodeId) =>
+      nodeId !== identity.nodeId &&
+      placedGroups.some(({ membership: { voters, votersOutgoing } }) =>
+        voters.includes(nodeId) || votersOutgoing.includes(nodeId)
+      )
+    );
+  }
+
+  #placementOf({ groupId }: AdminGroup): Placement | undefined {
+    const { shards } = this.#parts.machine.state;
+    return shards && recordsOf(shards).find((record) => record.groupId === groupId)?.placement;
+  }
+
+  /** Takes the last steps of a move, once all new nodes vote. @returns `false` if there is none to take. */
+  async #endMove(group: AdminGroup, placement: Placement, deadlineMs: number): Promise<boolean> {
+    const { identity, machine: { state } } = this.#parts;
+    const nodes = placement.nodes.filter((nodeId) => !state.removedIds.includes(nodeId));
+    if (!nodes.every((nodeId) => group.membership.voters.includes(nodeId))) return false;
+    if (nodes.includes(identity.nodeId)) {
+      return await tellMoved(this.#parts, { group, placement, deadlineMs });
+    }
+    const heir = this.bestVoter(group);
+    if (heir === undefined || !nodes.includes(heir)) return false;
+    await group.transfer(heir, { deadlineMs });
+    return true;
   }
 
   /** Hands a new shard to a node on which it serves. This one lacks others, and would take no writes. */
@@ -142,6 +215,8 @@ export class ClusterKeeper {
   bestVoter(group: AdminGroup): NodeId | undefined {
     const { machine, channel, identity, time } = this.#parts;
     const soundness = (nodeId: NodeId) => time.isSound(nodeId) ? 1 : 0;
+    const nodes = this.#placementOf(group)?.nodes ?? [];
+    const staying = (nodeId: NodeId) => nodes.includes(nodeId) ? 1 : 0;
     const { voters, witnesses } = group.membership;
     const candidates = group.followers().filter(({ nodeId }) => {
       const member = machine.state.members.find((other) => other.nodeId === nodeId);
@@ -150,15 +225,16 @@ export class ClusterKeeper {
         member?.role === "data";
     });
     candidates.sort((left, right) =>
-      soundness(right.nodeId) - soundness(left.nodeId) || right.matchIndex - left.matchIndex
+      soundness(right.nodeId) - soundness(left.nodeId) ||
+      staying(right.nodeId) - staying(left.nodeId) || right.matchIndex - left.matchIndex
     );
     return candidates.at(0)?.nodeId;
   }
 
   /** Moves the meta leadership to the node that leads the data. */
   async #follow(deadlineMs: number): Promise<void> {
-    const { metaGroup, dataGroups, identity, machine, channel, clock } = this.#parts;
-    const leaderId = dataGroups.at(0)?.leaderId;
+    const { metaGroup, identity, machine, channel, clock } = this.#parts;
+    const leaderId = shardGroupsOf(this.#parts).at(0)?.leaderId;
     const member = machine.state.members.find(({ nodeId }) => nodeId === leaderId);
     const isApart = leaderId !== undefined && leaderId !== identity.nodeId &&
       channel.isConnected(leaderId) && member?.role === "data" && !member.isDraining &&
@@ -179,8 +255,9 @@ export class ClusterKeeper {
     if (state.shards?.job !== undefined || nowMs - this.#spreadAtMs < spreadMs) return;
     const { voters } = group.membership;
     const leaders = voters.filter((nodeId) => memberOfId(state, nodeId)?.role === "data");
-    const target = leaders.at(dataGroups.indexOf(group) % leaders.length);
-    if (target === undefined || target === identity.nodeId) return;
+    const chosen = leadersOf(state).get(group.groupId);
+    const target = chosen ?? leaders.at(dataGroups.indexOf(group) % leaders.length);
+    if (target === undefined || target === identity.nodeId || !voters.includes(target)) return;
     const { lastIndex } = group.statistics();
     const isReady = channel.isConnected(target) && time.isSound(target) &&
       memberOfId(state, target)?.isDraining === false &&
@@ -202,6 +279,15 @@ export class ClusterKeeper {
     }
   }
 
+  /** Tells whether a placed shard has no majority without a node: it can only wait for that one. */
+  #isNeeded(nodeId: NodeId): boolean {
+    const { placedGroups = [], channel, identity } = this.#parts;
+    const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
+    return placedGroups.some(({ membership: { voters } }) =>
+      voters.includes(nodeId) && voters.filter(isAlive).length * 2 <= voters.length
+    );
+  }
+
   /** Replaces a voter that was dead for too long by a learner. */
   async #replaceDead(): Promise<void> {
     const { machine, clock, channel } = this.#parts;
@@ -209,7 +295,7 @@ export class ClusterKeeper {
     if (autoReplaceAfterMs === 0) return;
     const nowMs = clock.monotonicMs();
     const dead = members.find(({ nodeId, role, isExpected }) =>
-      role === "data" && !isExpected &&
+      role === "data" && !isExpected && !this.#isNeeded(nodeId) &&
       nowMs - (this.#lostSinceMs.get(nodeId) ?? Infinity) >= autoReplaceAfterMs
     );
     const spare = members.find(({ nodeId, role, isExpected, isDraining }) =>
@@ -236,6 +322,12 @@ export interface PlanInput {
   readonly lastIndex: number;
   /** True for the meta group: there a witness holds everything, and a router is a learner. */
   readonly isMeta: boolean;
+  /** Set if only some nodes of the role `data` are to have the shard. */
+  readonly placed?: { readonly nodes: readonly NodeId[]; readonly leaderId: NodeId };
+  /** Nodes that may be added; all by default. */
+  readonly admitted?: readonly NodeId[];
+  /** Removed nodes that stay as learners. */
+  readonly needed?: readonly NodeId[];
 }
 
 /** Entries that a learner may lack when it becomes a voter, and a voter when it becomes the leader. */
@@ -249,6 +341,7 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
   const learners = new Set<NodeId>();
   const isKnown = (nodeId: NodeId) => members.some((member) => member.nodeId === nodeId);
   for (const nodeId of [...membership.voters, ...membership.learners]) {
+    if (input.needed?.includes(nodeId)) learners.add(nodeId);
     // A member that is not in this node's table yet.
     if (isKnown(nodeId) || removedIds.includes(nodeId)) continue;
     (membership.voters.includes(nodeId) ? voters : learners).add(nodeId);
@@ -256,6 +349,12 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
   const witnesses = new Set(membership.witnesses.filter((nodeId) => voters.has(nodeId)));
   for (const { nodeId, role, isExpected } of members) {
     if (isExpected || (role === "router" && !isMeta)) continue;
+    const isMember = membership.voters.includes(nodeId) || membership.learners.includes(nodeId);
+    if (!isMember && input.admitted?.includes(nodeId) === false) continue;
+    if (role === "data" && input.placed?.nodes.includes(nodeId) === false) {
+      if (membership.voters.includes(nodeId) && isStillNeeded(nodeId, input)) voters.add(nodeId);
+      continue;
+    }
     const isVoter = role === "data" || role === "witness";
     const votes = isVoter && (membership.voters.includes(nodeId) || hasCaughtUp(nodeId, input));
     (votes ? voters : learners).add(nodeId);
@@ -270,6 +369,18 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
   const isSame = equal(target.voters, membership.voters) &&
     equal(target.learners, membership.learners) && equal(target.witnesses, membership.witnesses);
   return isSame ? undefined : target;
+}
+
+/** Tells whether a voter that is to give a shard up has to stay: until the others can do without it. */
+function isStillNeeded(nodeId: NodeId, input: PlanInput): boolean {
+  const { placed, membership: { voters }, removedIds, followers, lastIndex } = input;
+  if (placed === undefined || nodeId === placed.leaderId) return true;
+  const nodes = placed.nodes.filter((other) => !removedIds.includes(other));
+  const ready = nodes.filter((other) =>
+    other === placed.leaderId ||
+    followers.some((follower) => follower.nodeId === other && isAbreast(follower, lastIndex))
+  );
+  return !nodes.every((other) => voters.includes(other)) || ready.length * 2 <= nodes.length;
 }
 
 function hasCaughtUp(nodeId: NodeId, { followers, membership, lastIndex }: PlanInput): boolean {

@@ -37,6 +37,8 @@ export interface Member extends MemberIntroduction {
   readonly isExpected: boolean;
   /** Set while the node must not lead any group. */
   readonly isDraining: boolean;
+  /** Set while a node that drains is to give up its placed shards, too. */
+  readonly isEmptying?: boolean;
   /** The end of its log at its last start: see `log_ends.ts`. Absent until the node has taken part. */
   readonly logEnd?: number;
 }
@@ -53,7 +55,7 @@ export type MemberState =
   | "removed";
 
 /** The operators' view of a member. */
-export interface MemberView extends Omit<Member, "nonce" | "isExpected" | "logEnd"> {
+export interface MemberView extends Omit<Member, "nonce" | "isExpected" | "isEmptying" | "logEnd"> {
   readonly state: MemberState;
   /** Set while the answering node hears from it. */
   readonly isAlive: boolean;
@@ -81,6 +83,8 @@ export interface ClusterView {
   /** Set while a membership changes. */
   readonly isChanging: boolean;
   readonly settings: ClusterSettings;
+  /** Replicas of each shard; undefined while all nodes with data hold all shards. */
+  readonly replicaCount?: number;
   readonly members: readonly MemberView[];
 }
 
@@ -91,7 +95,7 @@ export interface ShardLeadership {
   readonly term: number;
 }
 
-/** States of a shard, the worst first. `short`: a copy is away. `lagging`: a copy is late. */
+/** States of a shard, the worst first. `short`: a copy is away, or missing. `lagging`: a copy is late. */
 export const shardStates = ["leaderless", "lagging", "short", "ok"] as const;
 
 /** One of {@linkcode shardStates}. */
@@ -119,6 +123,14 @@ export interface ShardView {
   };
 }
 
+/** A change of the nodes that hold a shard. */
+export interface MoveView {
+  readonly shard: number;
+  /** The names of the nodes that give it up, and of those that get it. */
+  readonly from: readonly string[];
+  readonly to: readonly string[];
+}
+
 /** A copy of a shard. */
 export interface CopyView {
   /** The name of its node. */
@@ -128,12 +140,18 @@ export interface CopyView {
   readonly isAlive: boolean;
   /** Largest possible lag; undefined if its node has not told, or has no entry yet. */
   readonly lagMs: number | undefined;
+  /** Set while the shard moves to this node, or away from it. */
+  readonly move?: "coming" | "leaving";
 }
 
 /** Settings of the whole cluster. */
 export interface ClusterSettings {
   /** Time after which a learner replaces a dead member; 0 for never. */
   readonly autoReplaceAfterMs: number;
+  /** Size from which a shard is split; 0 for never. See `balancer.ts` for the default. */
+  readonly splitSizeBytes?: number;
+  /** Load from which a shard is split; 0 or absent for never. */
+  readonly splitWritesPerSecond?: number;
 }
 
 /** An event in the life of the cluster. */
@@ -179,7 +197,9 @@ export interface ClusterEvent {
     | "standby"
     /** A split or a merge of shards begins, is done or is given up. */
     | "split"
-    | "merge";
+    | "merge"
+    /** Shards begin to move to other nodes, or one has arrived, or has another place for its leader. */
+    | "move";
   /** The name of the node concerned; empty for none. */
   readonly node: string;
   /** The id of the group concerned; 0 for none. */
@@ -206,7 +226,7 @@ export type AdminCommand =
   | { readonly kind: "transfer"; readonly to?: string }
   /** Makes a node take the leadership without the leader's consent. */
   | { readonly kind: "failover"; readonly to: string }
-  | { readonly kind: "drain" | "undrain"; readonly name: string }
+  | { readonly kind: "drain" | "undrain"; readonly name: string; readonly isEmptying?: boolean }
   | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
   /** Begins to cut a shard in two, at a hash or in the middle. */
   | {
@@ -217,7 +237,17 @@ export type AdminCommand =
   }
   /** Begins to make one shard of two neighbours. */
   | { readonly kind: "merge"; readonly shards: readonly [number, number]; readonly isDry?: boolean }
-  /** Gives up the split or the merge that is under way. */
+  /** Begins to move the replica of a shard from one node to another. */
+  | {
+    readonly kind: "move";
+    readonly shard: number;
+    readonly from: string;
+    readonly to: string;
+    readonly isDry?: boolean;
+  }
+  /** Begins to even the shards out over nodes and zones, with another number of replicas if one is given. */
+  | { readonly kind: "rebalance"; readonly replicaCount?: number; readonly isDry?: boolean }
+  /** Gives up the split or the merge that is under way, or else all moves. */
   | { readonly kind: "cancel" };
 
 /** The result of an {@linkcode AdminCommand}. */
@@ -229,6 +259,8 @@ export type AdminOutcome =
     readonly isChanging?: true;
     /** The hashes of the shards that a split or a merge makes. */
     readonly ranges?: readonly HashRange[];
+    /** The moves that an order makes. */
+    readonly moves?: readonly MoveView[];
   }
   /** Nothing was changed. Codes: `unknown_member`, `already_there`, `last_voter`, `unsafe`, `changing`… */
   | { readonly isDone: false; readonly code: string; readonly reason: string };

@@ -20,6 +20,12 @@ import type {
   Member,
   MemberIntroduction,
 } from "./member.ts";
+import {
+  type PlacementChange,
+  withHolder,
+  withPlacementChange,
+  withSourcesTogether,
+} from "./placement_state.ts";
 import { type ShardsChange, type ShardsState, withShardsChange } from "./shards_state.ts";
 import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
 
@@ -40,6 +46,8 @@ export interface MetaState {
   readonly archives: readonly ArchiveState[];
   /** The archive that the cluster takes its data from, or has taken it from. */
   readonly standby?: StandbyState;
+  /** Replicas that each shard was to have when the cluster was made; absent for one on each node with data. */
+  readonly replicaCount?: number;
   /** Absent while the cluster has the shards with which it was made. */
   readonly shards?: ShardsState;
   readonly nextSequence: number;
@@ -62,7 +70,12 @@ interface Arrival {
 
 /** A command in the log of the meta group. */
 export type MetaCommand =
-  | { readonly kind: "create"; readonly clusterId: string; readonly members: readonly Member[] }
+  | {
+    readonly kind: "create";
+    readonly clusterId: string;
+    readonly members: readonly Member[];
+    readonly replicaCount?: number;
+  }
   | Arrival & { readonly kind: "join"; readonly replacedId?: NodeId }
   | Arrival & { readonly kind: "announce"; readonly nodeId: NodeId; readonly logEnd?: number }
   | Arrival & { readonly kind: "expect" }
@@ -81,7 +94,7 @@ export type MetaCommand =
     readonly spareId: NodeId;
     readonly reason: string;
   }
-  | { readonly kind: "drain"; readonly nodeId: NodeId; readonly isDraining: boolean }
+  | { readonly kind: "drain"; readonly nodeId: NodeId } & Pick<Member, "isDraining" | "isEmptying">
   | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
   | { readonly kind: "event"; readonly event: EventText }
   /** Lets the leader give versions up to `end`. */
@@ -91,6 +104,8 @@ export type MetaCommand =
   | { readonly kind: "standby"; readonly change: StandbyChange }
   /** Known since version 7 of the peers' protocol. */
   | { readonly kind: "shards"; readonly change: ShardsChange }
+  /** Known since version 9. */
+  | { readonly kind: "place"; readonly change: PlacementChange }
   /** Makes a new cluster with one member, after the majority was lost. */
   | {
     readonly kind: "recover";
@@ -169,14 +184,23 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
       const changed = withShardsChange(state.shards, command.change);
       if ("code" in changed) refused(changed.code, changed.reason);
-      const { shards, event: { kind, reason } } = changed;
+      const { kind, reason } = changed.event;
+      const shards = withSourcesTogether(changed.shards);
       return done(withEvent({ ...state, shards }, text(kind, "", reason), atMicros));
+    }
+    case "place": {
+      if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
+      const changed = withPlacementChange(state, command.change);
+      if ("code" in changed) refused(changed.code, changed.reason);
+      const { shards, groupId, reason } = changed;
+      const event = { ...text("move", "", reason), groupId };
+      return done(withEvent({ ...state, shards }, event, atMicros));
     }
     case "standby": {
       if (command.change.step === "follow" && state.shards !== undefined) {
         refused(
           "not_empty",
-          "Shards were split or merged: only a new cluster can follow an archive",
+          "Shards were split, merged or moved: only a new cluster can follow an archive",
         );
       }
       const changed = withStandby(state.standby, command.change);
@@ -234,13 +258,19 @@ export function lastRemovedId({ removedIds }: MetaState): NodeId {
 
 function create(
   state: MetaState,
-  { clusterId, members }: Extract<MetaCommand, { kind: "create" }>,
+  { clusterId, members, replicaCount }: Extract<MetaCommand, { kind: "create" }>,
   atMicros: number,
 ): MetaApplied {
   // Every leader of a new cluster proposes it. The first one counts.
   if (state.clusterId !== "") return done(state);
   const nextNodeId = 1 + Math.max(0, ...members.map(({ nodeId }) => nodeId));
-  const made = { ...state, clusterId, members: [...members], nextNodeId };
+  const made = {
+    ...state,
+    clusterId,
+    members: [...members],
+    nextNodeId,
+    ...replicaCount !== undefined && { replicaCount },
+  };
   const names = members.map(({ name }) => name).join(", ");
   return done(withEvent(made, text("created", "", `with ${names}`), atMicros));
 }
@@ -347,13 +377,16 @@ function changeMember(
       if (member.role !== "learner") {
         refused("already_there", `${name} is ${member.role}, and only a learner is promoted`);
       }
-      const promoted = withMember(state, { ...member, role: "data" });
+      const promoted = withPromoted(state, member, "data");
       return done(withEvent(promoted, text("promote", name, command.reason), atMicros), nodeId);
     }
     case "drain": {
-      const { isDraining } = command;
-      const event = text(isDraining ? "drain" : "undrain", name, "asked by an operator");
-      return done(withEvent(withMember(state, { ...member, isDraining }), event, atMicros), nodeId);
+      const { isDraining, isEmptying } = command;
+      const { isEmptying: _, ...kept } = member;
+      const drained = { ...kept, isDraining, ...isEmptying && { isEmptying } };
+      const reason = `asked by an operator${isEmptying ? ", with its shards" : ""}`;
+      const event = text(isDraining ? "drain" : "undrain", name, reason);
+      return done(withEvent(withMember(state, drained), event, atMicros), nodeId);
     }
   }
 }
@@ -368,7 +401,7 @@ function replace(
   if (dead === undefined || spare?.role !== "learner") {
     refused("unknown_member", `Node ${nodeId} is no member, or node ${spareId} no learner`);
   }
-  const replaced = withMember(withoutMember(state, dead), { ...spare, role: dead.role });
+  const replaced = withPromoted(withoutMember(state, dead), spare, dead.role);
   return done(withEvent(replaced, text("replace", dead.name, reason), atMicros), spareId);
 }
 
@@ -402,6 +435,13 @@ function withoutMember(state: MetaState, member: Member): MetaState {
     removedIds: [...state.removedIds, member.nodeId].slice(-removedCountMax),
     leaving: [...state.leaving, member].slice(-leavingCountMax),
   };
+}
+
+/** Gives a learner another role. It has all shards, and keeps them until they are moved. */
+function withPromoted(state: MetaState, learner: Member, role: Member["role"]): MetaState {
+  const promoted = withMember(state, { ...learner, role });
+  if (state.shards?.replicaCount === undefined) return promoted;
+  return { ...promoted, shards: withHolder(state.shards, learner.nodeId) };
 }
 
 function withMember(state: MetaState, member: Member): MetaState {

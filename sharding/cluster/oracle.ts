@@ -143,6 +143,11 @@ export class Oracle implements VersionGiver {
     return Math.max(this.#known, this.#config.newestVersion());
   }
 
+  /** Takes note of a version that another node knows to be given. */
+  heard(version: number): void {
+    this.#known = Math.max(this.#known, version);
+  }
+
   /** Questions answered here and asked elsewhere, and windows committed. They only rise. */
   get counts(): Readonly<{ givenCount: number; askedCount: number; windowCount: number }> {
     return this.#counts;

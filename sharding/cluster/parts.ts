@@ -5,7 +5,7 @@
  */
 import type { ClusterTime, NodeId, PeerChannel, RaftGroup } from "../../consensus/mod.ts";
 import type { ByteWriter, Clock, Logger } from "../../storage/env/mod.ts";
-import type { GroupCalls } from "../shard/group_calls.ts";
+import type { GroupCalls, GroupView } from "../shard/group_calls.ts";
 import type { NodeIdentity } from "./identity.ts";
 import type { LogEnds } from "./log_ends.ts";
 import type { AdminOutcome, MemberIntroduction } from "./member.ts";
@@ -31,7 +31,13 @@ export type AdminGroup = Pick<
   | "observe"
   | "statistics"
   | "confirmRead"
+  | "confirmByQuorum"
 >;
+
+/** A group that need not be on this node, as far as this node has heard of it. */
+export type KnownGroup =
+  & GroupView
+  & Pick<AdminGroup, "isChanging" | "term" | "membership">;
 
 /** Dependencies of the administration. */
 export interface ClusterParts {
@@ -45,14 +51,18 @@ export interface ClusterParts {
   readonly logger: Logger;
   readonly machine: MetaMachine;
   readonly metaGroup: AdminGroup & Pick<RaftGroup<AdminOutcome>, "propose">;
-  /** The groups of the shards, in order. None on a router. */
+  /** The groups of the shards on this node, in order. None on a router. */
   readonly dataGroups: readonly AdminGroup[];
+  /** The groups of all shards, in order, once a node with data need not hold all of them. */
+  readonly placedGroups?: readonly KnownGroup[];
   /** The groups of new shards that do not serve here yet. */
   readonly comingGroups?: readonly AdminGroup[];
   /** False on a witness and a router. */
   readonly holdsData: boolean;
   /** Returns the shards that serve here, and the last attempt to split or merge that they have heard of. */
   servingShards(): Pick<ShardsState, "current" | "epoch">;
+  /** Tells whether this node has a replica, and will not give it up for a list of shards before a step. */
+  keepsReplica?(groupId: number, step: number): boolean;
   /** Returns the room on the disk of this node; undefined if it is not known. */
   freeBytes(): number | undefined;
   /** Returns size and load of the replica of a data group. */
@@ -60,6 +70,8 @@ export interface ClusterParts {
   /** Asks a member if its replica of a data group is sound, and serves. @returns `false` without an answer. */
   isSoundAt(group: AdminGroup, nodeId: NodeId): Promise<boolean>;
   readonly logEnds: Pick<LogEnds, "atStart" | "of" | "remember" | "refresh">;
+  /** Replicas of each shard, if this node makes the cluster. */
+  readonly replicaCount?: number;
   /** Addresses of possible members, as the node was started: for finding each other only. */
   readonly hints: readonly string[];
   /** Notes durably that this node was removed. @throws {DiskError} */
@@ -73,6 +85,20 @@ export function groupsOf(
   return [parts.metaGroup, ...parts.dataGroups, ...parts.comingGroups ?? []];
 }
 
+/** Returns the groups of all shards, in order, wherever they are. None on a router. */
+export function shardGroupsOf(
+  parts: Pick<ClusterParts, "dataGroups" | "placedGroups">,
+): readonly KnownGroup[] {
+  return parts.placedGroups ?? parts.dataGroups;
+}
+
+/** Returns all groups that this node knows of, that of the members first. */
+export function knownGroupsOf(parts: KnownParts): KnownGroup[] {
+  return [parts.metaGroup, ...shardGroupsOf(parts), ...parts.comingGroups ?? []];
+}
+
+type KnownParts = Pick<ClusterParts, "metaGroup" | "dataGroups" | "placedGroups" | "comingGroups">;
+
 /** Returns the shards of the cluster, as far as the meta group on this node knows. */
 export function shardsOf(
   { machine, identity }: Pick<ClusterParts, "machine" | "identity">,
@@ -82,10 +108,10 @@ export function shardsOf(
 
 /** Returns true if a node still counts in a group, even if the members table no longer has it. */
 export function isCounted(
-  parts: Pick<ClusterParts, "metaGroup" | "dataGroups">,
+  parts: KnownParts,
   nodeId: NodeId,
 ): boolean {
-  return groupsOf(parts).some(({ membership: { voters, votersOutgoing, learners } }) =>
+  return knownGroupsOf(parts).some(({ membership: { voters, votersOutgoing, learners } }) =>
     [voters, votersOutgoing, learners].some((ids) => ids.includes(nodeId))
   );
 }
@@ -97,11 +123,11 @@ export function isCounted(
  * the data groups.
  */
 export function hasLeft(
-  parts: Pick<ClusterParts, "metaGroup" | "dataGroups">,
+  parts: KnownParts,
   nodeId: NodeId,
 ): boolean {
-  return parts.dataGroups.length > 0 && !isCounted(parts, nodeId) &&
-    !groupsOf(parts).some(({ isChanging }) => isChanging);
+  return shardGroupsOf(parts).length > 0 && !isCounted(parts, nodeId) &&
+    !knownGroupsOf(parts).some(({ isChanging }) => isChanging);
 }
 
 /** Proposes a command to the meta group that this node leads. @throws {ConsensusError} */

@@ -15,6 +15,7 @@
  * The new cluster id keeps the old members out: the handshake refuses them. A folder whose log lacks
  * committed entries is refused, before anything is changed. So is one that has new shards which did not serve yet,
  * unless that is forced: clients may have written to them through other nodes, and the folder may go on without them.
+ * A folder that holds only some of the shards is always refused.
  *
  * @module
  */
@@ -46,7 +47,8 @@ import {
 } from "./data_folder.ts";
 import { heldShards, IdentityFile, readIdentity } from "./identity.ts";
 import { MetaMachine } from "./meta_machine.ts";
-import { idsOf, shardIdOf } from "./shards_state.ts";
+import { memberOfId } from "./meta_state.ts";
+import { firstShards, idsOf, shardIdOf, unplaced } from "./shards_state.ts";
 
 /** Dependencies of `recoverQuorum`. */
 export interface RecoverRequest {
@@ -84,6 +86,8 @@ export interface RecoverReport {
   readonly groups: readonly GroupStand[];
   /** Groups of new shards that are whole here, and did not serve here yet. */
   readonly newGroupIds: readonly number[];
+  /** Groups of placed shards that are not here, or not whole. Such a folder cannot be recovered. */
+  readonly lackingGroupIds: readonly number[];
 }
 
 const clusterIdSizeBytes = 16;
@@ -118,6 +122,17 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     newest: file.newestSegment,
   });
   opened.defer(() => log.close());
+  const held = heldShards(identity);
+  const { role } = memberOfId(machine.state, nodeId) ?? identity;
+  const lacking = (held.placed ?? []).filter(({ groupId, placement }) => {
+    const isHolder = (placement?.before ?? placement?.nodes)?.includes(nodeId) === true;
+    if (!idsOf(held.serving).includes(groupId)) return true;
+    if (!isHolder && (role !== "learner" || placement?.holders.includes(nodeId))) return true;
+    const applied = readAppliedState({ disk, directory: directoryOf(groupId) });
+    const { lastIndex } = standOf(log, groupId, applied);
+    if (lastIndex < (placement?.floor?.index ?? 0)) return true;
+    return groupId >= firstShards(identity).nextGroupId && !isWhole(log, groupId, applied);
+  });
   const groups = [
     standOf(log, metaGroupId, { index: machine.appliedIndex, term: machine.appliedTerm }),
     ...dataGroupIds(identity).map((groupId) =>
@@ -127,11 +142,27 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   const { members } = machine.state;
   const known = members.length === 0 ? founders : members;
   const lostMembers = known.filter((member) => member.nodeId !== nodeId).map(({ name }) => name);
-  const newGroupIds = idsOf(heldShards(identity).coming).filter((groupId) =>
+  const newGroupIds = idsOf(held.coming).filter((groupId) =>
     isWhole(log, groupId, readAppliedState({ disk, directory: directoryOf(groupId) }))
   );
-  const report = { nodeName, nodeId, clusterId, lostMembers, groups, newGroupIds };
+  const report = {
+    nodeName,
+    nodeId,
+    clusterId,
+    lostMembers,
+    groups,
+    newGroupIds,
+    lackingGroupIds: idsOf(lacking),
+  };
   if (!isConfirmed) return { ...report, newClusterId: undefined };
+  if (lacking.length > 0) {
+    throw new StorageError(
+      "io",
+      `Cannot recover ${dataDirectory}: it lacks the shards ` +
+        `${idsOf(lacking).map(shardIdOf).join(", ")}; take a survivor with all, such as a ` +
+        "learner, or restore from an archive",
+    );
+  }
   if (newGroupIds.length > 0 && request.isForced !== true) {
     throw new StorageError(
       "io",
@@ -147,6 +178,13 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     clusterId: newClusterId,
     // The new cluster grants no place to a founder of the old one.
     founders: founders.filter((founder) => founder.nodeId === nodeId),
+    ...held.placed && {
+      shards: {
+        epoch: held.epoch,
+        serving: held.serving.map(unplaced),
+        coming: held.coming.map(unplaced),
+      },
+    },
   });
   // Rejects if the sync fails. Then the result is unknown.
   await log.append(groups.flatMap((group) => recordsFor(group, nodeId)));

@@ -18,7 +18,7 @@
  *
  * @module
  */
-import type { Membership } from "../../consensus/mod.ts";
+import type { EntryId, Membership, NodeId } from "../../consensus/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
 import { hashCount, type HashRange, ShardMap } from "../shard/partition.ts";
 import type { ShardLayout } from "./shard_layout.ts";
@@ -34,6 +34,26 @@ export interface ShardRecord extends HashRange {
   readonly groupId: number;
   /** The first members of its group; absent for the shards with which the cluster was made. */
   readonly founders?: Membership;
+  /** Absent while all nodes with data hold all shards. */
+  readonly placement?: Placement;
+  /** The node that is to lead it, because the one whose turn it is has too much to do. */
+  readonly leaderId?: NodeId;
+}
+
+/** The nodes of the role `data` that have a shard (`placement_state.ts`). Lists are in rising order. */
+export interface Placement {
+  /** Those that are to have it. */
+  readonly nodes: readonly NodeId[];
+  /** Those that keep a replica: `nodes`, and all that its group may still count. */
+  readonly holders: readonly NodeId[];
+  /** Set while it moves: the nodes that it had before. */
+  readonly before?: readonly NodeId[];
+  /** An entry of its log that was committed without all nodes that have given their replica up. */
+  readonly floor?: EntryId;
+  /** Set if an operator has chosen the nodes: it does not move just to even the nodes out. */
+  readonly isPinned?: boolean;
+  /** That of the list when this was last changed. */
+  readonly revision: number;
 }
 
 /** A split or a merge that is under way. */
@@ -53,6 +73,12 @@ export interface ShardsState {
   readonly nextGroupId: number;
   readonly current: readonly ShardRecord[];
   readonly job?: ReshardJob;
+  /** Replicas that each shard is to have. Absent while all nodes with data hold all shards. */
+  readonly replicaCount?: number;
+  /** Set while shards move because that number was changed: the one before. */
+  readonly replicaCountBefore?: number;
+  /** Number of changes of placements and leaders. They do not disturb a job, and so leave the epoch alone. */
+  readonly revision?: number;
 }
 
 /** A change of the shards. */
@@ -63,7 +89,13 @@ export type ShardsChange =
     readonly layout: ShardLayout;
     readonly epoch: number;
   }
-  | { readonly step: "claim"; readonly epoch: number; readonly founders: Membership }
+  | {
+    readonly step: "claim";
+    readonly epoch: number;
+    readonly founders: Membership;
+    /** That of the first source's placement, if it has one. */
+    readonly revision?: number;
+  }
   | { readonly step: "end"; readonly epoch: number }
   /** Without an epoch, whatever attempt runs. */
   | { readonly step: "cancel"; readonly epoch?: number; readonly reason: string };
@@ -83,6 +115,21 @@ export interface ShardsChanged {
 /** Returns the number by which operators know the shard of a group. */
 export function shardIdOf(groupId: number): number {
   return groupId - dataGroupId + 1;
+}
+
+/** Returns a number that rises with every change of a list of shards. */
+export function stepOf(state: Pick<ShardsState, "epoch" | "revision"> | undefined): number {
+  return (state?.epoch ?? 0) + (state?.revision ?? 0);
+}
+
+/** Returns the shards that have a group: the current ones, and the targets of a job. */
+export function recordsOf({ current, job }: ShardsState): readonly ShardRecord[] {
+  return [...current, ...job?.targets ?? []];
+}
+
+/** Returns a shard without its placement, for a cluster of one node. */
+export function unplaced({ placement: _, leaderId: __, ...record }: ShardRecord): ShardRecord {
+  return record;
 }
 
 /** Returns the shards with which a cluster is made. */
@@ -172,10 +219,18 @@ export function withShardsChange(
       return changed({ job }, "is asked for");
     case "claim": {
       const { founders } = change;
+      const { placement } = state.current.find(({ groupId }) => groupId === job.sources[0]) ?? {};
+      // Targets begin on the nodes of the first source, whose group the founders are.
+      if (placement?.before !== undefined || placement?.revision !== change.revision) {
+        return { code: "changing", reason: "The shard has moved meanwhile: try again" };
+      }
       const targets = job.ranges.map((range, place) => ({
         groupId: state.nextGroupId + place,
         ...range,
         founders,
+        ...placement && {
+          placement: { nodes: placement.nodes, holders: placement.nodes, revision: 0 },
+        },
       }));
       const attemptCount = job.attemptCount + 1;
       return changed(
@@ -204,8 +259,10 @@ export function recoveredShards(
   serving: Pick<ShardsState, "current" | "epoch">,
 ): ShardsState | undefined {
   const epoch = Math.max(known.epoch, serving.epoch);
-  if (epoch === 0) return undefined;
-  return { epoch: epoch + 1, nextGroupId: known.nextGroupId, current: serving.current };
+  if (epoch === 0 && known.revision === undefined) return undefined;
+  const { nextGroupId, revision } = known;
+  const current = serving.current.map(unplaced);
+  return { epoch: epoch + 1, nextGroupId, current, ...revision !== undefined && { revision } };
 }
 
 /** Returns the kind of a job. */
@@ -240,7 +297,8 @@ function namesOf(groupIds: readonly number[]): string {
   return `${groupIds.length === 1 ? "shard" : "shards"} ${groupIds.map(shardIdOf).join(" and ")}`;
 }
 
-function unknownShard(shard: number, current: readonly ShardRecord[]): ShardsRefusal {
+/** Returns the refusal of a number that no shard has. */
+export function unknownShard(shard: number, current: readonly ShardRecord[]): ShardsRefusal {
   return { code: "unknown_shard", reason: `There is no shard ${shard}; ${orderOf(current)}` };
 }
 

@@ -11,6 +11,7 @@ import { jsonKind } from "../shard/group_calls.ts";
 import type { CopyView, Member, ShardState, ShardView } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
 import { type ClusterParts, shardsOf } from "./parts.ts";
+import { keeps } from "./placement_state.ts";
 import { dataGroupId, idsOf, kindOf, shardIdOf, type ShardRecord } from "./shards_state.ts";
 
 /** The copy of one shard, as its node knows it. */
@@ -28,7 +29,7 @@ export interface CopyReport {
 }
 
 /** A node with data, and its copies; none if it has not told. */
-interface DataNode extends Pick<Member, "name" | "zone"> {
+interface DataNode extends Pick<Member, "nodeId" | "name" | "role" | "zone"> {
   readonly isAlive: boolean;
   readonly copies: readonly CopyReport[];
 }
@@ -71,16 +72,18 @@ export async function shardsView(
   const members = state.members.filter(({ role, isExpected }) =>
     !isExpected && (role === "data" || role === "learner")
   );
-  const nodes = await Promise.all(members.map(async ({ nodeId, name, zone }) => ({
+  const nodes = await Promise.all(members.map(async ({ nodeId, name, role, zone }) => ({
+    nodeId,
     name,
+    role,
     zone,
     isAlive: nodeId === identity.nodeId || channel.isConnected(nodeId),
     copies: await copiesAt(nodeId),
   })));
-  const { current, job } = shardsOf(parts);
+  const { current, job, replicaCount = 0 } = shardsOf(parts);
   const nameOf = (nodeId: NodeId) => memberOfId(state, nodeId)?.name;
   return current.map((shard) => {
-    const view = shardView(shard, { nodes, nameOf });
+    const view = shardView(shard, { nodes, nameOf, replicaCount });
     if (job?.sources.includes(shard.groupId) !== true) return view;
     const targets = idsOf(job.targets);
     const copiedAt = (node: DataNode) =>
@@ -95,12 +98,15 @@ function copyOf({ copies }: DataNode, wanted: number): CopyReport | undefined {
 }
 
 function shardView(
-  { groupId, start, end }: ShardRecord,
-  { nodes, nameOf }: {
+  record: ShardRecord,
+  { nodes: all, nameOf, replicaCount }: {
     readonly nodes: readonly DataNode[];
+    readonly replicaCount: number;
     nameOf(nodeId: NodeId): string | undefined;
   },
 ): ShardView {
+  const { groupId, start, end } = record;
+  const nodes = all.filter((node) => keeps(record, node));
   const reports = nodes.flatMap((node) => copyOf(node, groupId) ?? []);
   const [newest] = reports.filter(({ leaderId }) => leaderId !== undefined)
     .sort((left, right) => right.term - left.term);
@@ -110,7 +116,11 @@ function shardView(
     zone: node.zone,
     isAlive: node.isAlive,
     lagMs: copyOf(node, groupId)?.lagMs,
+    ...moveOf(record, node),
   }));
+  const voterCount = (some: readonly DataNode[]) =>
+    some.filter(({ role }) => role === "data").length;
+  const isFew = voterCount(nodes) < Math.min(replicaCount, voterCount(all));
   // The leader's copy has everything.
   const leading = nodes.find(({ name }) => name === leader);
   const whole = (leading && copyOf(leading, groupId)) ?? reports.at(0);
@@ -118,16 +128,23 @@ function shardView(
     id: shardIdOf(groupId),
     hashes: { start, end },
     leader,
-    state: leader === undefined ? "leaderless" : stateOf(replicas),
+    state: leader === undefined ? "leaderless" : stateOf(replicas, isFew),
     sizeBytes: whole?.sizeBytes,
     writesPerSecond: whole?.writesPerSecond,
     replicas,
   };
 }
 
-function stateOf(replicas: readonly CopyView[]): ShardState {
+function moveOf({ placement }: ShardRecord, { nodeId, role }: DataNode): Pick<CopyView, "move"> {
+  if (placement?.before === undefined || role !== "data") return {};
+  if (!placement.nodes.includes(nodeId)) return { move: "leaving" };
+  return placement.before.includes(nodeId) ? {} : { move: "coming" };
+}
+
+function stateOf(copies: readonly CopyView[], isFew: boolean): ShardState {
+  const replicas = copies.filter(({ move }) => move === undefined);
   // A copy whose node is there and does not tell is late, too.
   const isLate = replicas.some(({ isAlive, lagMs = Infinity }) => isAlive && lagMs > lagMsMax);
   if (isLate) return "lagging";
-  return replicas.every(({ isAlive }) => isAlive) ? "ok" : "short";
+  return !isFew && replicas.every(({ isAlive }) => isAlive) ? "ok" : "short";
 }

@@ -21,8 +21,14 @@ import type { Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../errors.ts";
 import { jsonKind, packBody, unpackBody } from "../shard/group_calls.ts";
 import { memberOfId } from "./meta_state.ts";
-import { type AdminGroup, type ClusterParts, groupsOf, shardsOf } from "./parts.ts";
-import { idsOf } from "./shards_state.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  knownGroupsOf,
+  shardGroupsOf,
+  shardsOf,
+} from "./parts.ts";
+import { idsOf, recordsOf } from "./shards_state.ts";
 
 /** The member that wants to give up its data. */
 export interface SpareRequest {
@@ -71,7 +77,7 @@ export async function askToBeSpared(
 
 /** Answers on any member by asking the leaders of all groups. @throws {PeerCallError} if the data is needed. */
 export async function answerSpare(parts: ClusterParts, body: Uint8Array): Promise<Uint8Array> {
-  const { identity, machine, dataGroups, calls, clock } = parts;
+  const { identity, machine, calls, clock } = parts;
   const { clusterId, nodeId } = unpackBody<SpareRequest>(body);
   if (clusterId !== identity.clusterId) {
     throw new PeerCallError("refused", `${identity.nodeName} is in another cluster`);
@@ -79,12 +85,12 @@ export async function answerSpare(parts: ClusterParts, body: Uint8Array): Promis
   if (memberOfId(machine.state, nodeId) === undefined) {
     throw new PeerCallError("refused", `Node ${nodeId} is no member any more`);
   }
-  if (dataGroups.length === 0) {
+  if (shardGroupsOf(parts).length === 0) {
     throw new PeerCallError("refused", `${identity.nodeName} does not know who leads the data`);
   }
   const deadlineMs = clock.monotonicMs() + answerMsMax;
   // All at once: each may wait for a follower.
-  const groups = groupsOf(parts);
+  const groups = knownGroupsOf(parts);
   const [named] = await Promise.all(
     groups.map(async (group) => {
       try {
@@ -106,8 +112,7 @@ export async function answerSpare(parts: ClusterParts, body: Uint8Array): Promis
 export function serveSpare(parts: ClusterParts, group: AdminGroup): void {
   parts.calls.handle(spareKind, group, async (nodeId, options) => {
     await confirmSpared(parts, { group, nodeId }, options);
-    const { current, job } = shardsOf(parts);
-    return idsOf([...current, ...job?.targets ?? []]);
+    return idsOf(recordsOf(shardsOf(parts)));
   });
 }
 

@@ -13,9 +13,16 @@ import {
 } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
+import { splitSizeBytesOf } from "./balancer.ts";
 import type { ClusterView, Member, MemberState, MemberView } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
-import { type AdminGroup, type ClusterParts, groupsOf } from "./parts.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  type KnownGroup,
+  knownGroupsOf,
+  shardGroupsOf,
+} from "./parts.ts";
 
 /** Progress of the members of a group. */
 interface Followers {
@@ -44,12 +51,15 @@ export async function clusterView(
   parts: ClusterParts,
   { deadlineMs, removal }: { readonly deadlineMs: number; readonly removal?: string },
 ): Promise<ClusterView> {
-  const { identity, machine, metaGroup, dataGroups } = parts;
+  const { identity, machine, metaGroup } = parts;
   const { state } = machine;
   const lags = await lagsOf(parts, deadlineMs);
   const nameOf = (nodeId: NodeId | undefined) =>
     nodeId === undefined ? undefined : memberOfId(state, nodeId)?.name;
-  const shards = dataGroups.map(({ leaderId, term }) => ({ leader: nameOf(leaderId), term }));
+  const shards = shardGroupsOf(parts).map(({ leaderId, term }) => ({
+    leader: nameOf(leaderId),
+    term,
+  }));
   const leaders = new Set(shards.map(({ leader }) => leader));
   return {
     clusterId: identity.clusterId,
@@ -62,8 +72,9 @@ export async function clusterView(
     metaTerm: metaGroup.term,
     dataTerm: Math.max(0, ...shards.map(({ term }) => term)),
     shards,
-    isChanging: groupsOf(parts).some(({ isChanging }) => isChanging),
-    settings: state.settings,
+    isChanging: knownGroupsOf(parts).some(({ isChanging }) => isChanging),
+    settings: { ...state.settings, splitSizeBytes: splitSizeBytesOf(state) },
+    ...state.shards?.replicaCount !== undefined && { replicaCount: state.shards.replicaCount },
     members: state.members.map((member) => {
       const view = memberView(parts, member, lags);
       const isGone = removal !== undefined && member.nodeId === identity.nodeId;
@@ -77,7 +88,7 @@ async function lagsOf(
   parts: ClusterParts,
   deadlineMs: number,
 ): Promise<ReadonlyMap<NodeId, number>> {
-  const asking = parts.dataGroups.map((group) => lagsIn(group, parts, deadlineMs));
+  const asking = shardGroupsOf(parts).map((group) => lagsIn(group, parts, deadlineMs));
   const largest = new Map<NodeId, number>();
   for (const lags of await Promise.all(asking)) {
     for (const [nodeId, lag] of lags) {
@@ -88,7 +99,7 @@ async function lagsOf(
 }
 
 async function lagsIn(
-  group: AdminGroup,
+  group: KnownGroup,
   { calls, clock }: Pick<ClusterParts, "calls" | "clock">,
   deadlineMs: number,
 ): Promise<ReadonlyMap<NodeId, number>> {
@@ -144,7 +155,8 @@ function stateOf(
 ): MemberState {
   if (isExpected) return "expected";
   if (role === "router") return "router";
-  const membership = (parts.dataGroups.at(0) ?? parts.metaGroup).membership;
+  const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
+  const { membership } = isPlaced ? parts.metaGroup : parts.dataGroups.at(0) ?? parts.metaGroup;
   if (membership.voters.includes(nodeId)) return role === "witness" ? "witness" : "voter";
   return membership.learners.includes(nodeId) && role === "learner" ? "learner" : "joining";
 }

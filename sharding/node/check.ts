@@ -116,7 +116,8 @@ async function checkTrees(
     reports.push({ ...report, problems });
   }
   const problems = reports.flatMap((report) => report.problems);
-  return { ...sumOf(reports.map((report) => ({ ...report, problems: [] }))), problems };
+  const none = { tableCount: 0, entryCount: 0, checkedBytes: 0 };
+  return { ...sumOf([none, ...reports]), problems };
 }
 
 /**

@@ -12,7 +12,7 @@
  *
  * @module
  */
-import type { CheckProgress, VacuumReport } from "../../storage/mod.ts";
+import { type CheckProgress, StorageError, type VacuumReport } from "../../storage/mod.ts";
 import type { PeerChannel } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
@@ -65,7 +65,7 @@ export class Node {
     const { shards, router } = parts;
     const { replica, leader, gate, watches } = router;
     const damaged = () =>
-      parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards[0];
+      parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards.at(0);
     this.database = new LocalDatabase({
       replica,
       leader,
@@ -83,7 +83,11 @@ export class Node {
       identify: (touched) => router.identify(touched),
       olderMember: () => olderMember(parts, newerSince)?.name,
       standbyReason: () => parts.standby?.reason,
-      mend: (error, options) => damaged().repair.mend(error, options),
+      distant: () => router.isPlaced ? router.placed.reads : undefined,
+      // The holders of placed shards mend their own reads.
+      mend: async (error, options) =>
+        (!router.isPlaced || error instanceof StorageError) &&
+        await damaged()?.repair.mend(error, options) === true,
     });
     this.cluster = parts.control;
     this.archives = parts.archives;
@@ -101,8 +105,11 @@ export class Node {
   static async open(config: NodeConfig): Promise<Node> {
     await using opened = new AsyncDisposableStack();
     const parts = await openParts(config, opened);
-    const appliedIndex = sumOf(parts.shards.map(({ replica }) => replica.appliedIndex));
-    const { replayedCount } = sumOf(parts.shards.map(({ group }) => group.statistics()));
+    const appliedIndex = sumOf([0, ...parts.shards.map(({ replica }) => replica.appliedIndex)]);
+    const replayedCount = sumOf([
+      0,
+      ...parts.shards.map(({ group }) => group.statistics().replayedCount),
+    ]);
     config.logger.log("info", "node_opened", { appliedIndex, replayedCount });
     return new Node(config, parts, opened.move());
   }
@@ -159,12 +166,14 @@ export class Node {
    */
   async compareReplicas(options: { readonly deadlineMs: number }): Promise<Comparison> {
     const { shards } = this.#parts;
-    const led = shards.length === 1 ? shards : shards.filter(({ group }) => group.isLeader);
+    const led = shards.length === 1 && !this.#parts.router.isPlaced
+      ? shards
+      : shards.filter(({ group }) => group.isLeader);
     const found: Comparison[] = [];
     for (const { comparison } of led) found.push(await comparison.compare(options));
     return {
-      version: Math.max(...found.map(({ version }) => version)),
-      comparedCount: sumOf(found.map(({ comparedCount }) => comparedCount)),
+      version: Math.max(0, ...found.map(({ version }) => version)),
+      comparedCount: sumOf([0, ...found.map(({ comparedCount }) => comparedCount)]),
       differences: found.flatMap(({ differences }) => differences),
     };
   }

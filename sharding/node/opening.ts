@@ -18,6 +18,7 @@ import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
 import { Archives } from "../backup/archives.ts";
+import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "../cluster/control.ts";
 import { type Founder, foundOrJoin, hintsOf } from "../cluster/founding.ts";
 import type { MemberIntroduction } from "../cluster/member.ts";
@@ -33,7 +34,9 @@ import {
 } from "./damaged_data.ts";
 import { dataGroupIds, groupTitle, lockDataFolder, makeFolders } from "../cluster/data_folder.ts";
 import { GroupCalls } from "../shard/group_calls.ts";
-import { mapOf } from "../cluster/shards_state.ts";
+import { memberOfId } from "../cluster/meta_state.ts";
+import { keeps } from "../cluster/placement_state.ts";
+import { mapOf, type ShardRecord } from "../cluster/shards_state.ts";
 import { proposeMeta } from "../cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
 import { Router } from "../router/router.ts";
@@ -83,6 +86,8 @@ export interface NodeConfig extends StoresConfig {
   readonly nodeName: string;
   /** The shards of a new cluster, as far as they are given. One that exists keeps its own. */
   readonly layout?: Partial<ShardLayout>;
+  /** Replicas of each shard of a new cluster; by default all nodes with data hold all. */
+  readonly replicaCount?: number;
   /** Absent for a lone node that no other node can join. */
   readonly cluster?: NodeClusterConfig;
   /** Opens the archive that the cluster takes its data from. */
@@ -127,7 +132,7 @@ export async function openParts(
   const { machine, metaGroup } = groups;
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
-  const { router, control, shards } = openShards(config, {
+  const { router, control, shards, placed } = openShards(config, {
     ...held,
     calls,
     holdsData,
@@ -148,6 +153,7 @@ export async function openParts(
     gate: router.gate,
     replica: router.replica,
     shards: () => shards.serving,
+    placed,
     isStandby: () => standby?.isActive === true,
     random: config.random.fork("archives"),
     writtenBytes: () => stores.log.statistics().writtenBytes,
@@ -198,7 +204,7 @@ export async function openParts(
     shards: shards.serving,
     map: control.shardMap,
     replica: router.replica,
-    oracle: shards.serving[0].replica.isShared ? oracle : undefined,
+    oracle: shards.serving.at(0)?.replica.isShared === false ? undefined : oracle,
     calls,
     directory: `${dataDirectory}/standby`,
     open: config.openArchive,
@@ -214,7 +220,17 @@ export async function openParts(
   if (damage !== undefined) control.noteDamage(damage);
   const { log, memory, blockCache } = stores;
   return {
-    ...{ log, memory, blockCache, oracle, host: groups.host, machine, identity, channel },
+    ...{
+      log,
+      memory,
+      blockCache,
+      oracle,
+      host: groups.host,
+      machine,
+      metaGroup,
+      identity,
+      channel,
+    },
     ...{ clock, time, startedMs, holdsData, router, control, archives, standby },
     get shards() {
       return shards.serving;
@@ -232,15 +248,34 @@ function openShards(
     /** Takes work that ends only with the groups and the channel. */
     readonly stopping: Promise<void>[];
   },
-): { readonly router: Router; readonly control: ClusterControl; readonly shards: ShardSet } {
+): {
+  readonly router: Router;
+  readonly control: ClusterControl;
+  readonly shards: ShardSet;
+  readonly placed: PlacedData;
+} {
   const { clock, logger, disk, dataDirectory: directory } = config;
   const { stores, groups, identity, calls, holdsData, options, opened } = given;
   const { machine, metaGroup, host } = groups;
   const { watchCountMax, watchLagMsMax } = options;
   const serving = groups.shards.filter(({ replica }) => replica.isServing);
+  const { nodeId, clusterId } = identity;
+  const held = heldShards(identity);
   const router = new Router({
-    map: mapOf(serving.map(({ record }) => record), identity),
-    replicas: serving.map(({ replica }) => replica),
+    ...given,
+    map: mapOf(held.placed ?? serving.map(({ record }) => record), identity),
+    replicas: held.placed === undefined ? serving.map(({ replica }) => replica) : [],
+    placed: held.placed,
+    nodeId,
+    metaGroup,
+    dataNodes: () =>
+      (machine.state.members.length === 0 ? identity.founders : machine.state.members)
+        .filter(({ role, isExpected }) => !isExpected && (role === "data" || role === "learner"))
+        .map(({ nodeId }) => nodeId),
+    retentionMicros: Math.floor(options.retentionMs * 1_000),
+    archived: stores.archived,
+    writtenBytes: () => stores.log.statistics().writtenBytes,
+    onFatal: config.onFatal,
     oracle: stores.oracle,
     calls,
     clock,
@@ -249,11 +284,32 @@ function openShards(
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });
   opened.defer(() => router.stop());
+  stores.elsewhere.current = {
+    get heldVersion() {
+      return router.placed.heldVersion;
+    },
+    get closedVersion() {
+      return router.isPlaced ? router.replica.closedVersion : undefined;
+    },
+  };
+  const placed = new PlacedData({ placed: router.placed, calls, clock });
+  opened.defer(() => placed.endLeases());
+  const isKept = (record: ShardRecord) => {
+    const { state } = machine;
+    // Its vote may be needed for the change that removes it.
+    if (state.removedIds.includes(nodeId)) return shardOf(record.groupId) !== undefined;
+    return keeps(record, memberOfId(state, nodeId) ?? identity);
+  };
   const shards: ShardSet = new ShardSet({
     ...config,
     machine,
     holdsData,
-    held: heldShards(identity),
+    held,
+    placing: !holdsData ? undefined : {
+      clusterId,
+      keeps: isKept,
+      route: (all, here) => router.place(mapOf(all, identity), all, here),
+    },
     keep: (shards) => given.file.change({ shards }),
     open: async (record) => {
       const tree = await stores.openTree(record);
@@ -271,6 +327,7 @@ function openShards(
       const { groupId, group } = shard;
       control.forget(group);
       calls.forget(groupId);
+      placed.endLeases(groupId);
       await Promise.all([
         work.get(groupId)?.disposeAsync(),
         host.closeGroup(groupId, { handOverMs: 0 }),
@@ -300,18 +357,26 @@ function openShards(
     get comingGroups() {
       return groupsIn(shards.coming);
     },
+    get placedGroups() {
+      return router.isPlaced ? router.placed.shards : undefined;
+    },
+    keepsReplica: (groupId, step) => shards.keeps(groupId, step),
     servingShards: () => ({
       current: shards.serving.map(({ record }) => record),
-      epoch: Math.max(...shards.serving.map(({ replica }) => replica.tenure.epoch)),
+      epoch: Math.max(0, ...shards.serving.map(({ replica }) => replica.tenure.epoch)),
     }),
     freeBytes: () => disk.freeSpaceBytes(directory),
     replicaFigures: (groupId) => {
-      const { engine, replica } = shardOf(groupId) ?? shards.serving[0];
+      const { engine, replica } = shardOf(groupId) ?? {};
+      if (engine === undefined || replica === undefined) {
+        return { sizeBytes: 0, writesPerSecond: 0 };
+      }
       const sizeBytes = engine.tableSizeBytes + engine.memtableSizeBytes;
       return { sizeBytes, writesPerSecond: writes.perSecondOf(replica) };
     },
     isSoundAt: async ({ groupId }, other) =>
       await shardOf(groupId)?.repair.isSoundAt(other) === true,
+    replicaCount: config.replicaCount,
     hints: hintsOf(config.cluster ?? {}),
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
@@ -331,11 +396,12 @@ function openShards(
     work.set(groupId, stack);
     return openShard(shard, {
       ...config,
-      nodeId: identity.nodeId,
+      nodeId,
+      partition: identity.partition,
       calls,
       options,
       holdsData,
-      shardCount: Math.max(serving.length, shards.serving.length),
+      shardCount: Math.max(1, serving.length, shards.serving.length),
       oracle: replica.isShared ? stores.oracle : undefined,
       across: replica.isShared ? router.transactions : undefined,
       watches: router.watchesOf(replica),
@@ -355,7 +421,7 @@ function openShards(
     });
   };
   shards.adopt(groups.shards.map(start));
-  return { router, control, shards };
+  return { router, control, shards, placed };
 }
 
 interface Membered {

@@ -8,7 +8,8 @@
  * the worker                    └─▶ copy ─▶ cede ─▶ copy ─▶ complete ──▲
  * ```
  *
- * The **worker** is the leader of the first source. `end` decides: until then no client knows of the targets.
+ * The **worker** is the leader of the first source. Placed sources are brought to the same nodes first, and the
+ * targets begin there. `end` decides: until then no client knows of the targets.
  *
  * | what happens before `end`                  | what follows                                                    |
  * | ------------------------------------------ | --------------------------------------------------------------- |
@@ -25,7 +26,7 @@
  */
 import { ConsensusError, PeerCallError } from "../../consensus/mod.ts";
 import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
-import { pause } from "../backup/pause.ts";
+import { pause } from "../shard/pause.ts";
 import type { ClusterControl } from "../cluster/control.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
@@ -118,15 +119,19 @@ export class Resharder {
   }
 
   /** Makes an attempt, if there is a job and this node is its worker. */
-  async #work({ epoch, job }: ShardsState): Promise<void> {
+  async #work({ epoch, job, current }: ShardsState): Promise<void> {
     const { serving } = this.#config.shards;
     const sources = serving.filter(({ groupId }) => job?.sources.includes(groupId));
     if (job?.sources.length !== sources.length || !sources[0].group.isLeader) return;
+    const placements = current.filter(({ groupId }) => job.sources.includes(groupId))
+      .map(({ placement }) => placement);
+    if (placements.some((placement) => placement?.before !== undefined)) return;
+    const revision = placements[0]?.revision;
     try {
       const { attemptCount } = job;
       const reason = `${attemptCount} attempts have failed; ${this.#lastFailure}`;
       if (attemptCount >= attemptCountMax) await this.#propose({ step: "cancel", epoch, reason });
-      else await this.#claimAndCopy(sources, { epoch, pauseMs: attemptCount * againMs });
+      else await this.#claimAndCopy(sources, { epoch, revision, pauseMs: attemptCount * againMs });
     } catch (error) {
       this.#tellFailure(error);
     } finally {
@@ -136,7 +141,7 @@ export class Resharder {
 
   async #claimAndCopy(
     sources: readonly ShardParts[],
-    known: { readonly epoch: number; readonly pauseMs: number },
+    known: { readonly epoch: number; readonly revision?: number; readonly pauseMs: number },
   ): Promise<void> {
     const { clock, identity: { partition } } = this.#config;
     const founders = { ...sources[0].group.membership, votersOutgoing: [] };
@@ -144,7 +149,8 @@ export class Resharder {
     const aborter = new AbortController();
     const { signal } = aborter;
     this.#attempt = { epoch, aborter };
-    if (!await this.#propose({ step: "claim", epoch: known.epoch, founders })) return;
+    const { revision } = known;
+    if (!await this.#propose({ step: "claim", epoch: known.epoch, founders, revision })) return;
     await pause(known.pauseMs, { clock, signal });
     const targets = await this.#openTargets(epoch, signal);
     const targetOf = (key: string) => {

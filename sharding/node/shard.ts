@@ -9,11 +9,15 @@ import type { NodeId, RaftGroup } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import type { Engine } from "../../storage/mod.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { RoutedShard } from "../router/routed_shard.ts";
 import type { Router } from "../router/router.ts";
 import type { AppliedResult } from "../shard/command_result.ts";
+import { LocalDatabase } from "../shard/database_local.ts";
+import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { type AcrossShards, Leader } from "../shard/leader.ts";
+import { hashOfKey, type PartitionRule } from "../shard/partition.ts";
 import { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
 import { StateComparison, type StateDifference } from "../shard/state_comparison.ts";
@@ -39,7 +43,7 @@ export interface ShardGroup extends ShardTree {
 }
 
 /** One open shard. */
-export interface ShardParts extends ShardGroup {
+export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has"> {
   readonly leader: Leader;
   readonly gate: ReadGate;
   readonly upkeep: Upkeep;
@@ -54,6 +58,7 @@ export interface ShardConfig {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: NodeOptions;
+  readonly partition: PartitionRule;
   /** Shards on this node. */
   readonly shardCount: number;
   /** The source of versions, and who runs what spans several shards; unless the shard has versions of its own. */
@@ -108,7 +113,45 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   const comparison = openComparison(shard, config);
   opened.defer(() => repair.stop());
   if (holdsData) repair.start();
-  return { ...shard, leader, gate, upkeep, comparison, repair };
+  const reads = openReads({ ...shard, leader, gate, repair }, config);
+  const has = (key: string) => {
+    const hash = hashOfKey(key, config.partition);
+    return shard.record.start <= hash && hash < shard.record.end;
+  };
+  return { ...shard, leader, gate, upkeep, comparison, repair, reads, has };
+}
+
+/** Returns the reads of one shard alone. */
+function openReads(
+  { replica, leader, gate, repair }: ShardGroup & Pick<ShardParts, "leader" | "gate" | "repair">,
+  { clock }: ShardConfig,
+): ShardParts["reads"] {
+  // The gate goes on with other shards, or other nodes. This tree would lack what they have.
+  const served = <Answer>(answer: Answer) => {
+    if (!replica.isServing) throw resharding();
+    return answer;
+  };
+  return new LocalDatabase({
+    replica,
+    leader,
+    gate: {
+      version(options, key) {
+        const version = gate.version(options, key);
+        return typeof version === "number" ? version : version.then(served);
+      },
+      versionNow: (key) => gate.versionNow(key),
+      reach: (version, options) => gate.reach(version, options).then(served),
+    },
+    clock,
+    valueSizeBytesMax: 0,
+    nodeName: "",
+    watches: {
+      watch() {
+        throw resharding();
+      },
+    },
+    mend: (error, options) => repair.mend(error, options),
+  });
 }
 
 function openUpkeep(

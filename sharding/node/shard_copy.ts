@@ -6,8 +6,7 @@
  * 2. **Cede**, once a round is small. From here on clients wait.
  * 3. A last round, and **complete**.
  *
- * A key goes to the target of its hash. Change records all go to the first one, as they are: who reads them merges
- * all trees anyway, and so the changes of a commit keep their order.
+ * A key goes to the target of its hash, and so does each change of it: a shard alone tells all of its past.
  *
  * Invariants:
  *
@@ -28,7 +27,7 @@ import {
   type RetentionRule,
   Slices,
 } from "../../storage/mod.ts";
-import { pause } from "../backup/pause.ts";
+import { pause } from "../shard/pause.ts";
 import { ShardError } from "../errors.ts";
 import { ChangeRecordBuilder, decodeChangeRecord } from "../shard/change_record.ts";
 import { encodeCommand, footprint } from "../shard/command.ts";
@@ -45,7 +44,7 @@ import type { ShardParts } from "./shard.ts";
 /** Dependencies of a copy. */
 export interface CopyConfig {
   /** In the order of their hashes. */
-  readonly sources: readonly Pick<ShardParts, "engine" | "replica" | "leader" | "group">[];
+  readonly sources: readonly Pick<ShardParts, "engine" | "replica" | "leader" | "group" | "gate">[];
   readonly targets: readonly Pick<ShardParts, "leader">[];
   /** Returns the place of a key's target. */
   targetOf(key: string): number;
@@ -122,9 +121,11 @@ class ShardCopy implements Disposable {
 
   /** Copies in rounds until little is left. @throws {ShardError} `overloaded` if it gets no less. */
   async #catchUp(): Promise<void> {
-    const { gate, clock, pieceSizeBytes } = this.#config;
+    const { gate, sources, clock, pieceSizeBytes } = this.#config;
     for (let before = Infinity, stalledCount = 0; stalledCount < stalledCountMax;) {
       const through = await gate.version(this.#deadline());
+      // Placed shards may have closed it on other nodes only.
+      await Promise.all(sources.map(({ gate }) => gate.reach(through, this.#deadline())));
       const startMs = clock.monotonicMs();
       const sizeBytes = await this.#round(through, stalledCount === 0 ? threadShare : 1);
       const isShort = sizeBytes <= smallPieceCount * pieceSizeBytes ||
@@ -157,8 +158,8 @@ class ShardCopy implements Disposable {
       if (entry === undefined || ++count % entriesPerStep === 0) await slices.next();
       if (entry === undefined) continue;
       sizeBytes += sizeOf(entry);
-      for (const feed of this.#feedsOf(entry.key)) {
-        const full = feed.add(entry);
+      for (const [target, part] of this.#partsOf(entry)) {
+        const full = this.#feeds[target].add(part);
         if (full !== undefined) await full;
       }
     }
@@ -205,19 +206,21 @@ class ShardCopy implements Disposable {
     }
   }
 
-  #feedsOf(treeKey: string): readonly PieceFeed[] {
-    const feeds = this.#feeds;
+  /** Returns what the targets get of an entry, each with the place of its target. */
+  #partsOf(entry: ContentEntry): readonly (readonly [number, ContentEntry])[] {
+    const { targets, targetOf } = this.#config;
+    const treeKey = entry.key;
     const space = treeKey[0];
     // None is held at the end, and targets begin without any.
     if (space === lockSpace) return [];
-    if (space === changeSpace) return [feeds[0]];
+    if (space === changeSpace) return targets.length === 1 ? [[0, entry]] : cut(entry, targetOf);
     const key = space === expirySpace
       ? parseExpiryKey(treeKey).key
       : space === requestSpace
       ? firstKeyOfRequest(treeKey)
       : userKeyOf(treeKey);
     // The deletion of a range is remembered under no key, in whichever shard has run it.
-    return key === "" ? feeds : [feeds[this.#config.targetOf(key)]];
+    return key === "" ? targets.map((_, target) => [target, entry]) : [[targetOf(key), entry]];
   }
 
   async #send(leader: Pick<Leader, "runStep">, command: Reshard): Promise<void> {
@@ -350,6 +353,35 @@ function joined(left: ContentEntry, right: ContentEntry): ContentEntry {
   for (const { key, kind } of changes) record.add(key, kind);
   record.flush();
   return { ...left, value };
+}
+
+/**
+ * Cuts a change record by the targets of its keys. Each new record has commits that followed each other: who merges
+ * the trees takes their records in the order of their last commits.
+ */
+function cut(
+  entry: ContentEntry,
+  targetOf: (key: string) => number,
+): (readonly [number, ContentEntry])[] {
+  const parts: (readonly [number, ContentEntry])[] = [];
+  let last = 0;
+  const record = new ChangeRecordBuilder((key, version, bytes) =>
+    parts.push([last, { ...entry, key, version, value: bytes.slice() }])
+  );
+  for (const { version, writer, changes } of decodeChangeRecord(entry.value)) {
+    // An older program may have left the changes of other shards here.
+    const byTarget = Map.groupBy(changes, ({ key }) => Math.max(0, targetOf(key)));
+    for (const [target, some] of byTarget) {
+      if (target !== last || byTarget.size > 1) record.flush();
+      if (byTarget.size > 1) record.discard();
+      last = target;
+      record.begin(version, { writer, changeCount: some.length });
+      for (const { key, kind } of some) record.add(key, kind);
+    }
+    if (byTarget.size > 1) record.flush();
+  }
+  record.flush();
+  return parts;
 }
 
 /** Returns the horizons of a tree with the keys of others: no key's lies below what it had. */

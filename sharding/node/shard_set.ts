@@ -10,22 +10,32 @@
  * `NODE` lists the shards of the folder, with the epoch of the meta group's list. After a start that group may be
  * at an older one for a while, which does not count.
  *
+ * Placed shards serve as soon as they are open, because the router asks other nodes for what is not whole here. They
+ * also leave when the meta group no longer counts this node among their holders.
+ *
  * Invariants:
  *
- *  1. The serving shards cover all hashes once. They change in one step, with all holds and watches.
- *  2. A group is in `NODE` before it has a file or a vote, and is out of it before it loses one. It never comes
- *     back: it would vote without its log.
- *  3. `NODE` calls a shard serving only once its tree and its log have all of it.
+ *  1. Unless shards are placed, the serving ones cover all hashes once. They change in one step, with all holds and
+ *     watches.
+ *  2. A group is in `NODE` before it has a file or a vote, and is out of it before it loses one. It comes back only
+ *     once nothing of it is left, and with a floor: it would vote without its log.
+ *  3. Unless shards are placed, `NODE` calls a shard serving only once its tree and its log have all of it.
  *
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
 import { type Clock, DiskError, type Logger } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
-import { pause } from "../backup/pause.ts";
+import { pause } from "../shard/pause.ts";
 import type { HeldShards } from "../cluster/identity.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
-import { idsOf, type ShardRecord, type ShardsState } from "../cluster/shards_state.ts";
+import {
+  idsOf,
+  recordsOf,
+  type ShardRecord,
+  type ShardsState,
+  stepOf,
+} from "../cluster/shards_state.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** Dependencies of a {@linkcode ShardSet}. */
@@ -43,6 +53,15 @@ export interface ShardSetConfig {
   open(record: ShardRecord): Promise<ShardParts>;
   /** Has all requests go to other shards. */
   route(serving: readonly ShardParts[]): void;
+  /** The means for placed shards. Without them this node holds all. */
+  readonly placing?: {
+    /** The cluster of the folder. A list of another one is that of before a recovery, and places nothing. */
+    readonly clusterId: string;
+    /** Tells whether this node is to keep a replica of a shard. */
+    keeps(record: ShardRecord): boolean;
+    /** Has all requests go to placed shards, of which some are here. */
+    route(all: readonly ShardRecord[], serving: readonly ShardParts[]): void;
+  };
   /** Closes a shard, and removes its log and its files. May be called again after a failure. */
   remove(shard: ShardParts): Promise<void>;
   onFatal(error: unknown): void;
@@ -81,6 +100,13 @@ export class ShardSet {
     return this.#coming;
   }
 
+  /** Tells whether a replica is here, and no list before a step will have it removed. */
+  keeps(groupId: number, step: number): boolean {
+    const { epoch, serving, coming } = this.#kept;
+    return epoch >= step && idsOf([...serving, ...coming]).includes(groupId) &&
+      idsOf([...this.#serving, ...this.#coming]).includes(groupId);
+  }
+
   /** Takes the shards that `NODE` lists. */
   adopt(shards: readonly ShardParts[]): void {
     this.#serving = shards.filter(({ replica }) => replica.isServing);
@@ -108,31 +134,58 @@ export class ShardSet {
     const state = this.#wanted;
     if (state === undefined || !this.#isStarted || this.#stopping.signal.aborted) return;
     this.#seen = state;
-    this.#route(state);
+    if (this.#isPlaced(state)) this.#routePlaced(state);
+    else this.#route(state);
     this.#nap.abort();
     this.#aligning ??= this.#alignUntilDone().catch(this.#config.onFatal);
   }
 
   /** The list of the meta group, unless it is older than that of the folder. */
   get #wanted(): ShardsState | undefined {
-    const { shards } = this.#config.machine.state;
-    return shards !== undefined && shards.epoch >= this.#kept.epoch ? shards : undefined;
+    const { machine: { state: { shards, clusterId } }, placing } = this.#config;
+    if (shards === undefined || stepOf(shards) < this.#kept.epoch) return undefined;
+    return this.#isPlaced(shards) && clusterId !== placing?.clusterId ? undefined : shards;
+  }
+
+  #isPlaced({ replicaCount }: ShardsState): boolean {
+    return replicaCount !== undefined && this.#config.placing !== undefined;
+  }
+
+  /** Returns the shards of a list that this node is to have. */
+  #named(state: ShardsState): readonly ShardRecord[] {
+    const { placing } = this.#config;
+    return recordsOf(state).filter((record) => !this.#isPlaced(state) || placing?.keeps(record));
+  }
+
+  #routePlaced(state: ShardsState): void {
+    const open = [...this.#serving, ...this.#coming];
+    this.#serve(
+      this.#named(state).filter((record) => state.current.includes(record))
+        .flatMap(({ groupId }) => open.filter((one) => one.groupId === groupId)),
+    );
+    this.#config.placing?.route(state.current, this.#serving);
   }
 
   #route({ current }: ShardsState): void {
-    const { holdsData, route, clock } = this.#config;
+    const { holdsData, route } = this.#config;
     const open = [...this.#serving, ...this.#coming];
     const next = current.flatMap(({ groupId }) => open.filter((one) => one.groupId === groupId));
     const added = next.filter((shard) => !this.#serving.includes(shard));
     if (next.length < current.length || added.length === 0) return;
     if (holdsData && !added.every(({ replica }) => replica.tenure.isWhole)) return;
+    this.#serve(next);
+    route(next);
+  }
+
+  #serve(next: readonly ShardParts[]): void {
+    const { clock } = this.#config;
+    const open = [...this.#serving, ...this.#coming];
     for (const shard of this.#serving) {
       if (!next.includes(shard)) this.#leaving.set(shard, clock.monotonicMs() + leavingMs);
     }
     for (const shard of open) shard.replica.isServing = next.includes(shard);
     this.#serving = next;
     this.#coming = this.#coming.filter((shard) => !next.includes(shard));
-    route(next);
   }
 
   async #alignUntilDone(): Promise<void> {
@@ -158,18 +211,32 @@ export class ShardSet {
     const { open, remove, clock } = this.#config;
     const state = this.#wanted;
     if (state === undefined) return;
-    const named = [...state.current, ...state.job?.targets ?? []];
+    const named = this.#named(state);
     const isNamed = ({ groupId }: ShardParts) => idsOf(named).includes(groupId);
     for (const shard of this.#coming) if (!isNamed(shard)) this.#leaving.set(shard, 0);
     this.#coming = this.#coming.filter(isNamed);
     const serving = this.#serving;
     const leaving = [...this.#leaving];
-    const coming = named.filter(({ groupId }) => !idsOf(serving).includes(groupId));
-    await this.#keep(serving, { epoch: state.epoch, coming });
+    // One that is wanted again begins empty, once the old one is gone.
+    const held = named.filter(({ groupId }) => !idsOf([...this.#leaving.keys()]).includes(groupId));
+    const coming = held.filter(({ groupId }) => !idsOf(serving).includes(groupId));
+    const epoch = stepOf(state);
+    await this.#keep(
+      serving,
+      this.#isPlaced(state)
+        ? {
+          epoch,
+          serving: held.filter((record) => state.current.includes(record)),
+          coming: held.filter((record) => !state.current.includes(record)),
+          placed: state.current,
+        }
+        : { epoch, serving: serving.map(({ record }) => record), coming },
+    );
     for (const [shard, fromMs] of leaving) {
       if (clock.monotonicMs() < fromMs || this.#stopping.signal.aborted) continue;
       await remove(shard);
       this.#leaving.delete(shard);
+      if (isNamed(shard)) this.#nap.abort();
     }
     for (const record of coming) {
       const isOpen = idsOf([...this.#serving, ...this.#coming, ...this.#leaving.keys()]).includes(
@@ -182,9 +249,9 @@ export class ShardSet {
     }
   }
 
-  async #keep(shards: readonly ShardParts[], others: Omit<HeldShards, "serving">): Promise<void> {
-    const held = { ...others, serving: shards.map(({ record }) => record) };
-    const namesOf = ({ serving, coming }: HeldShards) => `${idsOf(serving)} ${idsOf(coming)}`;
+  async #keep(shards: readonly ShardParts[], held: HeldShards): Promise<void> {
+    const namesOf = ({ serving, coming, placed, epoch }: HeldShards) =>
+      `${idsOf(serving)} ${idsOf(coming)} ${placed && epoch}`;
     if (namesOf(held) === namesOf(this.#kept)) return;
     const before = idsOf(this.#kept.serving);
     for (const { groupId, engine } of shards) {

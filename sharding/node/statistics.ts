@@ -21,6 +21,7 @@ import { holdersOf } from "../shard/holders.ts";
 import type { Leader } from "../shard/leader.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
 import type { GateCounts } from "../shard/read_gate.ts";
+import type { ReplicaView } from "../shard/replica_view.ts";
 import { sumOf } from "./figures.ts";
 import type { RepairStatistics } from "./repair.ts";
 import type { Oracle } from "../cluster/oracle.ts";
@@ -99,16 +100,17 @@ export interface NodeStatistics {
   readonly watch: WatchStatistics;
   readonly shards: ShardStatistics;
   /** Commands applied since the start, with the replay of the log. */
-  readonly commands: Readonly<ApplyCounts>;
+  readonly commands?: Readonly<ApplyCounts>;
   readonly memory: MemoryStatistics;
   readonly log: NodeLogStatistics;
-  /** The groups of the shards, or the meta group on a router. */
+  /** The groups of the shards, or the meta group on a router and a node without any. */
   readonly group: RaftGroupStatistics;
   /** All groups together. */
   readonly host: GroupHostStatistics;
   readonly cluster: ClusterStatistics;
   readonly damage: DamageStatistics;
-  readonly tree: EngineStatistics;
+  /** Absent, as the commands are, on a node that holds none of the placed shards. */
+  readonly tree?: EngineStatistics;
 }
 
 /** Figures of damage and repairs. */
@@ -142,8 +144,9 @@ export interface StatisticsSources {
   readonly clock: Clock;
   readonly time: Pick<ClusterTime, "view" | "agreedMicros">;
   readonly startedMs: number;
-  /** At least one, in order. */
+  /** In order. At least one, unless shards are placed. */
   readonly shards: readonly ShardParts[];
+  readonly metaGroup: Pick<ShardParts["group"], "statistics">;
   /** False on a witness and a router. */
   readonly holdsData: boolean;
   readonly router: Router;
@@ -156,19 +159,35 @@ export interface StatisticsSources {
   readonly damagedSetCount: number;
 }
 
+/** The figures of no shard at all. */
+const noProgress = { appliedIndex: 0, durableIndex: 0, lastVersion: 0, watermark: 0 };
+const noRepairs = { damageCount: 0, repairedCount: 0, fetchedBytes: 0, isDamaged: false };
+const noWork = {
+  isLeader: false,
+  memberCount: 0,
+  followerLagCountMax: 0,
+  reads: { localCount: 0, confirmedCount: 0, askedCount: 0 },
+  forwarding: { forwardedCount: 0, servedCount: 0, retriedCount: 0 },
+  comparison: { comparedCount: 0, differenceCount: 0, missedCount: 0 },
+};
+
 /** Returns the figures of a node. Those of several shards are added up, or the worst one counts. */
 export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
   const { identity, clock, startedMs, shards, log, memory, blockCache } = sources;
+  const isEmpty = shards.length === 0;
   const treeFigures = shards.map(({ engine }) => engine.statistics());
   return {
     clusterId: identity.clusterId,
     nodeName: identity.nodeName,
     uptimeMs: clock.monotonicMs() - startedMs,
     progress: progressStatistics(shards),
-    time: timeStatistics(shards, clock),
+    time: timeStatistics(
+      isEmpty ? [sources.router.replica] : shards.map(({ replica }) => replica),
+      clock,
+    ),
     watch: sources.router.watches.statistics(),
     shards: shardStatistics(sources),
-    commands: { ...sumOf(shards.map(({ replica }) => replica.counts)) },
+    commands: isEmpty ? undefined : { ...sumOf(shards.map(({ replica }) => replica.counts)) },
     memory: {
       memtableBytes: memory.usedBytes,
       memtableBytesMax: memory.capacityBytes,
@@ -177,14 +196,16 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       blockCacheBytesMax: blockCache.capacityBytes,
     },
     log: log.statistics(),
-    group: sumOf(shards.map(({ group }) => group.statistics())),
+    group: isEmpty
+      ? sources.metaGroup.statistics()
+      : sumOf(shards.map(({ group }) => group.statistics())),
     host: sources.host.statistics(),
     cluster: clusterStatistics(sources),
     damage: {
-      ...sumOf(shards.map(({ repair }) => repair.counts)),
+      ...sumOf([noRepairs, ...shards.map(({ repair }) => repair.counts)]),
       keptCount: sources.damagedSetCount,
     },
-    tree: {
+    tree: isEmpty ? undefined : {
       ...sumOf(treeFigures.map((figures) => ({ ...figures, holders: [] }))),
       holders: treeFigures.flatMap(({ holders }) => holders)
         .sort((left, right) => left.version - right.version),
@@ -206,11 +227,11 @@ function shardStatistics(
 ): ShardStatistics {
   const heldCount = holdsData ? shards.length : 0;
   const ledCount = holdsData ? shards.filter(({ group }) => group.isLeader).length : 0;
-  if (!shards[0].replica.isShared) return { heldCount, ledCount };
+  if (shards.at(0)?.replica.isShared === false) return { heldCount, ledCount };
   return {
     heldCount,
     ledCount,
-    lockedKeyCount: sumOf(shards.map(({ replica }) => replica.locks.keyCount)),
+    lockedKeyCount: sumOf([0, ...shards.map(({ replica }) => replica.locks.keyCount)]),
     transactions: holdsData ? router.transactions.counts : undefined,
     versions: oracle.counts,
   };
@@ -220,10 +241,13 @@ function progressStatistics(shards: readonly ShardParts[]): ProgressStatistics {
   const held = shards.map(({ engine }) => engine.oldestHeldVersion())
     .filter((version) => version !== undefined);
   return {
-    ...sumOf(shards.map(({ replica }) => {
-      const { appliedIndex, durableIndex, lastVersion, watermark } = replica;
-      return { appliedIndex, durableIndex, lastVersion, watermark };
-    })),
+    ...sumOf([
+      noProgress,
+      ...shards.map(({ replica }) => {
+        const { appliedIndex, durableIndex, lastVersion, watermark } = replica;
+        return { appliedIndex, durableIndex, lastVersion, watermark };
+      }),
+    ]),
     oldestHeldVersion: held.length === 0 ? undefined : Math.min(...held),
   };
 }
@@ -245,11 +269,11 @@ function clusterStatistics(
       comparison: { ...comparison.counts },
     };
   });
-  return { ...sumOf(all), clockOffsetMs, timeOffsetMs, peers: channel.statistics() };
+  return { ...sumOf([noWork, ...all]), clockOffsetMs, timeOffsetMs, peers: channel.statistics() };
 }
 
-function timeStatistics(shards: readonly ShardParts[], clock: Clock): TimeStatistics {
-  const all = shards.map(({ replica }): TimeStatistics => {
+function timeStatistics(replicas: readonly ReplicaView[], clock: Clock): TimeStatistics {
+  const all = replicas.map((replica): TimeStatistics => {
     const { closedVersion } = replica;
     const holders = holdersOf(replica, clock.monotonicMs());
     const holdingBack = holders.find(({ isHoldingBack }) => isHoldingBack);

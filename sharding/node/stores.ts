@@ -69,6 +69,16 @@ export interface Stores {
   removeTree(tree: ShardTree): Promise<void>;
   /** The log as far as it is archived. Nothing is vacuumed before it is started. */
   readonly archived: ArchivePositions;
+  /** The shards on other nodes, as the trees here need them. Set once the router is there. */
+  readonly elsewhere: { current: Elsewhere };
+}
+
+/** Facts about placed shards, and about the nodes that read them. */
+export interface Elsewhere {
+  /** The oldest version that any node holds; `Infinity` if none does. */
+  readonly heldVersion: number;
+  /** Nothing changes at or below it in any shard; undefined if all shards are on this node. */
+  readonly closedVersion: number | undefined;
 }
 
 /** Options, and the stack that closes everything. */
@@ -109,7 +119,15 @@ export async function openStores(
     for (const { replica } of open) newest = Math.max(newest, replica.lastVersion);
     return newest;
   };
+  const { serving, coming, placed } = heldShards(identity);
+  const elsewhere: Stores["elsewhere"] = {
+    current: placed === undefined
+      ? { heldVersion: Infinity, closedVersion: undefined }
+      : { heldVersion: 0, closedVersion: 0 },
+  };
   const settled = () => {
+    const { closedVersion } = elsewhere.current;
+    if (closedVersion !== undefined) return closedVersion;
     let least = Infinity;
     for (const { replica } of open) {
       if (replica.isServing) least = Math.min(least, replica.closedVersion);
@@ -152,6 +170,7 @@ export async function openStores(
       archived,
       isTarget,
       heldInServing,
+      heldInCluster: () => elsewhere.current.heldVersion,
     });
     replica.isServing = isServing;
     failed.move();
@@ -172,7 +191,6 @@ export async function openStores(
     await closeTree(gone);
     await remove(gone.groupId);
   };
-  const { serving, coming } = heldShards(identity);
   const records = identity.role === "router"
     ? [{ groupId: dataGroupId, start: 0, end: hashCount }]
     : [...serving, ...coming];
@@ -180,7 +198,18 @@ export async function openStores(
     if (!idsOf(records).includes(groupId)) await remove(groupId);
   }
   const trees = await openAll(records, (record) => openTree(record, !coming.includes(record)));
-  return { log, memory, blockCache, trees, oracle, archived, openTree, closeTree, removeTree };
+  return {
+    log,
+    memory,
+    blockCache,
+    trees,
+    oracle,
+    archived,
+    elsewhere,
+    openTree,
+    closeTree,
+    removeTree,
+  };
 }
 
 /** The groups that a node takes part in. */
@@ -230,6 +259,7 @@ export async function openGroups(
       groupId,
       machine: identity.role === "witness" ? new WitnessMachine<AppliedResult>() : replica,
       initialMembership: firstMembersOf(record, identity),
+      floor: identity.role === "witness" ? undefined : record.placement?.floor,
     });
     const setFlushes = (membership: Membership) => {
       engine.memtableFullFraction = memtableFullFraction(membership, identity.nodeId);
@@ -245,7 +275,12 @@ export async function openGroups(
 }
 
 /** Returns the first membership of a shard's group, if this node is in it. Others learn theirs from the log. */
-function firstMembersOf({ founders }: ShardRecord, identity: NodeIdentity): Membership | undefined {
+function firstMembersOf(
+  { founders, placement }: ShardRecord,
+  identity: NodeIdentity,
+): Membership | undefined {
+  // It has moved since, and this node may have had it before.
+  if (placement?.floor !== undefined && identity.role !== "witness") return undefined;
   if (founders === undefined) return foundersOf(identity, { isMeta: false });
   return [...founders.voters, ...founders.learners].includes(identity.nodeId)
     ? founders

@@ -9,6 +9,7 @@ import type {
   VacuumProgress,
   VacuumReport,
 } from "../../storage/mod.ts";
+import { ShardError } from "../errors.ts";
 import { prefixRange, treeRange } from "../shard/key_codec.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
@@ -37,6 +38,7 @@ export async function vacuum(
   shards: readonly Vacuumed[],
   request: VacuumRequest,
 ): Promise<VacuumView> {
+  checkAny(shards);
   const views: VacuumView[] = [];
   for (const [place, onProgress] of progressOf(shards, request).entries()) {
     views.push(await vacuumShard(shards[place], { ...request, onProgress }));
@@ -70,6 +72,7 @@ export async function vacuumReport(
   shards: readonly Pick<ShardParts, "engine">[],
   request: Pick<VacuumRequest, "prefix" | "onProgress">,
 ): Promise<VacuumReport> {
+  checkAny(shards);
   const reports: VacuumReport[] = [];
   for (const [place, onProgress] of progressOf(shards, request).entries()) {
     const options = { ...rangeOf(request.prefix), onProgress };
@@ -110,6 +113,12 @@ function prefixesOf(reports: readonly VacuumReport[]): VacuumReport["prefixes"] 
 
 /** The name under which a report counts all further prefixes. */
 const restPrefix = "…other";
+
+/** Checks that there is something to vacuum. @throws {ShardError} `no_shard`. */
+function checkAny(shards: readonly unknown[]): void {
+  if (shards.length > 0) return;
+  throw new ShardError("no_shard", "Cannot vacuum: this node holds no shard; ask one that does");
+}
 
 function rangeOf(prefix: string | undefined): Partial<ReturnType<typeof treeRange>> {
   return prefix === undefined ? {} : treeRange(prefixRange(prefix));

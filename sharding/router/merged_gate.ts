@@ -28,6 +28,8 @@ export interface MergedGateConfig {
   readonly gates: readonly Pick<ReadGate, "version" | "versionNow" | "reach">[];
   /** All shards on this node. */
   readonly replica: Pick<ReplicaView, "closedVersion" | "watermark" | "horizons">;
+  /** Returns the oldest version that all still keep, if their horizons are only known from a while ago. */
+  readonly keptVersion?: () => number;
   readonly oracle: VersionGiver;
   readonly clock: Clock;
 }
@@ -55,14 +57,19 @@ export class MergedGate {
    * @throws {ShardError} As `ReadGate.version` does. Always as a rejection.
    */
   version(options: GateOptions, key?: string): number | Promise<number> {
-    const { map, gates, replica } = this.#config;
+    const { map, gates, replica, keptVersion } = this.#config;
     const { freshness, range = allKeys } = options;
     const only = key === undefined ? map.onlyShardOf(range) : map.shardOf(key);
     if (only !== undefined) return gates[only].version(options, key);
     const { closedVersion } = replica;
     // An idle shard closes versions late: the horizons of a busy one may have passed them.
     const isHere = freshness?.kind === "eventual" &&
-      closedVersion >= Math.max(freshness.sessionVersion ?? 0, largestHorizon(replica.horizons));
+      closedVersion >=
+        Math.max(
+          freshness.sessionVersion ?? 0,
+          largestHorizon(replica.horizons),
+          keptVersion?.() ?? 0,
+        );
     return isHere ? closedVersion : this.#shared(options);
   }
 

@@ -81,15 +81,7 @@ export class MergedReplica implements ReplicaView {
   }
 
   get horizons(): Horizons {
-    const all = this.#replicas.map(({ horizons }) => horizons);
-    const largest = (numberOf: (horizons: Horizons) => number) => Math.max(...all.map(numberOf));
-    return {
-      userVersion: largest(({ userVersion }) => userVersion),
-      expiryVersion: largest(({ expiryVersion }) => expiryVersion),
-      changeVersion: largest(({ changeVersion }) => changeVersion),
-      requestVersion: largest(({ requestVersion }) => requestVersion),
-      rules: mergedRules(all.map(({ rules }) => rules)),
-    };
+    return mergedHorizons(this.#replicas.map(({ horizons }) => horizons));
   }
 
   /** All shards were restored together. One that this node still has to fetch does not know it. */
@@ -141,7 +133,7 @@ export class MergedReplica implements ReplicaView {
     };
     const take: SharedHold["take"] = (before) => {
       shared.parts = [];
-      // After a split, the change records of a key may be in another shard.
+      // After a split by an older program, the change records of a key may be in another shard.
       for (const shard of this.#shardsOf(options.readsChanges === true ? {} : range)) {
         const replica = this.#replicas[shard];
         shared.parts[shard] = before?.get(replica) ??
@@ -183,6 +175,18 @@ export class MergedReplica implements ReplicaView {
     const only = this.#map.onlyShardOf(range);
     return only === undefined ? this.#replicas.keys() : [only];
   }
+}
+
+/** Returns the horizons of several shards as those of one: the largest of each. */
+export function mergedHorizons(all: readonly Horizons[]): Horizons {
+  const largest = (numberOf: (horizons: Horizons) => number) => Math.max(...all.map(numberOf));
+  return {
+    userVersion: largest(({ userVersion }) => userVersion),
+    expiryVersion: largest(({ expiryVersion }) => expiryVersion),
+    changeVersion: largest(({ changeVersion }) => changeVersion),
+    requestVersion: largest(({ requestVersion }) => requestVersion),
+    rules: mergedRules(all.map(({ rules }) => rules)),
+  };
 }
 
 /** Returns the rules of all shards: each prefix once, with its largest horizon. */

@@ -8,18 +8,20 @@
  * ranges, watches  ─▶ all trees, merged                                                  merged_store.ts
  * ```
  *
- * Every data node has a replica of every shard. A split or a merge changes the shards behind the router in one step.
- * The only shard of a cluster that was made with one draws its own versions, and tells the watches by itself.
+ * At first every data node has a replica of every shard. A split or a merge changes the shards behind the router in
+ * one step. The only shard of a cluster that was made with one draws its own versions, and tells the watches by itself.
+ *
+ * Once shards are **placed**, each is on some nodes only. From then on the router merges no trees: it asks their
+ * holders, of which this node may be one (`placed_shards.ts`). It never goes back.
  *
  * @module
  */
-import type { Clock, Logger, Random } from "../../storage/env/mod.ts";
+import type { Random } from "../../storage/env/mod.ts";
+import type { ShardRecord } from "../cluster/shards_state.ts";
 import type { RequestIdentity } from "../shard/database.ts";
 import type { Footprint } from "../shard/footprint.ts";
-import type { VersionGiver } from "../shard/given_versions.ts";
-import type { GroupCalls } from "../shard/group_calls.ts";
 import type { Leader } from "../shard/leader.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import { ShardMap } from "../shard/partition.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
 import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";
@@ -28,26 +30,19 @@ import { ChangeFeed } from "./change_feed.ts";
 import { MergedGate } from "./merged_gate.ts";
 import { MergedLeader } from "./merged_leader.ts";
 import { MergedReplica } from "./merged_replica.ts";
-import { Transactions, type TransactionShard } from "./transactions.ts";
+import { type ClosedRange, PlacedShards, type PlacedShardsConfig } from "./placed_shards.ts";
+import type { RoutedShard } from "./routed_shard.ts";
+import { Transactions } from "./transactions.ts";
 
 /** Dependencies of a {@linkcode Router}. */
-export interface RouterConfig {
+export interface RouterConfig extends PlacedShardsConfig {
   readonly map: ShardMap;
   /** Those of the shards, in order. */
   readonly replicas: readonly Replica[];
-  readonly oracle: VersionGiver;
-  readonly calls: GroupCalls;
-  readonly clock: Clock;
+  /** All shards, if they are placed from the start. Then there are no `replicas`. */
+  readonly placed?: readonly ShardRecord[];
   readonly random: Random;
-  readonly logger: Logger;
   readonly watchOptions: Partial<WatchOptions>;
-}
-
-/** An open shard, as the router uses it. */
-export interface RoutedShard extends TransactionShard {
-  readonly replica: Replica;
-  readonly leader: Leader;
-  readonly gate: ReadGate;
 }
 
 /** All shards of a node as one. */
@@ -65,7 +60,13 @@ export class Router {
   readonly leader: Pick<Leader, "run"> = {
     run: (offer, options) => this.#opened.leader.run(offer, options),
   };
+  /** The shards on all nodes, once they are placed. */
+  readonly placed: PlacedShards;
   readonly #config: RouterConfig;
+  #map: ShardMap;
+  #isPlaced: boolean;
+  /** The groups and the replicas that were last routed to. */
+  #routed: readonly unknown[] = [];
   readonly #feed: ChangeFeed;
   #replicas: readonly Replica[];
   #open: { readonly gate: MergedGate; readonly leader: MergedLeader } | undefined;
@@ -74,13 +75,19 @@ export class Router {
     const { map, replicas, clock, watchOptions } = config;
     this.#config = config;
     this.#replicas = replicas;
-    this.replica = new MergedReplica(map, replicas);
+    this.#map = map;
+    this.placed = new PlacedShards(config, this);
+    this.#isPlaced = config.placed !== undefined;
+    if (config.placed !== undefined) this.placed.use(map, config.placed);
+    this.replica = this.#isPlaced
+      ? new MergedReplica(new ShardMap(1, map.rule), [this.placed.holds])
+      : new MergedReplica(map, replicas);
     this.transactions = new Transactions(config);
     const { replica } = this;
     const feed = new ChangeFeed({ replica, newestVersion: newestOf(replicas), clock });
     this.#feed = feed;
     const position = () => this.#position;
-    const isShared = () => this.#replicas[0].isShared;
+    const isShared = () => !this.#isPlaced && this.#replicas[0].isShared;
     this.watches = new WatchHub({
       store: replica.store,
       replica: {
@@ -103,7 +110,13 @@ export class Router {
       onLive: () => {
         if (isShared()) feed.wake();
       },
+      pulled: () => this.#isPlaced ? this.placed.changes : undefined,
     });
+  }
+
+  /** True once each shard is on some nodes only. */
+  get isPlaced(): boolean {
+    return this.#isPlaced;
   }
 
   /** Returns the watches as one shard tells them its entries. They hear nothing of one that does not serve. */
@@ -116,12 +129,14 @@ export class Router {
       },
       applied: (entry: HubEntry) => {
         if (!replica.isServing) return;
+        if (this.#isPlaced) return this.placed.applied(replica);
         if (!replica.isShared) return watches.applied(entry);
         const shard = this.#replicas.indexOf(replica);
         feed.applied(entry, { shard, lastVersion: replica.lastVersion });
       },
       restored: () => {
         if (!replica.isServing) return;
+        if (this.#isPlaced) return this.placed.applied(replica);
         if (replica.isShared) feed.restored(replica.lastVersion);
         watches.restored();
       },
@@ -130,7 +145,9 @@ export class Router {
 
   /** Begins to route. @param shards In order. */
   start(shards: readonly RoutedShard[]): void {
-    this.#route(this.#config.map, shards);
+    const { map, placed } = this.#config;
+    if (placed === undefined) this.#route(map, shards);
+    else this.place(map, placed, shards);
     this.#feed.start(this.watches, this.gate);
   }
 
@@ -143,24 +160,68 @@ export class Router {
     this.#feed.resharded({ position, newestVersion: newestOf(this.#replicas) });
   }
 
+  /** Routes to placed shards from now on. @param locals Their replicas on this node. */
+  place(map: ShardMap, records: readonly ShardRecord[], locals: readonly RoutedShard[]): void {
+    const { placed } = this;
+    const wasPlaced = this.#isPlaced;
+    const position = this.#position;
+    placed.use(map, records, wasPlaced ? [] : this.#closedRanges());
+    placed.hold(locals);
+    this.#isPlaced = true;
+    this.#replicas = [];
+    // Transactions that are under way begin anew, so not for each change of a placement.
+    const routed = [...placed.shards, ...locals];
+    if (
+      routed.length !== this.#routed.length || routed.some((one, at) => one !== this.#routed[at])
+    ) {
+      const { shards } = placed;
+      const { replica } = this;
+      const keptVersion = () => surelyKept(replica);
+      const gate = new MergedGate({ ...this.#config, map, gates: shards, replica, keptVersion });
+      this.#open = { gate, leader: new MergedLeader(map, shards) };
+      this.transactions.use(
+        map,
+        shards.map((one) => ({ leader: one, group: one, local: one.local })),
+      );
+      this.#routed = routed;
+    }
+    if (!wasPlaced) {
+      this.replica.use(new ShardMap(1, map.rule), [placed.holds]);
+      this.watches.missed(position + 1);
+    }
+    placed.neighbours.tell();
+  }
+
+  /** Returns how far each shard on this node is closed. */
+  #closedRanges(): ClosedRange[] {
+    return this.#replicas.map(({ closedVersion }, shard) => ({
+      ...this.#map.hashesOf(shard),
+      closedVersion,
+    }));
+  }
+
   #route(map: ShardMap, shards: readonly RoutedShard[]): void {
     const { oracle, clock } = this.#config;
+    this.#map = map;
+    this.placed.hold(shards);
     const gates = shards.map(({ gate }) => gate);
     const gate = new MergedGate({ map, gates, replica: this.replica, oracle, clock });
     const leader = new MergedLeader(map, shards.map((shard) => shard.leader));
     this.#open = { gate, leader };
-    if (this.#replicas[0].isShared) this.transactions.use(map, shards);
+    if (!this.#replicas[0].isShared) return;
+    this.transactions.use(map, shards.map((local) => ({ ...local, local })));
   }
 
   /** The watches were told everything up to this version. */
   get #position(): number {
-    const [first] = this.#replicas;
-    return first.isShared ? this.#feed.position : Math.min(first.lastVersion, first.versionLimit);
+    const first = this.#replicas.at(0);
+    if (first === undefined || first.isShared) return this.#feed.position;
+    return Math.min(first.lastVersion, first.versionLimit);
   }
 
   /** Stops. Resolves once nothing is running. */
   async stop(): Promise<void> {
-    await this.#feed.stop();
+    await Promise.all([this.#feed.stop(), this.placed.stop()]);
     await this.watches.close();
     await this.transactions.stop();
   }
@@ -177,5 +238,12 @@ export class Router {
 }
 
 function newestOf(replicas: readonly Replica[]): number {
-  return Math.max(...replicas.map(({ lastVersion }) => lastVersion));
+  return Math.max(0, ...replicas.map(({ lastVersion }) => lastVersion));
+}
+
+/** Returns a version that no horizon has passed, also by a clock that is a little ahead. */
+function surelyKept({ versionNow, retentionMicros, horizons }: Router["replica"]): number {
+  const rules = horizons.rules.filter(({ isRetired }) => !isRetired);
+  return versionNow -
+    Math.min(retentionMicros, ...rules.map((rule) => rule.retentionMicros ?? 0)) / 2;
 }

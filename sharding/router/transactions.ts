@@ -87,6 +87,15 @@ export interface TransactionShard {
   };
 }
 
+/** A shard that need not be on this node. */
+export interface SpannedShard {
+  readonly leader: Pick<Leader, "runStep">;
+  /** Its group, as far as this node has heard of it. */
+  readonly group: GroupView;
+  /** Its replica on this node. */
+  readonly local?: TransactionShard;
+}
+
 /** Dependencies of {@linkcode Transactions}. */
 export interface TransactionsConfig {
   readonly map: ShardMap;
@@ -108,8 +117,10 @@ export interface TransactionCounts {
 /** A command, cut by shard. */
 interface Plan {
   /** All shards when it was cut. Their places count here. */
-  readonly shards: readonly TransactionShard[];
+  readonly shards: readonly SpannedShard[];
   readonly home: number;
+  /** The replica of the home on this node. */
+  readonly here: TransactionShard;
   readonly parts: ReadonlyMap<number, CommandPart>;
   readonly touched: Footprint;
   readonly request: RequestIdentity;
@@ -152,7 +163,7 @@ const noTouch: Footprint = { reads: noKeys, writes: noKeys };
 export class Transactions implements AcrossShards {
   readonly #config: TransactionsConfig;
   #map: ShardMap;
-  #shards: readonly TransactionShard[] = [];
+  #shards: readonly SpannedShard[] = [];
   /** Names of attempts that this node may commit. */
   readonly #running = new Set<string>();
   /**
@@ -175,10 +186,11 @@ export class Transactions implements AcrossShards {
   }
 
   /** Answers other nodes for some shards from now on, and looks after their locks. @param shards In their order. */
-  use(map: ShardMap, shards: readonly TransactionShard[]): void {
+  use(map: ShardMap, shards: readonly SpannedShard[]): void {
     this.#map = map;
     this.#shards = shards;
-    for (const shard of shards) {
+    for (const { local: shard } of shards) {
+      if (shard === undefined) continue;
       this.#config.calls.handle(
         outcomeKind,
         shard.group,
@@ -217,7 +229,7 @@ export class Transactions implements AcrossShards {
     const { clock, random } = this.#config;
     const plan = this.#plan(command);
     // An attempt that waits for nobody would only be in the way of others.
-    let isOrdered = plan.shards.some(({ replica }) => replica.locks.isBlocked(plan.touched));
+    let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;
     for (;; isOrdered = true) {
       const result = await this.#attempt(plan, { deadlineMs, isOrdered });
@@ -245,7 +257,10 @@ export class Transactions implements AcrossShards {
       ? cutTransaction(reader, (key) => map.shardOf(key))
       : this.#rangeParts(reader.bytes(reader.remaining));
     const shards = this.#shards;
-    return { shards, home: map.shardOf(first), parts, touched, request, firstKey: first, writer };
+    const home = map.shardOf(first);
+    const here = shards[home].local;
+    if (here === undefined) throw resharding();
+    return { shards, home, here, parts, touched, request, firstKey: first, writer };
   }
 
   #rangeParts(body: Uint8Array): Map<number, CommandPart> {
@@ -262,7 +277,7 @@ export class Transactions implements AcrossShards {
     plan: Plan,
     { deadlineMs, isOrdered }: { readonly deadlineMs: number; readonly isOrdered: boolean },
   ): Promise<CommandResult | ShardError> {
-    const { group, replica } = plan.shards[plan.home];
+    const { group, replica } = plan.here;
     // The caller sends it again, and it is cut anew.
     if (plan.shards !== this.#shards || replica.tenure.cededAt > 0) throw resharding();
     // A candidate would keep its term, while the leader before it says that this attempt never commits.
@@ -364,7 +379,7 @@ export class Transactions implements AcrossShards {
       readonly validUntil: number;
     },
   ): Promise<AppliedResult> {
-    const { leader, replica } = plan.shards[plan.home];
+    const { leader, replica } = plan.here;
     const part = plan.parts.get(plan.home);
     invariant(part !== undefined, "The home shard has a part");
     const { places, bytes } = part;
@@ -392,7 +407,11 @@ export class Transactions implements AcrossShards {
   }
 
   /** Settles an attempt in a shard. If that fails, its leader asks for the outcome. */
-  async #settle({ leader }: TransactionShard, name: string, version: number): Promise<void> {
+  async #settle(
+    { leader }: Pick<SpannedShard, "leader">,
+    name: string,
+    version: number,
+  ): Promise<void> {
     const command: StepCommand = { kind: "settle", name, version };
     const offer = offerOf(command, {}, { isRemembered: true });
     const deadlineMs = this.#config.clock.monotonicMs() + settleMsMax;
@@ -449,7 +468,8 @@ export class Transactions implements AcrossShards {
     const { clock } = this.#config;
     const nowMs = clock.monotonicMs();
     const held = new Set<string>();
-    for (const shard of this.#shards) {
+    for (const { local: shard } of this.#shards) {
+      if (shard === undefined) continue;
       const { group, replica: { locks } } = shard;
       if (!group.isLeader || locks.size === 0) continue;
       for (const { name, firstKey, requestId } of locks.attempts) {

@@ -41,8 +41,9 @@ const inFlightSizeBytesMax = 16_777_216;
 /** Size that a touch counts as. It writes a value again, whose size is not known here. */
 const touchSizeBytes = 262_144;
 
-/** Number of keys that are read before other work gets its turn. */
+/** Number of keys that are read before other work gets its turn, and at once: they may be on other nodes. */
 const readCountPerTurn = 256;
+const readCountAtOnce = 64;
 
 /** Dependencies of {@linkcode runBatch}. */
 export interface BatchTarget extends Pick<Database, "get"> {
@@ -132,14 +133,19 @@ async function readEarly(
   const snapshot = await target.hold({ kind: "read", owner: "batch" });
   try {
     let sizeBytes = 0;
-    for (let count = 0; count < indexes.length; count++) {
+    for (let count = 0; count < indexes.length; count += readCountAtOnce) {
       if (count > 0 && count % readCountPerTurn === 0) await target.clock.yield();
-      const { key } = operations[indexes[count]];
-      const result = sizeBytes > readsSizeBytesMax
-        ? { kind: "failed" as const, error: readsTooLarge() }
-        : await readOne(key, { deadlineMs, snapshot, target });
-      if (result.kind === "read") sizeBytes += result.result.value?.bytes.length ?? 0;
-      results[indexes[count]] = result;
+      const some = indexes.slice(count, count + readCountAtOnce);
+      const found = sizeBytes > readsSizeBytesMax ? [] : await Promise.all(
+        some.map((index) => readOne(operations[index].key, { deadlineMs, snapshot, target })),
+      );
+      for (const [place, index] of some.entries()) {
+        const result = sizeBytes > readsSizeBytesMax
+          ? { kind: "failed" as const, error: readsTooLarge() }
+          : found[place];
+        if (result.kind === "read") sizeBytes += result.result.value?.bytes.length ?? 0;
+        results[index] = result;
+      }
     }
   } finally {
     snapshot.release();

@@ -2,7 +2,7 @@
  * The {@linkcode Database} of one replica, on the leader or a follower.
  *
  * Writes go through the leader's log (`leader.ts`). Reads use the tree of this node, at a version that
- * `read_gate.ts` decides.
+ * `read_gate.ts` decides. Once shards are placed, the nodes that hold them read at that version.
  *
  * @module
  */
@@ -48,6 +48,7 @@ import type { Leader, OrderedCommand } from "./leader.ts";
 import { walkRange } from "./range_walk.ts";
 import type { ReadGate } from "./read_gate.ts";
 import type { Replica } from "./replica.ts";
+import type { StoreValue } from "./replica_store.ts";
 import type { ReplicaView } from "./replica_view.ts";
 import {
   decodeValue,
@@ -61,6 +62,32 @@ const scanSizeBytesDefault = 16_777_216;
 const noBytes = new Uint8Array(0);
 const ownRead: SnapshotHolder = { kind: "read", owner: "node" };
 
+/** Keys whose stored values are wanted. */
+export interface ValuesQuestion {
+  readonly keys: readonly string[];
+  readonly at: number;
+  /** Values behind so many bytes, in the order of the keys, may be left out. */
+  readonly sizeBytesMax: number;
+  /** Leaves `bytes` empty. */
+  readonly keysOnly?: boolean;
+}
+
+/** Reads of shards that need not be on this node. */
+export interface DistantReads extends Pick<Database, "get" | "getNow" | "history"> {
+  values(
+    question: ValuesQuestion,
+    options: { readonly deadlineMs: number },
+  ): Promise<ReadonlyMap<string, StoreValue | undefined>>;
+  scan(
+    range: KeyRange,
+    options: ScanOptions & { readonly at: number; readonly sizeBytesMax: number },
+  ): Promise<ScanResult>;
+  count(
+    range: KeyRange,
+    options: { readonly at: number; readonly deadlineMs: number },
+  ): Promise<number>;
+}
+
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig {
   readonly replica: ReplicaView;
@@ -73,6 +100,8 @@ export interface LocalDatabaseConfig {
   /** Name of this node, for the writer of values. */
   readonly nodeName: string;
   readonly watches: { watch(request: WatchRequest): Watch };
+  /** Returns who reads in place of the replica; undefined while that has all keys. It may change during a wait. */
+  distant?(): DistantReads | undefined;
   /** Names a member whose program would stop at a mutation that it does not know; undefined if there is none. */
   olderMember?(): string | undefined;
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
@@ -111,14 +140,18 @@ export class LocalDatabase implements Database {
   }
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
+    const read = (version: number) =>
+      this.#getDistant(key, options) ?? { value: this.#read(key, version), version };
     return this.#attempt(
       options,
-      () => this.#look(options, (version) => ({ value: this.#read(key, version), version }), key),
+      () => this.#getDistant(key, options) ?? this.#look(options, read, key),
     );
   }
 
   getNow(key: string): GetResult | undefined {
     try {
+      const distant = this.#config.distant?.();
+      if (distant !== undefined) return distant.getNow(key);
       const version = this.#config.gate.versionNow(key);
       return version === undefined ? undefined : { value: this.#read(key, version), version };
     } catch {
@@ -132,10 +165,13 @@ export class LocalDatabase implements Database {
     options: ReadOptions,
   ): Promise<{ values: readonly (StoredValue | undefined)[]; version: number }> {
     return this.#attempt(options, () =>
-      this.#look(options, (version) => ({
-        values: keys.map((key) => this.#read(key, version)),
-        version,
-      })));
+      this.#look(options, (version) => {
+        const question = { keys, at: version, sizeBytesMax: Infinity };
+        return this.#config.distant?.()?.values(question, options).then((found) => ({
+          values: keys.map((key) => decoded(found.get(key))),
+          version,
+        })) ?? { values: keys.map((key) => this.#read(key, version)), version };
+      }));
   }
 
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {
@@ -143,6 +179,10 @@ export class LocalDatabase implements Database {
       const { limit, reverse, keysOnly, sizeBytesMax = scanSizeBytesDefault } = options;
       invariant(limit >= 1, () => `A scan has a limit from 1: ${limit}`);
       const version = await this.#look(options, (version) => version);
+      const distant = this.#config.distant?.();
+      if (distant !== undefined) {
+        return await distant.scan(range, { ...options, at: version, sizeBytesMax });
+      }
       const entries: StoredEntry[] = [];
       let sizeBytes = 0;
       let hasMore = false;
@@ -168,6 +208,10 @@ export class LocalDatabase implements Database {
   count(range: KeyRange, options: ReadOptions): Promise<{ count: number; version: number }> {
     return this.#attempt(options, async () => {
       const version = await this.#look(options, (version) => version);
+      const distant = this.#config.distant?.();
+      if (distant !== undefined) {
+        return { count: await distant.count(range, { ...options, at: version }), version };
+      }
       let count = 0;
       await walkRange(this.#walk(range, { ...options, version }), () => {
         count++;
@@ -223,7 +267,10 @@ export class LocalDatabase implements Database {
 
   history(key: string, options: HistoryOptions): Promise<KeyHistory> {
     return this.#attempt(options, async () => {
-      const version = await this.#config.gate.version(options, key);
+      const { gate, distant } = this.#config;
+      const version = distant?.() === undefined ? await gate.version(options, key) : 0;
+      const found = distant?.()?.history(key, options);
+      if (found !== undefined) return await found;
       const { store, horizons } = this.#replica;
       const tree = { store, clock: this.#clock, horizons, version };
       return await readHistory(treeKeyOf(key), options, tree);
@@ -310,7 +357,7 @@ export class LocalDatabase implements Database {
   /** Reads at the version that the options ask for. Synchronous if no node has to be asked. */
   #look<Answer>(
     options: ReadOptions,
-    read: (version: number) => Answer,
+    read: (version: number) => Answer | Promise<Answer>,
     key?: string,
   ): Answer | Promise<Answer> {
     const { at, snapshot } = options;
@@ -341,8 +388,29 @@ export class LocalDatabase implements Database {
     options: WriteOptions,
   ): Promise<CommandResult> {
     const version = await this.#look(options, (version) => version);
-    const { store } = this.#replica;
-    return evaluateReads(command, { store, version, sizeBytesMax: readsSizeBytesMax });
+    const sizeBytesMax = readsSizeBytesMax;
+    const distant = this.#config.distant?.();
+    if (distant === undefined) {
+      return evaluateReads(command, { store: this.#replica.store, version, sizeBytesMax });
+    }
+    const asked = { at: version, sizeBytesMax };
+    const keys = command.checks.map(({ key }) => key);
+    const [checked, read] = await Promise.all([
+      distant.values({ ...asked, keys, keysOnly: true }, options),
+      distant.values({ ...asked, keys: command.reads }, options),
+    ]);
+    const get = (treeKey: string) =>
+      read.get(userKeyOf(treeKey)) ?? checked.get(userKeyOf(treeKey));
+    return evaluateReads(command, { store: { get }, version, sizeBytesMax });
+  }
+
+  /** Has a holder of its shard read a key; undefined while this node has all shards. */
+  #getDistant(key: string, options: ReadOptions): Promise<GetResult> | undefined {
+    const distant = this.#config.distant?.();
+    if (distant === undefined) return undefined;
+    const { snapshot, at, deadlineMs } = options;
+    checkDeadline(this.#clock.monotonicMs(), deadlineMs);
+    return distant.get(key, { ...options, at: snapshot ? this.#heldVersion(snapshot) : at });
   }
 
   #heldVersion(snapshot: SnapshotHold): number {
@@ -355,8 +423,7 @@ export class LocalDatabase implements Database {
   }
 
   #read(key: string, version: number): StoredValue | undefined {
-    const found = this.#replica.store.get(treeKeyOf(key), version);
-    return found === undefined ? undefined : decodeValue(found.bytes, found.version);
+    return decoded(this.#replica.store.get(treeKeyOf(key), version));
   }
 
   #walk(
@@ -409,6 +476,10 @@ export class LocalDatabase implements Database {
     }
     throw toShardError(error);
   }
+}
+
+function decoded(found: StoreValue | undefined): StoredValue | undefined {
+  return found === undefined ? undefined : decodeValue(found.bytes, found.version);
 }
 
 /** Place of a command among those on its key. */

@@ -154,5 +154,8 @@ export function noLeader(cause?: unknown): ShardError {
 
 /** Returns the failure of an attempt on a shard whose keys are about to be in others. The next one may find them. */
 export function resharding(): ConsensusError {
-  return new ConsensusError("not_leader", "Cannot answer: the shard is being split or merged");
+  return new ConsensusError(
+    "not_leader",
+    "Cannot answer: the shard is being split, merged or moved",
+  );
 }

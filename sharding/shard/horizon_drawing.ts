@@ -31,6 +31,8 @@ export interface HorizonSources {
   /** Returns the smallest version at which a transaction over several shards may still write. */
   oldestLocked?(): number;
   readonly archived?: ArchivedLog;
+  /** Returns the oldest version that any node holds in placed shards; `Infinity` if none does. */
+  heldInCluster?(): number;
 }
 
 /** The version up to which an archive has the log. */
@@ -61,6 +63,7 @@ export class HorizonDrawing {
   readonly #versions: ReplicaVersionSource;
   readonly #oldestLocked: () => number;
   readonly #archived: ArchivedLog;
+  readonly #heldInCluster: HorizonSources["heldInCluster"];
   #watermarkDrawn: number;
   /** Horizons of rules that were drawn and may not be applied yet, by prefix. */
   readonly #rulesDrawn = new Map<string, number>();
@@ -69,6 +72,7 @@ export class HorizonDrawing {
     const { engine, versions, retentionMicros, oldestLocked, archived } = sources;
     this.#oldestLocked = oldestLocked ?? (() => Infinity);
     this.#archived = archived ?? nothingArchived;
+    this.#heldInCluster = sources.heldInCluster;
     this.#engine = engine;
     this.#versions = versions;
     this.retentionMicros = retentionMicros;
@@ -135,7 +139,8 @@ export class HorizonDrawing {
   get #keptForOthers(): number {
     const { heldElsewhere } = this;
     if (heldElsewhere === Infinity && this.#versions.isShared !== true) return Infinity;
-    const untold = this.#versions.now() - untoldMicros;
+    const held = this.#heldInCluster?.() ?? Infinity;
+    const untold = Math.min(this.#versions.now() - untoldMicros, held);
     return heldElsewhere === 0 ? untold : Math.min(heldElsewhere, untold);
   }
 

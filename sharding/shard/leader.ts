@@ -385,12 +385,7 @@ export class Leader {
       this.#counts.forwardedCount++;
       if (!options.isFirst) this.#counts.retriedCount++;
     }
-    const out = new ByteWriter(512);
-    offer.encode(out);
-    // A transaction holds keys elsewhere: it begins anew once another node leads, and does not wait.
-    const effect = offer.isStep === true ? "idempotent" : options.effect;
-    const call = { kind: runKind, group, question: out.view() };
-    return await calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
+    return await send(offer, { calls, group }, options);
   }
 
   /** Runs a command of another node, if this node leads. */
@@ -594,6 +589,38 @@ export class Leader {
     }
     return { mark: replica.closedVersion, index: replica.appliedIndex };
   }
+}
+
+/** The way to the leader of a shard. */
+interface LeaderWay {
+  readonly calls: Pick<GroupCalls, "atLeaderOnce">;
+  readonly group: GroupView;
+}
+
+/** Runs a command once at the leader of a shard that need not be on this node, after the one before it on its key. */
+export async function runElsewhere(
+  offer: Offer,
+  way: LeaderWay,
+  options: LeaderCallOptions,
+): Promise<AppliedResult> {
+  const { own, before, reach } = offer;
+  if (own !== undefined) own.isElsewhere = true;
+  if (before !== undefined) await before.decided.catch(() => {});
+  if (reach !== undefined) await reach();
+  return await send(offer, way, options);
+}
+
+function send(
+  offer: Offer,
+  { calls, group }: LeaderWay,
+  options: LeaderCallOptions,
+): Promise<AppliedResult> {
+  const out = new ByteWriter(512);
+  offer.encode(out);
+  // A transaction holds keys elsewhere: it begins anew once another node leads, and does not wait.
+  const effect = offer.isStep === true ? "idempotent" : options.effect;
+  const call = { kind: runKind, group, question: out.view() };
+  return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
 }
 
 /** Returns the result of a command that no lock can have blocked. @throws {ConsensusError} if `cede` came first. */

@@ -132,6 +132,8 @@ export interface ReplicaConfig {
   readonly isTarget?: boolean;
   /** Returns the oldest version that is held in the shards that serve on this node; undefined if none is. */
   heldInServing?(): number | undefined;
+  /** Returns the oldest version that any node holds in placed shards; `Infinity` if none does. */
+  heldInCluster?(): number;
 }
 
 const noChanges: readonly AppliedChange[] = [];
@@ -180,6 +182,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       versions: source,
       retentionMicros: Math.floor(config.retentionMs * 1_000),
       archived,
+      heldInCluster: config.heldInCluster,
     });
   }
 

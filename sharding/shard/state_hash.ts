@@ -38,6 +38,17 @@ export interface StateHashOptions {
 
 const sumEnd = 2 ** 52;
 
+/** Returns the hash of a state that is made of others. */
+export function sumOfHashes(hashes: readonly StateHash[]): StateHash {
+  return hashes.reduce(
+    (all, { keyCount, sum }) => ({
+      keyCount: all.keyCount + keyCount,
+      sum: (all.sum + sum) % sumEnd,
+    }),
+    { keyCount: 0, sum: 0 },
+  );
+}
+
 /** Adds up the hash of a state, key by key. */
 export class StateSum {
   readonly #entry = new ByteWriter(1_024);

@@ -82,12 +82,7 @@ export class KeptTables {
     { piece, ...facts }: Omit<Backup, "tables"> & { readonly piece: Piece },
     snapshots: readonly EngineSnapshot[],
   ): Promise<KeptTables> {
-    const tables = snapshots.flatMap((snapshot, tree) =>
-      snapshot.tables.map(({ level, meta }): ArchivedTable => {
-        return { name: `${tree}-${tableFileName(meta.number)}`, crc32: 0, tree, level, meta };
-      })
-    );
-    const backup: Backup = { ...facts, tables };
+    const backup: Backup = { ...facts, tables: tablesOf(snapshots) };
     const kept = new KeptTables(place, { piece, backup }, new Map());
     try {
       await removeFolder(place);
@@ -256,6 +251,15 @@ export class KeptTables {
       return false;
     }
   }
+}
+
+/** Returns the tables of some trees as a backup names them, without their checksums. */
+export function tablesOf(trees: readonly Pick<EngineSnapshot, "tables">[]): ArchivedTable[] {
+  return trees.flatMap(({ tables }, tree) =>
+    tables.map(({ level, meta }): ArchivedTable => {
+      return { name: `${tree}-${tableFileName(meta.number)}`, crc32: 0, tree, level, meta };
+    })
+  );
 }
 
 /** Reads what a restart must know; undefined if it is not there or damaged. */

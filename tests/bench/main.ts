@@ -2,7 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER]`.
  *
- * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, cluster, shards, split, failover, groups
+ * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, cluster, shards, split, move, failover, groups
  * and backup, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -21,6 +21,7 @@ import { runGroupsPart } from "./groups_part.ts";
 import { runHttpPart } from "./http_part.ts";
 import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
+import { runMovePart } from "./move_part.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runShardsPart } from "./shards_part.ts";
@@ -44,6 +45,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     cluster: runClusterPart,
     shards: runShardsPart,
     split: runSplitPart,
+    move: runMovePart,
     failover: runFailoverPart,
     groups: runGroupsPart,
     backup: runBackupPart,

@@ -13,6 +13,9 @@ export const etcdGrpc = "etcd gRPC";
 /** A cluster of ours with one shard, beside one with several. */
 export const oneShard = "one shard";
 
+/** A cluster of ours whose nodes all hold all shards, beside one whose shards are placed. */
+export const allOnAll = "all on all";
+
 /** One figure of one repetition. */
 export interface Sample {
   /** The measured figure, such as `puts/s, 64 connections`. */

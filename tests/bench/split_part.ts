@@ -7,7 +7,7 @@
 import { Api } from "../real/api.ts";
 import { fillByBatches } from "./ankylo_node.ts";
 import { loadedOf } from "./cluster_part.ts";
-import { startCluster } from "./cluster_peers.ts";
+import { type ClusterPeer, startCluster } from "./cluster_peers.ts";
 import type { LoadResult } from "./load_generator.ts";
 import { runLoadProcess } from "./load_process.ts";
 import { valueSizeBytes } from "./protocols.ts";
@@ -21,28 +21,17 @@ const connectionCount = 16;
 export async function runSplitPart(settings: RunSettings, samples: Samples): Promise<void> {
   const cluster = await startCluster("ankylo", `${settings.directory}/split`);
   try {
-    const loaded = await loadedOf(cluster, true);
-    const api = new Api({ url: `http://127.0.0.1:${loaded.ports[0]}` });
-    const keyCount = settings.spaceSizeBytes / storedSizeBytes;
-    settings.onStep(`filling with ${keyCount} keys`);
-    await fillByBatches(api, { firstKey: firstStored, keyCount, valueSizeBytes: storedSizeBytes });
-    const load = async () => {
-      const result = await runLoadProcess(loaded, {
-        ...{ operation: { kind: "put", valueSizeBytes }, connectionCount, isFill: false },
-        ...{ firstKey: 0, keyCount: settings.loadedKeyCount, warmUpMs: 0, durationMs: 5_000 },
-      });
-      if (result.errorCount > 0) throw new Error(`Cannot put: ${JSON.stringify(result)}`);
-      return result;
-    };
+    const load = await filledForPuts(cluster, settings);
+    const api = new Api({ url: `http://127.0.0.1:${(await cluster.ports())[0]}` });
     const shards = () => api.json<{ shards: { id: number; job?: object }[] }>("GET", "/v1/shards");
     for (const verb of ["split", "merge"]) {
       await load();
-      add(samples, { verb, system: undisturbed }, [await load(), await load()]);
+      addPuts(samples, { verb, system: undisturbed }, [await load(), await load()]);
       const [shard, other] = (await shards()).shards.map(({ id }) => id);
       await api.json("POST", `/v1/admin/cluster/${verb}`, { body: { shard, with: other } });
       const during: LoadResult[] = [];
       do during.push(await load()); while ((await shards()).shards.some(({ job }) => job));
-      add(samples, { verb, system: "ankylo" }, during);
+      addPuts(samples, { verb, system: "ankylo" }, during);
       const seconds = await secondsOf(api, verb);
       const metric = `${verb} of ${settings.spaceSizeBytes / 1e6} MB`;
       samples.add({ metric, system: "ankylo", value: seconds, unit: "s" });
@@ -53,7 +42,28 @@ export async function runSplitPart(settings: RunSettings, samples: Samples): Pro
   }
 }
 
-function add(
+/** Fills a cluster with much data. @returns Who puts for five seconds. */
+export async function filledForPuts(
+  cluster: ClusterPeer,
+  settings: RunSettings,
+): Promise<() => Promise<LoadResult>> {
+  const loaded = await loadedOf(cluster, true);
+  const api = new Api({ url: `http://127.0.0.1:${loaded.ports[0]}` });
+  const keyCount = settings.spaceSizeBytes / storedSizeBytes;
+  settings.onStep(`filling with ${keyCount} keys`);
+  await fillByBatches(api, { firstKey: firstStored, keyCount, valueSizeBytes: storedSizeBytes });
+  return async () => {
+    const result = await runLoadProcess(loaded, {
+      ...{ operation: { kind: "put", valueSizeBytes }, connectionCount, isFill: false },
+      ...{ firstKey: 0, keyCount: settings.loadedKeyCount, warmUpMs: 0, durationMs: 5_000 },
+    });
+    if (result.errorCount > 0) throw new Error(`Cannot put: ${JSON.stringify(result)}`);
+    return result;
+  };
+}
+
+/** Adds what clients have felt during a job. */
+export function addPuts(
   samples: Samples,
   { verb, system }: { readonly verb: string; readonly system: string },
   loads: readonly LoadResult[],

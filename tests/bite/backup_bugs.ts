@@ -111,13 +111,13 @@ export const backupBugs: readonly PlantedBug[] = [
     ...shipping,
     name: "a piece ends above what all shards have settled",
     find: "    return replica.closedVersion;\n",
-    replace: "    return newestOf(shards);\n",
+    replace: "    return newestOf(this.#config.work);\n",
   },
   {
     ...shipping,
     name: "the log is let go up to a version below which commits may still come",
     find: "const to = await present();",
-    replace: "const to = newestOf(this.#config.work.shards);",
+    replace: "const to = newestOf(this.#config.work);",
   },
   {
     ...shipping,
@@ -173,6 +173,7 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     ...fullBackup,
     name: "a full backup has tables of two snapshots of a tree",
+    file: "sharding/backup/tree_snapshots.ts",
     find: "const snapshots = engines.map((engine) => engine.snapshot());",
     replace: `const older = engines.map((engine) => engine.snapshot());
   for (const engine of engines) await engine.vacuum();
@@ -193,11 +194,12 @@ export const backupBugs: readonly PlantedBug[] = [
     ...fullBackup,
     name: "a full backup does not wait for what is on its way and for locks",
     find: "const to = await work.present();",
-    replace: "const to = work.shards[0].replica.versionNow + 1;",
+    replace: "const to = work.shards()[0].replica.versionNow + 1;",
   },
   {
     ...fullBackup,
     name: "a full backup goes on though VACUUM has passed its version",
+    file: "sharding/backup/tree_snapshots.ts",
     find: " && horizonOver(applied.horizons, start, end) <= version",
     replace: "",
   },
@@ -295,7 +297,7 @@ export const backupBugs: readonly PlantedBug[] = [
     ...shipping,
     name: "the next archiver leaves out what the last one had not shipped",
     find: "this.#shipped = state.position;",
-    replace: "this.#shipped = Math.max(state.position, newestOf(work.shards));",
+    replace: "this.#shipped = Math.max(state.position, newestOf(work));",
     tests: ["tests/sharding/backup/archiver_test.ts"],
   },
   {

@@ -355,8 +355,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a dead member stays beside the spare that takes its place",
     file: "sharding/cluster/meta_state.ts",
-    find: "withMember(withoutMember(state, dead), {",
-    replace: "withMember(state, {",
+    find: "withPromoted(withoutMember(state, dead), spare,",
+    replace: "withPromoted(state, spare,",
     tests: ["tests/sharding/cluster/meta_state_test.ts"],
   },
   {

@@ -11,6 +11,8 @@ import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
+import { placedRouterBugs } from "./placed_router_bugs.ts";
+import { placementBugs } from "./placement_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
@@ -558,6 +560,8 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...clusterBugs,
   ...shardBugs,
   ...reshardBugs,
+  ...placementBugs,
+  ...placedRouterBugs,
   ...backupBugs,
   ...archiveBugs,
   ...standbyBugs,

@@ -56,8 +56,8 @@ export const reshardBugs: readonly PlantedBug[] = [
   {
     ...copy,
     name: "a target forgets that a range was deleted in its source",
-    find: 'key === "" ? feeds :',
-    replace: "false ? feeds :",
+    find: 'key === "" ? targets.map(',
+    replace: "false ? targets.map(",
   },
   {
     ...copy,

@@ -34,6 +34,8 @@ export interface ChaosOptions
   readonly pauseMs?: number;
   readonly durationMs: number;
   readonly hasArchive?: boolean;
+  /** Nodes that hold each of several shards; 3 by default. */
+  readonly replicaCount?: number;
   /** Leaves out the faults whose names do not match. */
   readonly only?: RegExp;
   /** Called ten times a second. */
@@ -51,17 +53,19 @@ const probeMs = 100;
 
 /** Runs it. All that goes wrong once the cluster serves is a verdict of the report. */
 export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
-  const { seed, directory, nodeCount, shardCount = 1, hasArchive = false } = options;
+  const { seed, directory, nodeCount, shardCount = 1, hasArchive = false, replicaCount = 3 } =
+    options;
   const cluster = await ClusterProcesses.start({
     ...options,
     hasShim: true,
     arguments: [
-      ...["--memtable-size", String(memtableSizeBytes)],
+      ...["--memtable-size", String(memtableSizeBytes), "--replicas", String(replicaCount)],
       ...(hasArchive ? ["--archive", `file://${directory}/archive`] : []),
     ],
   });
   const random = new SeededRandom(seed);
-  const nemesis: Nemesis = { cluster, hasArchive, random: random.fork("nemesis") };
+  const isPlaced = shardCount > 1 && nodeCount > replicaCount;
+  const nemesis: Nemesis = { cluster, hasArchive, isPlaced, random: random.fork("nemesis") };
   const notes = noNotes();
   const stage: ChaosStage = { nodes: () => cluster.active, notes, random, isOver: false };
   const watching = new AbortController();

@@ -16,6 +16,8 @@ export interface Nemesis {
   readonly cluster: ClusterProcesses;
   readonly random: Random;
   readonly hasArchive: boolean;
+  /** Set if each shard is on some nodes only. */
+  readonly isPlaced?: boolean;
 }
 
 /** A fault: it begins and lasts. Then `mend` ends what it has left. */
@@ -97,6 +99,24 @@ export const faults: Readonly<Record<string, Fault>> = {
     await sleep(nemesis.random.below(1_500));
     await killFor([anyNode(nemesis)], 100 + nemesis.random.below(2_000));
   },
+  "move a shard": onlyIf(canMove, async (nemesis) => {
+    await move(nemesis);
+    await sleep(2_000);
+  }),
+  "move a shard, and kill a node": onlyIf(canMove, async (nemesis) => {
+    await move(nemesis);
+    await sleep(nemesis.random.below(800));
+    await killFor([anyNode(nemesis)], 100 + nemesis.random.below(2_000));
+  }),
+  "drain a node, and cut off a minority": onlyIf(canMove, async (nemesis) => {
+    const { name } = anyNode(nemesis).setting;
+    await order(nemesis, "drain", { name, shards: true });
+    await sleep(nemesis.random.below(1_500));
+    await cutFor(nemesis, around(minority(nemesis)));
+    await nemesis.cluster.cut([]);
+    await order(nemesis, "undrain", { name });
+    await order(nemesis, "rebalance", {});
+  }),
   "rolling restart": async ({ cluster }) => {
     for (const node of cluster.active) {
       await node.stop();
@@ -184,6 +204,33 @@ async function reshard(nemesis: Nemesis): Promise<void> {
       : await admin(node, "cluster/merge", { shard, with: shards[place === 0 ? 1 : place - 1].id });
     return status === 200;
   });
+}
+
+function canMove({ isPlaced }: Nemesis): boolean {
+  return isPlaced === true;
+}
+
+/** Begins to move a replica to a node that has none of its shard. A refusal does not count. */
+async function move(nemesis: Nemesis): Promise<void> {
+  const { cluster, random } = nemesis;
+  const node = anyNode(nemesis);
+  await until("a move to begin", async () => {
+    const answer = await node.ask("/v1/shards", { signal: AbortSignal.timeout(10_000) });
+    const { shards = [] }: { shards?: { id: number; replicas: { node: string }[] }[] } =
+      await answer.json();
+    const { id: shard, replicas = [] } = shuffled(random, shards).at(0) ?? {};
+    const names = shuffled(random, cluster.active).map(({ setting }) => setting.name);
+    const [from, to] = [true, false].map((isThere) =>
+      names.find((name) => replicas.some(({ node }) => node === name) === isThere)
+    );
+    return await admin(node, "cluster/move", { shard, from, to }) === 200;
+  });
+}
+
+/** Gives an order about the cluster, again and again until it is taken. */
+function order(nemesis: Nemesis, verb: string, body: object): Promise<void> {
+  const node = anyNode(nemesis);
+  return until(verb, async () => await admin(node, `cluster/${verb}`, body) === 200);
 }
 
 /** Posts to a path below `/v1/admin/`. @returns The status; 0 without an answer. */

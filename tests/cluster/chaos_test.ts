@@ -11,6 +11,7 @@ Deno.test({
       const report = await runChaos({
         seed,
         nodeCount: seed % 3 === 0 ? 5 : 3,
+        ...seed % 6 === 0 && { shardCount: 4 },
         directory: Deno.makeTempDirSync({ prefix: "ankylo_chaos_" }),
         clientCount: 8,
         durationMs: 25_000,

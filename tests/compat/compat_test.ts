@@ -125,7 +125,7 @@ for (const { name, read } of cases) {
 const group = (id: number) => `${dataDirectory}/groups/000000000000000${id}`;
 const tree = "ankylo-tree 4 MANIFEST-000001";
 const later = [
-  { path: `${dataDirectory}/NODE`, text: '{"format":6}' },
+  { path: `${dataDirectory}/NODE`, text: '{"format":7}' },
   { path: `${group(1)}/STATE`, text: '{"format":2}' },
   { path: `${group(3)}/CURRENT`, text: `${tree} ${crc32(tree).toString(16).padStart(8, "0")}\n` },
 ];

@@ -110,6 +110,7 @@ export async function referenceRun(
   await scheduler.until(node.node.close());
   ok(node.fatal === undefined, String(node.fatal));
   ok(disk.openFileCount === 0, `${disk.openFileCount} files are open after close`);
+  ok(tree !== undefined, "a lone node has a tree");
   const events = {
     flushCount: tree.flushCount,
     compactionCount: tree.compactionCount,

@@ -157,7 +157,11 @@ const noWrites: Effects["writes"] = new Map();
  */
 export function evaluateReads(
   { checks, reads }: Pick<Transaction, "checks" | "reads">,
-  options: { readonly store: ReadStore; readonly version: number; readonly sizeBytesMax: number },
+  options: {
+    readonly store: Pick<ReadStore, "get">;
+    readonly version: number;
+    readonly sizeBytesMax: number;
+  },
 ): CommandResult {
   const { store, version, sizeBytesMax } = options;
   const failedChecks: number[] = [];

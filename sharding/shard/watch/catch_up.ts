@@ -52,6 +52,8 @@ export interface CatchUpRequest {
   isWanted(): boolean;
   /** Returns true when the watch wants a piece without events, as a sign of progress. */
   isProgressDue(): boolean;
+  /** Takes note that nothing has happened to its keys up to a version, while it goes on waiting. */
+  passed?(version: number): void;
   /** Takes the piece in the turn in which it was read. Either `take` or `fail` is called, once. */
   take(piece: CatchUpPiece): void;
   /** Takes the error: a `ShardError`, unless it is a bug. */
@@ -289,7 +291,7 @@ export class CatchUp {
 }
 
 /** Yields what was changed and what may have expired, in order of versions; undefined at a pause. */
-function* commitsOf(
+export function* commitsOf(
   records: StoreCursor,
   { expiries, newest }: { readonly expiries: ExpiryWalk; readonly newest: number },
 ): Generator<SweptCommit | undefined, void, undefined> {

@@ -14,6 +14,8 @@
  * the index of expiries (`expiry_index.ts`); while nobody writes, the leader sees to one (`upkeep.ts`). If
  * very many keys expire between two entries, all live watches start to lag.
  *
+ * Once shards are placed, no entries come here. All watches lag then, and their pieces are **pulled** from other nodes.
+ *
  * Live watches with queued events share one hold on the oldest of these events, so that each of them
  * can start to lag. A timer moves this hold, not each event.
  *
@@ -42,7 +44,7 @@ import type {
 import { ExpiryWalk, nextDue } from "../expiry_index.ts";
 import { toShardError } from "../failures.ts";
 import type { ReadStore } from "../replica_store.ts";
-import { CatchUp, type CatchUpPiece } from "./catch_up.ts";
+import { CatchUp, type CatchUpPiece, type CatchUpRequest } from "./catch_up.ts";
 import { ChangeEvents } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import {
@@ -63,6 +65,13 @@ export interface HubEntry {
   readonly earliestDue: number;
 }
 
+/** Reads for all watches of a node that does not have all shards. */
+export interface PulledWatches {
+  /** A watch that has got this far is not late. */
+  readonly promptVersion: number;
+  want(request: CatchUpRequest): void;
+}
+
 /** Dependencies of a hub. */
 export interface WatchHubConfig {
   readonly store: Pick<ReadStore, "get" | "entry" | "cursor">;
@@ -79,6 +88,8 @@ export interface WatchHubConfig {
   readonly options?: Partial<WatchOptions>;
   /** Called when a watch begins to wait for entries. */
   onLive?(): void;
+  /** Returns who reads in place of the tree; undefined while that has all keys. */
+  pulled?(): PulledWatches | undefined;
 }
 
 /** Figures of the watches of a node. */
@@ -166,7 +177,7 @@ export class WatchHub {
         `Cannot watch from version ${from}: the newest is ${closedVersion}`,
       );
     }
-    const state = from >= lastVersion ? "live" : "lagging";
+    const state = from >= lastVersion && this.#config.pulled?.() === undefined ? "live" : "lagging";
     const startLag = closedVersion - from;
     const watch = new WatchQueue(this.#home, { request, from, startLag, state });
     this.#watches.add(watch);
@@ -219,13 +230,17 @@ export class WatchHub {
   statistics(): WatchStatistics {
     const { closedVersion } = this.#config.replica;
     const { queuedBytes, deliveredEventCount } = this.#home;
+    const promptVersion = this.#config.pulled?.()?.promptVersion;
     let lag = 0;
-    for (const { untoldVersion } of this.#watches) {
-      if (untoldVersion !== undefined) lag = Math.max(lag, closedVersion - untoldVersion);
+    let promptCount = this.#live.size;
+    for (const watch of this.#watches) {
+      const { untoldVersion } = watch;
+      if (promptVersion !== undefined && watch.seenVersion >= promptVersion) promptCount++;
+      else if (untoldVersion !== undefined) lag = Math.max(lag, closedVersion - untoldVersion);
     }
     return {
       watchCount: this.#watches.size,
-      laggingCount: this.#watches.size - this.#live.size,
+      laggingCount: this.#watches.size - promptCount,
       deliveredEventCount,
       resetCount: this.#resetCount,
       queuedBytes,
@@ -331,15 +346,18 @@ export class WatchHub {
   #read(watch: WatchQueue): void {
     const { clock } = this.#config;
     const startMs = clock.monotonicMs();
-    this.#catchUp.want({
+    const pulled = this.#config.pulled?.();
+    (pulled ?? this.#catchUp).want({
       range: watch.request.range,
       withPrevious: watch.request.withPrevious,
       after: watch.version,
       isWanted: () => watch.state === "lagging",
       isProgressDue: () => clock.monotonicMs() - startMs >= watch.progressMs,
+      passed: (version) => watch.passedVersion = version,
       take: (piece) => this.#takePiece(watch, piece),
       fail: (error) => {
-        if (isVacuumed(error)) this.#reset(watch, "vacuumed");
+        if (pulled !== this.#config.pulled?.()) this.#read(watch);
+        else if (isVacuumed(error)) this.#reset(watch, "vacuumed");
         else watch.fail(error);
       },
     });
@@ -347,7 +365,7 @@ export class WatchHub {
 
   #takePiece(watch: WatchQueue, { events, through, isNewest }: CatchUpPiece): void {
     watch.tell(events, through);
-    if (isNewest) {
+    if (isNewest && this.#config.pulled?.() === undefined) {
       watch.hold?.release();
       watch.hold = undefined;
       watch.state = "live";

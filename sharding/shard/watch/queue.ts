@@ -52,6 +52,8 @@ export class WatchQueue implements Watch {
   heldAtMs = 0;
   /** When its consumer last got an answer, on the monotonic clock. */
   toldAtMs: number;
+  /** Nothing had happened to its keys up to this version, when its pieces were last pulled. */
+  passedVersion = 0;
   /** Set while an entry is applied, if the watch must start to lag. */
   isFull = false;
   readonly #home: WatchHome;
@@ -81,6 +83,11 @@ export class WatchQueue implements Watch {
 
   get version(): number {
     return this.#version;
+  }
+
+  /** Its position, or a later version if nothing has happened in between. */
+  get seenVersion(): number {
+    return Math.max(this.#version, this.passedVersion);
   }
 
   /** True while its consumer waits in `next()`. */

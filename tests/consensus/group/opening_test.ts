@@ -164,3 +164,17 @@ Deno.test("a witness begins where its log begins", async () => {
   deepEqual([machine.appliedIndex, machine.appliedTerm], [40, 3]);
   await opened.log.close();
 });
+
+Deno.test("a lone voter that lacks its floor opens, and does not lead", async () => {
+  const opened = await logOf(2);
+  const group = await new GroupHost(hostOver(opened)).openGroup({
+    groupId: 2,
+    machine: new TextMachine(),
+    initialMembership: votersOf(1),
+    floor: { index: 3, term: 2 },
+  });
+  await settle();
+  deepEqual([group.role, group.term], ["follower", 2]);
+  await group.close();
+  await opened.log.close();
+});

@@ -1,6 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { RaftCluster } from "./raft_cluster.ts";
-import { membership } from "./raft_fixture.ts";
+import type { Message } from "../../../consensus/raft/message.ts";
+import { RaftNode } from "../../../consensus/raft/raft_node.ts";
+import { entryOf, RaftCluster } from "./raft_cluster.ts";
+import { membership, MemoryLog, raftConfig } from "./raft_fixture.ts";
 
 function three() {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]) });
@@ -130,4 +132,87 @@ Deno.test("a message to somebody else is not taken", () => {
   const cluster = three();
   cluster.node(2).step({ kind: "timeoutNow", from: 1, to: 3, term: 1 }, cluster.nowMs);
   equal(cluster.node(2).role, "follower");
+});
+
+const head = { from: 1, to: 2, term: 4 };
+const beat = { safeIndex: 0, round: 1, isQuiet: false, note: 0, noteIndex: 0 };
+
+/** Returns node 2 with a floor at entry 3 of term 3, and entries of these terms. */
+function floored(terms: readonly number[], voters = [1, 2, 3]): RaftNode {
+  const log = new MemoryLog(membership(voters));
+  log.store({ hardState: undefined, entries: terms.map((term, at) => entryOf(at + 1, term)) });
+  return new RaftNode(raftConfig(log, { id: 2, floor: { index: 3, term: 3 } }));
+}
+
+/** Returns the kinds of all that a node sends, a while after its start. */
+function sentBy(node: RaftNode, message?: Message): string[] {
+  if (message === undefined) node.tick(1_000);
+  else node.step(message, 1_000);
+  const { messages = [], messagesAfterPersist = [] } = node.ready() ?? {};
+  return [...new Set([...messages, ...messagesAfterPersist].map(({ kind }) => kind))]
+    .filter((kind) => kind !== "stored");
+}
+
+Deno.test("a member answers no candidate that lacks its floor", () => {
+  for (const kind of ["preVote", "vote"] as const) {
+    const answers = [[2, 3], [9, 2], [3, 3], [1, 4]].map(([lastIndex, lastTerm]) =>
+      sentBy(floored([]), { ...head, kind, lastIndex, lastTerm, isForced: false })
+    );
+    deepEqual(answers, [[], [], [`${kind}Response`], [`${kind}Response`]]);
+  }
+});
+
+Deno.test("a member follows no leader of a term before its floor", () => {
+  const leaders = [2, 3].map((term) => {
+    const node = floored([]);
+    node.step({ ...head, ...beat, kind: "heartbeat", term, commitIndex: 0 }, 1_000);
+    return node.leaderId;
+  });
+  deepEqual(leaders, [undefined, 1]);
+});
+
+Deno.test("a member stands for no election while it lacks its floor, not even alone or when asked", () => {
+  for (const terms of [[3, 3], [3, 3, 3]]) {
+    const [waiting, alone, asked, forced] = [[1, 2], [2], [1, 2], [1, 2]].map((voters) =>
+      floored(terms, voters)
+    );
+    sentBy(waiting);
+    sentBy(alone);
+    sentBy(asked, { ...head, kind: "timeoutNow" });
+    forced.campaign(1_000, { isForced: true });
+    const stand = [waiting, alone, asked, forced].map(({ role }) => role !== "follower");
+    deepEqual(stand, Array(4).fill(terms.length === 3));
+  }
+});
+
+Deno.test("a member that began empty passes over heartbeats for its earlier log, also beyond the floor", () => {
+  const node = floored([]);
+  const heartbeat = (commitIndex: number) =>
+    sentBy(node, { ...head, ...beat, kind: "heartbeat", commitIndex });
+  deepEqual(heartbeat(5), []);
+  const entries = [1, 2, 3].map((index) => entryOf(index, 3));
+  const start = { previousIndex: 0, previousTerm: 0, commitIndex: 0, safeIndex: 0 };
+  sentBy(node, { ...head, ...start, kind: "append", entries });
+  deepEqual([node.hasFloor, heartbeat(5), heartbeat(3)], [true, [], ["heartbeatResponse"]]);
+});
+
+Deno.test("a follower that is added again with an empty log gets all entries", () => {
+  const cluster = three();
+  const change = (learners: number[]) => {
+    cluster.node(1).changeMembership({ voters: [1, 2], learners, witnesses: [] }, cluster.nowMs);
+    cluster.run(100);
+  };
+  cluster.propose(1, "a");
+  cluster.run(100);
+  // It does not hear of its removal, so the leader still knows how far it was.
+  cluster.isolate(3);
+  change([]);
+  const floor = { index: cluster.node(1).commitIndex, term: 1 };
+  const log = new MemoryLog();
+  const node = new RaftNode(raftConfig(log, { id: 3, floor, nowMs: cluster.nowMs }));
+  cluster.members.set(3, { ...cluster.member(3), log, node, applied: [], appliedIndex: 0 });
+  cluster.heal();
+  cluster.run(100);
+  change([3]);
+  deepEqual([node.membership.learners, node.commitIndex], [[3], cluster.node(1).lastIndex]);
 });

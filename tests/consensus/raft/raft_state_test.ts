@@ -111,3 +111,23 @@ for (const { name, spoil } of faults) {
     throws(() => check(state), InvariantError);
   });
 }
+
+Deno.test("LeaderState.syncFollowers() forgets how far a member was that comes back, and no other", () => {
+  const { core, leader } = leading();
+  for (const [at, voters] of [[1, 2], [1, 2, 3]].entries()) {
+    const payload = encodeMembership(membership(voters));
+    core.log.append({ index: at + 1, term: 0, kind: "membership", payload });
+    for (const follower of leader.followers) follower.accepted(1);
+    leader.syncFollowers(core);
+  }
+  deepEqual([leader.matchOf(2), leader.matchOf(3)], [1, 0]);
+});
+
+Deno.test("RaftState.isAnew is set only with a floor and an empty log", () => {
+  const log = new MemoryLog(membership([1]));
+  const floor = { index: 1, term: 1 };
+  const isAnew = (given = {}) => new RaftState(raftConfig(log, { id: 1, ...given })).isAnew;
+  deepEqual([isAnew(), isAnew({ floor })], [false, true]);
+  log.store({ hardState: undefined, entries: [entryOf(1, 1)] });
+  equal(isAnew({ floor }), false);
+});

@@ -118,8 +118,14 @@ const verbs: [string[], string, object][] = [
   [["transfer", "--to", "n2"], "transfer", { to: "n2" }],
   [["failover", "--to", "n2"], "failover", { to: "n2" }],
   [["drain", "n1"], "drain", { name: "n1" }],
+  [["drain", "n1", "--shards"], "drain", { name: "n1", shards: true }],
   [["drain", "n1", "--undo"], "undrain", { name: "n1" }],
   [["cluster-settings", "--auto-replace-after", "5m"], "settings", { autoReplaceAfter: "5m" }],
+  [["cluster-settings", "--split-size", "2KiB"], "settings", { splitSizeBytes: 2_048 }],
+  [["cluster-settings", "--split-size", "0", "--split-writes", "0"], "settings", {
+    splitSizeBytes: 0,
+    splitWritesPerSecond: 0,
+  }],
 ];
 for (const [args, verb, body] of verbs) {
   Deno.test(`ankylo ${args.join(" ")} asks for ${verb}`, async () => {
@@ -144,6 +150,7 @@ const wrong = [
   ["failover"],
   ["cluster-settings"],
   ["cluster-settings", "--auto-replace-after", "soon"],
+  ["cluster-settings", "--split-size", "large"],
 ];
 for (const args of wrong) {
   Deno.test(`ankylo ${args.join(" ")} is wrong usage`, async () => {

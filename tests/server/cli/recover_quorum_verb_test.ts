@@ -1,4 +1,6 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { heldShards, readIdentity, writeIdentity } from "../../../sharding/cluster/identity.ts";
+import { DenoDisk } from "../../../storage/env/mod.ts";
 import { cli, withNode } from "./harness.ts";
 
 Deno.test("recover-quorum tells what it would do, and does it with --yes", async () => {
@@ -29,4 +31,22 @@ Deno.test("recover-quorum wants a folder, with a node in it", async () => {
   await Deno.remove(folder, { recursive: true });
   equal(exitCode, 1);
   match(stderr, /there is no node in it/);
+});
+
+Deno.test("recover-quorum tells that a folder lacks shards, and refuses it even by force", async () => {
+  await withNode(async (run, server, folder) => {
+    await run(["put", "a", "1"]);
+    await server.stop();
+    const [disk, directory] = [new DenoDisk(), `${folder}/data`];
+    const identity = readIdentity(disk, directory);
+    ok(identity !== undefined);
+    const held = heldShards(identity);
+    const shards = { ...held, placed: [{ groupId: 3, start: 0, end: 1 }] };
+    await writeIdentity(disk, directory, { ...identity, shards });
+    const args = ["recover-quorum", "--data-dir", directory];
+    match((await cli(args)).stdout, /This folder lacks 1 of the shards, and cannot be recovered/);
+    const { exitCode, stderr } = await cli([...args, "--yes", "--force"]);
+    equal(exitCode, 1);
+    match(stderr, /it lacks the shards 2;/);
+  });
 });

@@ -40,7 +40,7 @@ Deno.test("serve --print-config shows each field's value and source, and no secr
 
 const refused = [
   { args: ["--listen", "0.0.0.0:1"], want: /beyond loopback/, code: "invalid_config" },
-  { args: ["--replicas", "3"], want: /shards on some of the nodes/, code: "not_implemented" },
+  { args: ["--replicas", "0"], want: /replicas/, code: "invalid_config" },
   { args: ["--cluster", "a=b:1"], want: /node1, is not among the members/, code: "invalid_config" },
   { args: ["--archive", "/a"], want: /it is file:\/\/\/FOLDER/, code: "invalid_config" },
   { args: ["--config", "/nowhere.json"], want: /--config/, code: "invalid_config" },

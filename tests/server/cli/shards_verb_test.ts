@@ -58,3 +58,16 @@ Deno.test("locate says that a shard has no leader", async () => {
     equal(sent[0].path, "/v1/shards/locate?key=%7Ba%7D%20b");
   });
 });
+
+Deno.test("shards marks the copies that come and leave", async () => {
+  const replicas = [
+    { node: "node1", alive: false, lagMs: null, move: "leaving" },
+    { node: "node2", alive: true, lagMs: null, move: "coming" },
+  ];
+  await withStub(
+    () => Response.json({ count: 1, shards: [{ ...shard, replicas }] }),
+    async (run) => {
+      match((await run(["shards"])).stdout, /│ node1 \(leaving, away\), node2 \(coming\) /);
+    },
+  );
+});

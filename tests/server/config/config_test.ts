@@ -87,7 +87,6 @@ for (const field of settable.filter(({ bounds }) => bounds !== undefined)) {
 }
 
 const later = [
-  { replicas: "3" },
   { tlsClientCa: "ca.pem" },
 ];
 for (const flags of later) {

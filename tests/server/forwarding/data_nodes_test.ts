@@ -41,6 +41,29 @@ Deno.test("DataNodes.leader() is nobody with several shards, so that all nodes w
   equal(nodes.leader(), undefined);
 });
 
+Deno.test("DataNodes choose the leader of a key's shard, or its holders, and learn of changes within a second", async () => {
+  const { cluster, clock, nodes } = setUp();
+  cluster.shardMap = new ShardMap(2, { kind: "tag" });
+  const place = cluster.shardMap.shardOf("k");
+  const copy = (node: string) => ({ node, zone: "", isAlive: true, lagMs: 0 });
+  const replicas = [copy("node2"), { ...copy("node3"), move: "coming" as const }];
+  cluster.shardTroubles.set(place, { leader: "node2", replicas });
+  const leaderName = async () => {
+    nodes.shardOf("k");
+    await Promise.resolve();
+    return nodes.leader(nodes.shardOf("k"))?.name;
+  };
+  equal(await leaderName(), "node2");
+  const next = async () => (await nodes.spread({ deadlineMs: 1_000 }, nodes.shardOf("k")))?.name;
+  deepEqual([await next(), await next(), await next()], ["node2", "node2", "node2"]);
+  nodes.suspect(memberView("node2"));
+  deepEqual([await next(), await next()].toSorted(), ["node1", "node3"]);
+  cluster.shardTroubles.set(place, { leader: "node3" });
+  equal(await leaderName(), undefined);
+  clock.advance(1_001);
+  equal(await leaderName(), "node3");
+});
+
 Deno.test("DataNodes.spread() takes in turn all nodes with data that are there and not far behind", async () => {
   const { cluster, three } = setUp();
   cluster.shown = [

@@ -85,11 +85,25 @@ const orders: [string, object, object][] = [
   ["transfer", { to: "n2" }, { kind: "transfer", to: "n2" }],
   ["failover", { to: "n2" }, { kind: "failover", to: "n2" }],
   ["drain", { name: "n1" }, { kind: "drain", name: "n1" }],
+  ["drain", { name: "n1", shards: true }, { kind: "drain", name: "n1", isEmptying: true }],
   ["undrain", { name: "n1" }, { kind: "undrain", name: "n1" }],
   ["settings", { autoReplaceAfter: "5m" }, {
     kind: "set",
     settings: { autoReplaceAfterMs: 300_000 },
   }],
+  ["settings", { splitSizeBytes: 0, splitWritesPerSecond: 9 }, {
+    kind: "set",
+    settings: { splitSizeBytes: 0, splitWritesPerSecond: 9 },
+  }],
+  ["move", { shard: 2, from: "n1", to: "n4", dryRun: true }, {
+    kind: "move",
+    shard: 2,
+    from: "n1",
+    to: "n4",
+    isDry: true,
+  }],
+  ["rebalance", { replicas: 3 }, { kind: "rebalance", replicaCount: 3, isDry: undefined }],
+  ["rebalance", { dryRun: true }, { kind: "rebalance", replicaCount: undefined, isDry: true }],
 ];
 for (const [verb, body, want] of orders) {
   Deno.test(`the verb ${verb} takes ${JSON.stringify(body)}`, async () => {
@@ -111,6 +125,10 @@ const badOrders: [string, object][] = [
   ["failover", {}],
   ["drain", { name: "n1", more: 1 }],
   ["settings", {}],
+  ["settings", { splitSizeBytes: -1 }],
+  ["move", { shard: 1, from: "n1" }],
+  ["move", { shard: 0, from: "n1", to: "n2" }],
+  ["rebalance", { replicas: 0 }],
 ];
 for (const [verb, body] of badOrders) {
   Deno.test(`the verb ${verb} refuses ${JSON.stringify(body)}`, async () => {
@@ -187,4 +205,26 @@ Deno.test("a member of a cluster reports the consistency of a read, and passes t
     { kind: "bounded", maxStalenessMicros: 500_000, sessionVersion },
     { kind: "bounded", maxStalenessMicros: 5_000_000, sessionVersion },
   ]);
+});
+
+Deno.test("an order that moves shards is answered with the moves", async () => {
+  const h = harness();
+  const moves = [{ shard: 2, from: ["n1"], to: ["n4"] }];
+  h.cluster.outcome = { isDone: true, moves };
+  const response = await h.post("/v1/admin/cluster/rebalance", {});
+  deepEqual(await response.json(), { done: true, nodeId: null, moves });
+});
+
+Deno.test("GET /v1/cluster shows the number of replicas, and when shards are split", async () => {
+  const h = harness();
+  const read = async () => {
+    const { replicas, settings } = await (await h.send("GET", "/v1/cluster")).json();
+    return [replicas, settings];
+  };
+  const never = { autoReplaceAfterMs: 0, splitSizeBytes: 0, splitWritesPerSecond: 0 };
+  deepEqual(await read(), [null, never]);
+  const settings = { ...never, splitSizeBytes: 5, splitWritesPerSecond: 7 };
+  const view = { ...await h.cluster.view(), replicaCount: 3, settings };
+  h.cluster.view = () => Promise.resolve(view);
+  deepEqual(await read(), [3, settings]);
 });

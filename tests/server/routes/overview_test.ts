@@ -12,6 +12,22 @@ Deno.test("GET /v1/overview tells of a lone node", async () => {
   deepEqual([name, alive, leadsCount, version], ["node1", true, 1, "0.1.0"]);
 });
 
+Deno.test("GET /v1/overview counts the nodes that may fail by the shard with the fewest to spare", async () => {
+  const h = harness();
+  h.cluster.shardMap = new ShardMap(2, { kind: "tag" });
+  h.cluster.shown = [1, 2, 3, 4, 5].map((number) => memberView(`node${number}`));
+  h.server.context.peers.isConnected = () => true;
+  const canLoseCount = async () =>
+    (await (await h.send("GET", "/v1/overview")).json()).canLoseCount;
+  equal(await canLoseCount(), 2);
+  const copy = (node: string) => ({ node, zone: "", isAlive: true, lagMs: 0 });
+  const coming = ["node4", "node5"].map((node) => ({ ...copy(node), move: "coming" as const }));
+  h.cluster.shardTroubles.set(1, {
+    replicas: [...["node1", "node2", "node3"].map(copy), ...coming],
+  });
+  equal(await canLoseCount(), 1);
+});
+
 Deno.test("GET /v1/overview does without silent nodes, and knows nothing of them", async () => {
   const h = harness({}, idleNode(), undefined);
   h.cluster.shardMap = new ShardMap(4, { kind: "tag" });

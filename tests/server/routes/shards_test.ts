@@ -109,3 +109,19 @@ Deno.test("Ankylo-Shard names the shards that have answered", async () => {
   const operations = reads.map((key) => ({ op: "get", key }));
   equal(await toldBy("POST", "/v1/batch", { operations }), both);
 });
+
+Deno.test("GET /v1/shards marks the copies that come and leave", async () => {
+  const { h, read } = withShards(1);
+  const moves = [undefined, "leaving", "coming"] as const;
+  h.cluster.shardTroubles.set(0, {
+    replicas: moves.map((move, at) => ({
+      node: `n${at}`,
+      zone: "",
+      isAlive: true,
+      lagMs: 0,
+      move,
+    })),
+  });
+  const [{ replicas }] = (await read("")).shards;
+  deepEqual(replicas.map(({ move }: { move?: string }) => move), moves);
+});

@@ -128,7 +128,7 @@ Deno.test("ArchiveFollower has another node go on once its own is gone", async (
   const others = members.filter((member) => member !== worker);
   const { position } = standbyOf(others[0]).here ?? {};
   // It begins the step, and does not end it.
-  const importCount = () => worker?.node.statistics().commands.import;
+  const importCount = () => worker?.node.statistics().commands?.import;
   const before = importCount();
   while (importCount() === before) await scheduler.until(clock.sleep(1));
   worker?.kill();

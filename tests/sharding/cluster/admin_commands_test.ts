@@ -10,6 +10,7 @@ import type { AdminCommand, AdminOutcome } from "../../../sharding/cluster/membe
 import { memberOfId, memberOfName } from "../../../sharding/cluster/meta_state.ts";
 import { FakeCluster, type FakeGroup } from "./admin_fixture.ts";
 import { member } from "./member_fixture.ts";
+import { codeOf, nodesIn, placedCluster } from "./placement_fixture.ts";
 
 function run(cluster: FakeCluster, command: AdminCommand): Promise<AdminOutcome> {
   const { parts } = cluster;
@@ -39,6 +40,7 @@ const refusals: readonly [string, (cluster: FakeCluster) => void, AdminCommand, 
     kind: "set",
     settings: { autoReplaceAfterMs: -1 },
   }, "invalid"],
+  ["set a size below 0", nothing, { kind: "set", settings: { splitSizeBytes: -1 } }, "invalid"],
   ["set half a millisecond", nothing, {
     kind: "set",
     settings: { autoReplaceAfterMs: 0.5 },
@@ -291,3 +293,37 @@ for (const { name, arrange, nodeId, want } of cases) {
     equal(why?.isDone === false ? why.code : undefined, want);
   });
 }
+
+Deno.test("runAdminCommand() cancels a split first, and then the moves", async () => {
+  const cluster = await placedCluster([[1, 2], [1, 2]]);
+  await run(cluster, { kind: "move", shard: 1, from: "n2", to: "n3" });
+  await run(cluster, { kind: "split", shard: 2 });
+  await run(cluster, { kind: "cancel" });
+  deepEqual([cluster.machine.state.shards?.job, nodesIn(cluster)], [undefined, ["13", "12"]]);
+  await run(cluster, { kind: "cancel" });
+  deepEqual(nodesIn(cluster), ["12", "12"]);
+});
+
+Deno.test("runAdminCommand() has a node lead only the placed shards that it has", async () => {
+  const cluster = await placedCluster([[1, 2], [1, 3]]);
+  equal(codeOf(await run(cluster, { kind: "transfer", to: "n2" })), undefined);
+  deepEqual([cluster.meta, ...cluster.shards].map(({ leaderId }) => leaderId), [2, 2, 1]);
+  cluster.meta.ledBy(1);
+  await run(cluster, { kind: "failover", to: "n3" });
+  deepEqual(cluster.channel.asked.map(({ groupId }) => groupId), [3, 1]);
+});
+
+Deno.test("whyUnsafeToRemove() minds placed shards that are not on this node", async () => {
+  const { parts } = await placedCluster([[1], [3]]);
+  const here = { ...parts, placedGroups: parts.dataGroups, dataGroups: [parts.dataGroups[0]] };
+  equal(whyUnsafeToRemove(here, 2), undefined);
+  equal(codeOf(whyUnsafeToRemove(here, 3) ?? { isDone: true }), "last_voter");
+});
+
+Deno.test("runAdminCommand() empties a node until it drains no more", async () => {
+  const cluster = await FakeCluster.open();
+  for (const [kind, wanted] of [["drain", true], ["undrain", undefined]] as const) {
+    await run(cluster, { kind, name: "n2", isEmptying: true });
+    equal(memberOfName(cluster.machine.state, "n2")?.isEmptying, wanted);
+  }
+});

@@ -12,6 +12,7 @@ import {
   PeerCallError,
   type PeerChannel,
 } from "../../../consensus/mod.ts";
+import { protocolVersionMax } from "../../../consensus/peers/message_codec.ts";
 import { dataGroupId, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
 import type { AdminOutcome, Member } from "../../../sharding/cluster/member.ts";
 import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
@@ -77,6 +78,10 @@ export class FakeGroup {
     return this.#do("confirm a read", () => {});
   }
 
+  confirmByQuorum(): Promise<void> {
+    return this.#do("confirm by a quorum", () => {});
+  }
+
   transfer(to: NodeId): Promise<void> {
     return this.#do(`transfer to ${to}`, () => {
       this.leaderId = to;
@@ -128,6 +133,8 @@ export interface AskedCall {
 /** A channel whose other nodes answer as a test says. */
 export class FakeChannel {
   readonly connected = new Set<NodeId>();
+  /** The versions of nodes that run an older program. */
+  readonly protocols = new Map<NodeId, number>();
   readonly asked: AskedCall[] = [];
   answer: (call: AskedCall) => unknown = () => ({});
   answerAt: (address: string, kind: string, body: unknown) => unknown = () => undefined;
@@ -140,6 +147,10 @@ export class FakeChannel {
 
   isConnected(nodeId: NodeId): boolean {
     return this.connected.has(nodeId);
+  }
+
+  protocolOf(nodeId: NodeId): number {
+    return this.connected.has(nodeId) ? this.protocols.get(nodeId) ?? protocolVersionMax : 0;
   }
 
   setPeers(peers: FakeChannel["peers"]): void {

@@ -152,7 +152,7 @@ Deno.test("writeIdentity() takes the format of several shards only for them", as
 Deno.test("readIdentity() refuses another format", async () => {
   const disk = emptyDisk();
   await open(disk, "node1");
-  const text = new TextDecoder().decode(readBytes(disk)).replace('"format":3', '"format":6');
+  const text = new TextDecoder().decode(readBytes(disk)).replace('"format":3', '"format":7');
   writeBytes(disk, new TextEncoder().encode(text));
   throws(() => readIdentity(disk, directory), { code: "unsupported_format" });
 });
@@ -176,5 +176,19 @@ Deno.test("readIdentity() detects every flipped bit and every cut, or finds it h
       damaged[at] ^= 1 << bit;
       refusesOrReads(damaged);
     }
+  }
+});
+
+Deno.test("writeIdentity() takes format 6 only for a folder with placed shards", async () => {
+  const disk = emptyDisk();
+  const plain = await open(disk, "node1");
+  const nodes = Array.from({ length: 100 }, (_, at) => at + 1);
+  const placement = { nodes, holders: nodes, before: nodes, revision: 1 };
+  const all = nodes.slice(0, 64).map((groupId) => ({ groupId, start: 0, end: 1, placement }));
+  const held = { epoch: 1, serving: all, coming: [] };
+  for (const [shards, format] of [[held, 5], [{ ...held, placed: all }, 6]] as const) {
+    await writeIdentity(disk, directory, { ...plain, shards });
+    equal(JSON.parse(new TextDecoder().decode(readBytes(disk))).format, format);
+    deepEqual(readIdentity(disk, directory), { ...plain, shards });
   }
 });

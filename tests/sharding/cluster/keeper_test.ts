@@ -4,6 +4,7 @@ import { ClusterKeeper, type PlanInput, planMembership } from "../../../sharding
 import { memberOfId } from "../../../sharding/cluster/meta_state.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
+import { membersTo, move, placedCluster, placementOf } from "./placement_fixture.ts";
 
 /** Lets a keeper look after a cluster for a while. */
 async function kept(cluster: FakeCluster, ms: number): Promise<ClusterKeeper> {
@@ -224,6 +225,12 @@ function plan(given: Partial<PlanInput>) {
 
 const four = [member(1), member(2), member(3), member(4)];
 const learning = membership({ voters: [1, 2, 3], learners: [4] });
+const toFourth = {
+  members: four,
+  followers: [follower(2), follower(4)],
+  placed: { nodes: [1, 2, 4], leaderId: 1 },
+};
+const voting = { membership: membership({ voters: [1, 2, 3, 4] }) };
 
 const rows: readonly [string, Partial<PlanInput>, ReturnType<typeof planMembership>][] = [
   ["nothing to do", {}, undefined],
@@ -312,6 +319,29 @@ const rows: readonly [string, Partial<PlanInput>, ReturnType<typeof planMembersh
     },
     undefined,
   ],
+  [
+    "a node that is not to have the shard is not added",
+    { members: four, placed: { nodes: [1, 2, 3], leaderId: 1 } },
+    undefined,
+  ],
+  ["one that is not admitted is not added", { ...toFourth, admitted: [] }, undefined],
+  [
+    "a giver stays until the taker votes",
+    { ...toFourth, membership: learning },
+    { voters: [1, 2, 3, 4], learners: [], witnesses: [] },
+  ],
+  ["then it goes", { ...toFourth, ...voting }, { voters: [1, 2, 4], learners: [], witnesses: [] }],
+  ["not while most of the others lag", { ...toFourth, ...voting, followers: [] }, undefined],
+  [
+    "not while it leads",
+    { ...toFourth, ...voting, placed: { nodes: [1, 2, 4], leaderId: 3 } },
+    undefined,
+  ],
+  [
+    "a taker goes at once if the move is given up",
+    { members: four, membership: learning, placed: { nodes: [1, 2, 3], leaderId: 1 } },
+    { voters: [1, 2, 3], learners: [], witnesses: [] },
+  ],
 ];
 
 for (const [name, given, target] of rows) {
@@ -383,5 +413,118 @@ Deno.test("ClusterKeeper leaves all shards for a minute where an operator has pu
   deepEqual(moves(cluster), []);
   await cluster.pass(2_000);
   deepEqual(moves(cluster), ["1: transfer to 2"]);
+  await keeper.stop();
+});
+
+Deno.test("ClusterKeeper moves a shard once the taker agrees: it learns, votes, and the giver goes", async () => {
+  const cluster = await placedCluster([[1, 2, 3], [1, 2, 3]]);
+  move(cluster, 1, [1, 2, 4]);
+  cluster.channel.answer = () => false;
+  const keeper = await kept(cluster, 1_000);
+  deepEqual(cluster.data.told, []);
+  cluster.channel.answer = () => true;
+  await cluster.pass(1_000);
+  deepEqual(cluster.data.told, [
+    'change to {"voters":[1,2,3],"learners":[4],"witnesses":[]}',
+    'change to {"voters":[1,2,3,4],"learners":[],"witnesses":[]}',
+    'change to {"voters":[1,2,4],"learners":[],"witnesses":[]}',
+    "confirm by a quorum",
+  ]);
+  deepEqual(placementOf(cluster, 1).holders, [1, 2, 4]);
+  await keeper.stop();
+});
+
+Deno.test("ClusterKeeper hands a shard that leaves its node to one that keeps it", async () => {
+  const cluster = await placedCluster([[1, 2, 3], [1, 2, 3]]);
+  move(cluster, 1, [3]);
+  cluster.data.matches.set(3, 99);
+  equal(new ClusterKeeper(cluster.parts).bestVoter(cluster.parts.dataGroups[0]), 3);
+  const keeper = await kept(cluster, 1_000);
+  deepEqual([cluster.data.membership.voters, cluster.data.leaderId], [[1, 3], 3]);
+  deepEqual(placementOf(cluster, 1).holders, [1, 2, 3], "the next leader ends the move");
+  await keeper.stop();
+});
+
+Deno.test("ClusterKeeper adds a node that a placed shard lacks, also without a move", async () => {
+  const cluster = await placedCluster([[1, 2, 3], [1, 2, 3]]);
+  cluster.data.membership = membership({ voters: [1, 2] });
+  const keeper = await kept(cluster, 1_000);
+  deepEqual(cluster.data.membership.voters, [1, 2, 3]);
+  await keeper.stop();
+});
+
+Deno.test("ClusterKeeper takes no voter from a placed shard by an old list", async () => {
+  const cluster = await placedCluster([[1, 2, 3], [1, 2, 3]]);
+  cluster.data.membership = membership({ voters: [1, 2, 3, 4] });
+  cluster.meta.ledBy(2);
+  cluster.channel.answer = () => 99;
+  const keeper = await kept(cluster, 1_000);
+  deepEqual(cluster.data.told, []);
+  cluster.channel.answer = () => 0;
+  await cluster.pass(300);
+  deepEqual(cluster.data.membership.voters, [1, 2, 3]);
+  await keeper.stop();
+});
+
+Deno.test("ClusterKeeper has a placed shard led by one of its nodes that leads least", async () => {
+  const cluster = await placedCluster([[1, 2], [1, 2], [1, 4]]);
+  const keeper = await kept(cluster, 10_000);
+  deepEqual(moves(cluster), ["1: transfer to 2", "2: transfer to 4"]);
+  await keeper.stop();
+});
+
+Deno.test("ClusterKeeper has the balancer look on the leader of the meta group only", async () => {
+  const cluster = await FakeCluster.open();
+  cluster.channel.connected.delete(3);
+  const lost: number[] = [];
+  const keeper = new ClusterKeeper(cluster.parts, {
+    look: (lostSinceMs) => Promise.resolve(void lost.push(...lostSinceMs.keys())),
+  });
+  keeper.start();
+  await cluster.pass(300);
+  cluster.meta.ledBy(2);
+  await cluster.pass(1_000);
+  deepEqual(lost, [3]);
+  await keeper.stop();
+});
+
+/** Four nodes and a spare. The second shard is on some nodes, and only known by what its leader has told. */
+async function withDistantShard(voters: readonly number[]) {
+  const cluster = await placedCluster([[1, 2, 4], [2, 3, 4]], [
+    ...membersTo(4),
+    member(5, { role: "learner" }),
+  ]);
+  for (const group of [cluster.meta, cluster.data]) group.matches.set(5, 100);
+  const [here, distant] = cluster.parts.dataGroups;
+  cluster.shards[1].membership = membership({ voters });
+  cluster.shards[1].ledBy(3);
+  const parts = { ...cluster.parts, dataGroups: [here], placedGroups: [here, distant] };
+  const keeper = new ClusterKeeper(parts);
+  keeper.start();
+  await cluster.pass(500);
+  return { cluster, keeper };
+}
+
+Deno.test("ClusterKeeper replaces no dead node without which a placed shard has no majority", async () => {
+  for (const [voters, isKept] of [[[2, 3], true], [[2, 3, 4], false]] as const) {
+    const { cluster, keeper } = await withDistantShard(voters);
+    cluster.apply({ kind: "set", settings: { autoReplaceAfterMs: 2_000 } });
+    cluster.channel.connected.delete(3);
+    await cluster.pass(4_000);
+    equal(memberOfId(cluster.machine.state, 3) !== undefined, isKept, String(voters));
+    await keeper.stop();
+  }
+});
+
+Deno.test("ClusterKeeper keeps a removed node in the meta group while a placed shard counts it", async () => {
+  const { cluster, keeper } = await withDistantShard([2, 3, 4]);
+  cluster.apply({ kind: "remove", nodeId: 3, reason: "" });
+  const isIn = () =>
+    [...cluster.meta.membership.voters, ...cluster.meta.membership.learners].includes(3);
+  await cluster.pass(3_000);
+  ok(isIn());
+  cluster.shards[1].membership = membership({ voters: [2, 4] });
+  await cluster.pass(3_000);
+  ok(!isIn());
   await keeper.stop();
 });

@@ -10,6 +10,7 @@ import {
 } from "../../../sharding/cluster/meta_state.ts";
 import { memberRoles } from "../../../sharding/cluster/member.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
+import { membersTo, nodesIn, placedCluster } from "./placement_fixture.ts";
 
 const made: MetaState = applyMeta(emptyMetaState, {
   kind: "create",
@@ -303,4 +304,25 @@ Deno.test("applyMeta() changes an archive for who knows it, and a recovered clus
   // Its commits may be others than those in the archive, also below the position.
   const recovered = after(archived, { kind: "recover", clusterId: "d", nodeId: 1 });
   deepEqual(recovered.archives, []);
+});
+
+Deno.test("applyMeta() has a learner that comes to vote hold all placed shards", async () => {
+  const commands: MetaCommand[] = [
+    { kind: "promote", nodeId: 4, reason: "" },
+    { kind: "replace", nodeId: 3, spareId: 4, reason: "" },
+  ];
+  for (const command of commands) {
+    const members = [...membersTo(3), member(4, { role: "learner" })];
+    const cluster = await placedCluster([[1], [2]], members);
+    cluster.apply(command);
+    deepEqual(nodesIn(cluster), ["14", "24"], command.kind);
+  }
+});
+
+Deno.test("applyMeta() brings the sources of a merge together", async () => {
+  const cluster = await placedCluster([[1, 2], [3, 4]]);
+  const layout = cluster.parts.identity;
+  const change = { step: "begin", sources: [2, 3], ranges: [], layout, epoch: 0 } as const;
+  cluster.apply({ kind: "shards", change });
+  deepEqual(nodesIn(cluster), ["12", "12"]);
 });

@@ -221,3 +221,40 @@ Deno.test("recoverQuorum() refuses a folder that is in use, empty, or holds no d
   await writeIdentity(disk, dataDirectory, { ...identity, role: "witness" });
   await rejects(recover(disk, true), { code: "io" });
 });
+
+Deno.test("recoverQuorum() refuses a folder that lacks a placed shard, and recovers one with all", async () => {
+  const world = simWorld();
+  const members = await openMembers(world, undefined, 2);
+  for (let at = 0; at < 8; at++) await members[0].put(`k${at}`, `v${at}`);
+  // Of four replicas, one node has two.
+  ok((await members[0].run({ kind: "rebalance", replicaCount: 2 })).isDone);
+  await world.scheduler.run(10_000);
+  await members[0].put("k0", "v0");
+  await world.scheduler.run(1_000);
+  const whole: [string, SimDisk][] = [];
+  for (const member of members) {
+    const disk = new SimDisk(member.kill());
+    const { lackingGroupIds: { length } } = await recover(disk, false);
+    if (length === 0) whole.push([member.name, disk]);
+    else {
+      const before = readIdentity(disk, dataDirectory);
+      await rejects(recover(disk, true), /it lacks the shards [12];/);
+      deepEqual(readIdentity(disk, dataDirectory), before);
+    }
+  }
+  equal(whole.length, 1);
+  const [[name, disk]] = whole;
+  await recover(disk, true);
+  const alone = simWorld();
+  const member = await alone.scheduler.until(SimMember.open(alone, name, disk.image));
+  for (let at = 0; at < 8; at++) equal(await member.text(`k${at}`), `v${at}`);
+  await member.put("k0", "later");
+  await alone.scheduler.run(2_000);
+  const view = await alone.scheduler.until(member.node.cluster.view(member.soon));
+  deepEqual([view.replicaCount, view.shards.map(({ leader }) => leader)], [undefined, [
+    name,
+    name,
+  ]]);
+  deepEqual(member.fatal, []);
+  await alone.scheduler.until(member.node.close());
+});

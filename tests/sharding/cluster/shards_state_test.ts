@@ -7,9 +7,11 @@ import {
   mapOf,
   planMerge,
   planSplit,
+  recoveredShards,
   shardIdOf,
   type ShardsChange,
   type ShardsState,
+  stepOf,
   withShardsChange,
 } from "../../../sharding/cluster/shards_state.ts";
 import { hashOfKey } from "../../../sharding/shard/partition.ts";
@@ -83,4 +85,26 @@ Deno.test("planSplit() and planMerge() refuse what makes no shards", () => {
   );
   equal(codeOf(planMerge(first, [1, 3])), "no_neighbours");
   equal(codeOf(planMerge(first, [3, 4])), "unknown_shard");
+});
+
+function placed(before?: readonly number[]): ShardsState {
+  const placement = { nodes: [1, 2], holders: [1, 2], before, revision: 4 };
+  const current = first.current.map((record) => ({ ...record, placement, leaderId: 2 }));
+  return { ...first, current, replicaCount: 2, revision: 4 };
+}
+
+Deno.test("withShardsChange() has targets begin on the nodes of a source that has not moved", () => {
+  const job = { sources: [2], ranges: [{ start: 0, end: 1 }], targets: [], attemptCount: 0 };
+  const claim = { step: "claim", epoch: 0, founders, revision: 4 } as const;
+  const [{ placement }] = changed({ ...placed(), job }, claim).job?.targets ?? [];
+  deepEqual([placement?.nodes, placement?.holders], [[1, 2], [1, 2]]);
+  equal(codeOf(withShardsChange({ ...placed(), job }, { ...claim, revision: 3 })), "changing");
+  equal(codeOf(withShardsChange({ ...placed([1]), job }, claim)), "changing");
+});
+
+Deno.test("recoveredShards() forgets placements and leaders, at a later step", () => {
+  const state = recoveredShards(placed(), placed());
+  deepEqual([state?.current, state?.replicaCount], [first.current, undefined]);
+  ok(stepOf(state) > stepOf(placed()));
+  equal(recoveredShards(first, first), undefined);
 });

@@ -3,6 +3,7 @@ import { ConsensusError } from "../../../consensus/mod.ts";
 import { type CopyReport, serveCopies, shardsView } from "../../../sharding/cluster/shards_view.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { member } from "./member_fixture.ts";
+import { move, placedCluster } from "./placement_fixture.ts";
 
 const report = { leaderId: 1, term: 5, lagMs: 0, sizeBytes: 10, writesPerSecond: 2 };
 const copies: readonly CopyReport[] = [report, { ...report, leaderId: 2, term: 6 }];
@@ -95,4 +96,26 @@ Deno.test("serveCopies() answers also on a node that leads nothing", async () =>
   serveCopies(cluster.parts, () => copies);
   const answer = await cluster.channel.receive("copies", 1, null, cluster.soon.deadlineMs);
   equal(JSON.stringify(answer), JSON.stringify(copies));
+});
+
+Deno.test("shardsView() shows the holders of a placed shard, and minds no copy that comes or leaves", async () => {
+  const cluster = await placedCluster([[1, 2], [1, 2]]);
+  move(cluster, 1, [1, 3]);
+  cluster.channel.answer = ({ target }) => target === 3 ? [] : copies;
+  const shards = await shardsView(cluster.parts, { copies, ...cluster.soon });
+  deepEqual(shards.map(({ replicas }) => replicas.map(({ node, move }) => [node, move])), [
+    [["n1", undefined], ["n2", "leaving"], ["n3", "coming"]],
+    [["n1", undefined], ["n2", undefined]],
+  ]);
+  deepEqual(shards.map(({ state }) => state), ["ok", "ok"]);
+});
+
+Deno.test("shardsView() calls a shard short that has fewer replicas than it could", async () => {
+  const cluster = await placedCluster([[1, 2, 3, 4], [1, 2, 3]]);
+  cluster.channel.answer = () => copies;
+  const states = async () =>
+    (await shardsView(cluster.parts, { copies, ...cluster.soon })).map(({ state }) => state);
+  deepEqual(await states(), ["ok", "short"]);
+  cluster.apply({ kind: "remove", nodeId: 4, reason: "" });
+  deepEqual(await states(), ["ok", "ok"]);
 });

@@ -3,6 +3,7 @@ import { clusterView, LagMeter, serveFollowers } from "../../../sharding/cluster
 import { ManualClock } from "../../server/manual_clock.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { member } from "./member_fixture.ts";
+import { placedCluster } from "./placement_fixture.ts";
 
 Deno.test("clusterView() says who is in the cluster and how far behind", async () => {
   const members = [
@@ -129,4 +130,16 @@ Deno.test("LagMeter goes by the closed version while the replica catches up", ()
   equal(meter.lagMs, 250);
   follow(undefined);
   equal(meter.lagMs, 250);
+});
+
+Deno.test("clusterView() tells of placed shards that are elsewhere, and calls all their nodes voters", async () => {
+  const cluster = await placedCluster([[1, 2], [3, 4]]);
+  cluster.shards[1].ledBy(3);
+  cluster.channel.answer = () => ({ lastIndex: 50, followers: [{ nodeId: 4, matchIndex: 45 }] });
+  const { dataGroups: placedGroups } = cluster.parts;
+  const parts = { ...cluster.parts, placedGroups, dataGroups: placedGroups.slice(0, 1) };
+  const { shards, members, replicaCount, settings } = await clusterView(parts, cluster.soon);
+  deepEqual(shards.map(({ leader }) => leader), ["n1", "n3"]);
+  deepEqual(members.map(({ state }) => state), ["voter", "voter", "voter", "voter"]);
+  deepEqual([members[3].lagEntries, replicaCount, settings.splitSizeBytes], [5, 2, 8 * 2 ** 30]);
 });

@@ -53,7 +53,7 @@ Deno.test("ContentExchange.repair() fails if nobody can give a piece, or the nod
 Deno.test("Members that are damaged in different places repair each other, block by block", async () => {
   const { scheduler, members, leader } = await openFilled();
   for (const [place, { disk }] of members.entries()) rot(disk.image, 0.2 + place * 0.3);
-  const treeBytes = leader.node.statistics().tree.levels
+  const treeBytes = (leader.node.statistics().tree?.levels ?? [])
     .reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   for (const member of members) {
     for (let at = 0; at < 200; at++) equal((await member.text(keyOf(at)))?.length, 1_000);

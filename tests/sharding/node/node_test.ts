@@ -33,7 +33,7 @@ Deno.test("Node.open() finds everything that was acknowledged, with tiny memtabl
     deepEqual(found, [...model].sort(([left], [right]) => left < right ? -1 : 1));
   }
   const { tree } = test.node.statistics();
-  equal(tree.levels.reduce((count, level) => count + level.tableCount, 0) > 0, true);
+  equal(tree?.levels.some(({ tableCount }) => tableCount > 0), true);
 });
 
 Deno.test("Node.open() draws versions above all of before, though the clock fell back", async () => {
@@ -129,8 +129,8 @@ Deno.test("Node.statistics() tells what holds the watermark and what was applied
   equal(progress.watermark <= version, true);
   deepEqual([time.watermarkHolderKind, time.holderCount], ["stream", 1]);
   equal(time.closedVersion >= progress.lastVersion, true);
-  deepEqual(tree.holders.map(({ kind, owner }) => [kind, owner]), [["stream", "somebody"]]);
-  deepEqual([commands.put, commands.transaction, commands.conflict], [5, 1, 1]);
+  deepEqual(tree?.holders.map(({ kind, owner }) => [kind, owner]), [["stream", "somebody"]]);
+  deepEqual([commands?.put, commands?.transaction, commands?.conflict], [5, 1, 1]);
   equal(progress.appliedIndex, group.lastIndex);
   equal(log.syncCount > 0 && memory.memtableBytes > 0, true);
   equal(nodeName, "node1");
@@ -148,7 +148,7 @@ Deno.test("Node.statistics() counts rules", async () => {
   await test.commit({ kind: "retention", prefix: "b", rule });
   await test.commit({ kind: "retention", prefix: "b", rule: undefined });
   equal(test.node.statistics().time.ruleCount, 1);
-  equal(test.node.statistics().commands.retention, 3);
+  equal(test.node.statistics().commands?.retention, 3);
 });
 
 Deno.test("Node.vacuum() gives back what nobody may read, and a snapshot survives it", async () => {
@@ -257,7 +257,7 @@ Deno.test("Node.vacuum() leaves nothing of keys whose time has passed, nor of th
 });
 
 function treeSizeBytes(test: TestNode): number {
-  const { levels } = test.node.statistics().tree;
+  const { levels = [] } = test.node.statistics().tree ?? {};
   return levels.reduce((total, { sizeBytes }) => total + sizeBytes, 0);
 }
 
@@ -290,7 +290,7 @@ Deno.test("Node goes on beside a damaged table that cannot be merged, also after
   });
   const put = (index: number) => test.run(putText(`key ${index}`, "x".repeat(900)));
   let count = 0;
-  while (test.node.statistics().tree.levels[0].tableCount < 2) await put(count++);
+  while ((test.node.statistics().tree?.levels[0].tableCount ?? 0) < 2) await put(count++);
   const folder = `${dataDirectory}/groups/0000000000000002`;
   const tables = test.disk.list(folder).filter(({ name }) => name.endsWith(".sst"));
   const damaged = test.disk.open(`${folder}/${tables[0].name}`, "modify");
@@ -298,7 +298,7 @@ Deno.test("Node goes on beside a damaged table that cannot be merged, also after
   damaged.close();
   for (let round = 0; round < 2; round++) {
     for (const end = count + 200; count < end; count++) await put(count);
-    equal(test.node.statistics().tree.levels[0].tableCount > 12, true);
+    equal((test.node.statistics().tree?.levels[0].tableCount ?? 0) > 12, true);
     await test.restart();
     const { value } = await test.node.database.get(`key ${count - 1}`, { deadlineMs: Infinity });
     equal(value?.bytes.length, 900);

@@ -18,7 +18,7 @@ async function untilCeded(cluster: ArchivedCluster): Promise<string> {
     for (const [name, { node }] of cluster.members) {
       const [{ isLeader, closedVersion }] = node.shardProgress();
       const { commands } = node.statistics();
-      if (isLeader && commands.reshard > 0 && closedVersion > 0) return name;
+      if (isLeader && (commands?.reshard ?? 0) > 0 && closedVersion > 0) return name;
     }
     await cluster.run(0.5);
   }

@@ -8,6 +8,7 @@ import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { countRule, timeRule } from "../../storage/mvcc/rule_fixture.ts";
 import { ArchivedCluster, target } from "../backup/archive_fixture.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
+import { keysIn, settle, unplacedCluster } from "../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../test_node.ts";
 import { all, keys, reshard, run, servingAt, setAll, text, textsAt } from "./resharded_cluster.ts";
 
@@ -22,7 +23,13 @@ async function told(cluster: ArchivedCluster, watch: Watch, count: number): Prom
     const batch = await cluster.world.scheduler.until(watch.next(), 30_000);
     if (batch === undefined || batch.kind === "reset") throw new Error("The watch has ended");
     if (batch.kind !== "events") continue;
-    events.push(...batch.events.map(({ key, kind, version }) => `${kind} ${key} ${version}`));
+    // Within a commit the order is that of the shards, which change.
+    const byVersion = batch.events.map(({ version }) => version);
+    deepEqual(byVersion, byVersion.toSorted((left, right) => left - right));
+    const sorted = batch.events.toSorted((left, right) =>
+      left.version - right.version || (left.key < right.key ? -1 : 1)
+    );
+    events.push(...sorted.map(({ key, kind, version }) => `${kind} ${key} ${version}`));
   }
   return events;
 }
@@ -87,6 +94,36 @@ Deno.test("A watch goes on over a split and a merge, and one that begins before 
   const late = cluster.member("c").node.database.watch(request);
   deepEqual(await told(cluster, late, events.length), events);
   for (const watch of [live, late]) watch.close();
+});
+
+Deno.test("A split cuts change records by target: merged they keep their order, and each shard has its own", async () => {
+  await using cluster = await unplacedCluster();
+  const from = await setAll(cluster, "0");
+  const { node: { database }, soon, scheduler } = cluster.member();
+  const request = { range: {}, withPrevious: false, owner: "test", from };
+  const own = keysIn(cluster, 0);
+  // They come in one turn, so one record has many commits. Every third has keys of both targets.
+  const commands = own.map((key, at) =>
+    transaction({
+      mutations: (at % 3 === 1 ? own : [key]).map((key) => ({ op: "set", key, value: text("1") })),
+    })
+  );
+  const results = await scheduler.until(
+    Promise.all(commands.map((one) => database.run(one, soon))),
+  );
+  const expected = results.flatMap((result, at) =>
+    commands[at].mutations.map(({ key }) => `set ${key} ${"version" in result && result.version}`)
+  );
+  const replayed = async () => {
+    const watch = database.watch(request);
+    return await told(cluster, watch, expected.length).finally(() => watch.close());
+  };
+  await reshard(cluster, split);
+  deepEqual(await replayed(), expected);
+  await settle(cluster, { kind: "rebalance", replicaCount: 1 });
+  deepEqual(await replayed(), expected);
+  await settle(cluster, { kind: "merge", shards: [3, 4] });
+  deepEqual(await replayed(), expected);
 });
 
 Deno.test("A snapshot on any node outlives a split, though its version is older than the retention", async () => {

@@ -12,6 +12,7 @@ import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { ArchivedCluster, type ArchivedOptions } from "../backup/archive_fixture.ts";
 import { type Power, SimMember, simWorld } from "../cluster/sim_members.ts";
+import { join, moveTo, placedCluster, restart, settle } from "../router/placed_cluster.ts";
 import { all, keys, order, reshard, servingAt, setAll, textsAt } from "./resharded_cluster.ts";
 
 const names = ["a", "b", "c"];
@@ -132,7 +133,7 @@ Deno.test(
       await setAll(cluster, "0");
       await order(cluster, split);
       // Most happens between the cede and the end.
-      const hasCeded = () => cluster.member().node.statistics().commands.reshard > 0;
+      const hasCeded = () => (cluster.member().node.statistics().commands?.reshard ?? 0) > 0;
       if (step < 4) await cluster.run(step * 200);
       else for (let count = 0; !hasCeded(); await cluster.run(1)) ok(count++ < 20_000);
       await cluster.run(Math.max(0, step - 4));
@@ -196,4 +197,31 @@ Deno.test("A member that has not heard of a split shows no old value", async () 
     await rejects(read({ kind: "bounded", maxStalenessMicros: 200_000 }), { code: "no_leader" });
   }
   equal(await cluster.member().text(keys[0]), "1");
+});
+
+Deno.test("A placed shard that leaves takes its folder and its log along, and comes back whole", async () => {
+  await using cluster = await placedCluster();
+  await setAll(cluster, "0");
+  await moveTo(cluster, 1, "a");
+  await cluster.until(() => foldersAt(cluster, "b") === "");
+  equal(cluster.member("b").node.statistics().log.groupCount, 1);
+  await setAll(cluster, "1");
+  await moveTo(cluster, 1, "b");
+  await cluster.until(() => foldersAt(cluster, "a") === "");
+  for (const name of ["a", "b"]) await restart(cluster, name);
+  deepEqual(names.map((name) => foldersAt(cluster, name)), ["", "1", "2"]);
+  deepEqual(await textsAt(cluster, "b"), all("1"));
+});
+
+Deno.test("A node that was away while its shard left shows no old value, and removes its replica", async () => {
+  await using cluster = await placedCluster();
+  await settle(cluster, { kind: "rebalance", replicaCount: 3 });
+  await join(cluster, "d", "data");
+  await setAll(cluster, "0");
+  const image = cluster.kill("c");
+  await settle(cluster, { kind: "move", shard: 1, from: "c", to: "d" });
+  await setAll(cluster, "1");
+  await cluster.start([["c", image]], { isArchiving: false });
+  deepEqual(await textsAt(cluster, "c"), all("1"));
+  await cluster.until(() => foldersAt(cluster, "c") === "2");
 });

@@ -55,7 +55,7 @@ Deno.test("Members with the same writes flush one after the other", async () => 
   for (let at = 0; at < 30 && !flushedCounts.has(3); at++) {
     await members[0].put(`key${at}`, "x".repeat(1_000));
     await world.scheduler.run(200);
-    const flushed = members.filter(({ node }) => node.statistics().tree.flushCount > 0);
+    const flushed = members.filter(({ node }) => (node.statistics().tree?.flushCount ?? 0) > 0);
     flushedCounts.add(flushed.length);
   }
   deepEqual([...flushedCounts], [0, 1, 2, 3]);

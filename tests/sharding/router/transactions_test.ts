@@ -69,7 +69,7 @@ class World {
                 : Promise.reject(new ConsensusError("not_leader", "Another term")),
           };
           return { leader, replica, group: group as typeof group & { readonly term: number } };
-        }),
+        }).map((local) => ({ ...local, local })),
       );
       return transactions;
     });

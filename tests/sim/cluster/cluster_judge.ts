@@ -12,7 +12,7 @@ import { type ClusterNotes, counterKey, setPrefix } from "./cluster_clients.ts";
 import { judgeWatchers, type WatcherNotes } from "./cluster_watchers.ts";
 import { whyNotInOneOrder } from "./linearizable.ts";
 import { listPrefix, readFinalLists } from "./list_clients.ts";
-import { compareLogs, type LogOwner } from "./log_agreement.ts";
+import { compareLogs } from "./log_agreement.ts";
 import type { SimMember } from "./sim_member.ts";
 
 /** Counts of checked things. */
@@ -49,6 +49,8 @@ export interface ClusterCounts {
   readonly restoredCount: number;
   /** Splits and merges that were done. */
   readonly reshardedCount: number;
+  /** Moves of shards that were done. */
+  readonly movedCount: number;
 }
 
 const readMs = 20_000;
@@ -62,7 +64,9 @@ export async function judgeCluster(
     readonly watchers: readonly WatcherNotes[];
   },
   scheduler: Scheduler,
-): Promise<Omit<ClusterCounts, "httpAnswerCount" | "restoredCount" | "reshardedCount">> {
+): Promise<
+  Omit<ClusterCounts, "httpAnswerCount" | "restoredCount" | "reshardedCount" | "movedCount">
+> {
   const holders = members.filter(({ node }) => node?.cluster.holdsData === true);
   // First of all: it meets damage that nobody else has met.
   const comparedReplicaCount = await scheduler.until(compareReplicas(holders, scheduler));
@@ -81,13 +85,11 @@ export async function judgeCluster(
   // A router has no log of the data.
   const logged = members.filter(({ setting }) => setting.role !== "router");
   let comparedEntryCount = 0;
-  for (const [place, { groupId }] of holders[0].node?.shardProgress().entries() ?? []) {
-    const owners = logged.map((member): LogOwner => {
-      const { name, node, disk } = member;
-      ok(node !== undefined && disk !== undefined, `${name} is down`);
-      const { appliedIndex } = node.shardProgress()[place];
-      return { name, image: disk.image, appliedIndex };
-    });
+  const replicas = logged.flatMap(({ name, node, disk }) => {
+    ok(node !== undefined && disk !== undefined, `${name} is down`);
+    return node.shardProgress().map((shard) => ({ ...shard, name, image: disk.image }));
+  });
+  for (const [groupId, owners] of Map.groupBy(replicas, ({ groupId }) => groupId)) {
     comparedEntryCount += await compareLogs(owners, groupId);
   }
   const sum = (what: "resumeCount" | "resetCount") =>
@@ -169,7 +171,7 @@ async function compareReplicas(
 ): Promise<number> {
   for (let tries = 0; tries < comparisonTriesMax; tries++) {
     const shards = holders.flatMap(({ node }) => node?.shardProgress() ?? []);
-    const shardCount = shards.length / holders.length;
+    const shardCount = new Set(shards.map(({ groupId }) => groupId)).size;
     let leaderlessCount = shardCount -
       shards.filter(({ isLeader }) => isLeader).length;
     let comparedCount = 0;
@@ -181,7 +183,7 @@ async function compareReplicas(
       equal(differences.length, 0, JSON.stringify(differences));
       comparedCount += comparison?.comparedCount ?? 0;
     }
-    const isWhole = comparedCount === (holders.length - 1) * shardCount;
+    const isWhole = comparedCount === shards.length - shardCount;
     if (isWhole && leaderlessCount === 0) return comparedCount;
     await new Promise<void>((resolve) => scheduler.after(500, resolve));
   }

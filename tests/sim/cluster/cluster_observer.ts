@@ -34,6 +34,8 @@ export class ClusterObserver {
   /** Leader of each term, by shard and cluster: one that was recovered may begin at lower terms. */
   readonly #leaders = new Map<string, string>();
   readonly #seen = new Map<string, Seen>();
+  /** The groups that each member had at the last look. */
+  readonly #held = new Map<SimMember, readonly number[]>();
   /** Names of members, by their ids and clusters. */
   readonly #names = new Map<string, string>();
   lookCount = 0;
@@ -72,7 +74,14 @@ export class ClusterObserver {
       this.#identify(member);
       if (node === undefined || !node.cluster.holdsData) continue;
       const { clusterId } = member.identity;
-      for (const shard of node.shardProgress()) {
+      const shards = node.shardProgress();
+      // A shard that has moved away may come back, and begins empty then.
+      for (const groupId of this.#held.get(member) ?? []) {
+        if (shards.some((shard) => shard.groupId === groupId)) continue;
+        this.#seen.delete(`${member.name} in group ${groupId}`);
+      }
+      this.#held.set(member, shards.map(({ groupId }) => groupId));
+      for (const shard of shards) {
         const name = ` in group ${shard.groupId}`;
         if (shard.isLeader) this.#lead(member, `${shard.term}${name} of ${clusterId}`);
         this.#lookAt(member, { name, shard });

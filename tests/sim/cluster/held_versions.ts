@@ -46,7 +46,10 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
   const snapshot = hold(node);
   if (snapshot === undefined) return;
   const { installedCount } = node.statistics().group;
-  const isThere = () => member.node === node && !snapshot.isEnded;
+  // The holders of placed shards refuse the read, and the hold knows nothing of it.
+  let isRefused = false;
+  const isEnded = () => snapshot.isEnded || isRefused;
+  const isThere = () => member.node === node && !isEnded();
   const first = await look(stage, member, { snapshot });
   if (first === undefined) return snapshot.release();
   const isTold = await isHeard(stage, member) && isThere();
@@ -54,7 +57,7 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
   for (let count = 0; count < lookCount && !stage.isOver; count++) {
     await sleep(stage, 1 + random.below(pauseMsMax));
     if (!isThere()) break;
-    const again = await look(stage, member, { snapshot });
+    const again = await look(stage, member, { snapshot }, () => isRefused = true);
     if (again !== undefined) judge(stage, { member, version: snapshot.version, first, again });
   }
   if (member.node === node) {
@@ -62,7 +65,7 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
     // A raft snapshot takes the place of the whole tree. Of a node with the old protocol nobody hears.
     const mayEnd = lagMs > lagMsMax || node.statistics().group.installedCount > installedCount ||
       [...before, ...stage.members()].some(({ isOld, wasOldAtMs }) => isOld || wasOldAtMs > heldMs);
-    if (snapshot.isEnded && isTold && !mayEnd && notes.isTimeKept) {
+    if (isEnded() && isTold && !mayEnd && notes.isTimeKept) {
       const ageMs = scheduler.nowMs - heldMs;
       notes.wrongs.push(
         `${member.name} has ended its hold of ${snapshot.version} after ${ageMs} ms`,
@@ -91,7 +94,10 @@ async function isHeard(stage: ClusterStage, member: SimMember): Promise<boolean>
   const read = await ask(
     stage,
     member,
-    (node) => node.database.get(counterKey, member.deadline(500)),
+    (node): Promise<object> =>
+      stage.kind.replicaCount === undefined
+        ? node.database.get(counterKey, member.deadline(500))
+        : node.database.scan({}, { ...member.deadline(500), limit: 1 }),
   );
   await sleep(stage, 1_000);
   return read !== undefined;

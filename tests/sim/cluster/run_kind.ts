@@ -30,6 +30,8 @@ export interface RunKind {
   readonly shardCount: number;
   /** Set if shards are split and merged all the time. */
   readonly isResharded: boolean;
+  /** Set if shards are placed, with so many replicas, and moved all the time. */
+  readonly replicaCount?: number;
 }
 
 /** Of so many runs one has several shards. */
@@ -37,6 +39,9 @@ const shardedShare = 4;
 const shardCountMax = 8;
 /** Of so many runs with one shard at the start, and with several, one splits and merges them. */
 const reshardedShares = { one: 10, several: 3 };
+
+/** Half of the runs with several shards place them. With fewer than three replicas no disk is lost. */
+const replicaCounts = [3, 3, 3, 3, 2, 1];
 
 const usual: RunKind = {
   name: "run of a new cluster",
@@ -110,7 +115,9 @@ export function drawRunKind(random: Random): RunKind {
   const shards = random.fork("shards");
   const shardCount = shards.below(shardedShare) === 0 ? 2 + shards.below(shardCountMax - 1) : 1;
   const isResharded = shards.below(reshardedShares[shardCount === 1 ? "one" : "several"]) === 0;
-  return { ...drawListed(random), shardCount, isResharded };
+  const isPlaced = (shardCount > 1 || isResharded) && shards.below(2) === 0;
+  const replicaCount = isPlaced ? replicaCounts[shards.below(replicaCounts.length)] : undefined;
+  return { ...drawListed(random), shardCount, isResharded, replicaCount };
 }
 
 /** Returns true if a run has one shard from its start to its end. */

@@ -58,6 +58,7 @@ export function noTotals(): SeedTotals {
       comparedEntryCount: 0,
       restoredCount: 0,
       reshardedCount: 0,
+      movedCount: 0,
       termCount: 0,
     },
   };

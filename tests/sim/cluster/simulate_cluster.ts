@@ -43,7 +43,13 @@ import { listPrefix, runListClient } from "./list_clients.ts";
 import { withRarities } from "./rarities.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
 import { administer } from "./faults/fault.ts";
-import { isResharded, reshardedCountOf, runReshardingOperator } from "./resharding_operator.ts";
+import {
+  isResharded,
+  movedCountOf,
+  reshardedCountOf,
+  runMovingOperator,
+  runReshardingOperator,
+} from "./resharding_operator.ts";
 import { drawRunKind, hasOneShard, type RunKind } from "./run_kind.ts";
 import { drawArchive, runArchiveJobs, runWholeStates, type SimArchive } from "./sim_archive.ts";
 import { type MemberWorld, SimMember } from "./sim_member.ts";
@@ -114,6 +120,9 @@ async function pictures({ scheduler, nemesis: { members } }: ClusterRun): Promis
       member.node?.cluster.view(member.deadline(500)).catch(String) ?? Promise.resolve("down"),
     );
     lines.push(`${member.name}: ${JSON.stringify(view)}`);
+    if (member.node?.cluster.isMetaLeader !== true) continue;
+    const shards = await scheduler.until(member.node.cluster.shards(member.deadline(500)));
+    lines.unshift(...shards.map((shard) => JSON.stringify(shard)));
   }
   return lines.join("\n");
 }
@@ -167,6 +176,7 @@ export async function simulateCluster(
   }
   const mended = new AbortController();
   if (kind.isResharded) clients.push(runReshardingOperator(stage, mended.signal));
+  if (kind.replicaCount !== undefined) clients.push(runMovingOperator(stage, mended.signal));
   const endMs = scheduler.nowMs + kind.durationMs;
   if (kind.quietMsMax === Infinity) await scheduler.run(kind.durationMs);
   while (scheduler.nowMs < endMs) await scheduler.until(strikeCluster(nemesis), strikeMsMax);
@@ -181,7 +191,9 @@ export async function simulateCluster(
   try {
     await scheduler.until(retire(run), mendedMsMax);
     await scheduler.until(serving(run), mendedMsMax);
-    if (kind.isResharded) await scheduler.until(resharded(run), mendedMsMax);
+    if (kind.isResharded || kind.replicaCount !== undefined) {
+      await scheduler.until(resharded(run), mendedMsMax);
+    }
   } catch (error) {
     throw new Error(`The cluster does not serve again:\n${await pictures(run)}`, { cause: error });
   }
@@ -203,6 +215,7 @@ export async function simulateCluster(
     : await scheduler.until(judgeArchive(stage, archive), archivedMsMax);
   observer.stop();
   const reshardedCount = reshardedCountOf(judge);
+  const movedCount = movedCountOf(judge);
   deepEqual(notes.wrongs, []);
   ok(notes.outcomes.has("committed"), "No client has written anything");
   for (const member of nemesis.members) member.kill();
@@ -219,6 +232,7 @@ export async function simulateCluster(
     httpAnswerCount: asked.reduce((sum, { answerCount }) => sum + answerCount, 0),
     restoredCount,
     reshardedCount,
+    movedCount,
     fingerprint: crc32(JSON.stringify(notes.registers), run.trace.crc),
   };
 }
@@ -233,11 +247,13 @@ function begin(
   const kind = givenKind ?? drawRunKind(random);
   trace.note("run", kind.name, kind.shardCount > 1 ? { shardCount: kind.shardCount } : undefined);
   if (kind.isResharded) trace.note("run", "splits and merges shards");
+  if (kind.replicaCount !== undefined) trace.note("run", `places ${kind.replicaCount} replicas`);
   const network = new SimNetwork(scheduler, random.fork("network"));
   const notes = noClusterNotes();
   notes.isTimeKept = random.below(3) > 0;
   const rates = notes.isTimeKept ? usualRates : wildRates;
-  const founderCount = random.below(4) === 0 ? 5 : 3;
+  // Three replicas move only among more nodes.
+  const founderCount = random.below(4) < (kind.replicaCount === 3 ? 3 : 1) ? 5 : 3;
   const founders = Array.from({ length: founderCount }, (_, index) => ({
     name: `n${index + 1}`,
     address: `n${index + 1}:4513`,
@@ -355,7 +371,7 @@ function pause(scheduler: Scheduler): Promise<void> {
   return new Promise((resolve) => scheduler.after(50, resolve));
 }
 
-/** Resolves once the last split or merge has reached all members. */
+/** Resolves once the last split, merge or move has reached all members. */
 async function resharded(run: ClusterRun): Promise<void> {
   // An order may still be on its way.
   for (let count = 0; count < 20; count++) await pause(run.scheduler);

@@ -63,14 +63,22 @@ export async function administer(
  * have is safe from the loss of one disk, and of no more.
  */
 export async function isWhole(nemesis: ClusterNemesis): Promise<boolean> {
-  if (!await isIntact(nemesis)) return false;
-  const { members } = nemesis;
+  const { members, kind: { replicaCount = Infinity } } = nemesis;
+  if (replicaCount < 3 || !await isIntact(nemesis)) return false;
   const leader = members.find(({ isLeading }) => isLeading);
   const asked = leader?.node?.cluster.view(leader.deadline(1_000)).catch(() => undefined);
   const view = await Promise.race([asked, sleepExactly(nemesis, 2_000)]);
   if (view === undefined || view.isChanging || view.members.length !== members.length) return false;
   const voters = view.members.filter(({ state }) => state === "voter" || state === "witness");
-  return voters.length >= 3 && view.members.every(({ isAlive }) => isAlive);
+  if (voters.length < 3 || !view.members.every(({ isAlive }) => isAlive)) return false;
+  if (view.replicaCount === undefined) return true;
+  const telling = leader?.node?.cluster.shards(leader.deadline(1_000)).catch(() => undefined);
+  const shards = await Promise.race([telling, sleepExactly(nemesis, 2_000)]);
+  return shards?.every(({ replicas }) =>
+    voters.filter(({ name, state }) =>
+      state === "witness" || replicas.some(({ node, move }) => node === name && move !== "coming")
+    ).length >= 3
+  ) === true;
 }
 
 /** Returns true if no member that is known to be rotten still is: so another one may lose something. */

@@ -15,7 +15,7 @@ export const operatorFaults: Faults = {
   },
   "drain": async (nemesis) => {
     const { name } = anyOf(nemesis);
-    await administer(nemesis, { kind: "drain", name });
+    await administer(nemesis, { kind: "drain", name, isEmptying: true });
     await sleep(nemesis, 1_500);
     await administer(nemesis, { kind: "undrain", name });
   },

@@ -39,10 +39,14 @@ export async function loseMajority(nemesis: ClusterNemesis): Promise<void> {
   for (const member of members) member.kill();
   const holders = members.filter(({ setting: { role } }) => role === "data");
   const stands: Stand[] = [];
+  const lacking = new Set<SimMember>();
   for (const member of holders) {
-    const { groups } = await recover(nemesis, member, false);
+    const { groups, lackingGroupIds } = await recover(nemesis, member, false);
+    if (lackingGroupIds.length > 0) lacking.add(member);
     for (const { groupId, appliedIndex } of applied.get(member) ?? []) {
-      const { lastIndex = 0 } = groups.find((group) => group.groupId === groupId) ?? {};
+      // It may have been on its way out of the folder.
+      const { lastIndex = nemesis.kind.replicaCount === undefined ? 0 : Infinity } =
+        groups.find((group) => group.groupId === groupId) ?? {};
       if (lastIndex < appliedIndex) {
         nemesis.wrong(`${member.name} counts as one with ${lastIndex} of ${appliedIndex} entries`);
       }
@@ -53,7 +57,8 @@ export async function loseMajority(nemesis: ClusterNemesis): Promise<void> {
     stands.push({ member, members, shards: new Map(shards) });
   }
   // Of several shards each may have its newest entries on another member.
-  const whole = stands.filter(({ shards }) =>
+  const whole = stands.filter(({ member, shards }) =>
+    !lacking.has(member) &&
     stands.every((other) =>
       [...other.shards].every(([id, shard]) => !isBehind(shards.get(id) ?? [-1], shard))
     )

@@ -91,7 +91,7 @@ export const rotFaults: Faults = {
 export async function rotUnread(nemesis: ClusterNemesis): Promise<void> {
   const { members, random } = nemesis;
   const holders = members.filter(({ node }) => node?.cluster.holdsData === true);
-  if (holders.length === 1 || !await isIntact(nemesis)) return;
+  if (holders.length === 1 || nemesis.kind.replicaCount === 1 || !await isIntact(nemesis)) return;
   const { disk, name } = holders[random.below(holders.length)];
   if (disk === undefined) return;
   const isReadable = random.below(2) === 0;

@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { pause } from "../../../sharding/backup/pause.ts";
+import { pause } from "../../../sharding/shard/pause.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 

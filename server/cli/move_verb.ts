@@ -1,0 +1,144 @@
+/**
+ * `ankylo rebalance` and `ankylo move`: which nodes hold which shards.
+ *
+ * The moves run in the cluster. These verbs start them, and count the shards that have arrived.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { CliError, usageError } from "./cli_error.ts";
+import type { CliIo } from "./cli_io.ts";
+import { printJson, printTable, Progress, sizeText } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
+import { order, shardsOf, withJobOptions } from "./split_verb.ts";
+import { clientOf, type ServerVerbOptions, wholeNumber, withExamples } from "./verb_options.ts";
+
+interface MoveOptions extends ServerVerbOptions {
+  readonly replicas?: number;
+  readonly from?: string;
+  readonly to?: string;
+  readonly dryRun?: boolean;
+  readonly wait: boolean;
+  readonly cancel?: boolean;
+}
+
+interface Move {
+  readonly shard: number;
+  readonly from: readonly string[];
+  readonly to: readonly string[];
+}
+
+const lookMs = 200;
+/** Looks after which a node that has not heard of the moves surely has. */
+const lookCountMin = 10;
+
+export function addMove(program: Command, io: CliIo): void {
+  const rebalance = program
+    .command("rebalance")
+    .description("spread the shards evenly over nodes and zones, while the cluster serves")
+    .option(
+      "--replicas <n>",
+      "keep each shard on so many data nodes from now on",
+      wholeNumber(1, 1_000),
+    );
+  withExamples(withJobOptions(rebalance), [
+    "rebalance --replicas 3",
+    "rebalance --dry-run",
+    "rebalance --cancel",
+  ]);
+  rebalance.action((options: MoveOptions) =>
+    run(io, { verb: "rebalance", body: { replicas: options.replicas } }, options)
+  );
+  const move = program
+    .command("move")
+    .description("move the replica of a shard to another node; it stays until the next rebalance")
+    .argument(
+      "[shard]",
+      "its number, as `shards` shows it",
+      wholeNumber(1, Number.MAX_SAFE_INTEGER),
+    )
+    .option("--from <node>", "the node that gives it up")
+    .option("--to <node>", "the node that gets it");
+  withExamples(withJobOptions(move), ["move 3 --from n1 --to n4", "move --cancel"]);
+  move.action((shard: number | undefined, options: MoveOptions) => {
+    const body = { shard, from: options.from, to: options.to };
+    if (options.cancel !== true && Object.values(body).includes(undefined)) {
+      throw usageError("Cannot move: name a shard, --from and --to; `ankylo shards` lists them");
+    }
+    return run(io, { verb: "move", body }, options);
+  });
+}
+
+async function run(
+  io: CliIo,
+  { verb, body }: { readonly verb: string; readonly body: object },
+  options: MoveOptions,
+): Promise<void> {
+  const { dryRun, wait, cancel, output } = options;
+  const client = clientOf(io, options);
+  if (cancel === true && (dryRun === true || Object.values(body).some(Boolean))) {
+    throw usageError("Cannot cancel: --cancel goes without anything else");
+  }
+  const answer =
+    await (cancel === true
+      ? order(client, "cancel", {})
+      : order(client, verb, { ...body, dryRun }));
+  const moves = (answer.moves ?? []) as readonly Move[];
+  const isAwaited = wait && dryRun !== true && cancel !== true;
+  if (output !== "json" && moves.length > 0) await printMoves(io, client, moves);
+  if (isAwaited) await follow(io, client, moves);
+  if (output === "json") return await printJson(io, answer);
+  const count = `${moves.length} ${moves.length === 1 ? "shard" : "shards"}`;
+  const text = cancel === true
+    ? "cancelled"
+    : moves.length === 0
+    ? "no shard has to move"
+    : dryRun === true
+    ? `would move ${count}`
+    : wait
+    ? `done: moved ${count}`
+    : `moving ${count}`;
+  await io.write(`${text}\n`);
+}
+
+async function printMoves(io: CliIo, client: ServerCalls, moves: readonly Move[]): Promise<void> {
+  const shards = await shardsOf(client);
+  await printTable(
+    io,
+    ["shard", "size", "from", "to"],
+    moves.map(({ shard, from, to }) => [
+      String(shard),
+      sizeText(shards.find(({ id }) => id === shard)?.sizeBytes ?? 0),
+      from.join(", "),
+      to.join(", "),
+    ]),
+  );
+}
+
+/** Draws the progress until no shard moves any more. @throws {CliError} if one has gone elsewhere. */
+async function follow(io: CliIo, client: ServerCalls, moves: readonly Move[]): Promise<void> {
+  const progress = new Progress(io, { unit: "shards", total: moves.length });
+  try {
+    for (let lookCount = 1;; lookCount++) {
+      const shards = await shardsOf(client);
+      const left = moves.flatMap((move) => {
+        // It may have been split or merged since.
+        const { replicas } = shards.find(({ id }) => id === move.shard) ?? {};
+        if (replicas === undefined) return [];
+        const has = (name: string) => replicas.some(({ node }) => node === name);
+        const isMoving = replicas.some((replica) => replica.move !== undefined);
+        const isThere = !isMoving && move.to.every(has) && !move.from.some(has);
+        return isThere ? [] : [{ shard: move.shard, isMoving }];
+      });
+      progress.update(moves.length - left.length, moves.length);
+      if (left.length === 0) return;
+      if (lookCount >= lookCountMin && left.every(({ isMoving }) => !isMoving)) {
+        const found = `shard ${left.map(({ shard }) => shard).join(", ")} went elsewhere or stayed`;
+        throw new CliError("move_failed", `Cannot finish: ${found}; \`ankylo events\` tells why`);
+      }
+      await new Promise((resolve) => setTimeout(resolve, lookMs));
+    }
+  } finally {
+    progress.stop();
+  }
+}

@@ -1,0 +1,216 @@
+/**
+ * Keeps the shards in shape without an operator. It works on the leader of the meta group.
+ *
+ * It places the shards once the cluster has keys, several shards, and more data nodes than replicas. Until then all
+ * hold all, which is faster, and an empty cluster can still take its data from an archive.
+ *
+ * Each second it gives placed shards the replicas that they lack, and takes them from nodes that are emptied or lost.
+ * Each minute it does the first of these that is due, if nothing else is under way:
+ *
+ * | when                                                                | what                                  |
+ * | ------------------------------------------------------------------- | ------------------------------------- |
+ * | a shard is larger than `splitSize`                                  | split it                              |
+ * | placed shards are not even over nodes and zones                     | move them                             |
+ * | a node leads many writes, and one of its shards fits better nearby  | give that shard's leader a new place  |
+ * | a shard has more than `splitWrites`, and some node has little to do | split it                              |
+ *
+ * @module
+ */
+import type { NodeId } from "../../consensus/mod.ts";
+import { reshard } from "./admin_commands.ts";
+import type { AdminOutcome, ShardView } from "./member.ts";
+import { memberOfName, type MetaState } from "./meta_state.ts";
+import { type ClusterParts, proposeMeta, shardsOf } from "./parts.ts";
+import { beginMoves, placementSince, planMoves, whyUnknown } from "./placement_orders.ts";
+import { dataMembers } from "./placement_state.ts";
+import { layoutFrom } from "./shard_layout.ts";
+import { dataGroupId, shardCountMax } from "./shards_state.ts";
+import { isStandby } from "./standby_state.ts";
+
+interface Deadline {
+  readonly deadlineMs: number;
+}
+
+/** A shard whose leader is to be on another node. */
+export interface LeaderMove {
+  readonly shard: number;
+  readonly from: string;
+  readonly to: string;
+}
+
+const repairMs = 1_000;
+const balanceMs = 60_000;
+const workMsMax = 10_000;
+/** Splitting gives a cluster more room only if its shards are placed. */
+const placedSizeBytesDefault = 8 * 1_073_741_824;
+/** Writes a second below which no leader is worth a move. */
+const hotWritesMin = 1_000;
+/** A move has to take this part of its writes from the busiest node, and leave the other one as far below. */
+const hotGain = 0.2;
+/** A node has little to do below this part of a shard's load. */
+const idlePart = 0.4;
+/** One hot key would have its shard split again and again. */
+const hotShardsPerNodeMax = 4;
+
+/** Returns the size from which a shard is split; 0 for never. */
+export function splitSizeBytesOf({ settings, shards }: MetaState): number {
+  return settings.splitSizeBytes ??
+    (shards?.replicaCount === undefined ? 0 : placedSizeBytesDefault);
+}
+
+/** Moves and splits shards. */
+export class Balancer {
+  readonly #parts: ClusterParts;
+  readonly #shards: (options: Deadline) => Promise<readonly ShardView[]>;
+  #repairedAtMs = -Infinity;
+  #balancedAtMs = Infinity;
+  #term = 0;
+
+  /** @param shards Returns the shards with their size and load. */
+  constructor(parts: ClusterParts, shards: (options: Deadline) => Promise<readonly ShardView[]>) {
+    this.#parts = parts;
+    this.#shards = shards;
+  }
+
+  /** Does what is due. This node leads the meta group. @throws {ConsensusError} */
+  async look(lostSinceMs: ReadonlyMap<NodeId, number>): Promise<void> {
+    const { clock, metaGroup, machine, identity } = this.#parts;
+    if (machine.state.clusterId !== identity.clusterId) return;
+    const nowMs = clock.monotonicMs();
+    const options = { deadlineMs: nowMs + workMsMax };
+    if (this.#term !== metaGroup.term) this.#balancedAtMs = nowMs;
+    this.#term = metaGroup.term;
+    if (nowMs - this.#repairedAtMs >= repairMs) {
+      this.#repairedAtMs = nowMs;
+      if (await this.#isToPlace(options)) return await this.#place(options);
+      const awayMsOf = (nodeId: NodeId) => nowMs - (lostSinceMs.get(nodeId) ?? nowMs);
+      const why = "nodes have come or gone";
+      if (await this.#move({ extent: "needed", awayMsOf, why }, options)) return;
+    }
+    if (nowMs - this.#balancedAtMs < balanceMs) return;
+    this.#balancedAtMs = nowMs;
+    await this.#balance(options);
+  }
+
+  async #isToPlace(options: Deadline): Promise<boolean> {
+    const { state } = this.#parts.machine;
+    const { replicaCount = Infinity, members, standby } = state;
+    const { current, job, replicaCount: placedCount } = shardsOf(this.#parts);
+    return placedCount === undefined && dataMembers(members).length > replicaCount &&
+      current.length > 1 && job === undefined && !isStandby(standby) &&
+      whyUnknown(this.#parts, placementSince) === undefined &&
+      (await this.#shards(options)).some(({ sizeBytes = 0 }) => sizeBytes > 0);
+  }
+
+  async #place(options: Deadline): Promise<void> {
+    const { replicaCount, shards: known } = this.#parts.machine.state;
+    if (replicaCount === undefined || known?.replicaCount !== undefined) return;
+    const shards = planMoves(this.#parts, { replicaCount, extent: "even" });
+    const why = `the cluster has more data nodes than the ${replicaCount} replicas of a shard`;
+    this.#isDone(await beginMoves(this.#parts, { shards, replicaCount, why }, options));
+  }
+
+  async #balance(options: Deadline): Promise<void> {
+    const parts = this.#parts;
+    const { state } = parts.machine;
+    const { current, job } = shardsOf(parts);
+    const [sizeBytesMax, writesMax = 0] = [
+      splitSizeBytesOf(state),
+      state.settings.splitWritesPerSecond,
+    ];
+    const names = dataMembers(state.members).filter(({ isDraining }) => !isDraining)
+      .map(({ name }) => name);
+    const isBusy = job !== undefined || current.some(({ placement }) => placement?.before);
+    const isIdle = sizeBytesMax + writesMax === 0 && (current.length === 1 || names.length === 1) &&
+      state.shards?.replicaCount === undefined;
+    if (isBusy || isIdle || whyUnknown(parts, placementSince) !== undefined) return;
+    const shards = await this.#shards(options);
+    const large = most(shards, ({ sizeBytes }) => sizeBytes, sizeBytesMax);
+    if (large !== undefined && await this.#split(large, "size", options)) return;
+    if (await this.#move({ extent: "even", why: "the nodes were not even" }, options)) return;
+    const move = planLeaderMove(shards, names);
+    if (move !== undefined) return await this.#lead(move, options);
+    const hot = most(shards, ({ writesPerSecond }) => writesPerSecond, writesMax);
+    if (hot === undefined || shards.length >= hotShardsPerNodeMax * names.length) return;
+    const leastWrites = Math.min(...names.map((name) => writesLedBy(shards, name)));
+    if (leastWrites < idlePart * (hot.writesPerSecond ?? 0)) {
+      await this.#split(hot, "load", options);
+    }
+  }
+
+  async #move(
+    { why, ...planning }: Omit<Parameters<typeof planMoves>[1], "replicaCount"> & { why: string },
+    options: Deadline,
+  ): Promise<boolean> {
+    const { replicaCount } = shardsOf(this.#parts);
+    if (replicaCount === undefined) return false;
+    const shards = planMoves(this.#parts, { replicaCount, ...planning });
+    if (shards.length === 0) return false;
+    return this.#isDone(await beginMoves(this.#parts, { shards, replicaCount, why }, options));
+  }
+
+  async #split({ id: shard }: ShardView, cause: string, options: Deadline): Promise<boolean> {
+    const parts = this.#parts;
+    if (shardsOf(parts).current.length >= shardCountMax) return false;
+    if (!this.#isDone(await reshard(parts, { kind: "split", shard }, options))) return false;
+    const reason = `shard ${shard} is split because of its ${cause}`;
+    const event = { kind: "split", node: "", groupId: 0, term: 0, reason } as const;
+    await proposeMeta(parts, { kind: "event", event }, options);
+    return true;
+  }
+
+  async #lead({ shard, from, to }: LeaderMove, options: Deadline): Promise<void> {
+    const parts = this.#parts;
+    const change = {
+      step: "lead",
+      layout: layoutFrom(parts.identity),
+      groupId: dataGroupId + shard - 1,
+      leaderId: memberOfName(parts.machine.state, to)?.nodeId,
+      reason: `${to} is to lead shard ${shard}: ${from} leads too many writes`,
+    } as const;
+    this.#isDone(await proposeMeta(parts, { kind: "place", change }, options));
+  }
+
+  #isDone(outcome: AdminOutcome): boolean {
+    if (!outcome.isDone) this.#parts.logger.log("info", "balance_waits", { ...outcome });
+    return outcome.isDone;
+  }
+}
+
+/**
+ * Returns the move of a leader that takes most from the node that leads most writes; undefined if none is worth it.
+ *
+ * @param names The nodes that may lead.
+ */
+export function planLeaderMove(
+  shards: readonly ShardView[],
+  names: readonly string[],
+): LeaderMove | undefined {
+  const from = most(names, (name) => writesLedBy(shards, name), hotWritesMin);
+  if (from === undefined) return undefined;
+  const busiest = writesLedBy(shards, from);
+  const moves = shards.filter(({ leader }) => leader === from).flatMap((shard) =>
+    shard.replicas.filter(({ node, isAlive }) => isAlive && names.includes(node)).map((copy) => {
+      const { id, writesPerSecond: writes = 0 } = shard;
+      const after = Math.max(busiest - writes, writesLedBy(shards, copy.node) + writes);
+      return { shard: id, to: copy.node, gain: busiest - after };
+    })
+  );
+  const best = most(moves, ({ gain }) => gain, hotGain * busiest);
+  return best && { shard: best.shard, from, to: best.to };
+}
+
+function writesLedBy(shards: readonly ShardView[], name: string): number {
+  return shards.filter(({ leader }) => leader === name)
+    .reduce((sum, { writesPerSecond = 0 }) => sum + writesPerSecond, 0);
+}
+
+/** Returns the item with the largest figure, if that reaches a bound. A bound of 0 is never reached. */
+function most<Item>(
+  items: readonly Item[],
+  figureOf: (item: Item) => number | undefined,
+  bound: number,
+): Item | undefined {
+  return items.filter((item) => bound > 0 && (figureOf(item) ?? 0) >= bound)
+    .sort((left, right) => (figureOf(right) ?? 0) - (figureOf(left) ?? 0)).at(0);
+}

@@ -1,0 +1,169 @@
+/**
+ * Calls to a node that holds a shard, about its data. Any holder answers: it has the shard's leader close the
+ * version first, if it must.
+ *
+ * ```
+ * question   MessagePack: the newest version that the asker knows to be given, and the question itself
+ * answer     MessagePack: the holder's closed version, and the answer itself
+ *            or, if that is large, its number and size: the asker fetches it in pieces (`rest`)
+ * ```
+ *
+ * So no frame is large, however large a commit is. A node asks itself in the same way, without any bytes.
+ *
+ * @module
+ */
+import { Packr } from "msgpackr/index-no-eval";
+import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { resharding, toCallError } from "../shard/failures.ts";
+import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/group_calls.ts";
+import type { RoutedShard } from "./routed_shard.ts";
+
+/** A kind of call to a holder. Questions and answers are plain data, with bytes. */
+export interface HolderKind<Question, Answer> {
+  /** On the wire: never rename. */
+  readonly name: string;
+  /** Answers on the holder. */
+  answer(question: Question, context: HolderContext): Answer | Promise<Answer>;
+}
+
+/** The means of a holder's answer. */
+export interface HolderContext {
+  readonly shard: RoutedShard;
+  readonly clock: Clock;
+  readonly deadlineMs: number;
+}
+
+/** An answer, and what its holder has closed. */
+export interface HolderAnswer<Answer> {
+  readonly closedVersion: number;
+  readonly answer: Answer;
+}
+
+/** Dependencies of {@linkcode HolderCalls}. */
+export interface HolderCallsConfig {
+  readonly nodeId: NodeId;
+  readonly calls: Pick<GroupCalls, "handle" | "atNode">;
+  /** The calls are about this group on the wire: every node has it. */
+  readonly metaGroup: GroupView;
+  readonly oracle: { readonly known: number; heard(version: number): void };
+  readonly clock: Clock;
+  /** Returns a shard that may be read on this node. */
+  shardOf(groupId: number): RoutedShard | undefined;
+}
+
+/** A call to the holder of a shard. */
+export interface HolderCall<Question, Answer> {
+  readonly kind: HolderKind<Question, Answer>;
+  readonly groupId: number;
+  readonly question: Question;
+}
+
+type Asked = readonly [groupId: number, given: number, question: unknown];
+/** Bytes of the answer, or the number and the size of a large one. */
+type Told = Uint8Array | readonly [number: number, sizeBytes: number];
+
+const packr = new Packr({ useRecords: false, mapsAsObjects: true, variableMapSize: true });
+const pieceSizeBytes = 1_048_576;
+/** Time for which a large answer waits for the next piece to be fetched. */
+const keptMs = 10_000;
+const restKind = kindOf<readonly [number: number, start: number], Uint8Array>("rest");
+
+/** The calls to holders that a node makes, and those that it answers. */
+export class HolderCalls {
+  readonly #config: HolderCallsConfig;
+  readonly #large = new Map<number, { readonly bytes: Uint8Array; timer?: Timer }>();
+  #lastNumber: number;
+  #isStopped = false;
+
+  constructor(config: HolderCallsConfig) {
+    this.#config = config;
+    // No number of an earlier process comes again.
+    this.#lastNumber = config.clock.wallMicros();
+    config.calls.handle(restKind, config.metaGroup, (asked) => Promise.resolve(this.#piece(asked)));
+  }
+
+  /** Answers a kind of call from now on. */
+  serve<Question, Answer>(kind: HolderKind<Question, Answer>): void {
+    const { calls, metaGroup, oracle } = this.#config;
+    calls.handle(kindOf<Asked, Told>(kind.name), metaGroup, async (asked, options) => {
+      const [groupId, given, question] = asked;
+      oracle.heard(given);
+      const call = { kind, groupId, question: question as Question };
+      const bytes = packed().encode(await this.#answer(call, options));
+      if (bytes.length <= pieceSizeBytes) return bytes;
+      this.#keep(++this.#lastNumber, bytes);
+      return [this.#lastNumber, bytes.length] as const;
+    });
+  }
+
+  /** Calls a holder once. @throws {ConsensusError} @throws {PeerCallError} */
+  async ask<Question, Answer>(
+    nodeId: NodeId,
+    call: HolderCall<Question, Answer>,
+    options: { readonly deadlineMs: number },
+  ): Promise<HolderAnswer<Answer>> {
+    const { calls, metaGroup: group, oracle } = this.#config;
+    if (nodeId === this.#config.nodeId) return await this.#answer(call, options);
+    const question: Asked = [call.groupId, oracle.known, call.question];
+    const kind = kindOf<Asked, Told>(call.kind.name);
+    const told = await calls.atNode(nodeId, { kind, group, question }, options);
+    if (told instanceof Uint8Array) return packr.unpack(told);
+    const [number, sizeBytes] = told;
+    const bytes = new Uint8Array(sizeBytes);
+    for (let start = 0; start < sizeBytes; start += pieceSizeBytes) {
+      const rest = { kind: restKind, group, question: [number, start] as const };
+      bytes.set(await calls.atNode(nodeId, rest, options), start);
+    }
+    return packr.unpack(bytes);
+  }
+
+  /** Forgets all large answers. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const { timer } of this.#large.values()) timer?.cancel();
+    this.#large.clear();
+  }
+
+  async #answer<Question, Answer>(
+    { kind, groupId, question }: HolderCall<Question, Answer>,
+    { deadlineMs }: { readonly deadlineMs: number },
+  ): Promise<HolderAnswer<Answer>> {
+    const { shardOf, clock } = this.#config;
+    try {
+      const shard = shardOf(groupId);
+      if (shard === undefined) throw resharding();
+      const answer = await kind.answer(question, { shard, clock, deadlineMs });
+      return { closedVersion: shard.replica.closedVersion, answer };
+    } catch (error) {
+      throw toCallError(error);
+    }
+  }
+
+  #keep(number: number, bytes: Uint8Array): void {
+    if (this.#isStopped) return;
+    const timer = this.#config.clock.setTimer(keptMs, () => this.#large.delete(number));
+    this.#large.set(number, { bytes, timer });
+  }
+
+  #piece([number, start]: readonly [number, number]): Uint8Array {
+    const { bytes, timer } = this.#large.get(number) ?? {};
+    if (bytes === undefined) throw new PeerCallError("not_leader", "Cannot go on with the answer");
+    timer?.cancel();
+    this.#large.delete(number);
+    if (start + pieceSizeBytes < bytes.length) this.#keep(number, bytes);
+    return bytes.subarray(start, start + pieceSizeBytes);
+  }
+}
+
+function kindOf<Question, Answer>(name: string): CallKind<Question, Answer> {
+  return { name, question: packed(), answer: packed(), isForMembers: true };
+}
+
+/** Returns a codec whose results the caller may keep. */
+function packed<Value>(): Codec<Value> {
+  return {
+    encode: (value) => new Uint8Array(packr.pack(value)),
+    decode: (bytes) => packr.unpack(new Uint8Array(bytes)),
+  };
+}

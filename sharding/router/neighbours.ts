@@ -1,0 +1,250 @@
+/**
+ * The other nodes with data, once shards are placed. Each tells each what Raft tells the members of a group:
+ *
+ * | four times a second                       | so that                                              |
+ * | ----------------------------------------- | ---------------------------------------------------- |
+ * | the shards that it leads, and their state | commands find their leader, and holds can be checked |
+ * | the oldest version that it holds          | no leader lets VACUUM pass it                        |
+ * | the newest version that it has applied    | watches and archives know that there is something    |
+ *
+ * A new leader tells at once. So does one that has applied an entry, to the nodes on which somebody watches.
+ *
+ * Invariant: after a start nothing is vacuumed until each node has told what it holds, or has had a minute for it.
+ *
+ * @module
+ */
+import type { Membership, NodeId, PeerChannel } from "../../consensus/mod.ts";
+import { ConsensusError } from "../../consensus/mod.ts";
+import type { Clock, Timer } from "../../storage/env/mod.ts";
+import type { Horizons } from "../../storage/mod.ts";
+import type { AbandonedSpan } from "../shard/abandoned_span.ts";
+import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
+
+/** A shard, as its leader tells of it. */
+export interface ShardReport {
+  readonly groupId: number;
+  readonly term: number;
+  readonly closedVersion: number;
+  readonly horizons: Horizons;
+  readonly abandoned?: AbandonedSpan;
+  readonly membership: Membership;
+  readonly isChanging: boolean;
+}
+
+/** The state of a node. */
+export interface NodeReport {
+  readonly shards: readonly ShardReport[];
+  /** Absent if it holds none. */
+  readonly heldVersion?: number;
+  readonly isWatched: boolean;
+  /** Bytes written to its log since its start. */
+  readonly writtenBytes: number;
+  readonly isFull: boolean;
+}
+
+/** Dependencies of {@linkcode Neighbours}. */
+export interface NeighboursConfig {
+  readonly nodeId: NodeId;
+  readonly calls: Pick<GroupCalls, "handle" | "atNode">;
+  readonly channel: Pick<PeerChannel, "isConnected" | "heardAtMs">;
+  readonly metaGroup: GroupView;
+  readonly clock: Clock;
+  /** Returns the members with data, with this node. */
+  dataNodes(): readonly NodeId[];
+  /** Returns the state of this node. */
+  report(): NodeReport;
+  /** Takes the shards that a node leads: none if it has fallen silent. */
+  onLed(nodeId: NodeId, shards: readonly ShardReport[]): void;
+  /** Called when `newestVersion` has risen. */
+  onNews(): void;
+}
+
+interface Tell {
+  readonly nodeId: NodeId;
+  readonly newestVersion: number;
+  /** Absent if there is only a newer version. */
+  readonly report?: NodeReport;
+}
+
+interface Heard {
+  readonly report: NodeReport;
+  readonly atMs: number;
+  /** Bytes that it has written while this node ran. */
+  readonly writtenBytes: number;
+}
+
+const tellKind = jsonKind<Tell, void>("tell", { isForMembers: true });
+const tellMs = 250;
+/** Least time between two tells of a newer version. */
+const newsMs = 5;
+/** Time after which a node that is not heard leads nothing, and is waited for no longer. */
+const silentMs = 1_500;
+/** Time for which the holds of a silent node count: as long as those of a follower. */
+const heldMs = 60_000;
+/** Stands for a held version that is not known: it may be any. */
+const unknownVersion = 1;
+
+/** Tells the other nodes with data, and hears them. */
+export class Neighbours {
+  readonly #config: NeighboursConfig;
+  readonly #heard = new Map<NodeId, Heard>();
+  /** Each gives up a call to a node. */
+  readonly #waits = new Map<(error: ConsensusError) => void, { nodeId: NodeId; sinceMs: number }>();
+  #startedMs: number | undefined;
+  #heldVersion = Infinity;
+  #ownVersion = 0;
+  #newestVersion = 0;
+  #toldVersion = 0;
+  #timer: Timer | undefined;
+  #newsTimer: Timer | undefined;
+  #isStopped = false;
+
+  /** Hears the others from now on: they may know of the placement sooner. */
+  constructor(config: NeighboursConfig) {
+    this.#config = config;
+    config.calls.handle(tellKind, config.metaGroup, (tell) => Promise.resolve(this.#hear(tell)));
+  }
+
+  /** The oldest version that another node holds; `Infinity` if none does. */
+  get heldVersion(): number {
+    return this.#heldVersion;
+  }
+
+  /** The newest version that any node is known to have applied. */
+  get newestVersion(): number {
+    return this.#newestVersion;
+  }
+
+  /** The most bytes that another node has written while this one ran. */
+  get writtenBytes(): number {
+    return Math.max(0, ...this.#heard.values().map(({ writtenBytes }) => writtenBytes));
+  }
+
+  /** True if the disk of another node is full. */
+  get isFull(): boolean {
+    return this.#heard.entries().some(([nodeId, { report }]) =>
+      report.isFull && this.isThere(nodeId)
+    );
+  }
+
+  /** Begins to tell. */
+  start(): void {
+    this.#startedMs = this.#config.clock.monotonicMs();
+    this.#reviewHolds();
+    this.#arm();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#newsTimer?.cancel();
+    const stopped = new ConsensusError("stopped", "Cannot go on: the node is closing");
+    for (const giveUp of this.#waits.keys()) giveUp(stopped);
+  }
+
+  /** Tells whether another node is worth a call. */
+  isThere(nodeId: NodeId): boolean {
+    const { channel, clock } = this.#config;
+    return channel.isConnected(nodeId) &&
+      clock.monotonicMs() - channel.heardAtMs(nodeId) <= silentMs;
+  }
+
+  /** Waits for the answer of a node, but not once it is silent. @throws {ConsensusError} `unreachable`. */
+  async whileThere<Answer>(nodeId: NodeId, answer: Promise<Answer>): Promise<Answer> {
+    const { promise, reject } = Promise.withResolvers<never>();
+    this.#waits.set(reject, { nodeId, sinceMs: this.#config.clock.monotonicMs() });
+    try {
+      return await Promise.race([answer, promise]);
+    } finally {
+      this.#waits.delete(reject);
+    }
+  }
+
+  /** Tells all nodes the state of this one, now. */
+  tell(): void {
+    if (this.#startedMs === undefined || this.#isStopped) return;
+    this.#send(this.#config.dataNodes(), this.#config.report());
+  }
+
+  /** Takes note of a version that was applied here. @param isLeader Set if the others hear it from this node. */
+  applied(version: number, isLeader: boolean): void {
+    this.#ownVersion = Math.max(this.#ownVersion, version);
+    this.#noteVersion(version);
+    if (isLeader) this.#tellNews();
+  }
+
+  #tellNews(): void {
+    const isDue = this.#newsTimer === undefined && this.#ownVersion > this.#toldVersion;
+    if (!isDue || this.#isStopped) return;
+    const watched = [...this.#heard].filter(([, { report }]) => report.isWatched);
+    if (watched.length === 0) return;
+    this.#toldVersion = this.#ownVersion;
+    this.#send(watched.map(([nodeId]) => nodeId), undefined);
+    this.#newsTimer = this.#config.clock.setTimer(newsMs, () => {
+      this.#newsTimer = undefined;
+      this.#tellNews();
+    });
+  }
+
+  #send(nodeIds: readonly NodeId[], report: NodeReport | undefined): void {
+    const { nodeId, calls, channel, metaGroup: group, clock } = this.#config;
+    const question = { nodeId, newestVersion: this.#ownVersion, report };
+    const options = { deadlineMs: clock.monotonicMs() + silentMs };
+    for (const other of nodeIds) {
+      if (other === nodeId || !channel.isConnected(other)) continue;
+      // The next one tells it again.
+      calls.atNode(other, { kind: tellKind, group, question }, options).catch(() => {});
+    }
+  }
+
+  #hear({ nodeId, newestVersion, report }: Tell): void {
+    const { clock, onLed } = this.#config;
+    if (this.#isStopped) return;
+    if (report !== undefined) {
+      const before = this.#heard.get(nodeId);
+      const more = report.writtenBytes - (before?.report.writtenBytes ?? Infinity);
+      const writtenBytes = (before?.writtenBytes ?? 0) + Math.max(0, more);
+      this.#heard.set(nodeId, { report, atMs: clock.monotonicMs(), writtenBytes });
+      this.#heldVersion = Math.min(this.#heldVersion, report.heldVersion ?? Infinity);
+      onLed(nodeId, report.shards);
+    }
+    this.#noteVersion(newestVersion);
+  }
+
+  #noteVersion(version: number): void {
+    if (version <= this.#newestVersion) return;
+    this.#newestVersion = version;
+    this.#config.onNews();
+  }
+
+  #arm(): void {
+    if (this.#isStopped) return;
+    this.#timer = this.#config.clock.setTimer(tellMs, () => {
+      this.tell();
+      this.#reviewHolds();
+      this.#reviewSilence();
+      this.#arm();
+    });
+  }
+
+  #reviewHolds(): void {
+    const { clock, dataNodes, nodeId: own } = this.#config;
+    const nowMs = clock.monotonicMs();
+    const isNew = nowMs - (this.#startedMs ?? nowMs) < heldMs;
+    const held = dataNodes().filter((nodeId) => nodeId !== own).map((nodeId) => {
+      const heard = this.#heard.get(nodeId);
+      if (heard === undefined) return isNew ? unknownVersion : Infinity;
+      return nowMs - heard.atMs < heldMs ? heard.report.heldVersion ?? Infinity : Infinity;
+    });
+    this.#heldVersion = Math.min(...held);
+  }
+
+  #reviewSilence(): void {
+    const { clock, onLed } = this.#config;
+    for (const nodeId of this.#heard.keys()) if (!this.isThere(nodeId)) onLed(nodeId, []);
+    for (const [giveUp, { nodeId, sinceMs }] of this.#waits) {
+      if (this.isThere(nodeId) || clock.monotonicMs() - sinceMs < tellMs) continue;
+      giveUp(new ConsensusError("unreachable", `Cannot wait for node ${nodeId}: it is silent`));
+    }
+  }
+}

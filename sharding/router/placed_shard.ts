@@ -1,0 +1,286 @@
+/**
+ * One placed shard, wherever it is: on this node, on others, or on its way.
+ *
+ * Commands go to its leader. Reads go to a holder: this node if it is one, else the leader, or any holder in turn if
+ * they may be stale. Nothing here changes when a replica comes or goes, but whom it asks.
+ *
+ * Invariant: the closed version never falls. It is one that some holder has closed, so any holder can reach it.
+ *
+ * @module
+ */
+import { ConsensusError, type Membership, type NodeId } from "../../consensus/mod.ts";
+import type { Horizons } from "../../storage/mod.ts";
+import type { KnownGroup } from "../cluster/parts.ts";
+import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { AbandonedSpan } from "../shard/abandoned_span.ts";
+import type { AppliedResult, CommandResult } from "../shard/command_result.ts";
+import { resharding } from "../shard/failures.ts";
+import type { GroupCalls } from "../shard/group_calls.ts";
+import { type Leader, type Offer, runElsewhere } from "../shard/leader.ts";
+import type { GateOptions, ReadGate } from "../shard/read_gate.ts";
+import type { HolderCalls, HolderKind } from "./holder_calls.ts";
+import type { Neighbours, ShardReport } from "./neighbours.ts";
+import type { RoutedShard } from "./routed_shard.ts";
+
+/** Dependencies that all placed shards of a node share. */
+export interface PlacedShardConfig {
+  readonly nodeId: NodeId;
+  readonly calls: Pick<GroupCalls, "retry" | "atLeaderOnce">;
+  readonly holders: Pick<HolderCalls, "ask">;
+  readonly neighbours: Pick<Neighbours, "isThere" | "whileThere">;
+  /** The way to all shards, for when others have taken the place of this one. */
+  readonly all: {
+    readonly leader: Pick<Leader, "run">;
+    readonly gate: Pick<ReadGate, "version" | "reach">;
+  };
+}
+
+/** Options of a call to a holder. */
+export type AskOptions = Pick<GateOptions, "deadlineMs" | "freshness">;
+
+/** Has a holder choose the version of a read. */
+export const versionKind: HolderKind<AskOptions & { readonly key?: string }, number> = {
+  name: "version",
+  async answer({ freshness, key }, { shard: { gate, replica }, deadlineMs }) {
+    const version = await gate.version({ freshness, deadlineMs }, key);
+    if (!replica.isServing) throw resharding();
+    return version;
+  },
+};
+
+/** Has a holder close a version. */
+export const reachKind: HolderKind<number, void> = {
+  name: "reach",
+  answer: (version, { shard, deadlineMs }) => reachHere(shard, version, { deadlineMs }),
+};
+
+const noHorizons: Horizons = {
+  userVersion: 0,
+  expiryVersion: 0,
+  changeVersion: 0,
+  requestVersion: 0,
+  rules: [],
+};
+
+/** Resolves once a version can be read in a shard of this node. @throws {ShardError} @throws {ConsensusError} */
+export async function reachHere(
+  { gate, replica }: RoutedShard,
+  version: number,
+  options: { readonly deadlineMs: number },
+): Promise<void> {
+  await gate.reach(version, options);
+  if (!replica.isServing) throw resharding();
+}
+
+/** A shard of a cluster whose shards are placed. */
+export class PlacedShard implements KnownGroup {
+  readonly groupId: number;
+  readonly #config: PlacedShardConfig;
+  #record: ShardRecord;
+  #local: RoutedShard | undefined;
+  #closedVersion: number;
+  /** The newest report of a leader, and that leader while it is one. */
+  #told: { readonly report: ShardReport; readonly leaderId: NodeId | undefined } | undefined;
+  readonly #observers = new Set<{ readonly roleChanged: () => void }>();
+  #stopObserving = () => {};
+  #turn = 0;
+  #isGone = false;
+
+  /** @param closedVersion That of the shards whose place it takes. */
+  constructor(config: PlacedShardConfig, record: ShardRecord, closedVersion: number) {
+    this.groupId = record.groupId;
+    this.#config = config;
+    this.#record = record;
+    this.#closedVersion = closedVersion;
+  }
+
+  get record(): ShardRecord {
+    return this.#record;
+  }
+
+  /** Its replica on this node, also while that is still on its way here. */
+  get local(): RoutedShard | undefined {
+    return this.#local;
+  }
+
+  /** Its replica on this node, if that is worth reading. */
+  get readable(): RoutedShard | undefined {
+    const local = this.#local;
+    if (local === undefined || local.group.isLeader) return local;
+    const { nodeId } = this.#config;
+    const { voters, learners } = local.group.membership;
+    const { before, holders } = this.#record.placement ?? {};
+    const isComing = holders?.includes(nodeId) === true && before?.includes(nodeId) === false;
+    const isMember = voters.includes(nodeId) || learners.includes(nodeId);
+    return isMember && !isComing && local.replica.tenure.isWhole ? local : undefined;
+  }
+
+  get isLeader(): boolean {
+    return this.#local?.group.isLeader === true;
+  }
+
+  get leaderId(): NodeId | undefined {
+    const group = this.readable?.group;
+    const told = this.#told;
+    if (group === undefined || group.term < (told?.report.term ?? 0)) return told?.leaderId;
+    return group.leaderId;
+  }
+
+  get term(): number {
+    return Math.max(this.readable?.group.term ?? 0, this.#told?.report.term ?? 0);
+  }
+
+  /** Until a leader has told, all holders count as voters of a group that changes. */
+  get membership(): Membership {
+    const voters = this.#record.placement?.holders ?? [];
+    return this.#newest?.membership ?? { voters, votersOutgoing: [], learners: [], witnesses: [] };
+  }
+
+  get isChanging(): boolean {
+    return this.#newest?.isChanging ?? true;
+  }
+
+  get closedVersion(): number {
+    const here = this.#local?.replica.closedVersion ?? 0;
+    return this.#closedVersion = Math.max(this.#closedVersion, here);
+  }
+
+  get horizons(): Horizons {
+    return this.readable?.replica.horizons ?? this.#told?.report.horizons ?? noHorizons;
+  }
+
+  get abandoned(): AbandonedSpan | undefined {
+    return this.#local?.replica.abandoned ?? this.#told?.report.abandoned;
+  }
+
+  get #newest(): Pick<KnownGroup, "membership" | "isChanging"> | undefined {
+    const group = this.readable?.group;
+    const report = this.#told?.report;
+    return group !== undefined && group.term >= (report?.term ?? 0) ? group : report;
+  }
+
+  observe(observer: { readonly roleChanged: () => void }): () => void {
+    this.#observers.add(observer);
+    return () => this.#observers.delete(observer);
+  }
+
+  /** Takes its newest record, and its replica on this node. @param onRole Called when that one's leader changes. */
+  use(record: ShardRecord, local: RoutedShard | undefined, onRole: () => void): void {
+    this.#record = record;
+    if (local === this.#local) return;
+    this.#stopObserving();
+    this.#closedVersion = this.closedVersion;
+    this.#local = local;
+    this.#stopObserving = local?.group.observe({
+      roleChanged: () => {
+        this.#tellObservers();
+        onRole();
+      },
+    }) ?? (() => {});
+  }
+
+  /** Takes note that other shards have taken its place. */
+  end(): void {
+    this.use(this.#record, undefined, () => {});
+    this.#isGone = true;
+  }
+
+  /** Takes what a node tells of it; undefined if that node does not lead it. */
+  hear(nodeId: NodeId, report: ShardReport | undefined): void {
+    const told = this.#told;
+    if (report !== undefined) {
+      this.#closedVersion = Math.max(this.#closedVersion, report.closedVersion);
+      if (report.term < (told?.report.term ?? 0)) return;
+      this.#told = { report, leaderId: nodeId };
+      if (told?.leaderId !== nodeId) this.#tellObservers();
+    } else if (told?.leaderId === nodeId) {
+      this.#told = { ...told, leaderId: undefined };
+    }
+  }
+
+  /** Runs a command at its leader. @throws {ShardError} As `Leader.run` does. */
+  run(offer: Offer, options: { readonly deadlineMs: number }): Promise<CommandResult> {
+    return this.runStep(offer, options) as Promise<CommandResult>;
+  }
+
+  /** Runs a command, or a step of a transaction over several shards; see `run`. */
+  runStep(offer: Offer, { deadlineMs }: { readonly deadlineMs: number }): Promise<AppliedResult> {
+    const { calls, all } = this.#config;
+    const options = { deadlineMs, effect: offer.isRemembered ? "idempotent" : "once" } as const;
+    return calls.retry(() => {
+      if (this.#isGone) {
+        return offer.isStep === true
+          ? Promise.resolve({ outcome: "blocked" })
+          : all.leader.run(offer, options);
+      }
+      const local = this.#local;
+      return local?.group.isLeader === true
+        ? local.leader.runStep(offer, options)
+        : runElsewhere(offer, { calls, group: this }, options);
+    }, options);
+  }
+
+  /** Returns the version of a read; see `ReadGate.version`. */
+  version({ deadlineMs, freshness }: GateOptions, key?: string): Promise<number> {
+    const { calls, all } = this.#config;
+    const options = { deadlineMs, freshness };
+    return calls.retry(
+      async () =>
+        this.#isGone
+          ? await all.gate.version(options, key)
+          : await this.ask(versionKind, { ...options, key }, options),
+      { deadlineMs, effect: "read" },
+    );
+  }
+
+  /** A version alone is of no use here: it does not tell who has the data. */
+  versionNow(): undefined {
+    return undefined;
+  }
+
+  /** Resolves once a version is closed. @throws {ShardError} */
+  async reach(version: number, { deadlineMs }: { readonly deadlineMs: number }): Promise<void> {
+    const { calls, all } = this.#config;
+    const options = { deadlineMs, effect: "read" } as const;
+    if (version <= this.closedVersion && !this.#isGone) return;
+    await calls.retry(async () => {
+      if (!this.#isGone) await this.ask(reachKind, version, options);
+    }, options);
+    // Those that have taken its place must know it too.
+    if (this.#isGone) await all.gate.reach(version, options);
+  }
+
+  /** Asks a holder once. @throws {ConsensusError} @throws {PeerCallError} `not_leader` if another may do better. */
+  async ask<Question, Answer>(
+    kind: HolderKind<Question, Answer>,
+    question: Question,
+    options: AskOptions & { readonly nodeId?: NodeId },
+  ): Promise<Answer> {
+    const { holders, neighbours, nodeId: own } = this.#config;
+    const { nodeId = this.holderFor(options), deadlineMs } = options;
+    const asking = holders.ask(nodeId, { kind, groupId: this.groupId, question }, { deadlineMs });
+    const told = await (nodeId === own ? asking : neighbours.whileThere(nodeId, asking));
+    // Its answer is right, but who took its place knows nothing of it.
+    if (this.#isGone && options.nodeId === undefined) throw resharding();
+    this.#closedVersion = Math.max(this.#closedVersion, told.closedVersion);
+    return told.answer;
+  }
+
+  /** Returns the node to ask. @throws {ConsensusError} `not_leader` if there is none now. */
+  holderFor({ freshness }: Pick<AskOptions, "freshness">): NodeId {
+    const { nodeId, neighbours } = this.#config;
+    if (this.readable !== undefined) return nodeId;
+    const { leaderId } = this;
+    const isLed = leaderId !== undefined && neighbours.isThere(leaderId);
+    if (isLed && (freshness?.kind ?? "linearizable") === "linearizable") return leaderId;
+    const { nodes = [], before = nodes } = this.#record.placement ?? {};
+    const there = [...new Set([...before, ...isLed ? [leaderId] : []])]
+      .filter((other) => other !== nodeId && neighbours.isThere(other));
+    if (there.length > 0) return there[this.#turn++ % there.length];
+    throw new ConsensusError("not_leader", "Cannot read: no node that holds the shard is there");
+  }
+
+  #tellObservers(): void {
+    for (const observer of [...this.#observers]) observer.roleChanged();
+  }
+}

@@ -1,0 +1,196 @@
+/**
+ * All shards of a cluster, once each is on some nodes only. This joins the parts:
+ *
+ * ```
+ * commands, versions   placed_shard.ts     the leader, or a holder, of one shard
+ * reads                placed_reads.ts     holders read, this node merges          by holder_calls.ts
+ * watches              pulled_changes.ts   the same, in rounds
+ * holds                placed_holds.ts     told to all nodes                       by neighbours.ts
+ * ```
+ *
+ * A node answers as a holder from its start, and hears the others: they may know of the placement sooner.
+ *
+ * @module
+ */
+import type { NodeId } from "../../consensus/mod.ts";
+import type { Clock, Logger } from "../../storage/env/mod.ts";
+import type { Oracle } from "../cluster/oracle.ts";
+import type { ShardRecord } from "../cluster/shards_state.ts";
+import type { KeyRange } from "../shard/database.ts";
+import type { GroupCalls } from "../shard/group_calls.ts";
+import type { ArchivedLog } from "../shard/horizon_drawing.ts";
+import type { HashRange, ShardMap } from "../shard/partition.ts";
+import type { Replica } from "../shard/replica.ts";
+import { HolderCalls } from "./holder_calls.ts";
+import { Neighbours, type NeighboursConfig, type NodeReport } from "./neighbours.ts";
+import { PlacedHolds } from "./placed_holds.ts";
+import { PlacedReads, readKinds } from "./placed_reads.ts";
+import { PlacedShard, type PlacedShardConfig, reachKind, versionKind } from "./placed_shard.ts";
+import { changesKind, PulledChanges } from "./pulled_changes.ts";
+import type { RoutedShard } from "./routed_shard.ts";
+
+/** Dependencies of {@linkcode PlacedShards}. */
+export interface PlacedShardsConfig
+  extends Pick<NeighboursConfig, "channel" | "metaGroup" | "dataNodes"> {
+  readonly nodeId: NodeId;
+  readonly calls: GroupCalls;
+  readonly oracle: Pick<Oracle, "known" | "heard" | "draw">;
+  readonly clock: Clock;
+  /** The time of the cluster. */
+  readonly time: Pick<Clock, "wallMicros">;
+  readonly logger: Logger;
+  readonly retentionMicros: number;
+  readonly archived: ArchivedLog;
+  /** Returns the bytes written to the log of this node since its start. */
+  writtenBytes(): number;
+  onFatal(error: unknown): void;
+}
+
+/** Hashes, and the version up to which they are known to be closed. */
+export interface ClosedRange extends HashRange {
+  readonly closedVersion: number;
+}
+
+/** The placed shards of a cluster, as one node uses them. */
+export class PlacedShards {
+  readonly holders: HolderCalls;
+  readonly neighbours: Neighbours;
+  readonly holds: PlacedHolds;
+  readonly reads: PlacedReads;
+  readonly changes: PulledChanges;
+  readonly #config: PlacedShardsConfig;
+  readonly #shardConfig: PlacedShardConfig;
+  #map: ShardMap | undefined;
+  #shards: readonly PlacedShard[] = [];
+  /** The shards that serve on this node, placed or not. */
+  #locals: readonly RoutedShard[] = [];
+  /** The commands about retention rules that each replica had applied when it last told. */
+  readonly #ruleCounts = new WeakMap<Replica, number>();
+
+  constructor(config: PlacedShardsConfig, all: PlacedShardConfig["all"]) {
+    const { oracle, time } = config;
+    const shardsOf = (range: KeyRange) => this.#shardsOf(range);
+    this.#config = config;
+    this.holders = new HolderCalls({ ...config, shardOf: (groupId) => this.#readable(groupId) });
+    for (const kind of [...readKinds, versionKind, reachKind, changesKind]) {
+      this.holders.serve<never, unknown>(kind);
+    }
+    this.neighbours = new Neighbours({
+      ...config,
+      report: () => this.#report(),
+      onLed: (nodeId, reports) => {
+        for (const shard of this.#shards) {
+          shard.hear(nodeId, reports.find(({ groupId }) => groupId === shard.groupId));
+        }
+      },
+      onNews: () => {
+        oracle.heard(this.neighbours.newestVersion);
+        this.changes.wake();
+      },
+    });
+    const { holders, neighbours } = this;
+    this.#shardConfig = { ...config, holders, neighbours, all };
+    const versionNow = () => Math.max(time.wallMicros(), neighbours.newestVersion);
+    this.holds = new PlacedHolds({ ...config, shardsOf, versionNow });
+    const shardOf = (key: string) => this.#shards[this.#map?.shardOf(key) ?? 0];
+    this.reads = new PlacedReads({ ...config, shardOf, shardsOf });
+    this.changes = new PulledChanges({
+      ...config,
+      shardsOf,
+      newestVersion: () => neighbours.newestVersion,
+      onWatched: () => neighbours.tell(),
+    });
+  }
+
+  /** All shards, in order; none until they are placed. */
+  get shards(): readonly PlacedShard[] {
+    return this.#shards;
+  }
+
+  /** The oldest version that is held on any node, outside its trees; `Infinity` if none is. */
+  get heldVersion(): number {
+    return Math.min(this.holds.heldVersion, this.neighbours.heldVersion);
+  }
+
+  /** Answers other nodes for some shards from now on. */
+  hold(locals: readonly RoutedShard[]): void {
+    this.#locals = locals;
+    for (const shard of this.#shards) this.#use(shard, shard.record);
+    if (this.#map === undefined) return;
+    for (const { replica } of locals) this.neighbours.applied(replica.lastVersion, false);
+  }
+
+  /**
+   * Routes to other shards from now on, or to the same ones on other nodes.
+   *
+   * @param before The shards so far, if they were not placed.
+   */
+  use(map: ShardMap, records: readonly ShardRecord[], before: readonly ClosedRange[] = []): void {
+    const known = this.#shards;
+    const ranges = [
+      ...before,
+      ...known.map(({ record, closedVersion }) => ({ ...record, closedVersion })),
+    ];
+    this.#shards = records.map((record) => {
+      // A target is whole once it is named here, and its own versions lie above those of all its sources.
+      const closed = ranges.filter(({ start, end }) => start < record.end && record.start < end)
+        .map(({ closedVersion }) => closedVersion);
+      const shard = known.find(({ groupId }) => groupId === record.groupId) ??
+        new PlacedShard(this.#shardConfig, record, Math.max(0, ...closed));
+      this.#use(shard, record);
+      return shard;
+    });
+    for (const shard of known) if (!this.#shards.includes(shard)) shard.end();
+    if (this.#map === undefined) this.neighbours.start();
+    this.#map = map;
+  }
+
+  /** Takes note of an entry that a shard on this node has applied. */
+  applied(replica: Replica): void {
+    const { isLeading, lastVersion, counts: { retention } } = replica;
+    this.neighbours.applied(lastVersion, isLeading);
+    if (retention === (this.#ruleCounts.get(replica) ?? 0)) return;
+    this.#ruleCounts.set(replica, retention);
+    // Before the client is answered: it may look at the rules next.
+    if (isLeading) this.neighbours.tell();
+  }
+
+  /** Stops. Resolves once nothing is running. */
+  async stop(): Promise<void> {
+    this.neighbours.stop();
+    this.holders.stop();
+    await this.changes.stop();
+  }
+
+  #use(shard: PlacedShard, record: ShardRecord): void {
+    const local = this.#locals.find(({ groupId }) => groupId === record.groupId);
+    shard.use(record, local, () => this.neighbours.tell());
+  }
+
+  #shardsOf(range: KeyRange): readonly PlacedShard[] {
+    const only = this.#map?.onlyShardOf(range);
+    return only === undefined ? this.#shards : [this.#shards[only]];
+  }
+
+  #readable(groupId: number): RoutedShard | undefined {
+    return this.#map === undefined
+      ? this.#locals.find((shard) => shard.groupId === groupId)
+      : this.#shards.find((shard) => shard.groupId === groupId)?.readable;
+  }
+
+  #report(): NodeReport {
+    this.holds.review();
+    const { heldVersion } = this.holds;
+    const led = this.#locals.filter(({ group }) => group.isLeader);
+    return {
+      shards: led.map(({ groupId, group: { term, membership, isChanging }, replica }) => {
+        const { closedVersion, horizons, abandoned } = replica;
+        return { groupId, term, membership, isChanging, closedVersion, horizons, abandoned };
+      }),
+      heldVersion: heldVersion === Infinity ? undefined : heldVersion,
+      isWatched: this.changes.isWatched,
+      writtenBytes: this.#config.writtenBytes(),
+      isFull: this.#locals.some(({ engine }) => engine.failure?.code === "disk_full"),
+    };
+  }
+}

@@ -1,0 +1,363 @@
+/**
+ * The changes of placed shards, for the watches of this node. No entry comes here by itself, so all watches lag, and
+ * this reads for them in **rounds**:
+ *
+ * 1. Some node has applied a newer version (`neighbours.ts`), or a watch wants a sign of progress.
+ * 2. A holder of each shard closes that version, and tells the events of the watched keys up to it, or a part.
+ * 3. What all of them have told is put in order, and given to the watches.
+ *
+ * One round serves all watches that wait. Those far behind have rounds of their own, and hold nobody up.
+ *
+ * Invariant: a watch gets whole commits, and all of its keys up to its position: the least that any shard has told.
+ *
+ * @module
+ */
+import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
+import { Slices, versionMax } from "../../storage/mod.ts";
+import { pause } from "../shard/pause.ts";
+import { ShardError } from "../errors.ts";
+import { changeTreeKey } from "../shard/change_record.ts";
+import type { KeyRange } from "../shard/database.ts";
+import { ExpiryWalk } from "../shard/expiry_index.ts";
+import { resharding, toShardError } from "../shard/failures.ts";
+import type { VersionGiver } from "../shard/given_versions.ts";
+import { type CatchUpRequest, changeSpaceEnd, commitsOf } from "../shard/watch/catch_up.ts";
+import { ChangeEvents, type SharedEvent } from "../shard/watch/event.ts";
+import type { PulledWatches } from "../shard/watch/hub.ts";
+import { type Watchers, WatchIndex } from "../shard/watch/key_index.ts";
+import type { HolderContext, HolderKind } from "./holder_calls.ts";
+import { type PlacedShard, reachHere } from "./placed_shard.ts";
+
+/** Dependencies of {@linkcode PulledChanges}. */
+export interface PulledChangesConfig {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly oracle: VersionGiver;
+  /** Returns the shards that may have keys of a range. */
+  shardsOf(range: KeyRange): readonly Pick<PlacedShard, "ask">[];
+  /** Returns the newest version that any node is known to have applied. */
+  newestVersion(): number;
+  /** Called when a watch begins to wait, and none did for a while. */
+  onWatched(): void;
+  onFatal(error: unknown): void;
+}
+
+interface ChangesQuestion {
+  readonly after: number;
+  readonly through: number;
+  /** Distinct ones. */
+  readonly ranges: readonly KeyRange[];
+  readonly withPrevious: boolean;
+}
+
+interface Changes {
+  readonly events: readonly SharedEvent[];
+  /** All commits up to it were read. */
+  readonly through: number;
+}
+
+interface Member {
+  readonly request: CatchUpRequest;
+  /** Nothing has happened to its keys between the position of its watch and this version. */
+  position: number;
+}
+
+/** Bytes of events after which a holder ends its answer with the commit. */
+const pieceSizeBytesMax = 524_288;
+/** Time after which it does so too. */
+const pieceMsMax = 100;
+const passedPerStep = 2_048;
+const stepCount = 64;
+/** More ranges are asked for as one that has them all. */
+const rangeCountMax = 64;
+/** Time between two rounds, and between two looks for watches that want a sign of progress. */
+const roundMs = 10;
+const lookMs = 100;
+const roundMsMax = 5_000;
+/** Time for which others go on telling news after the last watch has waited. */
+const watchedMs = 5_000;
+/** A watch that lacks more is far behind. */
+const farMicros = 1_000_000;
+
+/** Ends a nap. The usual reason would be made anew each time, with a stack. */
+const woken = new Error("There is news");
+
+/** Has a holder read the events of some keys. */
+export const changesKind: HolderKind<ChangesQuestion, Changes> = {
+  name: "changes",
+  async answer(question, context) {
+    const { shard, deadlineMs } = context;
+    const { after, through, ranges } = question;
+    await reachHere(shard, through, { deadlineMs });
+    const range = ranges.length === 1 ? ranges[0] : undefined;
+    const options = { version: after, range, readsChanges: true };
+    const hold = shard.replica.hold({ kind: "watch", owner: "another node" }, options);
+    try {
+      return await readChanges(question, context, () => hold.isEnded);
+    } finally {
+      hold.release();
+    }
+  },
+};
+
+/** Reads for all watches of a node whose shards are placed. */
+export class PulledChanges implements PulledWatches {
+  readonly #config: PulledChangesConfig;
+  /** Those that wait for a round. */
+  readonly #waiting = new Set<Member>();
+  readonly #stopping = new AbortController();
+  /** Of the rounds for watches near the newest version, and of those for the others. */
+  readonly #lanes = [false, true].map((isFar) => ({
+    isFar,
+    running: undefined as Promise<void> | undefined,
+    nap: new AbortController(),
+  }));
+  /** The end of the last round near the newest version. */
+  #head = 0;
+  #wantedAtMs = -Infinity;
+
+  constructor(config: PulledChangesConfig) {
+    this.#config = config;
+  }
+
+  /** True while somebody watches, and a little longer. */
+  get isWatched(): boolean {
+    return this.#waiting.size > 0 ||
+      this.#config.clock.monotonicMs() - this.#wantedAtMs < watchedMs;
+  }
+
+  /** A watch that has got this far is not late. */
+  get promptVersion(): number {
+    return this.#config.newestVersion() - farMicros;
+  }
+
+  want(request: CatchUpRequest): void {
+    const wasWatched = this.isWatched;
+    this.#wantedAtMs = this.#config.clock.monotonicMs();
+    this.#waiting.add({ request, position: request.after });
+    if (!wasWatched) this.#config.onWatched();
+    this.wake();
+  }
+
+  /** Looks whether a round is due. */
+  wake(): void {
+    if (this.#waiting.size === 0 || this.#stopping.signal.aborted) return;
+    for (const lane of this.#lanes) {
+      lane.nap.abort(woken);
+      lane.running ??= this.#run(lane).catch(this.#config.onFatal);
+    }
+  }
+
+  /** Stops. Resolves once no round is running. */
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    for (const { nap } of this.#lanes) nap.abort();
+    await Promise.all(this.#lanes.map(({ running }) => running));
+  }
+
+  async #run(
+    lane: { readonly isFar: boolean; running: Promise<void> | undefined; nap: AbortController },
+  ): Promise<void> {
+    const { clock } = this.#config;
+    const { signal } = this.#stopping;
+    // The caller may be inside the apply loop.
+    await clock.yield();
+    while (!signal.aborted) {
+      for (const member of this.#waiting) {
+        if (!member.request.isWanted()) this.#waiting.delete(member);
+      }
+      if (this.#waiting.size === 0) break;
+      const newest = this.#config.newestVersion();
+      const members = [...this.#waiting].filter(({ position }) =>
+        position < Math.min(this.#head, newest) - farMicros === lane.isFar
+      );
+      const isDue = members.some(({ position, request }) =>
+        position < newest || request.isProgressDue()
+      );
+      if (isDue) {
+        const hasMore = await this.#round(members, lane.isFar);
+        if (!hasMore) await pause(roundMs, { clock, signal });
+        else await clock.yield();
+      } else {
+        lane.nap = new AbortController();
+        await pause(lookMs, { clock, signal: lane.nap.signal });
+      }
+    }
+    lane.running = undefined;
+  }
+
+  /** Reads for some watches. Never rejects for what the world does. @returns `true` if there is more at once. */
+  async #round(members: readonly Member[], isFar: boolean): Promise<boolean> {
+    const { clock, logger, newestVersion, oracle } = this.#config;
+    for (const member of members) this.#waiting.delete(member);
+    const deadlineMs = clock.monotonicMs() + roundMsMax;
+    let hasMore = false;
+    try {
+      const wantsTime = members.some(({ request }) => request.isProgressDue());
+      const through = wantsTime ? await oracle.draw(1) : newestVersion();
+      if (!isFar) this.#head = Math.max(this.#head, through);
+      hasMore = await this.#read(members, { through, deadlineMs });
+    } catch (error) {
+      if (error instanceof InvariantError || !(toShardError(error) instanceof ShardError)) {
+        throw error;
+      }
+      logger.log("debug", "watches_wait", { reason: String(error) });
+      await pause(lookMs, { clock, signal: this.#stopping.signal });
+    }
+    for (const member of members) {
+      const { request, position: through } = member;
+      if (through === Infinity || !request.isWanted()) continue;
+      request.passed?.(through);
+      if (request.isProgressDue()) request.take({ events: [], through, isNewest: false });
+      else this.#waiting.add(member);
+    }
+    this.#wantedAtMs = clock.monotonicMs();
+    const other = this.#lanes[isFar ? 0 : 1];
+    if (this.#waiting.size > 0 && other.running === undefined) this.wake();
+    return hasMore;
+  }
+
+  /** Gives watches their events. Those that are answered have the position `Infinity` afterwards. */
+  async #read(
+    all: readonly Member[],
+    options: { readonly through: number; readonly deadlineMs: number },
+  ): Promise<boolean> {
+    const members = all.filter(({ position }) => position < options.through);
+    if (members.length === 0) return false;
+    let changes: Changes;
+    try {
+      changes = await this.#pull(members, options);
+    } catch (error) {
+      const failure = toShardError(error);
+      const isLasting = failure instanceof ShardError &&
+        (failure.code === "version_vacuumed" || failure.code === "storage_failed");
+      if (!isLasting) throw error;
+      if (members.length === 1) {
+        if (members[0].request.isWanted()) members[0].request.fail(failure);
+        members[0].position = Infinity;
+        return false;
+      }
+      // It is about some of them only.
+      const sorted = members.toSorted((left, right) => left.position - right.position);
+      const older = await this.#read(sorted.splice(0, sorted.length >>> 1), options);
+      return await this.#read(sorted, options) || older;
+    }
+    hand(members, changes);
+    return changes.through < options.through;
+  }
+
+  async #pull(
+    members: readonly Member[],
+    { through, deadlineMs }: { readonly through: number; readonly deadlineMs: number },
+  ): Promise<Changes> {
+    const ranges = rangesOf(members.map(({ request }) => request.range));
+    const after = members.reduce((least, { position }) => Math.min(least, position), Infinity);
+    const withPrevious = members.some(({ request }) => request.withPrevious);
+    const question = { after, through, ranges, withPrevious };
+    const wanted = new Set(ranges.flatMap((range) => this.#config.shardsOf(range)));
+    const parts = await Promise.all(
+      this.#config.shardsOf({}).filter((shard) => wanted.has(shard))
+        .map((shard) => shard.ask(changesKind, question, { deadlineMs })),
+    );
+    const end = Math.min(...parts.map((part) => part.through));
+    const rank = ({ kind }: SharedEvent) => kind === "expire" ? 0 : 1;
+    const events = parts.flatMap((part) => part.events).filter(({ version }) => version <= end)
+      .sort((left, right) => left.version - right.version || rank(left) - rank(right));
+    return { events, through: end };
+  }
+}
+
+/** Gives each watch its events, or moves its position. */
+function hand(members: readonly Member[], { events, through }: Changes): void {
+  const index = new WatchIndex<Member>();
+  if (events.length > 0) { for (const member of members) index.add(member.request.range, member); }
+  const pieces = new Map<Member, SharedEvent[]>();
+  const found: Watchers<Member>[] = [];
+  for (const event of events) {
+    index.find(event.key, found);
+    const plain = event.previous === undefined ? event : { ...event, previous: undefined };
+    for (const watchers of found) {
+      for (const member of watchers) {
+        if (event.version <= member.position) continue;
+        if (!pieces.has(member)) pieces.set(member, []);
+        pieces.get(member)?.push(member.request.withPrevious ? event : plain);
+      }
+    }
+  }
+  for (const member of members) member.position = Math.max(member.position, through);
+  for (const [member, piece] of pieces) {
+    member.position = Infinity;
+    if (member.request.isWanted()) member.request.take({ events: piece, through, isNewest: false });
+  }
+}
+
+/** Returns the distinct ones of some ranges, or one that has them all if they are many. */
+function rangesOf(all: readonly KeyRange[]): readonly KeyRange[] {
+  const ranges = new Map(all.map(({ start = "", end }) => [
+    `${start.length} ${start}${end === undefined ? "" : `<${end}`}`,
+    { start, end },
+  ]));
+  if (ranges.size <= rangeCountMax) return [...ranges.values()];
+  return [
+    ranges.values().reduce((left, right) => ({
+      start: left.start < right.start ? left.start : right.start,
+      end: left.end === undefined || right.end === undefined
+        ? undefined
+        : left.end > right.end
+        ? left.end
+        : right.end,
+    })),
+  ];
+}
+
+/** Reads events on a holder. @param isEnded Tells whether the tree is no longer held. */
+async function readChanges(
+  { after, through, ranges, withPrevious }: ChangesQuestion,
+  { shard: { engine: store, has }, clock }: HolderContext,
+  isEnded: () => boolean,
+): Promise<Changes> {
+  const index = new WatchIndex<KeyRange>();
+  for (const range of ranges) index.add(range, range);
+  using opened = new DisposableStack();
+  const records = opened.adopt(
+    store.cursor({
+      start: changeTreeKey(after + 1),
+      end: changeSpaceEnd,
+      // The last commit that counts may stand in a record that ends later.
+      version: versionMax,
+      pauseAfterCount: passedPerStep,
+    }),
+    (cursor) => cursor.close(),
+  );
+  const expiries = opened.use(new ExpiryWalk(store, { after, version: through }));
+  const slices = new Slices(clock, {});
+  const endMs = clock.monotonicMs() + pieceMsMax;
+  const events: SharedEvent[] = [];
+  const found: Watchers<KeyRange>[] = [];
+  let [count, sizeBytes] = [0, 0];
+  const step = async () => {
+    await slices.next();
+    if (isEnded()) throw resharding();
+  };
+  for (const commit of commitsOf(records, { expiries, newest: through })) {
+    if (commit === undefined) await step();
+    if (commit === undefined || commit.version <= after) continue;
+    const { version, changes } = commit;
+    for (const change of changes) {
+      if (++count % stepCount === 0) await step();
+      index.find(change.key, found);
+      if (found.length === 0) continue;
+      if (!has(change.key)) {
+        const message = "Cannot watch: an older program has split the shard since that version";
+        throw new ShardError("version_vacuumed", message);
+      }
+      const event = new ChangeEvents(change, { store, version }).of({ withPrevious });
+      if (event === undefined) continue;
+      events.push(event);
+      sizeBytes += event.sizeBytes;
+    }
+    const isLong = count >= stepCount && clock.monotonicMs() >= endMs;
+    if (sizeBytes >= pieceSizeBytesMax || isLong) return { events, through: version };
+  }
+  return { events, through };
+}

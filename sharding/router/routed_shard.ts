@@ -1,0 +1,29 @@
+/**
+ * An open shard on this node, as the router uses it.
+ *
+ * @module
+ */
+import type { Membership } from "../../consensus/mod.ts";
+import type { Engine } from "../../storage/mod.ts";
+import type { Database } from "../shard/database.ts";
+import type { Leader } from "../shard/leader.ts";
+import type { ReadGate } from "../shard/read_gate.ts";
+import type { Replica } from "../shard/replica.ts";
+import type { TransactionShard } from "./transactions.ts";
+
+/** An open shard. */
+export interface RoutedShard extends TransactionShard {
+  readonly groupId: number;
+  readonly engine: Engine;
+  readonly replica: Replica;
+  readonly leader: Leader;
+  readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach">;
+  readonly group: TransactionShard["group"] & {
+    readonly membership: Membership;
+    readonly isChanging: boolean;
+  };
+  /** The reads of this shard alone. They fail with `no_leader` once it does not serve here any more. */
+  readonly reads: Pick<Database, "get" | "getNow" | "scan" | "count" | "history" | "reach">;
+  /** Tells whether a key is one of this shard. */
+  has(key: string): boolean;
+}

@@ -1,0 +1,295 @@
+/**
+ * Planted bugs of placements and moves. Many are the mistakes of `tests/models/moves/`, in the real code.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const twinOf = (file: string) => ({
+  file: `${file}.ts`,
+  tests: [`tests/${file}_test.ts`],
+});
+const raft = twinOf("consensus/raft/raft_node");
+const state = twinOf("sharding/cluster/placement_state");
+const admission = twinOf("sharding/cluster/admission");
+const keeper = twinOf("sharding/cluster/keeper");
+const placing = twinOf("sharding/cluster/placement");
+const orders = twinOf("sharding/cluster/placement_orders");
+const balancer = twinOf("sharding/cluster/balancer");
+
+/** Every one of them. */
+export const placementBugs: readonly PlantedBug[] = [
+  {
+    ...raft,
+    name: "a candidate behind the floor gets a vote",
+    find: "return !core.hasFloor(message);",
+    replace: "return false;",
+  },
+  {
+    ...raft,
+    name: "a leader of a term below the floor is heard",
+    find: "if (message.term < core.floor.term) return true;",
+    replace: "",
+  },
+  {
+    ...raft,
+    name: "a replica stands behind its floor",
+    file: "consensus/raft/election.ts",
+    find: "if (!core.hasFloor(core.log)) return false;",
+    replace: "",
+  },
+  {
+    ...raft,
+    name: "a replica takes over behind its floor",
+    find: 'if (message.kind === "timeoutNow") return !core.hasFloor(core.log);',
+    replace: "",
+  },
+  {
+    ...raft,
+    name: "a lone replica leads behind its floor",
+    file: "consensus/raft/raft_state.ts",
+    find: "this.hasFloor(this.log);",
+    replace: "true;",
+  },
+  {
+    ...raft,
+    name: "a new replica believes heartbeats for the old one",
+    find: "&& core.isAnew &&",
+    replace: "&& false &&",
+  },
+  {
+    ...raft,
+    name: "heartbeats for an old replica are passed over only behind the floor",
+    find: "&& core.isAnew &&",
+    replace: "&& !core.hasFloor(core.log) &&",
+  },
+  {
+    ...raft,
+    name: "a node that is added again keeps its progress",
+    file: "consensus/raft/raft_state.ts",
+    find: "this.byId.get(nodeId)?.leaveByMs !== Infinity",
+    replace: "!this.byId.has(nodeId)",
+  },
+  {
+    ...twinOf("consensus/group/opening"),
+    name: "a group is opened without its floor",
+    find: "floor: config.floor,",
+    replace: "",
+  },
+  {
+    ...state,
+    name: "a move forgets the floor",
+    find: "before: placement.before ?? placement.nodes,",
+    replace: "before: placement.before ?? placement.nodes, floor: undefined,",
+  },
+  {
+    ...state,
+    name: "a move lets holders go at once",
+    find: "holders: united(placement.holders, nodes),",
+    replace: "holders: nodes,",
+  },
+  {
+    ...state,
+    name: "a move ends by any revision",
+    find: "record.placement?.revision !== change.revision",
+    replace: "record.placement === undefined",
+  },
+  {
+    ...state,
+    name: "a move is planned by an old list",
+    find: "if (change.after !== stepOf(before)) return changing;",
+    replace: "",
+  },
+  {
+    ...state,
+    name: "a source moves while it is copied",
+    find: "moves.some(isCopied) ||",
+    replace: "",
+  },
+  {
+    ...admission,
+    name: "a leader adds without a fresh read",
+    find: "if (!await isNewest(parts, state)) return [];",
+    replace: "",
+  },
+  {
+    ...admission,
+    name: "the step of the list is told without a quorum",
+    find: "await metaGroup.confirmByQuorum(options);",
+    replace: "",
+  },
+  {
+    ...admission,
+    name: "a leader adds without the word of the node",
+    find: "if (answer === true) admitted",
+    replace: "admitted",
+  },
+  {
+    ...admission,
+    name: "a node gives its word for any step",
+    find: "keepsReplica?.(groupId, step)",
+    replace: "keepsReplica?.(groupId, 0)",
+  },
+  {
+    ...admission,
+    name: "answers of an earlier term let a leader add",
+    find: "group.isLeader && group.term === term ?",
+    replace: "group.isLeader ?",
+  },
+  {
+    ...admission,
+    name: "a move ends without a quorum",
+    find: "await group.confirmByQuorum({ deadlineMs });",
+    replace: "",
+  },
+  {
+    ...admission,
+    name: "a move ends by the membership of an earlier term",
+    find: "if (!group.isLeader || group.term !== term) return false;",
+    replace: "",
+  },
+  {
+    ...admission,
+    name: "a move ends while a change is not committed",
+    find: "if (group.isChanging || ![",
+    replace: "if (![",
+  },
+  {
+    ...admission,
+    name: "a move ends while a learner is on its way",
+    find: "...membership.voters, ...membership.learners]",
+    replace: "...membership.voters]",
+  },
+  {
+    ...admission,
+    name: "a node acts on a list older than NODE",
+    file: "sharding/node/shard_set.ts",
+    find: " || stepOf(shards) < this.#kept.epoch",
+    replace: "",
+  },
+  {
+    ...admission,
+    name: "a node gives its word without the step in NODE",
+    file: "sharding/node/shard_set.ts",
+    find: "return epoch >= step &&",
+    replace: "return",
+  },
+  {
+    ...admission,
+    name: "a node notes only lists by which it opens or removes",
+    file: "sharding/node/shard_set.ts",
+    find: " ${placed && epoch}",
+    replace: "",
+  },
+  {
+    ...keeper,
+    name: "a leader adds nodes that were not admitted",
+    find: "input.admitted?.includes(nodeId) === false",
+    replace: "false",
+  },
+  {
+    ...keeper,
+    name: "a leader adds nodes only during a move",
+    find: "const { voters, learners } = group.membership;",
+    replace:
+      "if (placement && !placement.before) target = undefined; const { voters, learners } = group.membership;",
+  },
+  {
+    ...keeper,
+    name: "a leader removes voters by an old list",
+    find: "!await isNewest(this.#parts, state) ||",
+    replace: "",
+  },
+  {
+    ...keeper,
+    name: "a giver goes before the taker votes",
+    find: "!nodes.every((other) => voters.includes(other)) ||",
+    replace: "",
+  },
+  {
+    ...keeper,
+    name: "a giver goes while most of the others lag",
+    find: " || ready.length * 2 <= nodes.length",
+    replace: "",
+  },
+  {
+    ...placing,
+    name: "a node that is away gets shards",
+    find: "!isAway && !isLeaving",
+    replace: "!isLeaving",
+  },
+  {
+    ...placing,
+    name: "a node that leaves gives up what nobody can take",
+    find: "leaving.slice(0, Math.max(0, spareCount))",
+    replace: "leaving",
+  },
+  {
+    ...placing,
+    name: "replicas stay together in a zone",
+    find: "zoneGain > 0 || (zoneGain === 0",
+    replace: "(zoneGain === 0",
+  },
+  {
+    ...placing,
+    name: "a pinned shard moves to even the nodes out",
+    find: "shard.hold === undefined",
+    replace: 'shard.hold !== "fixed"',
+  },
+  {
+    ...placing,
+    name: "a node that drains is to lead",
+    find: ".filter(({ isDraining }) => !isDraining)",
+    replace: "",
+  },
+  {
+    ...orders,
+    name: "shards are placed beside an older program",
+    find: "known === undefined ? whyUnknown(parts, placementSince) : undefined",
+    replace: "undefined",
+  },
+  {
+    ...balancer,
+    name: "a move waits for ever for a node that is away",
+    file: "sharding/cluster/placement_orders.ts",
+    find: "awayMsOf(nodeId) >= comingMsMax",
+    replace: "false",
+  },
+  {
+    ...balancer,
+    name: "a move that is given up loses its giver",
+    file: "sharding/cluster/placement_orders.ts",
+    find: "...placement?.before ?? []]",
+    replace: "]",
+  },
+  {
+    ...balancer,
+    name: "nodes are evened out during a move",
+    find: "if (isBusy || isIdle",
+    replace: "if (isIdle",
+  },
+  {
+    ...balancer,
+    name: "one hot key has its shard split for ever",
+    find: " || shards.length >= hotShardsPerNodeMax * names.length",
+    replace: "",
+  },
+  {
+    ...twinOf("sharding/cluster/meta_state"),
+    name: "a promoted learner is no holder",
+    find: "shards: withHolder(state.shards, learner.nodeId)",
+    replace: "shards: state.shards",
+  },
+  {
+    ...twinOf("sharding/cluster/identity"),
+    name: "older versions take a part of the shards for all",
+    find: "shards?.placed === undefined ? shardsFormat : identityFormat",
+    replace: "shardsFormat",
+  },
+  {
+    ...twinOf("sharding/cluster/recover_quorum"),
+    name: "a folder that lacks shards is recovered",
+    find: "if (lacking.length > 0) {",
+    replace: "if (false) {",
+  },
+];

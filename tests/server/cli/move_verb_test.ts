@@ -1,0 +1,78 @@
+import { deepEqual, equal, match } from "node:assert/strict";
+import { withStub } from "./harness.ts";
+
+const moves = [{ shard: 2, from: ["n1"], to: ["n4"] }];
+const move = ["move", "2", "--from", "n1", "--to", "n4"];
+const before = [{ node: "n1" }];
+const during = [{ node: "n1", move: "leaving" }, { node: "n4", move: "coming" }];
+const after = [{ node: "n4" }];
+
+/** Answers orders with the move, and looks with these replicas in turn. The last ones stay. */
+function showing(...looks: object[][]) {
+  return ({ method }: { method: string }) => {
+    if (method === "POST") return Response.json({ done: true, moves });
+    const replicas = looks.length > 1 ? looks.shift() : looks[0];
+    return Response.json({ shards: [{ id: 2, sizeBytes: 2_048, replicas }] });
+  };
+}
+
+Deno.test("move shows what moves, and waits until it has arrived", async () => {
+  await withStub(showing(before, before, during, after), async (run, sent) => {
+    const { exitCode, stdout } = await run(move);
+    match(stdout, /2 +│ 2\.00 KiB │ n1 +│ n4 /);
+    match(stdout, /\ndone: moved 1 shard\n$/);
+    deepEqual([exitCode, sent[0].path, sent.length], [0, "/v1/admin/cluster/move", 5]);
+    deepEqual(JSON.parse(sent[0].body), { shard: 2, from: "n1", to: "n4" });
+  });
+});
+
+Deno.test("move fails if the shard stays where it was", async () => {
+  await withStub(showing(before, during, before), async (run) => {
+    const { exitCode, stderr } = await run(move);
+    equal(exitCode, 1);
+    match(stderr, /shard 2 went elsewhere or stayed/);
+  });
+});
+
+Deno.test("move does not wait for a shard that was split since", async () => {
+  await withStub(() => Response.json({ moves, shards: [] }), async (run) => {
+    match((await run(move)).stdout, /\ndone: moved 1 shard\n$/);
+  });
+});
+
+const orders: [string[], string, object, RegExp][] = [
+  [["--replicas", "3", "--no-wait"], "rebalance", { replicas: 3 }, /\nmoving 1 shard\n$/],
+  [["--dry-run"], "rebalance", { dryRun: true }, /\nwould move 1 shard\n$/],
+  [["--cancel"], "cancel", {}, /\ncancelled\n$/],
+];
+for (const [args, verb, body, text] of orders) {
+  Deno.test(`rebalance ${args.join(" ")} does not wait`, async () => {
+    await withStub(showing(before), async (run, sent) => {
+      match((await run(["rebalance", ...args])).stdout, text);
+      deepEqual([sent[0].path, JSON.parse(sent[0].body)], [`/v1/admin/cluster/${verb}`, body]);
+      const json = await run(["rebalance", ...args, "-o", "json"]);
+      deepEqual(JSON.parse(json.stdout), { done: true, moves });
+    });
+  });
+}
+
+Deno.test("rebalance says that no shard has to move", async () => {
+  await withStub(() => Response.json({ moves: [], shards: [] }), async (run) => {
+    equal((await run(["rebalance"])).stdout, "no shard has to move\n");
+  });
+});
+
+Deno.test("move and rebalance send nothing if they are used wrongly", async () => {
+  const wrong = [
+    ["move"],
+    ["move", "2", "--from", "n1"],
+    ["move", "2", "--cancel"],
+    ["rebalance", "--replicas", "0"],
+    ["rebalance", "--replicas", "3", "--cancel"],
+    ["rebalance", "--dry-run", "--cancel"],
+  ];
+  await withStub(() => Response.json({}), async (run, sent) => {
+    for (const args of wrong) equal((await run(args)).exitCode, 2, args.join(" "));
+    deepEqual(sent, []);
+  });
+});

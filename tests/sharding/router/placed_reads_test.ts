@@ -1,0 +1,126 @@
+import { deepEqual, doesNotReject, equal, ok, rejects } from "node:assert/strict";
+import type { KeyRange, ScanOptions } from "../../../sharding/shard/database.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { putText, transaction } from "../entry_building.ts";
+import { all, keys, run, servingAt, setAll, text, textsAt } from "../node/resharded_cluster.ts";
+import { commit, keysIn, placedCluster, textOf } from "./placed_cluster.ts";
+
+Deno.test("PlacedReads gives a node without shards keys, counts and histories, now and in the past", async () => {
+  await using cluster = await placedCluster();
+  const { node: { database }, soon, scheduler } = cluster.member();
+  deepEqual(servingAt(cluster), []);
+  const at = await setAll(cluster, "old");
+  const [[first], [second]] = [keysIn(cluster, 0), keysIn(cluster, 1)];
+  await cluster.member("c").put(first, "new");
+  await commit(cluster, { kind: "delete", key: second });
+  const asked = [second, first, "none", first];
+  for (
+    const [options, texts, count] of [
+      [soon, [undefined, "new", undefined, "new"], keys.length - 1],
+      [{ ...soon, at }, ["old", "old", undefined, "old"], keys.length],
+    ] as const
+  ) {
+    const single = await scheduler.until(
+      Promise.all(asked.map((key) => database.get(key, options))),
+    );
+    deepEqual(single.map(({ value }) => textOf(value)), texts);
+    deepEqual((await scheduler.until(database.getMany(asked, options))).values.map(textOf), texts);
+    equal((await scheduler.until(database.count({}, options))).count, count);
+  }
+  equal(database.getNow(first), undefined);
+  const historyOf = async (
+    options: { limit: number; before?: number; withoutValues?: boolean },
+  ) => {
+    const found = await scheduler.until(database.history(second, { ...soon, ...options }));
+    return [found.hasMore, ...found.versions.map(({ kind, value }) => `${kind} ${textOf(value)}`)];
+  };
+  deepEqual(await historyOf({ limit: 9 }), [false, "delete undefined", "set old"]);
+  deepEqual(await historyOf({ limit: 1 }), [true, "delete undefined"]);
+  deepEqual(await historyOf({ limit: 9, before: at + 1, withoutValues: true }), [false, "set "]);
+  const ahead = database.get(first, { ...soon, at: at + 3_600_000_000 });
+  await rejects(scheduler.until(ahead), { code: "version_to_come" });
+});
+
+Deno.test("PlacedReads.scan() gives the pages of one sorted list, however the keys lie", async () => {
+  await using cluster = await placedCluster();
+  const { node: { database }, soon, scheduler } = cluster.member();
+  const random = new SeededRandom(1);
+  // The keys of a tag are all in one shard, which has to be asked again.
+  const tagged = ["a{x}", "m{y}", "z{z}"].flatMap((tag) => keys.map((key) => tag + key));
+  const model = [...keys, ...tagged].sort().map((key) => [key, "v".repeat(random.below(60))]);
+  const mutations = model.map(([key, value]) => ({ op: "set" as const, key, value: text(value) }));
+  await commit(cluster, transaction({ mutations }));
+  const ranges: KeyRange[] = [{}, { start: "key10", end: "z" }, { start: "m{y}", end: "m{y}~" }, {
+    start: "n",
+    end: "o",
+  }];
+  const bounds: Omit<ScanOptions, "deadlineMs">[] = [
+    ...[1, 7, 40, 60, 160, 1_000].map((limit) => ({ limit })),
+    ...[1, 300, 3_000].map((sizeBytesMax) => ({ limit: 1_000, sizeBytesMax })),
+    { limit: 1_000, sizeBytesMax: 300, keysOnly: true },
+  ];
+  for (const range of ranges) {
+    const { start = "", end = "~" } = range;
+    for (const options of bounds.flatMap((one) => [one, { ...one, reverse: true }])) {
+      const inside = model.filter(([key]) => start <= key && key < end)
+        .map(([key, value]) => [key, options.keysOnly ? "" : value]);
+      if (options.reverse) inside.reverse();
+      let leftBytes = options.sizeBytesMax ?? Infinity;
+      const page = inside.slice(0, options.limit)
+        .filter(([key, value], at) => (leftBytes -= key.length + value.length) >= 0 || at === 0);
+      const found = await scheduler.until(database.scan(range, { ...soon, ...options }));
+      // One holder alone counts the heads of the values too.
+      const isAlone = start === "m{y}" && options.sizeBytesMax !== undefined;
+      if (isAlone) page.splice(Math.max(1, found.entries.length));
+      deepEqual(
+        [found.entries.map((entry) => [entry.key, textOf(entry)]), found.hasMore],
+        [page, page.length < inside.length],
+        JSON.stringify([range, options]),
+      );
+    }
+  }
+});
+
+Deno.test("PlacedReads.values() serves the checks and reads of a transaction without mutations", async () => {
+  await using cluster = await placedCluster();
+  const version = await setAll(cluster, "0");
+  const [[first], [second]] = [keysIn(cluster, 0), keysIn(cluster, 1)];
+  const checks = [{ key: first, version }, { key: second, version }, {
+    key: "none",
+    version: null,
+  }];
+  const reading = transaction({ checks, reads: [second, "none", keys[9]] });
+  const result = await run(cluster, reading);
+  ok(result.outcome === "committed");
+  deepEqual(result.reads.map(textOf), ["0", undefined, "0"]);
+  await commit(cluster, putText(second, "1"));
+  deepEqual(await run(cluster, reading), { outcome: "check_failed", failedChecks: [1] });
+});
+
+Deno.test("PlacedReads gives no part of an answer while a shard has no holder, and waits for one", async () => {
+  await using cluster = await placedCluster();
+  const { node: { database }, clock, scheduler } = cluster.member();
+  const at = await setAll(cluster, "0");
+  const image = cluster.kill("c");
+  const counting = database.count({}, { at, deadlineMs: clock.monotonicMs() + 500 });
+  await rejects(scheduler.until(counting), { code: "no_leader" });
+  equal(await cluster.member().text(keysIn(cluster, 0)[0]), "0");
+  const scanning = database.scan({}, { ...cluster.member().soon, limit: 99 });
+  await cluster.start([["c", image]], { isArchiving: false });
+  deepEqual((await scheduler.until(scanning)).entries.map(textOf), all("0"));
+  deepEqual(await textsAt(cluster, "c"), all("0"));
+});
+
+Deno.test("An eventual read of a node without shards takes no version that VACUUM has just passed", async () => {
+  await using cluster = await placedCluster({ retentionMs: 100 });
+  const { node: { database }, scheduler } = cluster.member();
+  for (let count = 0; count < 4; count++) {
+    // After a pause the horizons leap, and the node hears of it later.
+    await cluster.run(2_000);
+    for (const value of ["0", "1"]) {
+      await setAll(cluster, value);
+      const options = { ...cluster.member().soon, freshness: { kind: "eventual" } } as const;
+      await doesNotReject(scheduler.until(database.count({}, options)));
+    }
+  }
+});
