@@ -6,8 +6,10 @@
 import { type Command, Option } from "commander";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
+import { untilEmptied } from "./move_verb.ts";
 import { printJson, printTable } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
+import { shardsOf } from "./split_verb.ts";
 import {
   clientOf,
   duration,
@@ -49,6 +51,8 @@ interface EventRow {
 
 /** An order to the cluster. */
 interface Order {
+  /** The member that is to give up its shards. */
+  readonly emptied?: string;
   readonly verb: string;
   readonly body: object;
   /** Given if the order changes leaders: tells if a member may lead after it. */
@@ -277,6 +281,7 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
       verb: options.undo === true ? "undrain" : "drain",
       body: { name, ...options.shards && !options.undo && { shards: true } },
       mayLead: (member) => options.undo === true || member.name !== name,
+      emptied: options.shards && !options.undo ? name : undefined,
     })
   );
 }
@@ -288,6 +293,7 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
     headers: { "content-type": "application/json" },
     body: JSON.stringify(order.body),
   });
+  if (order.emptied !== undefined) await untilEmptied(io, client, order.emptied);
   if (options.output === "json") return await printJson(io, answer);
   const leader = await leaderAfter(client, order, answer);
   const advice = answer.changing === true ? "; wait with stopping it until `members` agrees" : "";
@@ -312,7 +318,14 @@ async function leaderAfter(
     const known = shardLeaders.length > 0 ? shardLeaders : [cluster.metaLeader];
     const leaders = members.filter(({ name }) => known.includes(name));
     names = leaders.map(({ name }) => name);
-    const isOver = !known.includes(null) && leaders.every((member) => mayLead(member, answer));
+    const isWanted = (name: string | null) =>
+      members.some((member) => member.name === name && mayLead(member, answer));
+    // A placed shard is only led by one of its nodes.
+    const isOver = typeof cluster.replicas === "number"
+      ? (await shardsOf(client).catch(() => [])).every(({ leader, replicas }) =>
+        isWanted(leader) || !replicas.some(({ node }) => isWanted(node))
+      )
+      : !known.includes(null) && leaders.every((member) => mayLead(member, answer));
     if (isOver) return `; ${leadText(names)}`;
     await new Promise((resolve) => setTimeout(resolve, leaderLookMs));
   }

@@ -10,6 +10,7 @@ import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { printJson, printTable, Progress, sizeText } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
+import type { ShardRow } from "./shards_verb.ts";
 import { order, shardsOf, withJobOptions } from "./split_verb.ts";
 import { clientOf, type ServerVerbOptions, wholeNumber, withExamples } from "./verb_options.ts";
 
@@ -20,6 +21,7 @@ interface MoveOptions extends ServerVerbOptions {
   readonly dryRun?: boolean;
   readonly wait: boolean;
   readonly cancel?: boolean;
+  readonly yes?: boolean;
 }
 
 interface Move {
@@ -31,6 +33,9 @@ interface Move {
 const lookMs = 200;
 /** Looks after which a node that has not heard of the moves surely has. */
 const lookCountMin = 10;
+/** Looks after which the cluster has surely begun the moves that it can make by itself. */
+const idleLookCountMax = 25;
+const safeReplicaCount = 3;
 
 export function addMove(program: Command, io: CliIo): void {
   const rebalance = program
@@ -40,15 +45,18 @@ export function addMove(program: Command, io: CliIo): void {
       "--replicas <n>",
       "keep each shard on so many data nodes from now on",
       wholeNumber(1, 1_000),
-    );
+    )
+    .option("-y, --yes", "take fewer than three replicas without asking");
   withExamples(withJobOptions(rebalance), [
     "rebalance --replicas 3",
     "rebalance --dry-run",
     "rebalance --cancel",
   ]);
-  rebalance.action((options: MoveOptions) =>
-    run(io, { verb: "rebalance", body: { replicas: options.replicas } }, options)
-  );
+  rebalance.action((options: MoveOptions) => {
+    const { replicas, yes, dryRun } = options;
+    if (replicas !== undefined && replicas < safeReplicaCount && !yes && !dryRun) confirmFew(io);
+    return run(io, { verb: "rebalance", body: { replicas } }, options);
+  });
   const move = program
     .command("move")
     .description("move the replica of a shard to another node; it stays until the next rebalance")
@@ -67,6 +75,54 @@ export function addMove(program: Command, io: CliIo): void {
     }
     return run(io, { verb: "move", body }, options);
   });
+}
+
+/** Waits until a node that drains has no shard. @throws {CliError} if they stay. */
+export async function untilEmptied(io: CliIo, client: ServerCalls, name: string): Promise<void> {
+  const held = async () =>
+    (await shardsOf(client)).filter(({ replicas }) => replicas.some(({ node }) => node === name));
+  let left = await held();
+  const total = left.length;
+  const progress = new Progress(io, { unit: "shards", total });
+  const tellWaiting = waitingTeller(io);
+  try {
+    for (let idleCount = 0; left.length > 0; left = await held()) {
+      progress.update(Math.max(0, total - left.length), total);
+      tellWaiting(left);
+      const isBusy = left.some(({ job, replicas }) => job || replicas.some(({ move }) => move));
+      idleCount = isBusy ? 0 : idleCount + 1;
+      if (idleCount >= idleLookCountMax) {
+        const ids = left.map(({ id }) => id).join(", ");
+        const why = "no other node can take them, or the shards are not placed";
+        throw new CliError(
+          "move_failed",
+          `Cannot empty ${name}: it keeps shards ${ids}, as ${why}`,
+        );
+      }
+      await new Promise((resolve) => setTimeout(resolve, lookMs));
+    }
+  } finally {
+    progress.stop();
+  }
+}
+
+/** Returns a function that tells once of each shard that has had no leader for a while. */
+function waitingTeller(io: CliIo): (shards: readonly ShardRow[]) => void {
+  const counts = new Map<number, number>();
+  return (shards) => {
+    for (const { id } of shards.filter(({ leader }) => leader === null)) {
+      counts.set(id, (counts.get(id) ?? 0) + 1);
+      if (counts.get(id) === lookCountMin) io.writeError(`shard ${id} waits: it has no leader\n`);
+    }
+  };
+}
+
+function confirmFew(io: CliIo): void {
+  const risk = "With fewer than three replicas, the loss of one node may stop a shard or lose it";
+  if (!io.isInputTerminal) throw usageError(`${risk}: use --yes if you want that`);
+  if (!io.confirm(`${risk}. Go on?`)) {
+    throw new CliError("cancelled", "Cannot rebalance: it was not confirmed");
+  }
 }
 
 async function run(
@@ -106,18 +162,28 @@ async function printMoves(io: CliIo, client: ServerCalls, moves: readonly Move[]
   await printTable(
     io,
     ["shard", "size", "from", "to"],
-    moves.map(({ shard, from, to }) => [
-      String(shard),
-      sizeText(shards.find(({ id }) => id === shard)?.sizeBytes ?? 0),
-      from.join(", "),
-      to.join(", "),
-    ]),
+    moves.map(({ shard, from, to }) => {
+      const sizeBytes = shards.find(({ id }) => id === shard)?.sizeBytes ?? null;
+      const size = sizeBytes === null ? "" : sizeText(sizeBytes);
+      return [String(shard), size, from.join(", "), to.join(", ")];
+    }),
   );
+  if (!shards.some(({ replicas }) => replicas.some(({ zone }) => zone))) return;
+  const members = (await client.json("/v1/cluster")).members as { name: string; zone: string }[];
+  const zoneCountOf = (names: readonly string[]) =>
+    new Set(names.map((name) => members.find((member) => member.name === name)?.zone || name)).size;
+  for (const { shard, from, to } of moves.filter(({ from, to }) => from.length === to.length)) {
+    const staying = (shards.find(({ id }) => id === shard)?.replicas ?? []).map(({ node }) => node)
+      .filter((node) => !from.includes(node) && !to.includes(node));
+    if (zoneCountOf([...staying, ...to]) >= zoneCountOf([...staying, ...from])) continue;
+    io.writeError(`warning: shard ${shard} is then in fewer zones\n`);
+  }
 }
 
 /** Draws the progress until no shard moves any more. @throws {CliError} if one has gone elsewhere. */
 async function follow(io: CliIo, client: ServerCalls, moves: readonly Move[]): Promise<void> {
   const progress = new Progress(io, { unit: "shards", total: moves.length });
+  const tellWaiting = waitingTeller(io);
   try {
     for (let lookCount = 1;; lookCount++) {
       const shards = await shardsOf(client);
@@ -132,6 +198,7 @@ async function follow(io: CliIo, client: ServerCalls, moves: readonly Move[]): P
       });
       progress.update(moves.length - left.length, moves.length);
       if (left.length === 0) return;
+      tellWaiting(shards.filter(({ id }) => left.some(({ shard }) => shard === id)));
       if (lookCount >= lookCountMin && left.every(({ isMoving }) => !isMoving)) {
         const found = `shard ${left.map(({ shard }) => shard).join(", ")} went elsewhere or stayed`;
         throw new CliError("move_failed", `Cannot finish: ${found}; \`ankylo events\` tells why`);

@@ -88,6 +88,17 @@ async function answerReady(exchange: Exchange): Promise<Response> {
     return exchange.problem("removed", `Not ready: ${cluster.removal}`);
   }
   const deadlineMs = Math.min(exchange.deadlineMs, exchange.startedAtMs + probeTimeoutMs);
+  if (cluster.leaderless !== undefined && cluster.shardMap.count > 1) {
+    // The loss of one placed shard must not take all nodes from a load balancer.
+    const { replicaCount, metaLeader, shards } = await cluster.view({ deadlineMs });
+    const lostCount = shards.filter(({ leader }) => leader === undefined).length;
+    if (replicaCount !== undefined && metaLeader !== undefined && lostCount < shards.length) {
+      return answerYes(
+        exchange,
+        `Shards without a leader: ${lostCount} of ${shards.length}${voters(cluster)}`,
+      );
+    }
+  }
   if (!cluster.holdsData) {
     const { role, shards, metaLeader } = await cluster.view({ deadlineMs });
     // A router only hears of the meta group.
@@ -106,9 +117,10 @@ async function answerReady(exchange: Exchange): Promise<Response> {
 }
 
 /** Answers that the node is ready, and what an operator should know nevertheless. */
-function answerYes(exchange: Exchange): Response {
+function answerYes(exchange: Exchange, lack?: string): Response {
   const { cluster: { damage, clockProblem }, node: { shortage } } = exchange.context;
   const warnings = [
+    lack,
     damage && `Data is damaged: ${damage}`,
     shortage && `The disk is full: ${shortage}`,
     clockProblem,

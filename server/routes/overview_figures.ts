@@ -93,8 +93,10 @@ interface SizeStatistics {
 }
 
 /** Returns the sizes in the statistics of a node; null if it has no data. */
-export function diskFigures({ disk, log, tree }: SizeStatistics): DiskFigures | null {
-  if (tree === undefined) return null;
+export function diskFigures({ disk, log, tree: known }: SizeStatistics): DiskFigures | null {
+  if (known === undefined && disk === undefined) return null;
+  // A node may hold no placed shard.
+  const tree = known ?? { levels: [], deadEntryCount: 0, reclaimableBytes: 0 };
   const sizeBytes = tree.levels.reduce((sum, level) => sum + level.sizeBytes, 0);
   const entryCount = tree.levels.reduce((sum, level) => sum + level.entryCount, 0);
   const deadPart = Math.min(1, tree.deadEntryCount / Math.max(1, entryCount));

@@ -10,7 +10,7 @@ import type { NodeId } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
 import { goneFrom } from "./peer_book.ts";
 import { layoutFrom } from "./shard_layout.ts";
-import { planMerge, planSplit } from "./shards_state.ts";
+import { dataGroupId, planMerge, planSplit, shardIdOf } from "./shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
 import type { AdminCommand, AdminOutcome, Member } from "./member.ts";
 import {
@@ -314,21 +314,29 @@ function refused(code: string, reason: string): AdminOutcome {
 
 /** Returns the refusal if a member is the last one that votes and holds data, or `undefined`. */
 function whyLast(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
-  const isLast = knownGroupsOf(parts).some(({ membership: { voters, witnesses } }) =>
+  const needy = knownGroupsOf(parts).find(({ membership: { voters, witnesses } }) =>
     voters.includes(nodeId) &&
     !voters.some((voter) =>
       voter !== nodeId && !witnesses.includes(voter) &&
       memberOfId(parts.machine.state, voter) !== undefined
     )
   );
-  return isLast ? refused("last_voter", "It is the last one that votes and holds data") : undefined;
+  return needy &&
+    refused("last_voter", `It is the last one that votes and holds data${inShard(parts, needy)}`);
+}
+
+/** Returns the words that name a placed shard; none for another group. */
+function inShard(parts: ClusterParts, { groupId }: KnownGroup): string {
+  const isPlaced = parts.placedGroups !== undefined && groupId >= dataGroupId;
+  return isPlaced ? ` in shard ${shardIdOf(groupId)}` : "";
 }
 
 /** Returns the refusal if the cluster needs a member, or `undefined`. */
 export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
   const { identity, channel, machine } = parts;
   const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
-  for (const { membership, isChanging } of knownGroupsOf(parts)) {
+  for (const group of knownGroupsOf(parts)) {
+    const { membership, isChanging } = group;
     const { voters } = membership;
     if (!voters.includes(nodeId)) continue;
     const leaving = voters.filter((voter) => memberOfId(machine.state, voter) === undefined);
@@ -343,7 +351,7 @@ export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOut
       const aliveCount = ids.filter(isAlive).length;
       if (aliveCount * 2 > ids.length) continue;
       const found = `Of the ${ids.length} voters that ${who} ${aliveCount} are alive`;
-      return refused("unsafe", `${found}: no majority`);
+      return refused("unsafe", `${found}: no majority${inShard(parts, group)}`);
     }
   }
   return undefined;

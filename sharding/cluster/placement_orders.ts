@@ -64,7 +64,8 @@ export function cancelMoves(
   const replicaCount = replicaCountBefore ?? now;
   const shards = current.flatMap(({ groupId, placement }) => {
     const nodes = placement?.before?.filter((id) => memberOfId(parts.machine.state, id)) ?? [];
-    return nodes.length === 0 ? [] : [{ groupId, nodes }];
+    const isBack = nodes.length === 0 || nodes.join() === placement?.nodes.join();
+    return isBack ? [] : [{ groupId, nodes }];
   });
   if (shards.length === 0) {
     const reason = "No shard is being split, merged or moved";
@@ -177,7 +178,9 @@ function planMove(
     return refused("no_target", "Shards move between nodes of the role data");
   }
   if (!nodes.includes(giver.nodeId)) return refused("not_there", `${from} has no shard ${shard}`);
-  if (nodes.includes(taker.nodeId)) return refused("already_there", `${to} has shard ${shard}`);
+  if (nodes.includes(taker.nodeId)) {
+    return refused("already_there", `${to} has or gets shard ${shard}`);
+  }
   if (taker.isDraining) return refused("draining", `${to} is draining, and takes no shard`);
   if (taker.nodeId !== identity.nodeId && !channel.isConnected(taker.nodeId)) {
     return refused("no_target", `${to} is not connected`);
@@ -212,7 +215,7 @@ function planRebalance(
 
 const notPlaced: ShardsRefusal = {
   code: "not_placed",
-  reason: "All nodes with data hold all shards: name a number of replicas first, by `rebalance`",
+  reason: "All nodes with data hold all shards: place them first, by `rebalance --replicas N`",
 };
 
 /** Returns the nodes that are to have a shard now. */

@@ -55,6 +55,8 @@ export class MemoryCluster implements ClusterAdmin {
   shown: readonly MemberView[] = [memberView("node1")];
   dataLeader: string | undefined = "node1";
   metaLeader: string | undefined = "node1";
+  /** Parts of the view that differ. */
+  viewed: Partial<ClusterView> = {};
   happened: readonly ClusterEvent[] = [];
   /** Outcome of the next command. */
   outcome: AdminOutcome = { isDone: true };
@@ -86,6 +88,7 @@ export class MemoryCluster implements ClusterAdmin {
       isChanging: false,
       settings: { autoReplaceAfterMs: 0 },
       members: shown,
+      ...this.viewed,
     });
   }
 

@@ -118,7 +118,6 @@ const verbs: [string[], string, object][] = [
   [["transfer", "--to", "n2"], "transfer", { to: "n2" }],
   [["failover", "--to", "n2"], "failover", { to: "n2" }],
   [["drain", "n1"], "drain", { name: "n1" }],
-  [["drain", "n1", "--shards"], "drain", { name: "n1", shards: true }],
   [["drain", "n1", "--undo"], "undrain", { name: "n1" }],
   [["cluster-settings", "--auto-replace-after", "5m"], "settings", { autoReplaceAfter: "5m" }],
   [["cluster-settings", "--split-size", "2KiB"], "settings", { splitSizeBytes: 2_048 }],

@@ -42,6 +42,7 @@ Deno.test("move does not wait for a shard that was split since", async () => {
 
 const orders: [string[], string, object, RegExp][] = [
   [["--replicas", "3", "--no-wait"], "rebalance", { replicas: 3 }, /\nmoving 1 shard\n$/],
+  [["--replicas", "1", "--yes", "--no-wait"], "rebalance", { replicas: 1 }, /\nmoving 1 shard\n$/],
   [["--dry-run"], "rebalance", { dryRun: true }, /\nwould move 1 shard\n$/],
   [["--cancel"], "cancel", {}, /\ncancelled\n$/],
 ];
@@ -68,11 +69,33 @@ Deno.test("move and rebalance send nothing if they are used wrongly", async () =
     ["move", "2", "--from", "n1"],
     ["move", "2", "--cancel"],
     ["rebalance", "--replicas", "0"],
+    ["rebalance", "--replicas", "2"],
     ["rebalance", "--replicas", "3", "--cancel"],
     ["rebalance", "--dry-run", "--cancel"],
   ];
   await withStub(() => Response.json({}), async (run, sent) => {
     for (const args of wrong) equal((await run(args)).exitCode, 2, args.join(" "));
     deepEqual(sent, []);
+  });
+});
+
+Deno.test("drain --shards waits until the node has none", async () => {
+  const shown = showing(before, during, after);
+  const answer = (request: { method: string; path: string }) =>
+    request.path === "/v1/cluster" ? Response.json({ removed: "" }) : shown(request);
+  await withStub(answer, async (run, sent) => {
+    equal((await run(["drain", "n1", "--shards"])).stdout, "done\n");
+    deepEqual(JSON.parse(sent[0].body), { name: "n1", shards: true });
+    equal(sent.filter(({ path }) => path === "/v1/shards").length, 3);
+  });
+});
+
+Deno.test("move warns if a shard is then in fewer zones", async () => {
+  const members = [["n1", "a"], ["n2", "b"], ["n4", "b"]].map(([name, zone]) => ({ name, zone }));
+  const shards = [{ id: 2, replicas: [{ node: "n1", zone: "a" }, { node: "n2", zone: "b" }] }];
+  await withStub(() => Response.json({ moves, shards, members }), async (run) => {
+    equal((await run([...move, "--dry-run"])).stderr, "warning: shard 2 is then in fewer zones\n");
+    members[2].zone = "c";
+    equal((await run([...move, "--dry-run"])).stderr, "");
   });
 });

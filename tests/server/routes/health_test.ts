@@ -5,6 +5,7 @@
  */
 import { deepEqual, equal, match } from "node:assert/strict";
 import { ShardError } from "../../../sharding/mod.ts";
+import { ShardMap } from "../../../sharding/shard/partition.ts";
 import { harness, idleNode, problem } from "../harness.ts";
 
 Deno.test("a healthy single node is live, ready, leader and replica", async () => {
@@ -56,6 +57,23 @@ Deno.test("a node whose reads fail is not ready, and says why", async () => {
   h.database.failure = new ShardError("no_leader", "Cannot read: nobody leads");
   const body = await problem(await h.send("GET", "/readyz"), 503, "no_leader");
   equal(body.detail, "Not ready: Cannot read: nobody leads");
+});
+
+Deno.test("a node is ready while some placed shards have a leader, and tells of the others", async () => {
+  const h = harness();
+  h.database.failure = new ShardError("no_leader", "Cannot read: nobody leads");
+  h.cluster.shardMap = new ShardMap(2, { kind: "tag" });
+  h.cluster.leaderless = "1 of 3 voters are there";
+  const [lost, led] = [undefined, "node1"].map((leader) => ({ leader, term: 1 }));
+  h.cluster.viewed = { replicaCount: 3, shards: [lost, led] };
+  deepEqual(await (await h.send("GET", "/readyz")).json(), {
+    ready: true,
+    warning: "Shards without a leader: 1 of 2; 1 of 3 voters are there",
+  });
+  for (const worse of [{ shards: [lost, lost] }, { metaLeader: undefined }]) {
+    h.cluster.viewed = { replicaCount: 3, shards: [lost, led], ...worse };
+    await problem(await h.send("GET", "/readyz"), 503, "no_leader");
+  }
 });
 
 Deno.test("a node with damaged data is ready, and names the damage", async () => {

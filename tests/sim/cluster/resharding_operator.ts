@@ -110,6 +110,13 @@ export async function isResharded(members: readonly SimMember[]): Promise<boolea
   });
 }
 
+/** Tells whether a split or a merge is under way. */
+export async function hasJob(members: readonly SimMember[]): Promise<boolean> {
+  const leader = members.find(({ node }) => node?.cluster.isMetaLeader === true);
+  const shards = await leader?.node?.cluster.shards(leader.deadline(500));
+  return shards?.some(({ job }) => job !== undefined) ?? false;
+}
+
 /** Returns the number of moves that were done, as far as a member remembers. */
 export function movedCountOf({ node }: SimMember): number {
   const events = node?.cluster.events({ limit: 1_000 }) ?? [];

@@ -44,6 +44,7 @@ import { withRarities } from "./rarities.ts";
 import { makeRing, runRingClient } from "./ring_clients.ts";
 import { administer } from "./faults/fault.ts";
 import {
+  hasJob,
   isResharded,
   movedCountOf,
   reshardedCountOf,
@@ -375,9 +376,12 @@ function pause(scheduler: Scheduler): Promise<void> {
 async function resharded(run: ClusterRun): Promise<void> {
   // An order may still be on its way.
   for (let count = 0; count < 20; count++) await pause(run.scheduler);
-  while (!await isResharded(run.nemesis.members)) {
-    // Beside hundreds of clients on slow disks, a copy may take minutes.
-    if (run.kind.isNarrow) await administer(run.nemesis, { kind: "cancel" });
+  const { members } = run.nemesis;
+  for (let count = 0; !await isResharded(members); count++) {
+    // Beside hundreds of clients on slow disks, a copy may take minutes. Moves that are needed begin again.
+    if (run.kind.isNarrow && (count === 0 || await hasJob(members))) {
+      await administer(run.nemesis, { kind: "cancel" });
+    }
     await pause(run.scheduler);
   }
   await serving(run);
