@@ -53,11 +53,12 @@ import {
   hasLeft,
   proposeMeta,
   shardGroupsOf,
+  shardInNeedOf,
   shardsOf,
 } from "./parts.ts";
 import { goneFrom, PeerBook } from "./peer_book.ts";
 import { layoutFrom } from "./shard_layout.ts";
-import { mapOf, recoveredShards, type ShardsState } from "./shards_state.ts";
+import { mapOf, recoveredShards, shardIdOf, type ShardsState } from "./shards_state.ts";
 import { type CopyReport, serveCopies, shardsView } from "./shards_view.ts";
 import { answerSpare, serveSpare } from "./sparing.ts";
 import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./view.ts";
@@ -189,7 +190,9 @@ export class ClusterControl implements ClusterAdmin {
     const read = dataGroups.filter(({ membership: { voters, learners } }) =>
       placedGroups === undefined || voters.includes(nodeId) || learners.includes(nodeId)
     );
-    if (placedGroups !== undefined && read.length === 0) return 0;
+    if (placedGroups !== undefined && read.length === 0) {
+      return this.#parts.metaGroup.leaderId === undefined ? undefined : 0;
+    }
     const lags = read.map((group) => this.#lags.get(group)?.lagMs);
     const known = lags.filter((lagMs) => lagMs !== undefined);
     return known.length === 0 || known.length < lags.length ? undefined : Math.max(...known);
@@ -371,6 +374,11 @@ export class ClusterControl implements ClusterAdmin {
       throw new PeerCallError("refused", `A living member is called ${who.name} already`);
     }
     const replacedId = known === undefined || known.isExpected ? undefined : known.nodeId;
+    const needing = known && !isPlaceOf(known, who) && shardInNeedOf(this.#parts, known.nodeId);
+    if (needing) {
+      const found = `Shard ${shardIdOf(needing.groupId)} has no majority without ${who.name}`;
+      throw new PeerCallError("refused", `${found}: start it on its folder, or take another name`);
+    }
     const goneIds = await goneFrom(this.#parts, who);
     // A promoted member may still be configured as a learner.
     const isPromoted = replacedId !== undefined && known?.role === "data" && who.role === "learner";

@@ -31,8 +31,10 @@ import {
   type AdminGroup,
   type ClusterParts,
   groupsOf,
+  placedGroupsOf,
   proposeMeta,
   shardGroupsOf,
+  shardInNeedOf,
 } from "./parts.ts";
 import { leadersOf } from "./placement.ts";
 import { idsOf, type Placement, recordsOf } from "./shards_state.ts";
@@ -169,10 +171,10 @@ export class ClusterKeeper {
 
   /** Returns the removed members that placed shards still count. Without news they might lead one for ever. */
   #stillCounted(): readonly NodeId[] {
-    const { placedGroups = [], machine: { state }, identity } = this.#parts;
+    const { machine: { state }, identity } = this.#parts;
     return state.leaving.map(({ nodeId }) => nodeId).filter((nodeId) =>
       nodeId !== identity.nodeId &&
-      placedGroups.some(({ membership: { voters, votersOutgoing } }) =>
+      placedGroupsOf(this.#parts).some(({ membership: { voters, votersOutgoing } }) =>
         voters.includes(nodeId) || votersOutgoing.includes(nodeId)
       )
     );
@@ -279,15 +281,6 @@ export class ClusterKeeper {
     }
   }
 
-  /** Tells whether a placed shard has no majority without a node: it can only wait for that one. */
-  #isNeeded(nodeId: NodeId): boolean {
-    const { placedGroups = [], channel, identity } = this.#parts;
-    const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
-    return placedGroups.some(({ membership: { voters } }) =>
-      voters.includes(nodeId) && voters.filter(isAlive).length * 2 <= voters.length
-    );
-  }
-
   /** Replaces a voter that was dead for too long by a learner. */
   async #replaceDead(): Promise<void> {
     const { machine, clock, channel } = this.#parts;
@@ -295,7 +288,7 @@ export class ClusterKeeper {
     if (autoReplaceAfterMs === 0) return;
     const nowMs = clock.monotonicMs();
     const dead = members.find(({ nodeId, role, isExpected }) =>
-      role === "data" && !isExpected && !this.#isNeeded(nodeId) &&
+      role === "data" && !isExpected && shardInNeedOf(this.#parts, nodeId) === undefined &&
       nowMs - (this.#lostSinceMs.get(nodeId) ?? Infinity) >= autoReplaceAfterMs
     );
     const spare = members.find(({ nodeId, role, isExpected, isDraining }) =>

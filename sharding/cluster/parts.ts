@@ -92,6 +92,25 @@ export function shardGroupsOf(
   return parts.placedGroups ?? parts.dataGroups;
 }
 
+/** Returns the groups of the shards once they are placed, and none before. A witness has all of them itself. */
+export function placedGroupsOf(
+  parts: Pick<ClusterParts, "machine" | "dataGroups" | "placedGroups">,
+): readonly KnownGroup[] {
+  const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
+  return parts.placedGroups ?? (isPlaced ? parts.dataGroups : []);
+}
+
+/** Returns a placed shard that has no majority without a node that is away: it can only wait for that one. */
+export function shardInNeedOf(parts: ClusterParts, nodeId: NodeId): KnownGroup | undefined {
+  const { channel, identity } = parts;
+  const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
+  return placedGroupsOf(parts).find(({ membership: { voters, witnesses } }) => {
+    const alive = voters.filter(isAlive);
+    return voters.includes(nodeId) &&
+      (alive.length * 2 <= voters.length || alive.every((voter) => witnesses.includes(voter)));
+  });
+}
+
 /** Returns all groups that this node knows of, that of the members first. */
 export function knownGroupsOf(parts: KnownParts): KnownGroup[] {
   return [parts.metaGroup, ...shardGroupsOf(parts), ...parts.comingGroups ?? []];

@@ -120,7 +120,8 @@ function shardView(
   }));
   const voterCount = (some: readonly DataNode[]) =>
     some.filter(({ role }) => role === "data").length;
-  const isFew = voterCount(nodes) < Math.min(replicaCount, voterCount(all));
+  const there = nodes.filter((node) => moveOf(record, node).move !== "coming");
+  const isFew = voterCount(there) < Math.min(replicaCount, voterCount(all));
   // The leader's copy has everything.
   const leading = nodes.find(({ name }) => name === leader);
   const whole = (leading && copyOf(leading, groupId)) ?? reports.at(0);

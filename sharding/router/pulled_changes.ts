@@ -34,7 +34,7 @@ export interface PulledChangesConfig {
   readonly logger: Logger;
   readonly oracle: VersionGiver;
   /** Returns the shards that may have keys of a range. */
-  shardsOf(range: KeyRange): readonly Pick<PlacedShard, "ask">[];
+  shardsOf(range: KeyRange): readonly Pick<PlacedShard, "ask" | "leaderId">[];
   /** Returns the newest version that any node is known to have applied. */
   newestVersion(): number;
   /** Called when a watch begins to wait, and none did for a while. */
@@ -222,7 +222,12 @@ export class PulledChanges implements PulledWatches {
     all: readonly Member[],
     options: { readonly through: number; readonly deadlineMs: number },
   ): Promise<boolean> {
-    const members = all.filter(({ position }) => position < options.through);
+    const { shardsOf } = this.#config;
+    const isAnyAway = shardsOf({}).some(isAway);
+    // A watch that needs a shard without a leader would hold up all others.
+    const members = all.filter(({ position, request }) =>
+      position < options.through && !(isAnyAway && shardsOf(request.range).some(isAway))
+    );
     if (members.length === 0) return false;
     let changes: Changes;
     try {
@@ -254,7 +259,10 @@ export class PulledChanges implements PulledWatches {
     const after = members.reduce((least, { position }) => Math.min(least, position), Infinity);
     const withPrevious = members.some(({ request }) => request.withPrevious);
     const question = { after, through, ranges, withPrevious };
-    const wanted = new Set(ranges.flatMap((range) => this.#config.shardsOf(range)));
+    // Many ranges have become one, which may have more shards than they.
+    const isExact = this.#config.shardsOf({}).some(isAway);
+    const asked = isExact ? members.map(({ request }) => request.range) : ranges;
+    const wanted = new Set(asked.flatMap((range) => this.#config.shardsOf(range)));
     const parts = await Promise.all(
       this.#config.shardsOf({}).filter((shard) => wanted.has(shard))
         .map((shard) => shard.ask(changesKind, question, { deadlineMs })),
@@ -265,6 +273,10 @@ export class PulledChanges implements PulledWatches {
       .sort((left, right) => left.version - right.version || rank(left) - rank(right));
     return { events, through: end };
   }
+}
+
+function isAway({ leaderId }: Pick<PlacedShard, "leaderId">): boolean {
+  return leaderId === undefined;
 }
 
 /** Gives each watch its events, or moves its position. */

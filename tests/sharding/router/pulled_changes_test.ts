@@ -171,7 +171,7 @@ Deno.test("PulledChanges fails the watches whose versions are gone, and no other
     after < 50
       ? Promise.reject(new ShardError("version_vacuumed", "It is gone"))
       : Promise.resolve({ events: [{ kind: "set", key: "k", version: 90 }], through });
-  const shards = [{ ask }] as never;
+  const shards = [{ ask, leaderId: 1 }] as never;
   const told = new Map<number, unknown>();
   const changes = new PulledChanges({
     ...{ clock: new SimClock(scheduler), logger: silentLogger, oracle: {} as never },
@@ -192,4 +192,22 @@ Deno.test("PulledChanges fails the watches whose versions are gone, and no other
   await scheduler.run(1_000);
   await scheduler.until(changes.stop());
   deepEqual(Object.fromEntries(told), { 10: "failed", 49: "failed", 50: 1, 60: 1, 70: 1 });
+});
+
+Deno.test("A watch of one key goes on while another watch waits for a shard that is away", async () => {
+  await using cluster = await placedCluster();
+  await setAll(cluster, "0");
+  const [[key], [other]] = [keysIn(cluster, 0), keysIn(cluster, 1)];
+  const watch = await watchAt(cluster, "a", { range: { start: key, end: `${key}\0` } });
+  const second = await watchAt(cluster, "a", { range: { start: other, end: `${other}\0` } });
+  cluster.kill("c");
+  await cluster.run(3_000);
+  void (async () => {
+    while (await second.next());
+  })();
+  for (let count = 0; count < 5; count++) {
+    const version = await commit(cluster, putText(key, "1"));
+    equal((await eventsThrough(cluster, watch, version)).length, 1);
+    await cluster.run(2_000);
+  }
 });
