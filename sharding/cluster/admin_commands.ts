@@ -9,6 +9,7 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
 import { goneFrom } from "./peer_book.ts";
+import { onlyHeldBy } from "./placement_state.ts";
 import { layoutFrom } from "./shard_layout.ts";
 import { dataGroupId, planMerge, planSplit, shardIdOf } from "./shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
@@ -314,20 +315,21 @@ function refused(code: string, reason: string): AdminOutcome {
 
 /** Returns the refusal if a member is the last one that votes and holds data, or `undefined`. */
 function whyLast(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
-  const needy = knownGroupsOf(parts).find(({ membership: { voters, witnesses } }) =>
-    voters.includes(nodeId) &&
-    !voters.some((voter) =>
-      voter !== nodeId && !witnesses.includes(voter) &&
-      memberOfId(parts.machine.state, voter) !== undefined
-    )
-  );
+  const needy = onlyHeldBy(parts.machine.state, nodeId) ??
+    knownGroupsOf(parts).find(({ membership: { voters, witnesses } }) =>
+      voters.includes(nodeId) &&
+      !voters.some((voter) =>
+        voter !== nodeId && !witnesses.includes(voter) &&
+        memberOfId(parts.machine.state, voter) !== undefined
+      )
+    );
   return needy &&
     refused("last_voter", `It is the last one that votes and holds data${inShard(parts, needy)}`);
 }
 
 /** Returns the words that name a placed shard; none for another group. */
-function inShard(parts: ClusterParts, { groupId }: KnownGroup): string {
-  const isPlaced = parts.placedGroups !== undefined && groupId >= dataGroupId;
+function inShard(parts: ClusterParts, { groupId }: { readonly groupId: number }): string {
+  const isPlaced = shardsOf(parts).replicaCount !== undefined && groupId >= dataGroupId;
   return isPlaced ? ` in shard ${shardIdOf(groupId)}` : "";
 }
 
@@ -335,6 +337,7 @@ function inShard(parts: ClusterParts, { groupId }: KnownGroup): string {
 export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
   const { identity, channel, machine } = parts;
   const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
+  if (onlyHeldBy(machine.state, nodeId) !== undefined) return whyLast(parts, nodeId);
   for (const group of knownGroupsOf(parts)) {
     const { membership, isChanging } = group;
     const { voters } = membership;

@@ -11,6 +11,7 @@ import type { LogEnds } from "./log_ends.ts";
 import type { AdminOutcome, MemberIntroduction } from "./member.ts";
 import { encodeMetaCommand, type MetaMachine } from "./meta_machine.ts";
 import type { MetaCommand } from "./meta_state.ts";
+import { onlyHeldBy } from "./placement_state.ts";
 import { firstShards, type ShardsState } from "./shards_state.ts";
 
 /** A group, as the administration uses it. */
@@ -101,14 +102,18 @@ export function placedGroupsOf(
 }
 
 /** Returns a placed shard that has no majority without a node that is away: it can only wait for that one. */
-export function shardInNeedOf(parts: ClusterParts, nodeId: NodeId): KnownGroup | undefined {
+export function shardInNeedOf(
+  parts: ClusterParts,
+  nodeId: NodeId,
+): { readonly groupId: number } | undefined {
   const { channel, identity } = parts;
   const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
-  return placedGroupsOf(parts).find(({ membership: { voters, witnesses } }) => {
-    const alive = voters.filter(isAlive);
-    return voters.includes(nodeId) &&
-      (alive.length * 2 <= voters.length || alive.every((voter) => witnesses.includes(voter)));
-  });
+  return onlyHeldBy(parts.machine.state, nodeId) ??
+    placedGroupsOf(parts).find(({ membership: { voters, witnesses } }) => {
+      const alive = voters.filter(isAlive);
+      return voters.includes(nodeId) &&
+        (alive.length * 2 <= voters.length || alive.every((voter) => witnesses.includes(voter)));
+    });
 }
 
 /** Returns all groups that this node knows of, that of the members first. */

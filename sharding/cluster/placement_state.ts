@@ -93,6 +93,22 @@ export function keeps(
   return placement === undefined || role !== "data" || placement.holders.includes(nodeId);
 }
 
+/**
+ * Returns a shard of which a node may be the only voter. While a single replica moves, that may be any of its
+ * holders: what its leader has told is too old to say.
+ */
+export function onlyHeldBy(
+  { members, shards }: PlacedState,
+  nodeId: NodeId,
+): ShardRecord | undefined {
+  const isSingle = (nodes: readonly NodeId[]) =>
+    members.filter((member) => nodes.includes(member.nodeId)).length <= 1;
+  return shards?.current.find(({ placement }) =>
+    placement?.holders.includes(nodeId) === true &&
+    (isSingle(placement.nodes) || isSingle(placement.before ?? placement.nodes))
+  );
+}
+
 /** Returns the members on which shards are placed. */
 export function dataMembers(members: readonly Member[]): readonly Member[] {
   return members.filter(({ role, isExpected }) => role === "data" && !isExpected);

@@ -2,7 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER]`.
  *
- * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, cluster, shards, split, move, failover, groups
+ * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, cluster, shards, split, move, oracle, failover, groups
  * and backup, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -22,6 +22,7 @@ import { runHttpPart } from "./http_part.ts";
 import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runMovePart } from "./move_part.ts";
+import { runOraclePart } from "./oracle_part.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runShardsPart } from "./shards_part.ts";
@@ -46,6 +47,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     shards: runShardsPart,
     split: runSplitPart,
     move: runMovePart,
+    oracle: runOraclePart,
     failover: runFailoverPart,
     groups: runGroupsPart,
     backup: runBackupPart,

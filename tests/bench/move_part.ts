@@ -80,8 +80,15 @@ async function measureMoves(settings: RunSettings, samples: Samples): Promise<vo
   ];
   for (const { verb, body, megabytes } of steps) {
     const { setting: { name } } = await processes.join(first);
+    const dry = { body: { ...body, dryRun: true } };
+    await until(
+      `${name} to be connected to the leader`,
+      () =>
+        new Api(first).json<{ moves: { to: string[] }[] }>("POST", `/v1/admin/cluster/${verb}`, dry)
+          .then(({ moves }) => moves.some(({ to }) => to.includes(name)), () => false),
+    );
     const startMs = performance.now();
-    await until(verb, () => administer(first, verb, body).then(() => true, () => false));
+    await administer(first, verb, body);
     let seconds: number | undefined;
     const moving = until(
       `${name} to be named`,

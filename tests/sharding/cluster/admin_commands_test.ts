@@ -10,7 +10,7 @@ import type { AdminCommand, AdminOutcome } from "../../../sharding/cluster/membe
 import { memberOfId, memberOfName } from "../../../sharding/cluster/meta_state.ts";
 import { FakeCluster, type FakeGroup } from "./admin_fixture.ts";
 import { member } from "./member_fixture.ts";
-import { codeOf, nodesIn, placedCluster } from "./placement_fixture.ts";
+import { codeOf, move, nodesIn, placedCluster } from "./placement_fixture.ts";
 
 function run(cluster: FakeCluster, command: AdminCommand): Promise<AdminOutcome> {
   const { parts } = cluster;
@@ -326,4 +326,17 @@ Deno.test("runAdminCommand() empties a node until it drains no more", async () =
     await run(cluster, { kind, name: "n2", isEmptying: true });
     equal(memberOfName(cluster.machine.state, "n2")?.isEmptying, wanted);
   }
+});
+
+Deno.test("whyUnsafeToRemove() keeps each holder of a single replica that moves, whatever its leader has told", async () => {
+  const cluster = await placedCluster([[1], [2]]);
+  move(cluster, 1, [3]);
+  move(cluster, 1, [1]);
+  cluster.data.membership = { ...cluster.data.membership, voters: [1, 3] };
+  deepEqual(whyUnsafeToRemove(cluster.parts, 3), {
+    isDone: false,
+    code: "last_voter",
+    reason: "It is the last one that votes and holds data in shard 1",
+  });
+  equal(whyUnsafeToRemove(cluster.parts, 4), undefined);
 });

@@ -58,7 +58,8 @@ export async function loseMajority(nemesis: ClusterNemesis): Promise<void> {
   }
   // Of several shards each may have its newest entries on another member.
   const whole = stands.filter(({ member, shards }) =>
-    !lacking.has(member) &&
+    // Founders that all start empty, with their old list, would rightly make a cluster of their own.
+    member.setting.join === undefined && !lacking.has(member) &&
     stands.every((other) =>
       [...other.shards].every(([id, shard]) => !isBehind(shards.get(id) ?? [-1], shard))
     )

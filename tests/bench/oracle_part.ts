@@ -1,0 +1,46 @@
+/**
+ * What versions from the oracle cost. Three nodes put with three shards, and with one that was merged of two and so
+ * asks the oracle. Beside them is a first shard, which draws its own versions.
+ *
+ * @module
+ */
+import { until } from "../cluster/cluster_life.ts";
+import { Api } from "../real/api.ts";
+import { measure } from "./cluster_part.ts";
+import { type ClusterPeer, startCluster } from "./cluster_peers.ts";
+import { valueSizeBytes } from "./protocols.ts";
+import { oneShard, type RunSettings, type Samples } from "./samples.ts";
+
+/** Loads the three clusters in turn. */
+export async function runOraclePart(settings: RunSettings, samples: Samples): Promise<void> {
+  await using opened = new AsyncDisposableStack();
+  const start = async (shardCount: number) => {
+    const directory = `${settings.directory}/oracle-${shardCount}`;
+    const cluster = await startCluster("ankylo", directory, shardCount);
+    opened.defer(() => cluster.remove());
+    return cluster;
+  };
+  const [first, merged, three] = [await start(1), await start(2), await start(3)];
+  await merge(merged);
+  for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
+    for (const [name, cluster] of [["oracle", merged], ["3 shards", three]] as const) {
+      for (const connectionCount of [1, 64]) {
+        const scenario = {
+          name: `${name}, puts`,
+          operationOf: () => ({ kind: "put", valueSizeBytes } as const),
+          connectionCount,
+          isSpread: true,
+        };
+        await measure(cluster, scenario, { settings, samples, repetition, system: "ankylo" });
+        await measure(first, scenario, { settings, samples, repetition, system: oneShard });
+      }
+    }
+  }
+}
+
+async function merge(cluster: ClusterPeer): Promise<void> {
+  const api = new Api({ url: `http://127.0.0.1:${(await cluster.ports())[0]}` });
+  await api.json("POST", "/v1/admin/cluster/merge", { body: { shard: 1, with: 2 } });
+  const count = async () => (await api.json<{ count: number }>("GET", "/v1/shards")).count;
+  await until("the merge to end", async () => await count() === 1);
+}
