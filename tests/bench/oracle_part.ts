@@ -1,5 +1,5 @@
 /**
- * What versions from the oracle cost. Three nodes put with three shards, and with one that was merged of two and so
+ * The cost of versions from the oracle. Three nodes put with three shards, and with one that was merged of two and so
  * asks the oracle. Beside them is a first shard, which draws its own versions.
  *
  * @module

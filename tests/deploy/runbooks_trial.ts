@@ -49,6 +49,7 @@ trial("replace a node, then lose the majority", ["curl"], async (given) => {
   const { cluster, first, words, untilIs, run, serve } = await threeNodes(given);
   await cluster.nodes[1].kill();
   await eventually(async () => match(await run("ankylo members"), /n2 .* no /));
+  await eventually(async () => match(await run("ankylo shards"), /short/));
   await run("ankylo check --data-dir DIR");
   const added = await serve(
     "ankylo serve --name node4 --join 10.0.0.1:4513 --data-dir /var/lib/ankylo",
