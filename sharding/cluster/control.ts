@@ -63,7 +63,8 @@ import { type CopyReport, serveCopies, shardsView } from "./shards_view.ts";
 import { answerSpare, serveSpare } from "./sparing.ts";
 import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./view.ts";
 
-const adminKind = jsonKind<AdminCommand, AdminOutcome>("admin");
+/** An older program answers null to an order that it does not know. */
+const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
 const proposeKind = jsonKind<MetaCommand, AdminOutcome>("propose");
 const joinKind = jsonKind<MemberIntroduction, MembershipGrant>("join");
 
@@ -241,6 +242,10 @@ export class ClusterControl implements ClusterAdmin {
     const { calls, metaGroup: group } = this.#parts;
     const call = { kind: adminKind, group, question: command };
     const outcome = await calls.atLeader(call, { deadlineMs, effect: "once" });
+    if (outcome === null) {
+      const reason = "The leader runs an older version, which does not know this order";
+      return { isDone: false, code: "member_missing", reason };
+    }
     if (command.kind !== "remove" || !outcome.isDone || outcome.nodeId === undefined) {
       return outcome;
     }

@@ -159,6 +159,16 @@ Deno.test("ClusterControl.run() is carried out by the meta leader, and what it r
   await control.stop();
 });
 
+Deno.test("ClusterControl.run() refuses an order that the older program of the leader does not know", async () => {
+  const cluster = await FakeCluster.open();
+  const control = await begun(cluster);
+  cluster.meta.ledBy(2);
+  cluster.channel.answer = () => null;
+  const outcome = await cluster.scheduler.until(control.run({ kind: "rebalance" }, cluster.soon));
+  deepEqual(outcome.isDone || outcome.code, "member_missing");
+  await control.stop();
+});
+
 Deno.test("ClusterControl answers other nodes where it leads, and says so where it does not", async () => {
   const cluster = await FakeCluster.open();
   const control = await begun(cluster);
