@@ -207,7 +207,12 @@ Deno.test("A watch of one key goes on while another watch waits for a shard that
   })();
   for (let count = 0; count < 5; count++) {
     const version = await commit(cluster, putText(key, "1"));
+    await cluster.run(300);
+    // The clock is simulated. Held up, the watch would wait for a round that times out.
+    const { clock } = cluster.member();
+    const startMs = clock.monotonicMs();
     equal((await eventsThrough(cluster, watch, version)).length, 1);
+    ok(clock.monotonicMs() - startMs < 1_000);
     await cluster.run(2_000);
   }
 });
