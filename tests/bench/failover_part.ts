@@ -49,8 +49,13 @@ interface Run {
 }
 
 /** Kills the leader and writes through the others until one write is acknowledged. */
-async function failover(cluster: ClusterPeer, kill: number, run: Run): Promise<void> {
-  const { settings, samples } = run;
+export async function failover(
+  cluster: ClusterPeer,
+  kill: number,
+  run: Run & { readonly metric?: string; readonly system?: string },
+): Promise<void> {
+  const { settings, samples, system = cluster.name } = run;
+  const { metric = "failover after kill -9 of the leader" } = run;
   const [leader, ...survivors] = await cluster.ports();
   // A cluster that nobody uses has nothing to lose, and may fail over sooner.
   const usedUntilMs = performance.now() + usedMs;
@@ -65,13 +70,8 @@ async function failover(cluster: ClusterPeer, kill: number, run: Run): Promise<v
     await new Promise((resolve) => setTimeout(resolve, pollMs));
   }
   const elapsedMs = performance.now() - startMs;
-  samples.add({
-    metric: "failover after kill -9 of the leader",
-    system: cluster.name,
-    value: elapsedMs,
-    unit: "ms",
-  });
-  settings.onStep(`${kill}: failover: ${cluster.name} ${Math.round(elapsedMs)} ms`);
+  samples.add({ metric, system, value: elapsedMs, unit: "ms" });
+  settings.onStep(`${kill}: failover: ${system} ${Math.round(elapsedMs)} ms`);
   await restart();
   await new Promise((resolve) => setTimeout(resolve, pauseMs));
 }

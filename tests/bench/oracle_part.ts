@@ -1,6 +1,6 @@
 /**
  * The cost of versions from the oracle. Three nodes put with three shards, and with one that was merged of two and so
- * asks the oracle. Beside them is a first shard, which draws its own versions.
+ * asks the oracle. Beside them is a first shard, which draws its own versions. The two with one shard also lose their leader.
  *
  * @module
  */
@@ -8,8 +8,11 @@ import { until } from "../cluster/cluster_life.ts";
 import { Api } from "../real/api.ts";
 import { measure } from "./cluster_part.ts";
 import { type ClusterPeer, startCluster } from "./cluster_peers.ts";
+import { failover } from "./failover_part.ts";
 import { valueSizeBytes } from "./protocols.ts";
 import { oneShard, type RunSettings, type Samples } from "./samples.ts";
+
+const silenceMs = 3_000;
 
 /** Loads the three clusters in turn. */
 export async function runOraclePart(settings: RunSettings, samples: Samples): Promise<void> {
@@ -36,6 +39,29 @@ export async function runOraclePart(settings: RunSettings, samples: Samples): Pr
       }
     }
   }
+  const run = { settings, samples, metric: "oracle, failover after kill -9 of the leader" };
+  for (let kill = 1; kill <= settings.failoverCount; kill++) {
+    await putAfterSilence(merged, "ankylo", samples);
+    await putAfterSilence(first, oneShard, samples);
+    await failover(merged, kill, { ...run, system: "ankylo" });
+    await failover(first, kill, { ...run, system: oneShard });
+  }
+}
+
+/** Measures one put, once the oracle has stopped renewing its window. */
+async function putAfterSilence(
+  cluster: ClusterPeer,
+  system: string,
+  samples: Samples,
+): Promise<void> {
+  const url = `http://127.0.0.1:${(await cluster.ports())[0]}/v1/kv/silence`;
+  await new Promise((resolve) => setTimeout(resolve, silenceMs));
+  const startMs = performance.now();
+  const response = await fetch(url, { method: "PUT", body: "x" });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`Cannot put: ${text}`);
+  const value = performance.now() - startMs;
+  samples.add({ metric: "oracle, a put after 3 s of silence", system, value, unit: "ms" });
 }
 
 async function merge(cluster: ClusterPeer): Promise<void> {
