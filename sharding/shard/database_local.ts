@@ -59,6 +59,8 @@ import {
 } from "./value.ts";
 
 const scanSizeBytesDefault = 16_777_216;
+/** The leader has an entry pass the end of a value well within this time. */
+const overdueMicros = 1_000_000;
 const noBytes = new Uint8Array(0);
 const ownRead: SnapshotHolder = { kind: "read", owner: "node" };
 
@@ -140,8 +142,13 @@ export class LocalDatabase implements Database {
   }
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
-    const read = (version: number) =>
-      this.#getDistant(key, options) ?? { value: this.#read(key, version), version };
+    const read = (version: number) => {
+      const distant = this.#getDistant(key, options);
+      if (distant !== undefined) return distant;
+      const found = { value: this.#read(key, version), version };
+      const end = this.#overdue(found.value, options);
+      return end === undefined ? found : this.#getAfter(end, { key, found }, options);
+    };
     return this.#attempt(
       options,
       () => this.#getDistant(key, options) ?? this.#look(options, read, key),
@@ -153,7 +160,9 @@ export class LocalDatabase implements Database {
       const distant = this.#config.distant?.();
       if (distant !== undefined) return distant.getNow(key);
       const version = this.#config.gate.versionNow(key);
-      return version === undefined ? undefined : { value: this.#read(key, version), version };
+      if (version === undefined) return undefined;
+      const value = this.#read(key, version);
+      return this.#overdue(value) === undefined ? { value, version } : undefined;
     } catch {
       // `get` meets the same failure, and has its cause mended.
       return undefined;
@@ -411,6 +420,40 @@ export class LocalDatabase implements Database {
     const { snapshot, at, deadlineMs } = options;
     checkDeadline(this.#clock.monotonicMs(), deadlineMs);
     return distant.get(key, { ...options, at: snapshot ? this.#heldVersion(snapshot) : at });
+  }
+
+  /** Returns the end of a value that should be gone by now: the time of its shard stands still without the oracle. */
+  #overdue(value: StoredValue | undefined, options?: ReadOptions): number | undefined {
+    const end = value?.expiresAt;
+    if (end === undefined) return undefined;
+    const { at, snapshot, freshness } = options ?? {};
+    if (at !== undefined || snapshot !== undefined || freshness?.kind === "eventual") {
+      return undefined;
+    }
+    const lateMicros = overdueMicros + (freshness?.maxStalenessMicros ?? 0);
+    return end + lateMicros < this.versionNow ? end : undefined;
+  }
+
+  /** Reads a key again once the end of its value is closed. */
+  async #getAfter(
+    end: number,
+    { key, found }: { readonly key: string; readonly found: GetResult },
+    { deadlineMs }: ReadOptions,
+  ): Promise<GetResult> {
+    const options = {
+      deadlineMs,
+      freshness: { kind: "linearizable", sessionVersion: end },
+    } as const;
+    try {
+      const version = await this.#config.gate.version(options, key);
+      return await this.#getDistant(key, options) ?? { value: this.#read(key, version), version };
+    } catch (error) {
+      const failure = toShardError(error);
+      const code = failure instanceof ShardError ? failure.code : undefined;
+      // The clock of this node is ahead; or reads have to go on, though no entry fits on the disk.
+      if (code === "version_to_come" || code === "disk_full") return found;
+      throw error;
+    }
   }
 
   #heldVersion(snapshot: SnapshotHold): number {

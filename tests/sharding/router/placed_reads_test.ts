@@ -124,3 +124,22 @@ Deno.test("An eventual read of a node without shards takes no version that VACUU
     }
   }
 });
+
+Deno.test("PlacedReads shows no value long after its end, though its shard is cut off from the oracle", async () => {
+  await using cluster = await placedCluster();
+  const [brief, lasting] = keysIn(cluster, 0);
+  await commit(cluster, putText(lasting, "stays"));
+  await commit(cluster, { kind: "put", key: brief, value: text("goes", 3_000_000) });
+  const holder = cluster.member("b");
+  const { node: { database }, scheduler } = holder;
+  cluster.world.hub.isolate("b");
+  equal(await holder.text(brief), "goes");
+  await cluster.run(5_000);
+  equal(database.getNow(brief), undefined);
+  await rejects(holder.text(brief), { code: "no_leader" });
+  equal(await holder.text(lasting), "stays");
+  const stale = database.get(brief, { ...holder.soon, freshness: { kind: "eventual" } });
+  equal(textOf((await scheduler.until(stale)).value), "goes");
+  cluster.world.hub.heal();
+  equal(await holder.text(brief), undefined);
+});
