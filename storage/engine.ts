@@ -15,7 +15,7 @@
  */
 import { type AdmissionOptions, admitWriter } from "./admission.ts";
 import type { AppliedState } from "./applied_state.ts";
-import { WorkLane } from "./background.ts";
+import { Slices, WorkLane } from "./background.ts";
 import { type CheckProgress, type CheckReport, checkTables } from "./check.ts";
 import { Compactor } from "./compaction/compactor.ts";
 import type { VacuumOutcome, VacuumRequest } from "./compaction/vacuum.ts";
@@ -57,6 +57,9 @@ import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.t
 import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
 import { type EngineConfig, openTree, type Tree } from "./tree.ts";
 import type { TreeChange, TreeFiles } from "./tree_files.ts";
+
+/** The part of the thread that `scrub` takes. */
+const scrubShare = 0.2;
 
 /** A value that was found. */
 export interface FoundValue {
@@ -278,7 +281,7 @@ export class Engine {
     const through = Math.min(span.through, this.#memtables.newestVersion);
     const { inner, release } = this.#openCursor({ start: "", end: undefined }, span.after);
     try {
-      yield* entriesIn(inner, { after: span.after, through });
+      yield* entriesIn(inner, { ...span, through });
     } finally {
       release();
     }
@@ -458,6 +461,27 @@ export class Engine {
     const set = this.#files.current.hold();
     try {
       return await checkTables(this.#files.tables, { disk, clock, directory, onProgress });
+    } finally {
+      set.release();
+    }
+  }
+
+  /**
+   * Reads all tables in the background. Afterwards `damage` tells of what is wrong with them.
+   *
+   * @throws {StorageError} `closed`. @throws The reason of the signal.
+   */
+  async scrub(signal: AbortSignal): Promise<void> {
+    this.#lifecycle.check();
+    const slices = new Slices(this.#tree.clock, { threadShare: scrubShare, signal });
+    const set = this.#files.current.hold();
+    try {
+      for (const table of set.tables()) {
+        for (const _ of table.scrub()) {
+          await slices.next();
+          this.#lifecycle.check();
+        }
+      }
     } finally {
       set.release();
     }

@@ -61,6 +61,8 @@ export function runsInside({ levels }: TableSet, { start, end }: TreeRange, afte
 export interface VersionSpan {
   readonly after: number;
   readonly through: number;
+  /** The first key that is wanted; the first of the tree by default. */
+  readonly start?: string;
 }
 
 const passedPerStep = 256;
@@ -68,7 +70,7 @@ const passedPerStep = 256;
 /** See `Engine.entries`. @throws {StorageError} As the cursor. */
 export function* entriesIn(
   cursor: Cursor,
-  { after, through }: VersionSpan,
+  { after, through, start = "" }: VersionSpan,
 ): Generator<ContentEntry | undefined, void, undefined> {
   const current = (): ContentEntry => {
     const { key, version, kind, source, valueStart, valueEnd } = cursor;
@@ -77,7 +79,7 @@ export function* entriesIn(
   const isWanted = (key: string) =>
     cursor.isValid && cursor.key === key && cursor.version > after && cursor.version <= through;
   let passedCount = 0;
-  for (cursor.seekToFirst(); cursor.isValid;) {
+  for (cursor.seek(start, versionMax); cursor.isValid;) {
     const { key } = cursor;
     const newest = isWanted(key) ? current() : undefined;
     cursor.next();

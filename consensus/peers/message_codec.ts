@@ -22,7 +22,7 @@ import type { Entry, EntryKind } from "../raft/types.ts";
 /** Oldest version of the peers' protocol that this release speaks. */
 export const protocolVersionMin = 3;
 /** Newest version of the peers' protocol that this release speaks. */
-export const protocolVersionMax = 9;
+export const protocolVersionMax = 10;
 
 const notesSince = 4;
 

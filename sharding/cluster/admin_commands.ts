@@ -41,8 +41,8 @@ const campaignKind = jsonKind<null, void>("campaign", { isForMembers: true });
 /** Asks a member what it lacks for a copy of some groups. */
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
 
-/** The version of the peers' protocol from which on a node knows splits and merges. */
-const reshardSince = 7;
+/** The version of the peers' protocol from which on a node knows all steps of splits and merges. */
+const reshardSince = 10;
 
 /** Dependencies of admin commands. */
 export interface AdminContext {
@@ -259,6 +259,7 @@ export async function reshard(
   const change = {
     step: "begin",
     ...job,
+    canResume: true,
     epoch: state.epoch,
     layout: layoutFrom(identity),
   } as const;

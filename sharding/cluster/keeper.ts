@@ -124,6 +124,9 @@ export class ClusterKeeper {
     // It was split or merged, or this node has not heard of it again since its start.
     if (placement === undefined && !isMeta && state.shards?.replicaCount !== undefined) return;
     const deadlineMs = clock.monotonicMs() + workMsMax;
+    // The replicas that go may be the only ones without damage that nobody has met.
+    const isUnread = placement?.before !== undefined &&
+      !this.#parts.isScrubbed(group, `move ${placement.revision}`);
     const inputOf = (admitted?: readonly NodeId[]): PlanInput => ({
       members,
       removedIds,
@@ -133,7 +136,7 @@ export class ClusterKeeper {
       ),
       lastIndex: group.statistics().lastIndex,
       isMeta,
-      placed: placement && { nodes: placement.nodes, leaderId: identity.nodeId },
+      placed: placement && { nodes: placement.nodes, leaderId: identity.nodeId, isUnread },
       admitted,
       needed: isMeta ? this.#stillCounted() : [],
     });
@@ -316,7 +319,12 @@ export interface PlanInput {
   /** True for the meta group: there a witness holds everything, and a router is a learner. */
   readonly isMeta: boolean;
   /** Set if only some nodes of the role `data` are to have the shard. */
-  readonly placed?: { readonly nodes: readonly NodeId[]; readonly leaderId: NodeId };
+  readonly placed?: {
+    readonly nodes: readonly NodeId[];
+    readonly leaderId: NodeId;
+    /** Set until the leader knows that its replica is sound: no voter goes before. */
+    readonly isUnread?: boolean;
+  };
   /** Nodes that may be added; all by default. */
   readonly admitted?: readonly NodeId[];
   /** Removed nodes that stay as learners. */
@@ -367,7 +375,7 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
 /** Tells whether a voter that is to give a shard up has to stay: until the others can do without it. */
 function isStillNeeded(nodeId: NodeId, input: PlanInput): boolean {
   const { placed, membership: { voters }, removedIds, followers, lastIndex } = input;
-  if (placed === undefined || nodeId === placed.leaderId) return true;
+  if (placed === undefined || nodeId === placed.leaderId || placed.isUnread) return true;
   const nodes = placed.nodes.filter((other) => !removedIds.includes(other));
   const ready = nodes.filter((other) =>
     other === placed.leaderId ||

@@ -70,6 +70,8 @@ export interface ClusterParts {
   replicaFigures(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
   /** Asks a member if its replica of a data group is sound, and serves. @returns `false` without an answer. */
   isSoundAt(group: AdminGroup, nodeId: NodeId): Promise<boolean>;
+  /** Tells whether this node has read all of its replica for an occasion, and found it sound. Begins to if not. */
+  isScrubbed(group: AdminGroup, occasion: string): boolean;
   readonly logEnds: Pick<LogEnds, "atStart" | "of" | "remember" | "refresh">;
   /** Replicas of each shard, if this node makes the cluster. */
   readonly replicaCount?: number;

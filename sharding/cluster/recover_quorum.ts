@@ -202,13 +202,18 @@ function standOf(log: NodeLog, groupId: number, applied: EntryId): GroupStand {
 
 /** Tells whether a target of a split or a merge has its last piece, in its tree or in its log. */
 function isWhole(log: NodeLog, groupId: number, applied: AppliedState): boolean {
-  if (decodeMachineState(applied.machine).tenure?.isWhole === true) return true;
+  const { tenure } = decodeMachineState(applied.machine);
+  if (tenure?.isWhole === true) return true;
+  // Pieces up to it are of attempts that were given up.
+  let opened = tenure?.pieceCount ?? 0;
   for (const { kind, payload } of log.entriesOf(groupId, applied.index + 1)) {
     if (kind !== "command") continue;
     for (const reader = new ByteReader(payload, entryHeaderSizeBytes); reader.remaining > 0;) {
       const bytes = reader.bytes(reader.u32());
       const { command } = decodeCommand(bytes, 0, bytes.length);
-      if (command.kind === "reshard" && command.step === "complete") return true;
+      if (command.kind !== "reshard") continue;
+      if (command.step === "open") opened = Math.max(opened, command.number);
+      if (command.step === "complete" && command.number > opened) return true;
     }
   }
   return false;

@@ -5,7 +5,7 @@
  * ```
  * begin ─▶ claim ─▶ end       the targets take the place of the sources
  *            │ ▲
- *            └─┘ claim        another attempt, with new targets
+ *            └─┘ claim        another attempt, with the same targets or new ones
  * cancel                      at any time before the end
  * ```
  *
@@ -65,6 +65,8 @@ export interface ReshardJob {
   /** Those shards, of the present attempt; none before the first. */
   readonly targets: readonly ShardRecord[];
   readonly attemptCount: number;
+  /** Absent if an older program has begun it: members may not know the steps of today. */
+  readonly canResume?: true;
 }
 
 /** The shards of a cluster. Plain data. */
@@ -83,7 +85,7 @@ export interface ShardsState {
 
 /** A change of the shards. */
 export type ShardsChange =
-  | Pick<ReshardJob, "sources" | "ranges"> & {
+  | Pick<ReshardJob, "sources" | "ranges" | "canResume"> & {
     readonly step: "begin";
     /** The meta group does not know the layout with which the cluster was made. */
     readonly layout: ShardLayout;
@@ -95,6 +97,8 @@ export type ShardsChange =
     readonly founders: Membership;
     /** That of the first source's placement, if it has one. */
     readonly revision?: number;
+    /** Set to go on with the targets of the attempt before. */
+    readonly resumes?: boolean;
   }
   | { readonly step: "end"; readonly epoch: number }
   /** Without an epoch, whatever attempt runs. */
@@ -201,9 +205,13 @@ export function withShardsChange(
   if (change.step === "begin" && state?.job !== undefined) {
     return { code: "resharding", reason: `The ${titleOf(state.job)} is not over yet` };
   }
-  const job = change.step !== "begin"
-    ? state?.job
-    : { sources: change.sources, ranges: change.ranges, targets: [], attemptCount: 0 };
+  const job = change.step !== "begin" ? state?.job : {
+    sources: change.sources,
+    ranges: change.ranges,
+    targets: [],
+    attemptCount: 0,
+    ...change.canResume && { canResume: true as const },
+  };
   if (state === undefined || job === undefined) {
     return { code: "not_resharding", reason: "No shard is being split or merged" };
   }
@@ -224,6 +232,11 @@ export function withShardsChange(
       if (placement?.before !== undefined || placement?.revision !== change.revision) {
         return { code: "changing", reason: "The shard has moved meanwhile: try again" };
       }
+      const attemptCount = job.attemptCount + 1;
+      if (change.resumes === true) {
+        const what = `goes on, into ${namesOf(idsOf(job.targets))}`;
+        return changed({ job: { ...job, attemptCount } }, what);
+      }
       const targets = job.ranges.map((range, place) => ({
         groupId: state.nextGroupId + place,
         ...range,
@@ -232,7 +245,6 @@ export function withShardsChange(
           placement: { nodes: placement.nodes, holders: placement.nodes, revision: 0 },
         },
       }));
-      const attemptCount = job.attemptCount + 1;
       return changed(
         { nextGroupId: state.nextGroupId + targets.length, job: { ...job, targets, attemptCount } },
         `${attemptCount === 1 ? "begins" : "begins anew"}, into ${namesOf(idsOf(targets))}`,

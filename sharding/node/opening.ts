@@ -374,6 +374,7 @@ function openShards(
       const sizeBytes = engine.tableSizeBytes + engine.memtableSizeBytes;
       return { sizeBytes, writesPerSecond: writes.perSecondOf(replica) };
     },
+    isScrubbed: ({ groupId }, occasion) => shardOf(groupId)?.repair.isScrubbed(occasion) === true,
     isSoundAt: async ({ groupId }, other) =>
       await shardOf(groupId)?.repair.isSoundAt(other) === true,
     replicaCount: config.replicaCount,

@@ -41,6 +41,8 @@ export interface RepairConfig {
   readonly logger: Logger;
   /** Returns the known damage of the tree, if there is any. */
   treeDamage(): StorageError | undefined;
+  /** Reads the whole tree, so that its damage is known. */
+  scrub(signal: AbortSignal): Promise<void>;
   readonly group:
     & Pick<RaftGroup<unknown>, "groupId" | "isLeader" | "leaderId" | "observe" | "role">
     & Pick<RaftGroup<unknown>, "membership" | "appliedIndex" | "applyFailure">
@@ -101,6 +103,9 @@ export class Repair {
   #unreadAtMs = -Infinity;
   /** The last reason why blocks were not replaced. */
   #refusal = "";
+  /** The last reading of the whole tree. */
+  #scrub: { readonly occasion: string; readonly aborter: AbortController } | undefined;
+  #scrubbing: Promise<void> | undefined;
   #counts = { damageCount: 0, repairedCount: 0, fetchedBytes: 0 };
 
   constructor(config: RepairConfig) {
@@ -122,7 +127,30 @@ export class Repair {
     this.#config.content.stop();
     this.#timer?.cancel();
     for (const { giveUp } of this.#waiting) giveUp();
-    await this.#working;
+    this.#scrub?.aborter.abort();
+    await Promise.all([this.#working, this.#scrubbing]);
+  }
+
+  /**
+   * Tells whether all of the replica was read for an occasion, and has no damage now. The first call for an
+   * occasion begins to read.
+   */
+  isScrubbed(occasion: string): boolean {
+    const { scrub, treeDamage, logger } = this.#config;
+    if (this.#scrubbing !== undefined || this.#isStopped) return false;
+    if (this.#scrub?.occasion === occasion) {
+      return this.health.isSound && treeDamage() === undefined;
+    }
+    const aborter = new AbortController();
+    this.#scrub = { occasion, aborter };
+    this.#scrubbing = scrub(aborter.signal).then(
+      () => void this.met(treeDamage()),
+      (error) => {
+        this.#scrub = undefined;
+        if (!this.#isStopped) logger.log("warn", "scrub_failed", { reason: String(error) });
+      },
+    ).finally(() => this.#scrubbing = undefined);
+    return false;
   }
 
   /** The known damage; undefined if there is none. */

@@ -13,7 +13,8 @@
  *
  * | what happens before `end`                  | what follows                                                    |
  * | ------------------------------------------ | --------------------------------------------------------------- |
- * | the worker fails, or another node leads    | that one claims the job, and begins anew with new targets       |
+ * | the worker fails, or another node leads    | that one claims the job, and goes on where the targets are      |
+ * | the same in the last round, or to no avail | it begins anew with new targets                                 |
  * | somebody cancels, or disks or time lack    | the job is given up                                             |
  * | either, and a source has ceded             | its leader sees the new epoch, and has it **reclaim** its keys  |
  *
@@ -30,12 +31,17 @@ import { pause } from "../shard/pause.ts";
 import type { ClusterControl } from "../cluster/control.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
-import { idsOf, type ShardsChange, type ShardsState } from "../cluster/shards_state.ts";
+import {
+  idsOf,
+  type ReshardJob,
+  type ShardsChange,
+  type ShardsState,
+} from "../cluster/shards_state.ts";
 import { ShardError } from "../errors.ts";
 import { toShardError } from "../shard/failures.ts";
 import { hashOfKey } from "../shard/partition.ts";
 import type { ShardParts } from "./shard.ts";
-import { type CopyConfig, copyShards, runReshardStep } from "./shard_copy.ts";
+import { type CopyConfig, copyShards, holdToResume, runReshardStep } from "./shard_copy.ts";
 import type { ShardSet } from "./shard_set.ts";
 
 /** Dependencies of a {@linkcode Resharder}. */
@@ -69,6 +75,8 @@ export class Resharder {
   #reclaiming: Promise<void> | undefined;
   #looking: Promise<void> | undefined;
   #lastFailure = "the worker was replaced";
+  /** The targets with which this node went on last, and how far they were then. */
+  #resumedAt = "";
 
   constructor(config: ResharderConfig) {
     this.#config = config;
@@ -128,10 +136,13 @@ export class Resharder {
     if (placements.some((placement) => placement?.before !== undefined)) return;
     const revision = placements[0]?.revision;
     try {
-      const { attemptCount } = job;
-      const reason = `${attemptCount} attempts have failed; ${this.#lastFailure}`;
-      if (attemptCount >= attemptCountMax) await this.#propose({ step: "cancel", epoch, reason });
-      else await this.#claimAndCopy(sources, { epoch, revision, pauseMs: attemptCount * againMs });
+      const reason = job.canResume !== true
+        ? "an older version has begun it; ask again"
+        : job.attemptCount >= attemptCountMax
+        ? `${job.attemptCount} attempts have failed; ${this.#lastFailure}`
+        : undefined;
+      if (reason !== undefined) await this.#propose({ step: "cancel", epoch, reason });
+      else await this.#claimAndCopy(sources, { epoch, revision, job });
     } catch (error) {
       this.#tellFailure(error);
     } finally {
@@ -141,7 +152,7 @@ export class Resharder {
 
   async #claimAndCopy(
     sources: readonly ShardParts[],
-    known: { readonly epoch: number; readonly revision?: number; readonly pauseMs: number },
+    known: { readonly epoch: number; readonly revision?: number; readonly job: ReshardJob },
   ): Promise<void> {
     const { clock, identity: { partition } } = this.#config;
     const founders = { ...sources[0].group.membership, votersOutgoing: [] };
@@ -149,16 +160,28 @@ export class Resharder {
     const aborter = new AbortController();
     const { signal } = aborter;
     this.#attempt = { epoch, aborter };
-    const { revision } = known;
-    if (!await this.#propose({ step: "claim", epoch: known.epoch, founders, revision })) return;
-    await pause(known.pauseMs, { clock, signal });
+    const { revision, job } = known;
+    const before = this.#opened(job);
+    const at = JSON.stringify(
+      before?.map(({ groupId, replica }) => [groupId, replica.tenure.place]),
+    );
+    // Before the claim, which has the worker before let its own go.
+    using held = before && at !== this.#resumedAt
+      ? holdToResume({ sources, targets: before })
+      : undefined;
+    const resumes = held !== undefined;
+    const claim = { step: "claim", epoch: known.epoch, founders, revision, resumes } as const;
+    if (!await this.#propose(claim)) return;
+    this.#resumedAt = at;
+    await pause(job.attemptCount * againMs, { clock, signal });
     const targets = await this.#openTargets(epoch, signal);
     const targetOf = (key: string) => {
       const hash = hashOfKey(key, partition);
       return targets.findLastIndex(({ record }) => record.start <= hash);
     };
     try {
-      await copyShards({ ...this.#config, sources, targets, targetOf, epoch, signal });
+      const attempt = job.attemptCount + 1;
+      await copyShards({ ...this.#config, sources, targets, targetOf, epoch, attempt, signal });
     } catch (error) {
       for (const { engine, repair } of sources) if (engine.damage) repair.met(error);
       const failure = toShardError(error);
@@ -171,16 +194,23 @@ export class Resharder {
 
   /** Waits until this node has opened the targets of an attempt. */
   async #openTargets(epoch: number, signal: AbortSignal): Promise<readonly ShardParts[]> {
-    const { clock, machine, shards } = this.#config;
+    const { clock, machine } = this.#config;
     for (let waitedMs = 0; waitedMs < openMsMax; waitedMs += openLookMs) {
       signal.throwIfAborted();
       const { shards: state } = machine.state;
-      const wanted = idsOf(state?.epoch === epoch ? state.job?.targets ?? [] : []);
-      const open = wanted.flatMap((id) => shards.coming.filter(({ groupId }) => groupId === id));
-      if (open.length > 0 && open.length === wanted.length) return open;
+      const open = state?.epoch === epoch ? this.#opened(state.job) : undefined;
+      if (open !== undefined) return open;
       await pause(openLookMs, { clock, signal });
     }
     throw new ShardError("deadline_exceeded", "Cannot begin: the new shards are not open here");
+  }
+
+  /** Returns the targets of a job; undefined unless it has some, and all are open here. */
+  #opened(job: ReshardJob | undefined): readonly ShardParts[] | undefined {
+    const { coming } = this.#config.shards;
+    const wanted = idsOf(job?.targets ?? []);
+    const open = wanted.flatMap((id) => coming.filter(({ groupId }) => groupId === id));
+    return open.length > 0 && open.length === wanted.length ? open : undefined;
   }
 
   /** Returns false if the shards have changed meanwhile. */

@@ -106,6 +106,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     calls,
     content: new ContentExchange({ engine, group, calls, clock }),
     treeDamage: () => engine.damage,
+    scrub: (signal) => engine.scrub(signal),
     isServing: () => replica.isServing,
     onChange: (what) => config.onDamage(what),
   });

@@ -8,14 +8,17 @@
  *
  * A key goes to the target of its hash, and so does each change of it: a shard alone tells all of its past.
  *
+ * Each piece tells its target how far it is filled. So another attempt, on any node, ends the round that was begun.
+ *
  * Invariants:
  *
  *  1. A round reads one state of each tree, whatever is merged or replaced meanwhile.
- *  2. A hold keeps VACUUM from all that the next round has to copy. If it ends, the copy fails.
+ *  2. A hold keeps VACUUM from all that this round and the next have to copy. If it ends, the copy fails.
+ *  3. No attempt goes on within a key: another tree may have lost the tombstone of a value that was copied.
  *
  * @module
  */
-import { type Clock, invariant } from "../../storage/env/mod.ts";
+import { buggify, type Clock, invariant } from "../../storage/env/mod.ts";
 import {
   changeSpace,
   type ContentEntry,
@@ -32,24 +35,25 @@ import { ShardError } from "../errors.ts";
 import { ChangeRecordBuilder, decodeChangeRecord } from "../shard/change_record.ts";
 import { encodeCommand, footprint } from "../shard/command.ts";
 import type { Reshard } from "../shard/commands/reshard.ts";
-import type { SnapshotHold } from "../shard/database.ts";
 import { parseExpiryKey } from "../shard/expiry_index.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { userKeyOf } from "../shard/key_codec.ts";
 import type { Leader, Offer } from "../shard/leader.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import { firstKeyOfRequest } from "../shard/request_memory.ts";
+import { type CopyPlace, placeAt } from "../shard/tenure.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** Dependencies of a copy. */
 export interface CopyConfig {
   /** In the order of their hashes. */
   readonly sources: readonly Pick<ShardParts, "engine" | "replica" | "leader" | "group" | "gate">[];
-  readonly targets: readonly Pick<ShardParts, "leader">[];
+  readonly targets: readonly Pick<ShardParts, "leader" | "replica" | "group">[];
   /** Returns the place of a key's target. */
   targetOf(key: string): number;
-  /** The attempt. */
+  /** The attempt, and its number among those of the job. */
   readonly epoch: number;
+  readonly attempt: number;
   /** Chooses versions that all shards have closed. */
   readonly gate: Pick<ReadGate, "version">;
   readonly oracle: VersionGiver;
@@ -70,6 +74,10 @@ const gainingPart = 0.75;
 const stalledCountMax = 4;
 /** The part of the thread that rounds take while they gain. */
 const threadShare = 0.2;
+/** A piece of this part of the largest size ends with its key. */
+const fullPart = 0.75;
+/** Numbers of pieces that each attempt has. */
+const pieceCountMax = 2 ** 32;
 const entriesPerStep = 64;
 /** Size of an entry beside its key and value, at most. */
 const entrySizeBytes = 16;
@@ -88,10 +96,29 @@ export async function copyShards(config: CopyConfig): Promise<void> {
   await copy.run();
 }
 
+/**
+ * Holds in the sources what an attempt needs to go on with some targets, as far as this node knows them.
+ *
+ * @returns Undefined if it cannot go on.
+ */
+export function holdToResume(
+  { sources, targets }: Pick<CopyConfig, "sources" | "targets">,
+): Disposable | undefined {
+  const places = placesOf(targets);
+  if (places === undefined) return undefined;
+  const { after, through } = spanOf(places);
+  try {
+    return holdIn(sources, after || through || Infinity);
+  } catch (error) {
+    if (error instanceof ShardError && error.code === "version_vacuumed") return undefined;
+    throw error;
+  }
+}
+
 class ShardCopy implements Disposable {
   readonly #config: CopyConfig;
   readonly #feeds: readonly PieceFeed[];
-  #holds: SnapshotHold[] = [];
+  #holds: Holds | undefined;
   /** All up to it is in the targets. */
   #copied = 0;
   #endMs = Infinity;
@@ -99,12 +126,13 @@ class ShardCopy implements Disposable {
   constructor(config: CopyConfig) {
     this.#config = config;
     this.#feeds = config.targets.map(({ leader }) =>
-      new PieceFeed(config.pieceSizeBytes, (command) => this.#send(leader, command))
+      new PieceFeed(config, (command) => this.#send(leader, command))
     );
   }
 
   async run(): Promise<void> {
     const { sources, clock } = this.#config;
+    await this.#resume();
     await this.#catchUp();
     this.#endMs = clock.monotonicMs() + cededMsMax;
     await this.#cede();
@@ -116,7 +144,30 @@ class ShardCopy implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    for (const hold of this.#holds.splice(0)) hold.release();
+    this.#holds?.[Symbol.dispose]();
+  }
+
+  /** Takes the targets over from the attempts before, and ends the round that those have begun. */
+  async #resume(): Promise<void> {
+    const { sources, targets, attempt } = this.#config;
+    const number = attempt * pieceCountMax;
+    await Promise.all(targets.map(async ({ leader, group, replica }) => {
+      await this.#send(leader, { kind: "reshard", step: "open", number });
+      const options = this.#deadline();
+      while (replica.tenure.pieceCount < number) {
+        await group.whenApplied(replica.appliedIndex + 1, options);
+      }
+    }));
+    const places = placesOf(targets);
+    if (places === undefined) {
+      throw new ShardError("no_leader", "Cannot go on: the new shards have a part of a round");
+    }
+    const { after, through } = spanOf(places);
+    this.#copied = after;
+    if (after === through) return;
+    await Promise.all(sources.map(({ gate }) => gate.reach(through, this.#deadline())));
+    const starts = places.map((place) => place.after === through ? undefined : place.start);
+    await this.#round(through, threadShare, starts);
   }
 
   /** Copies in rounds until little is left. @throws {ShardError} `overloaded` if it gets no less. */
@@ -138,8 +189,18 @@ class ShardCopy implements Disposable {
     throw new ShardError("overloaded", "Cannot catch up: clients write as fast as it copies");
   }
 
-  /** Copies what lies above the last round. @param through `Infinity` after `cede`. @returns Its bytes. */
-  async #round(through: number, threadShare: number): Promise<number> {
+  /**
+   * Copies what lies above the last round.
+   *
+   * @param through `Infinity` after `cede`.
+   * @param starts For each target the first key that it lacks; undefined if it lacks none.
+   * @returns Its bytes.
+   */
+  async #round(
+    through: number,
+    threadShare: number,
+    starts: readonly (string | undefined)[] = this.#feeds.map(() => ""),
+  ): Promise<number> {
     const { sources, oracle, clock, signal } = this.#config;
     const isLast = through === Infinity;
     const above = isLast
@@ -149,8 +210,10 @@ class ShardCopy implements Disposable {
     // The versions of a single shard are not the oracle's. Those of the targets have to lie above them.
     await oracle.draw(1, { above, ...this.#deadline() });
     this.#checkHolds();
-    if (!isLast) this.#hold(through);
-    const span = { after: this.#copied, through };
+    // An empty target needs only the state at the end of the round.
+    if (!isLast) this.#hold(this.#copied || through);
+    const span = { after: this.#copied, through, start: starts.toSorted()[0] };
+    for (const feed of this.#feeds) feed.span = isLast ? undefined : span;
     const slices = new Slices(clock, { threadShare, signal });
     let count = 0;
     let sizeBytes = 0;
@@ -159,8 +222,12 @@ class ShardCopy implements Disposable {
       if (entry === undefined) continue;
       sizeBytes += sizeOf(entry);
       for (const [target, part] of this.#partsOf(entry)) {
-        const full = this.#feeds[target].add(part);
-        if (full !== undefined) await full;
+        const start = starts[target];
+        if (start === undefined || entry.key < start) continue;
+        const full = this.#feeds[target].add(part, entry.key);
+        if (full === undefined) continue;
+        await full;
+        if (buggify("copy_interrupted")) throw new ShardError("no_leader", "A simulation wants it");
       }
     }
     if (!isLast) await Promise.all(this.#feeds.map((feed) => feed.flush()));
@@ -180,18 +247,10 @@ class ShardCopy implements Disposable {
     }));
   }
 
-  /** Moves the holds to the end of a round. Those of before have done their work once it reads the trees. */
+  /** Moves the holds to a version. */
   #hold(version: number): void {
-    const before = this.#holds;
-    this.#holds = [];
-    try {
-      for (const { replica } of this.#config.sources) {
-        const holder = { kind: "copy", owner: "split or merge" } as const;
-        this.#holds.push(replica.hold(holder, { version, readsChanges: true }));
-      }
-    } finally {
-      for (const hold of before) hold.release();
-    }
+    using _before = this.#holds;
+    this.#holds = holdIn(this.#config.sources, version);
   }
 
   /** Checks that VACUUM has not passed the last round, that no tree was replaced, and that the attempt goes on. */
@@ -201,7 +260,7 @@ class ShardCopy implements Disposable {
     if (sources.some(({ replica }) => replica.tenure.epoch > epoch)) {
       throw new ShardError("no_leader", "Cannot go on: another attempt has begun");
     }
-    if (this.#holds.some(({ isEnded }) => isEnded)) {
+    if (this.#holds?.isEnded() === true) {
       throw new ShardError("version_vacuumed", "Cannot go on: what was to be copied may be gone");
     }
   }
@@ -263,32 +322,82 @@ export async function runReshardStep(
   throw new ShardError("no_leader", `Cannot ${command.step}: the shard answers ${outcome}`);
 }
 
+/** One version that is held in all sources. */
+interface Holds extends Disposable {
+  isEnded(): boolean;
+}
+
+/** Holds a version in each source, or its closed one if that is lower. @throws {ShardError} `version_vacuumed` */
+function holdIn(sources: CopyConfig["sources"], wanted: number): Holds {
+  using taken = new DisposableStack();
+  const holds = sources.map(({ replica }) => {
+    const version = Math.min(wanted, replica.closedVersion);
+    const holder = { kind: "copy", owner: "split or merge" } as const;
+    const hold = replica.hold(holder, { version, readsChanges: true });
+    return taken.adopt(hold, () => hold.release());
+  });
+  const kept = taken.move();
+  return {
+    isEnded: () => holds.some(({ isEnded }) => isEnded),
+    [Symbol.dispose]: () => kept.dispose(),
+  };
+}
+
+/** Returns the places of all targets; undefined if one has none. */
+function placesOf(targets: CopyConfig["targets"]): readonly CopyPlace[] | undefined {
+  const places = targets.flatMap(({ replica }) => replica.tenure.place ?? []);
+  return places.length === targets.length ? places : undefined;
+}
+
+/** Returns the round that some target is in. None begins before all have ended the one before. */
+function spanOf(places: readonly CopyPlace[]): Omit<CopyPlace, "start"> {
+  return {
+    after: Math.min(...places.map(({ after }) => after)),
+    through: Math.max(...places.map(({ through }) => through)),
+  };
+}
+
 /** Sends the pieces of one target: while one is on its way, the next one fills. */
 class PieceFeed {
+  /** The round that it is in; undefined in the last one. */
+  span: Omit<CopyPlace, "start"> | undefined;
   readonly #sizeBytesMax: number;
   readonly #send: (command: Reshard) => Promise<void>;
   #entries: ContentEntry[] = [];
   #sizeBytes = 0;
-  #count = 0;
+  /** The key in the sources of the last entry. */
+  #lastKey = "";
+  #number: number;
   #sending: Promise<void> = Promise.resolve();
 
-  constructor(sizeBytesMax: number, send: (command: Reshard) => Promise<void>) {
-    this.#sizeBytesMax = sizeBytesMax;
+  constructor(
+    { pieceSizeBytes, attempt }: Pick<CopyConfig, "pieceSizeBytes" | "attempt">,
+    send: (command: Reshard) => Promise<void>,
+  ) {
+    this.#sizeBytesMax = pieceSizeBytes;
+    this.#number = attempt * pieceCountMax;
     this.#send = send;
   }
 
-  /** Adds an entry. Returns a promise if the caller has to wait. */
-  add(entry: ContentEntry): Promise<void> | undefined {
+  /** Adds an entry. @param key Its key in the sources. @returns A promise if the caller has to wait. */
+  add(entry: ContentEntry, key: string): Promise<void> | undefined {
     const sizeBytes = sizeOf(entry);
-    const full = this.#sizeBytes + sizeBytes > this.#sizeBytesMax ? this.#next() : undefined;
+    const isNext = key !== this.#lastKey;
+    const isFull = this.#sizeBytes + sizeBytes > this.#sizeBytesMax ||
+      (isNext && this.#sizeBytes >= fullPart * this.#sizeBytesMax);
+    const full = isFull && this.#entries.length > 0
+      ? this.#next(isNext ? this.span && { ...this.span, start: key } : undefined)
+      : undefined;
     this.#entries.push(entry);
     this.#sizeBytes += sizeBytes;
+    this.#lastKey = key;
     return full;
   }
 
-  /** Resolves once all entries are applied. */
+  /** Ends a round. Resolves once all entries are applied. */
   async flush(): Promise<void> {
-    await this.#next();
+    const place = this.span && placeAt(this.span.through);
+    if (place !== undefined || this.#entries.length > 0) await this.#next(place);
     await this.#sending;
   }
 
@@ -296,17 +405,17 @@ class PieceFeed {
     facts: Pick<Extract<Reshard, { step: "complete" }>, "horizons" | "abandoned">,
   ): Promise<void> {
     await this.flush();
-    await this.#send({ kind: "reshard", step: "complete", number: ++this.#count, ...facts });
+    await this.#send({ kind: "reshard", step: "complete", number: ++this.#number, ...facts });
   }
 
   /** Sends the entries once the piece before is applied. */
-  async #next(): Promise<void> {
+  async #next(place: CopyPlace | undefined): Promise<void> {
     const entries = this.#entries;
-    if (entries.length === 0) return;
     this.#entries = [];
     this.#sizeBytes = 0;
     await this.#sending;
-    this.#sending = this.#send({ kind: "reshard", step: "copy", number: ++this.#count, entries });
+    const number = ++this.#number;
+    this.#sending = this.#send({ kind: "reshard", step: "copy", number, place, entries });
     // Whoever sends next hears of the failure.
     this.#sending.catch(() => {});
   }

@@ -75,8 +75,10 @@ import { ReplicaVersions, type ReplicaVersionSource } from "./replica_versions.t
 import { requestHorizon } from "./request_memory.ts";
 import { type RuleHorizon, withoutSpentRules } from "./retention_rules.ts";
 import {
+  decodePlace,
   decodeTenure,
   emptyTenure,
+  encodePlace,
   encodeTenure,
   firstTenure,
   type Tenure,
@@ -614,7 +616,8 @@ const stateFormatWithFields = 4;
 const fieldAbandoned = 1;
 const fieldFollowing = 2;
 const fieldTenure = 4;
-const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure;
+const fieldPlace = 8;
+const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace;
 /** Had the place up to which expired keys had been removed, after the window. */
 const stateFormatWithPlace = 2;
 
@@ -624,7 +627,8 @@ export function encodeMachineState(
 ): Uint8Array {
   const out = new ByteWriter(32);
   const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
-    (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure);
+    (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure) |
+    (tenure?.place === undefined ? 0 : fieldPlace);
   out.u8(fields === 0 ? stateFormat : stateFormatWithFields);
   out.u64(windowEnd);
   if (fields !== 0) out.u8(fields);
@@ -634,6 +638,7 @@ export function encodeMachineState(
   }
   if (following !== undefined) encodeFollowing(out, following);
   if (tenure !== undefined) encodeTenure(out, tenure);
+  if (tenure?.place !== undefined) encodePlace(out, tenure.place);
   return out.copy();
 }
 
@@ -666,6 +671,7 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
     : { after: reader.u64(), before: reader.u64() };
   const following = (fields & fieldFollowing) === 0 ? undefined : decodeFollowing(reader);
   const tenure = (fields & fieldTenure) === 0 ? undefined : decodeTenure(reader);
+  const filled = (fields & fieldPlace) === 0 ? {} : { place: decodePlace(reader) };
   reader.expectEnd();
-  return { windowEnd, abandoned, following, ...(tenure && { tenure }) };
+  return { windowEnd, abandoned, following, ...(tenure && { tenure: { ...tenure, ...filled } }) };
 }

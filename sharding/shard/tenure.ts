@@ -18,10 +18,25 @@
  */
 import type { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 
+/** A target has all up to the version `after`, all up to `through` of the keys before `start`, and nothing else. */
+export interface CopyPlace {
+  readonly after: number;
+  readonly through: number;
+  /** A key in the trees of the sources. */
+  readonly start: string;
+}
+
+/** Returns the place of a target that has all up to a version. */
+export function placeAt(version: number): CopyPlace {
+  return { after: version, through: version, start: "" };
+}
+
 /** The place of a shard in its life. It is replicated. */
 export interface Tenure {
-  /** Pieces of its sources that it has taken. */
+  /** The number of the last piece of its sources that it has taken. */
   readonly pieceCount: number;
+  /** The part that is filled, if another attempt can go on from there. */
+  readonly place?: CopyPlace;
   /** Set once it has everything of its sources. */
   readonly isWhole: boolean;
   /** The version at which it has stopped taking commands; 0 while it takes them. */
@@ -41,7 +56,7 @@ export function versionLimitOf({ isWhole, cededAt }: Tenure): number {
   return !isWhole ? 0 : cededAt === 0 ? Infinity : cededAt;
 }
 
-/** Appends a tenure. */
+/** Appends a tenure without its place. */
 export function encodeTenure(out: ByteWriter, tenure: Tenure): void {
   out.varint(tenure.pieceCount);
   out.u8(tenure.isWhole ? 1 : 0);
@@ -57,4 +72,16 @@ export function decodeTenure(reader: ByteReader): Tenure {
     cededAt: reader.varint(),
     epoch: reader.varint(),
   };
+}
+
+/** Appends a place. */
+export function encodePlace(out: ByteWriter, { after, through, start }: CopyPlace): void {
+  out.varint(after);
+  out.varint(through);
+  out.latin1Prefixed(start);
+}
+
+/** Reads a place. @throws {MalformedBytesError} */
+export function decodePlace(reader: ByteReader): CopyPlace {
+  return { after: reader.varint(), through: reader.varint(), start: reader.latin1Prefixed() };
 }

@@ -55,6 +55,8 @@ export const buggifyPoints = [
   "oracle_asked",
   /** The oracle may give few versions before it has to commit a window. */
   "oracle_window_short",
+  /** An attempt to split or merge fails between two pieces. */
+  "copy_interrupted",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */

@@ -238,6 +238,21 @@ export class SstableReader {
     }
   }
 
+  /** Reads each data block, one per step, and notes those that are damaged as a read does. */
+  *scrub(): Generator<void, void, undefined> {
+    for (let block = 0; block < this.index.blockCount && this.damage === undefined; block++) {
+      try {
+        this.#noting(
+          block,
+          () => readStored(this.#file, this.index.handleOf(block), this.meta.seed),
+        );
+      } catch (error) {
+        if (!(error instanceof StorageError)) throw error;
+      }
+      yield;
+    }
+  }
+
   /**
    * Returns bytes of the file, after a check of each block that begins among them. So a file that is read
    * from start to end is checked as a whole, and a large block only once.

@@ -190,7 +190,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
         for (const node of cluster.nodes) {
           await node.stop();
           // A newer version, or an older one again.
-          node.start(["--peer-protocol", node === cluster.nodes[0] ? "9" : "3"]);
+          node.start(["--peer-protocol", node === cluster.nodes[0] ? "10" : "3"]);
           await node.whenReady();
           for (const other of cluster.nodes) {
             await put(other, "during", node.setting.name);

@@ -372,6 +372,23 @@ Deno.test("Engine.failure names damage that any read has met, until the bytes ar
   await engine.close();
 });
 
+Deno.test("Engine.scrub() meets damage that no read has met, and ends with its signal", async () => {
+  const disk = memoryDisk();
+  const engine = await openEngine({ disk });
+  applyEntry(engine, [{ key: "ka", value: big }]);
+  await engine.flush();
+  const { signal } = new AbortController();
+  await engine.scrub(signal);
+  const before = engine.damage;
+  const file = disk.open(`${directory}/000001.sst`, "modify");
+  file.writeSync(new Uint8Array(8).fill(0xa5), 100);
+  file.close();
+  await engine.scrub(signal);
+  deepEqual([before, engine.damage?.code], [undefined, "corruption"]);
+  await rejects(engine.scrub(AbortSignal.abort()), { name: "AbortError" });
+  await engine.close();
+});
+
 Deno.test("Engine.damage names a table that a read could not read, while `failure` is that of the merges", async () => {
   const { scheduler, faults, engine } = await simulated({ blockCache: new BlockCache(0) });
   for (let count = 0; count < tinyOptions.level0FileCountStop; count++) {

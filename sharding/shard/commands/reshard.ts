@@ -5,12 +5,14 @@
  * u8 step | varint number of the piece, or epoch
  * 0 copy:      each entry, to the end: varint length, tree key | varint version | u8 kind | varint length, value
  * 1 complete:  horizons as in the applied state of a tree | varint, varint versions given up by a restore, or 0, 0
- * 2 cede, 3 reclaim: nothing
+ * 2 cede, 3 reclaim, 4 open: nothing
+ * 5 copy with a place: varint after | varint through | varint length, start | entries as above
  * ```
  *
  * Invariants:
  *
- *  1. The pieces of a target come from one worker. They are applied in their order, each once.
+ *  1. The pieces of a target are applied in their order, each once. An attempt **opens** it with a number above all
+ *     of the attempts before: from then on, their pieces do nothing.
  *  2. A shard cedes only while no transaction holds a key of it: then nothing changes in it any more.
  *  3. A step of an attempt that was given up undoes nothing of a later one.
  *
@@ -28,13 +30,21 @@ import type { AbandonedSpan } from "../abandoned_span.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { type Footprint, noKeys } from "../footprint.ts";
+import { type CopyPlace, decodePlace, encodePlace, placeAt } from "../tenure.ts";
 import type { CommandKind } from "./kind.ts";
+
+/** Has a target take the pieces that follow a number, and no others. */
+interface Open {
+  readonly step: "open";
+  readonly number: number;
+}
 
 /** Brings entries of the sources into a target. */
 interface Copy {
   readonly step: "copy";
-  /** From 1. */
   readonly number: number;
+  /** That of the target afterwards; none within a key, or in the last round. */
+  readonly place?: CopyPlace;
   /** Of each key in the order of versions. */
   readonly entries: readonly ContentEntry[];
 }
@@ -55,10 +65,11 @@ interface Turn {
 }
 
 /** A step of a split or a merge. */
-export type Reshard = { readonly kind: "reshard" } & (Copy | Complete | Turn);
+export type Reshard = { readonly kind: "reshard" } & (Open | Copy | Complete | Turn);
 
 // On disk: never renumber.
-const steps = ["copy", "complete", "cede", "reclaim"] as const;
+const steps = ["copy", "complete", "cede", "reclaim", "open", "copy"] as const;
+const copyWithPlace = 5;
 const blocked: AppliedResult = { outcome: "blocked" };
 const refused: AppliedResult = { outcome: "condition_failed", current: undefined };
 const nothing: Footprint = { reads: noKeys, writes: noKeys };
@@ -69,7 +80,8 @@ export const reshard: CommandKind<Reshard> = {
   code: 13,
 
   encode(out, command) {
-    out.u8(steps.indexOf(command.step));
+    const place = command.step === "copy" ? command.place : undefined;
+    out.u8(place === undefined ? steps.indexOf(command.step) : copyWithPlace);
     out.varint("number" in command ? command.number : command.epoch);
     if (command.step === "complete") {
       encodeHorizons(command.horizons, out);
@@ -77,6 +89,7 @@ export const reshard: CommandKind<Reshard> = {
       out.varint(command.abandoned?.before ?? 0);
     }
     if (command.step !== "copy") return;
+    if (place !== undefined) encodePlace(out, place);
     for (const { key, version, kind, value } of command.entries) {
       out.latin1Prefixed(key);
       out.varint(version);
@@ -86,16 +99,19 @@ export const reshard: CommandKind<Reshard> = {
   },
 
   decode(reader) {
-    const step = steps.at(reader.u8());
+    const code = reader.u8();
+    const step = steps.at(code);
     if (step === undefined) throw new MalformedBytesError("A step of a split or merge is unknown");
     const number = reader.varint();
     if (step === "cede" || step === "reclaim") return { kind: "reshard", step, epoch: number };
+    if (step === "open") return { kind: "reshard", step, number };
     if (step === "complete") {
       const horizons = decodeHorizons(reader);
       const span = { after: reader.varint(), before: reader.varint() };
       const abandoned = span.before === 0 ? undefined : span;
       return { kind: "reshard", step, number, horizons, abandoned };
     }
+    const placed = code === copyWithPlace && { place: decodePlace(reader) };
     const entries: ContentEntry[] = [];
     while (reader.remaining > 0) {
       const key = reader.latin1Prefixed();
@@ -103,7 +119,7 @@ export const reshard: CommandKind<Reshard> = {
       const kind = reader.u8() === EntryKind.value ? EntryKind.value : EntryKind.tombstone;
       entries.push({ key, version, kind, value: reader.bytesPrefixed() });
     }
-    return { kind: "reshard", step, number, entries };
+    return { kind: "reshard", step, number, entries, ...placed };
   },
 
   footprint: ({ step }) => step === "cede" ? everything : nothing,
@@ -111,12 +127,17 @@ export const reshard: CommandKind<Reshard> = {
   apply: (command, commit) => "number" in command ? take(command, commit) : turn(command, commit),
 };
 
-function take(piece: Copy | Complete, commit: Commit): AppliedResult {
+function take(piece: Open | Copy | Complete, commit: Commit): AppliedResult {
   const { tenure, store } = commit;
-  // It has come before.
+  // It has come before, or its attempt was given up.
   if (piece.number <= tenure.pieceCount) return commit.committed();
-  if (tenure.isWhole || piece.number > tenure.pieceCount + 1) return refused;
-  if (piece.step === "copy") {
+  if (tenure.isWhole) return refused;
+  if (piece.step !== "open" && piece.number > tenure.pieceCount + 1) return refused;
+  let place: CopyPlace | undefined;
+  if (piece.step === "open") {
+    place = tenure.pieceCount === 0 ? placeAt(0) : tenure.place;
+  } else if (piece.step === "copy") {
+    place = piece.place;
     if (piece.entries.some(({ version }) => version >= commit.version)) return refused;
     for (const { key, version, kind, value } of piece.entries) {
       store.writeLate(key, version, kind, value, 0, value.length);
@@ -130,7 +151,8 @@ function take(piece: Copy | Complete, commit: Commit): AppliedResult {
     commit.earliestDue = commit.version;
   }
   commit.following = undefined;
-  commit.tenure = { ...tenure, pieceCount: piece.number, isWhole: piece.step === "complete" };
+  const isWhole = piece.step === "complete";
+  commit.tenure = { ...tenure, pieceCount: piece.number, place, isWhole };
   return commit.committed();
 }
 

@@ -31,6 +31,10 @@ interface Shard {
   readonly firstEpoch?: number;
   /** The attempt of the transaction that holds its second key here. */
   readonly lock?: number;
+  /** Of a target: the last attempt that has opened it. It takes no pieces of earlier ones. */
+  readonly fence?: number;
+  /** Of a target: it has all up to this version, and nothing else. Undefined after a last round. */
+  readonly place?: number;
 }
 
 /** A state of the meta group. Its place among all is its epoch. */
@@ -42,7 +46,7 @@ interface Meta {
 /** An attempt of a job. It is a zombie once the meta group has a later epoch. */
 interface Worker {
   readonly epoch: number;
-  readonly next: "round" | "cede" | "last round" | "complete" | "end";
+  readonly next: "open" | "failed" | "round" | "cede" | "last round" | "complete" | "end";
   readonly roundCount: number;
   readonly copied: number;
   /** Sources that have not answered `cede`. */
@@ -113,17 +117,24 @@ function* metaMoves(state: State, { jobs, claimCountMax }: Setting): Generator<M
   }
   const { sources, attemptCount } = job;
   const worker = workers.find(({ epoch }) => epoch === metas.length - 1);
-  const mayTimeOut = worker?.next === "cede" &&
-    worker.awaited.some((id) => shards[id].epoch > worker.epoch);
+  const mayTimeOut = worker?.next === "failed" || worker?.next === "cede" &&
+      worker.awaited.some((id) => shards[id].epoch > worker.epoch);
   yield ["cancel", { metas: withJob() }, mayTimeOut && attemptCount === claimCountMax];
   if (attemptCount === claimCountMax) return;
   const { to } = jobs[jobCount - 1];
   const targets = to.map((_, place) => shards.length + place);
   const epoch = metas.length;
+  const begun = { epoch, next: "round", roundCount: 0, copied: -1, awaited: sources } as const;
+  if (attemptCount > 0) {
+    yield [`claim with the same targets, epoch ${epoch}`, {
+      metas: withJob({ ...job, attemptCount: attemptCount + 1 }),
+      workers: [...workers, { ...begun, next: "open" }],
+    }];
+  }
   yield [`claim, epoch ${epoch}`, {
     metas: withJob({ sources, targets, attemptCount: attemptCount + 1 }),
     shards: [...shards, ...to.map(emptyShard)],
-    workers: [...workers, { epoch, next: "round", roundCount: 0, copied: -1, awaited: sources }],
+    workers: [...workers, begun],
   }, worker === undefined || mayTimeOut];
 }
 
@@ -138,15 +149,27 @@ function* workerMoves(state: State, setting: Setting): Generator<Move> {
     const isSure = epoch === metas.length - 1;
     const name = `worker ${epoch}: ${next}`;
     const goOn = (fields: Partial<Worker>) => changed(workers, place, fields);
+    const isOpen = ({ fence = 0, isWhole }: Shard) =>
+      !isWhole && (fence <= epoch || mistake === "no_fence");
     const inTargets = (fields: (target: Shard) => Partial<Shard>) =>
-      shards.map((shard, id) => targets.includes(id) ? { ...shard, ...fields(shard) } : shard);
+      shards.map((shard, id) =>
+        targets.includes(id) && isOpen(shard) ? { ...shard, ...fields(shard) } : shard
+      );
+    if (next === "open") {
+      const { place: found, isWhole } = shards[targets[0]];
+      const isLost = found === undefined || isWhole && mistake !== "resume_whole";
+      const moved = goOn(isLost ? { next: "failed" } : { next: "round", copied: found });
+      yield [name, { shards: inTargets(() => ({ fence: epoch })), workers: moved }, isSure];
+    }
+    if (next === "open" || next === "failed") continue;
+    const reached = next === "round" || mistake === "resume_whole" ? version : undefined;
     const copy = () =>
       inTargets(({ keys, tree }) => {
         const isNew = ({ key, version, decider }: Entry) =>
           keys.includes(key) && version > copied &&
           (mistake !== "requests_left" || decider === undefined);
         const found = sources.reduce((bits, id) => bits | shards[id].tree, 0);
-        return { tree: tree | found & bitsOf(entries, isNew) };
+        return { tree: tree | found & bitsOf(entries, isNew), place: reached };
       });
     const closes = ({ hasCeded, lock }: Shard) =>
       !hasCeded && (lock === undefined || mistake === "round_not_closed");
@@ -321,7 +344,7 @@ function endOf({ current, job }: Meta): number[] {
 }
 
 function emptyShard(keys: string): Shard {
-  return { keys, tree: 0, isWhole: false, hasCeded: false, epoch: 0 };
+  return { keys, tree: 0, isWhole: false, hasCeded: false, epoch: 0, place: -1 };
 }
 
 function shardOf(key: string, map: readonly number[], shards: readonly Shard[]): number {

@@ -60,7 +60,7 @@ export const mistakes = {
   late_reclaim: ["a late reclaim undoes a later cede", split, two],
   reclaim_after_end: ["a source reclaims though others have its place", split, two],
   no_reclaim: ["no source reclaims", split, stuck],
-  end_any_epoch: ["end does not compare the epoch", split, stuck],
+  end_any_epoch: ["end does not compare the epoch", split, two],
   no_last_round: ["no round follows cede", split, "a write is lost"],
   round_not_closed: ["a round does not wait for locks below its version", locked, half],
   requests_left: ["remembered requests are not copied", split, "done twice"],
@@ -70,6 +70,8 @@ export const mistakes = {
   ceded_reads: ["a ceded shard answers reads", split, "a read is stale"],
   ceded_tells: ["a ceded shard tells outcomes of its targets' attempts", home, half],
   ceded_silent: ["a ceded shard tells no outcome at all", joined, stuck],
+  no_fence: ["a target takes pieces of the attempt before", split, "a write is lost"],
+  resume_whole: ["an attempt goes on with targets that are whole", split, "a write is lost"],
   route_not_whole: ["a node routes to targets as soon as they are named", split, two],
   route_before_end: ["a node routes to whole targets before the end", split, two],
 } as const satisfies Record<string, readonly [string, Scenario, string]>;

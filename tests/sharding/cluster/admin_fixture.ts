@@ -315,6 +315,7 @@ export class FakeCluster {
       servingShards: () => ({ current: [], epoch: 0 }),
       freeBytes: () => undefined,
       replicaFigures: () => ({ sizeBytes: 100, writesPerSecond: 2 }),
+      isScrubbed: () => !this.damagedIds.includes(this.parts.identity.nodeId),
       isSoundAt: (_group, nodeId) => Promise.resolve(!this.damagedIds.includes(nodeId)),
       logEnds: this.logEnds,
       hints: this.hints,

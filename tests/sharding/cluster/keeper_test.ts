@@ -2,6 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { ConsensusError, type FollowerStatus, type Membership } from "../../../consensus/mod.ts";
 import { ClusterKeeper, type PlanInput, planMembership } from "../../../sharding/cluster/keeper.ts";
 import { memberOfId } from "../../../sharding/cluster/meta_state.ts";
+import { openFilled, rot } from "../node/filled_members.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
 import { membersTo, move, placedCluster, placementOf } from "./placement_fixture.ts";
@@ -434,6 +435,19 @@ Deno.test("ClusterKeeper moves a shard once the taker agrees: it learns, votes, 
   await keeper.stop();
 });
 
+Deno.test("ClusterKeeper keeps the giver of a shard until the replica of the leader was found sound", async () => {
+  const cluster = await placedCluster([[1, 2, 3], [1, 2, 3]]);
+  move(cluster, 1, [1, 2, 4]);
+  cluster.channel.answer = () => true;
+  cluster.damagedIds.push(1);
+  const keeper = await kept(cluster, 2_000);
+  deepEqual(cluster.data.membership.voters, [1, 2, 3, 4]);
+  cluster.damagedIds.pop();
+  await cluster.pass(1_000);
+  deepEqual(placementOf(cluster, 1).holders, [1, 2, 4]);
+  await keeper.stop();
+});
+
 Deno.test("ClusterKeeper hands a shard that leaves its node to one that keeps it", async () => {
   const cluster = await placedCluster([[1, 2, 3], [1, 2, 3]]);
   move(cluster, 1, [3]);
@@ -527,4 +541,17 @@ Deno.test("ClusterKeeper keeps a removed node in the meta group while a placed s
   await cluster.pass(3_000);
   ok(!isIn());
   await keeper.stop();
+});
+
+Deno.test("ClusterKeeper lets no replica go while the one that stays has damage that nobody has met", async () => {
+  for (const soundPlace of [0, 1]) {
+    const { scheduler, members } = await openFilled(2);
+    for (const { disk } of members.toSpliced(soundPlace, 1)) rot(disk.image, 0.5, 2);
+    equal((await members[0].run({ kind: "rebalance", replicaCount: 1 })).isDone, true);
+    await scheduler.run(10_000);
+    const holders = members.filter(({ node }) => node.shardProgress()[0]?.groupId === 2);
+    const reports = await scheduler.until(Promise.all(holders.map(({ node }) => node.check())));
+    deepEqual(reports.map(({ isSound }) => isSound), [true]);
+    for (const member of members) member.kill();
+  }
 });

@@ -67,6 +67,7 @@ function world({ voters = [1, 2, 3] }: { readonly voters?: number[] } = {}) {
     clock,
     logger: silentLogger,
     treeDamage: () => it.treeDamage,
+    scrub: () => Promise.resolve(),
     content: {
       start: () => {},
       stop: () => {},

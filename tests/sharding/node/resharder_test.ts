@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import type { AdminCommand } from "../../../sharding/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { transaction } from "../entry_building.ts";
@@ -72,6 +73,71 @@ Deno.test(
   }),
 );
 
+/** Gives an order, and kills the worker once the new shards have so many bytes. @returns Its name and disk. */
+async function loseWorker(cluster: ArchivedCluster, command: AdminCommand, copiedBytes: number) {
+  await order(cluster, command);
+  const { node, soon, scheduler } = cluster.member();
+  for (;;) {
+    const [{ job, leader = "" }] = await scheduler.until(node.cluster.shards(soon));
+    ok(job !== undefined, "The job is over too soon");
+    if (job.copiedBytes >= copiedBytes) return [leader, cluster.kill(leader)] as const;
+  }
+}
+
+/** Writes 400 keys of 1,000 bytes. @returns All keys and their versions. */
+async function fill(cluster: ArchivedCluster): Promise<string[]> {
+  for (let at = 0; at < 400; at++) await cluster.member().put(`key${at}`, "x".repeat(1_000));
+  return await stampsAt(cluster, "a");
+}
+
+async function stampsAt(cluster: ArchivedCluster, name: string): Promise<string[]> {
+  const { node, soon, scheduler } = cluster.member(name);
+  const { entries } = await scheduler.until(node.database.scan({}, { ...soon, limit: 1_000 }));
+  return entries.map(({ key, version }) => `${key} ${version}`);
+}
+
+Deno.test(
+  "A split and a merge go on where they were after the loss of their worker, and copy nothing twice",
+  withShare(2, async (share) => {
+    for (const step of share.of(numbersTo(12))) {
+      const isMerge = step % 2 === 1;
+      await using cluster = await ArchivedCluster.open(names, {
+        shardCount: isMerge ? 2 : 1,
+        retentionMs: 0,
+      });
+      const stamps = await fill(cluster);
+      const command = isMerge ? { kind: "merge", shards: [1, 2] } as const : split;
+      const [worker, image] = await loseWorker(cluster, command, (step + 4) * 20_000);
+      const [other] = cluster.members.keys();
+      // One of them is copied already, and the other is not.
+      for (const key of ["key0", "key99"]) {
+        const { node, soon, scheduler } = cluster.member(other);
+        await scheduler.until(node.database.run({ kind: "delete", key }, soon));
+      }
+      const targets = isMerge ? [3] : [2, 3];
+      await cluster.until(() => lastJobEvent(cluster, other).includes("is done"));
+      await cluster.start([[worker, image]]);
+      await cluster.until(() =>
+        names.every((name) => `${servingAt(cluster, name)}` === `${targets}`)
+      );
+      deepEqual(await stampsAt(cluster, worker), stamps.slice(1, -1));
+      const pieceCount = cluster.member(other).node.statistics().commands?.reshard ?? Infinity;
+      // Six keys fill a piece. Some more pieces open the targets and end the rounds.
+      ok(pieceCount < 400 / 6 + 16, `It took ${pieceCount} pieces`);
+    }
+  }),
+);
+
+Deno.test("A split begins anew if its worker is lost within a key", async () => {
+  await using cluster = await ArchivedCluster.open(names);
+  for (let at = 0; at < 400; at++) await cluster.member().put("key", `${at}`.repeat(400));
+  const stamps = await stampsAt(cluster, "a");
+  await loseWorker(cluster, split, 200_000);
+  const [other] = cluster.members.keys();
+  await cluster.until(() => servingAt(cluster, other).length === 2);
+  deepEqual([servingAt(cluster, other), await stampsAt(cluster, other)], [[4, 5], stamps]);
+});
+
 Deno.test("A source that has ceded serves again once the split is cancelled", async () => {
   await using cluster = await ArchivedCluster.open(names);
   await setAll(cluster, "0");
@@ -108,6 +174,6 @@ Deno.test("A split is refused while a member is away or older, and a dry run beg
   };
   const image = cluster.kill("c");
   match(await reasonOf(), /^c is away/);
-  await cluster.start([["c", image]], { protocolVersion: 6 });
+  await cluster.start([["c", image]], { protocolVersion: 9 });
   match(await reasonOf(), /^c runs an older version/);
 });

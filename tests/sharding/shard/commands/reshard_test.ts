@@ -3,7 +3,7 @@ import type { Command, StepCommand } from "../../../../sharding/shard/command.ts
 import type { Reshard } from "../../../../sharding/shard/commands/reshard.ts";
 import { rangeDeletionPart } from "../../../../sharding/shard/commands/part.ts";
 import { GivenVersions } from "../../../../sharding/shard/given_versions.ts";
-import { Replica } from "../../../../sharding/shard/replica.ts";
+import { decodeMachineState, Replica } from "../../../../sharding/shard/replica.ts";
 import { encodeCommand } from "../../../../sharding/shard/command.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { EntryKind, noHorizons } from "../../../../storage/mod.ts";
@@ -116,6 +116,22 @@ Deno.test("A target takes its pieces in order, each once", () => {
     undefined,
     undefined,
   ]);
+});
+
+Deno.test("A target that an attempt has opened takes no piece of the one before, and tells how far it is", () => {
+  const shard = new Shard({ isTarget: true });
+  const open = (number: number) => ({ kind: "reshard", step: "open", number } as const);
+  const place = { after: 0, through: 9, start: "kb" };
+  const placeNow = () => decodeMachineState(shard.engine.applied.machine).tenure?.place;
+  shard.run(open(100));
+  deepEqual(placeNow(), { after: 0, through: 0, start: "" });
+  shard.run({ ...copy(101, "ka"), place } as Reshard);
+  for (const late of [open(200), copy(102, "kb"), complete(103), open(100)]) shard.run(late);
+  deepEqual([placeNow(), shard.engine.get("kb", 5)], [place, undefined]);
+  deepEqual([shard.run(copy(201, "kb")), placeNow()], ["committed", undefined]);
+  shard.run(open(300));
+  deepEqual([placeNow(), shard.run(complete(301))], [undefined, "committed"]);
+  equal(shard.run(open(400)), "condition_failed");
 });
 
 Deno.test("A target closes nothing and drops nothing before it is whole", () => {
