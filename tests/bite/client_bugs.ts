@@ -5,44 +5,41 @@
  */
 import type { PlantedBug } from "./bite.ts";
 
-const file = "client/mod.ts";
-const tests = ["tests/client/mod_test.ts"];
-
 /** Every one of them. */
 export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's writes have no name by which a node knows them again",
-    file,
+    file: "client/connection.ts",
     find: 'if (isWrite) headers["idempotency-key"] ??=',
     replace: 'if (isWrite) headers["x-request-id"] =',
-    tests,
+    tests: ["tests/client/mod_test.ts"],
   },
   {
     name: "the client's calls overtake each other on one key",
-    file,
+    file: "client/call_queue.ts",
     find: "json && !blocked.has(key) && path",
     replace: "json && path",
-    tests,
+    tests: ["tests/client/call_queue_test.ts"],
   },
   {
     name: "the client's calls that fail together come back to the same node",
-    file,
+    file: "client/connection.ts",
     find: "if (url === this.#nextUrl) this.#failureCount++;",
     replace: "this.#failureCount++;",
-    tests,
+    tests: ["tests/client/connection_test.ts"],
   },
   {
     name: "the client takes a stranger with the leader's address for the leader",
-    file,
+    file: "client/connection.ts",
     find: "if (seen.clusterId === clusterId && seen.node",
     replace: "if (seen.node",
-    tests,
+    tests: ["tests/client/connection_test.ts"],
   },
   {
     name: "the client's watch loses the rest of a commit that was cut",
-    file,
+    file: "client/watch.ts",
     find: "if (id) yield { id, events",
     replace: "if (data) yield { id: id ?? JSON.parse(data).versionstamp, events",
-    tests,
+    tests: ["tests/client/watch_test.ts"],
   },
 ];

@@ -31,7 +31,9 @@ async function run([program, ...args]: readonly string[], cwd: string): Promise<
 
 /** Writes the client and its examples into a folder, as JavaScript. */
 async function transpile(folder: string): Promise<void> {
-  const files = ["client/mod.ts", "client/memory.ts", "tests/client/examples.ts", `${main}.ts`];
+  const sources = [...Deno.readDirSync(`${root}client`)].map(({ name }) => `client/${name}`)
+    .filter((path) => path.endsWith(".ts"));
+  const files = [...sources, "tests/client/examples.ts", `${main}.ts`];
   await run([Deno.execPath(), "transpile", "--no-check", "--outdir", folder, ...files], root);
   for (const file of files) {
     const path = `${folder}/${file.replace(/ts$/, "js")}`;
@@ -59,7 +61,7 @@ const accessToken = "a-token-for-the-page";
 
 /** Each method and header of the client needs the node's leave. */
 const pageProgram = `async (url) => {
-  const { connect } = await import("/client.js");
+  const { connect } = await import("/client/mod.js");
   const db = connect(url, { token: "${accessToken}", timeout: "2m" });
   const from = await db.set("a/bytes", new Uint8Array([0, 255]));
   const seen = [db.session >= from, [...await db.get("a/bytes")], await db.add("a/hits")];
@@ -79,18 +81,20 @@ Deno.test({
   sanitizeOps: false,
   sanitizeResources: false,
   async fn() {
-    let script = "";
+    let scripts = "";
     await using site = Deno.serve(
       { hostname: "127.0.0.1", port: 0, onListen() {} },
       ({ url }) =>
         url.endsWith(".js")
-          ? new Response(script, { headers: { "content-type": "text/javascript" } })
+          ? new Response(Deno.readTextFileSync(scripts + new URL(url).pathname), {
+            headers: { "content-type": "text/javascript" },
+          })
           : new Response("A page"),
     );
     const corsOrigin = `http://127.0.0.1:${site.addr.port}`;
     await withNode(async (_run, { url }, folder) => {
-      await transpile(`${folder}/js`);
-      script = await Deno.readTextFile(`${folder}/js/client/mod.js`);
+      scripts = `${folder}/js`;
+      await transpile(scripts);
       await using browser = await launchChromium();
       const page = await browser.newPage();
       await page.goto(corsOrigin, { timeout: 120_000 });

@@ -1,0 +1,199 @@
+/**
+ * Gathers calls for single keys into batches, and keeps the order of the calls for each key.
+ *
+ * @module
+ */
+import type { Connection, Timed } from "./connection.ts";
+import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { now } from "./time.ts";
+import { jsonOf, nameOf, type Operation, type Shown } from "./wire.ts";
+
+export const batchPath = "/v1/batch";
+const inFlightCountMax = 4;
+/** Bounds of a batch. */
+const callCountMax = 64;
+const lengthMax = 65_536;
+/** Number of calls from which a batch is chosen. To look at all for each batch would stall a long queue. */
+const frontCountMax = 1_024;
+
+/** A call about one key, on its way into a batch. */
+interface KeyCall {
+  readonly key: string;
+  readonly isWrite: boolean;
+  /** Path of the batch: it says how fresh the reads are. */
+  readonly path: string;
+  readonly signal?: AbortSignal;
+  /** Time at which the caller gives up. */
+  endsAt: number;
+  /** Operation of the batch. Missing while a schema still looks at the value. */
+  json?: string;
+  resolve(result: Shown): void;
+  reject(error: unknown): void;
+}
+
+/**
+ * Gathers calls into batches.
+ *
+ * A call goes once no earlier call of its key waits or is on the way. The node keeps the order within
+ * a batch.
+ */
+export class CallQueue {
+  readonly #connection: Connection;
+  #waiting: KeyCall[] = [];
+  /** Keys on the way. */
+  readonly #busy = new Set<string>();
+  #batchCount = 0;
+  #isPlanned = false;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  /** Puts a call at its place. */
+  add(operation: Operation, options: Timed, path = batchPath): Promise<Shown> {
+    const { signal } = options;
+    let giveUp: () => void;
+    const result = new Promise<Shown>((resolve, reject) => {
+      signal?.throwIfAborted();
+      const call: KeyCall = {
+        key: nameOf(operation.key),
+        isWrite: operation.op !== "get",
+        path,
+        signal,
+        endsAt: this.#connection.endOf(options),
+        resolve,
+        reject,
+      };
+      this.#waiting.push(call);
+      giveUp = () => reject(signal?.reason);
+      signal?.addEventListener("abort", giveUp);
+      jsonOf(operation).then((json) => {
+        call.json = json;
+        this.#plan();
+      }, (error) => {
+        call.endsAt = 0;
+        reject(error);
+        this.#plan();
+      });
+    });
+    return signal ? result.finally(() => signal.removeEventListener("abort", giveUp)) : result;
+  }
+
+  /** True if no call waits or is on the way. */
+  get isIdle(): boolean {
+    return this.#waiting.length + this.#batchCount === 0;
+  }
+
+  /** Sends what waits once this turn's calls are all there. */
+  #plan(): void {
+    if (this.#isPlanned) return;
+    this.#isPlanned = true;
+    queueMicrotask(() => this.#flush());
+  }
+
+  #flush(): void {
+    this.#isPlanned = false;
+    while (this.#waiting.length > 0 && this.#batchCount < inFlightCountMax && this.#sendNext());
+    if (this.#waiting.length > 0) {
+      this.#timer ??= setTimeout(() => this.#sweep(), 100);
+    } else {
+      clearTimeout(this.#timer);
+      this.#timer = undefined;
+    }
+  }
+
+  /** Ends the calls that are over, wherever they wait. */
+  #sweep(): void {
+    const time = now();
+    this.#timer = undefined;
+    this.#waiting = this.#waiting.filter((call) => goesOn(call, time));
+    this.#flush();
+  }
+
+  /** Sends the next batch. @returns False if there is none. */
+  #sendNext(): boolean {
+    const calls: KeyCall[] = [];
+    const blocked = new Set(this.#busy);
+    const time = now();
+    let length = 0;
+    const left = this.#waiting.splice(0, frontCountMax).filter((call) => {
+      if (calls.length >= callCountMax) return true;
+      if (!goesOn(call, time)) return false;
+      const { key, isWrite, path, json, endsAt } = call;
+      const first = calls[0] ?? call;
+      const isNext = json && !blocked.has(key) && path === first.path &&
+        isWrite === first.isWrite && Math.abs(endsAt - first.endsAt) < 100 &&
+        length < lengthMax;
+      if (!isNext) return blocked.add(key);
+      length += json.length;
+      this.#busy.add(key);
+      return !calls.push(call);
+    });
+    this.#waiting.unshift(...left);
+    if (calls.length === 0) return false;
+    const [{ path, isWrite, endsAt }] = calls;
+    const end = () => {
+      this.#batchCount--;
+      for (const { key } of calls) this.#busy.delete(key);
+      this.#plan();
+    };
+    this.#batchCount++;
+    this.#connection.send({
+      path,
+      body: `{"operations":[${calls.map(({ json }) => json)}]}`,
+      isWrite,
+      options: { endsAt },
+      read: async (answer, doubt) => settle(calls, (await answer.json()).results, doubt),
+    }).then(end, (error) => {
+      for (const { reject } of calls) reject(error);
+      end();
+    });
+    return true;
+  }
+}
+
+/** Tells whether a call that waits is still wanted. Rejects it if not. */
+function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
+  const isOver = signal?.aborted || endsAt < time;
+  if (isOver) reject(new AnkyloError("unavailable", "Cannot call in time"));
+  return !isOver;
+}
+
+/** Settles the calls of a batch. @throws {AnkyloError} if some are worth another try. */
+function settle(calls: readonly KeyCall[], results: readonly Shown[], doubt: unknown): void {
+  let failure: AnkyloError | undefined;
+  const overtaken = overtakenOf(calls, results);
+  const open = calls.filter(({ isWrite, resolve, reject }, at) => {
+    const result = results[at];
+    if (overtaken.has(at)) return reject(new AnkyloError("unknown", "Cannot write in order"));
+    if (result.status === 200 || result.code === "key_not_found") return resolve(result);
+    const error = errorOf(result, isWrite);
+    if (isFinal(error)) return reject(error);
+    // All get the same error, so it must not say that nothing was applied.
+    if (failure?.code !== "unknown") failure = error;
+    return true;
+  });
+  if (!failure) return;
+  const keyCount = new Set(calls.map(({ key }) => key)).size;
+  if (open.length === calls.length || keyCount === calls.length) throw failure;
+  // Another try could bring a write behind a later one of its key.
+  for (const { reject } of open) reject(doubt ?? failure);
+}
+
+/**
+ * Returns the places of the writes that came behind a later one of their key: a try refused them and
+ * applied the later one, and its answer got lost.
+ */
+function overtakenOf(calls: readonly KeyCall[], results: readonly Shown[]): Set<number> {
+  const overtaken = new Set<number>();
+  const laterVersions = new Map<string, string>();
+  for (let at = calls.length; calls[0].isWrite && at-- > 0;) {
+    const { key } = calls[at];
+    const { status, versionstamp } = results[at];
+    if (status !== 200) continue;
+    if (versionstamp > (laterVersions.get(key) ?? versionstamp)) overtaken.add(at);
+    else laterVersions.set(key, versionstamp);
+  }
+  return overtaken;
+}

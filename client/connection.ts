@@ -1,0 +1,194 @@
+/**
+ * Sends a request to node after node, until one answers or the time is over.
+ *
+ * A write keeps its `Idempotency-Key` and its bytes over all tries. Each request carries the session.
+ *
+ * @module
+ */
+import { AnkyloError, errorOf, isFinal } from "./errors.ts";
+import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
+import type { Call, ConnectOptions } from "./types.ts";
+
+/** Options with the time at which a call ends. */
+export type Timed = Call & { readonly endsAt?: number };
+
+/** A request for a route of the HTTP API, with all its tries. */
+export interface RouteRequest<Answer> {
+  /** Path and query. */
+  readonly path: string;
+  /** POST with a body and GET without, if left out. */
+  readonly method?: string;
+  /** Headers in lower case, in place of those for JSON. */
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: string | Uint8Array<ArrayBuffer>;
+  /** Gives the request an `Idempotency-Key`, unless it has one. */
+  readonly isWrite?: boolean;
+  /** Asks this node and no other. */
+  readonly url?: string;
+  readonly options: Timed;
+  /**
+   * Reads the answer; the JSON in it by default. If that fails, there is another try. `doubt` is the failure of an
+   * earlier try that may have been applied.
+   */
+  readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
+  /**
+   * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
+   * without a time limit, a session or a search for the leader.
+   */
+  readonly isLast?: (failure: AnkyloError, tryCount: number) => boolean;
+}
+
+/** A part of the answer to `GET /v1/cluster`. */
+interface ClusterView {
+  readonly clusterId: string;
+  readonly node: string;
+  readonly dataLeader: string | null;
+  readonly members: readonly { readonly name: string; readonly url: string | null }[];
+}
+
+const jsonHeaders = {
+  "content-type": "application/json",
+  // Programs are near: to compress takes longer than to send. Browsers do not let this through.
+  "accept-encoding": "identity",
+};
+
+/** Time for the tries of a write. The cluster forgets an `Idempotency-Key` after twice as long. */
+const writeMsMax = 300_000;
+
+/** The session of a client that has seen nothing. */
+const noSession = "0".repeat(20);
+
+/** The nodes, and all that a client knows of them. Tools call any route through it. */
+export class Connection {
+  /** Highest version seen. */
+  session: string;
+  /** Aborted when the client is closed. */
+  readonly closing = new AbortController();
+  /** Search for the leader, which nobody waits for but at the end. */
+  search: Promise<void> | undefined;
+  /** Number of calls that run in `during`. */
+  callCount = 0;
+  readonly #options: ConnectOptions;
+  readonly #urls: readonly string[];
+  /** Number of failures: each moves on to the next URL. */
+  #failureCount = 0;
+  /** URL of the leader, if it is known and can be reached. */
+  #leader: string | undefined;
+  /** Time from which the leader is looked for again. A short program need not know it. */
+  #searchAt = now() + 1_000;
+  /** Beginning of the idempotency keys. */
+  readonly #name = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  #writeCount = 0;
+
+  constructor(urls: readonly string[], options: ConnectOptions) {
+    this.#urls = urls.map((url) => url.replace(/\/$/, ""));
+    this.#options = options;
+    this.session = options.session ?? noSession;
+  }
+
+  get #nextUrl(): string {
+    return this.#urls[this.#failureCount % this.#urls.length];
+  }
+
+  /** Returns the time at which a call ends. */
+  endOf({ timeout = this.#options.timeout, endsAt }: Timed): number {
+    return endsAt ?? now() + (timeout ? millisecondsOf(timeout) : 10_000);
+  }
+
+  /** Runs a call for which the end of the client waits. */
+  during<Result>(call: () => Promise<Result>): Promise<Result> {
+    this.callCount++;
+    return call().finally(() => this.callCount--);
+  }
+
+  /** Notes a version that the client has seen. */
+  saw(version: string | null): void {
+    if (version && version > this.session) this.session = version;
+  }
+
+  /** Sends a request to node after node, until one answers or the time is over. */
+  async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
+    const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
+    // Any node can answer these as well as the leader.
+    const isStale = isLast || /consistency|watch|cluster/.test(path);
+    const { signal } = options;
+    const endsAt = Math.min(
+      isLast ? Infinity : this.endOf(options),
+      isWrite ? now() + writeMsMax : Infinity,
+    );
+    const { token, fetch = globalThis.fetch } = this.#options;
+    const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
+    if (token) headers.authorization = `Bearer ${token}`;
+    if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
+    if (!isStale && now() > this.#searchAt) {
+      this.#searchAt = now() + 10_000;
+      this.search = this.#findLeader().catch(() => {});
+    }
+    let doubt: unknown;
+    for (let tryCount = 0;; tryCount++) {
+      this.closing.signal.throwIfAborted();
+      const url = request.url || (!isStale && !tryCount && this.#leader) || this.#nextUrl;
+      // A node that is gone must not take all the time, nor a slow line end each try.
+      const tryMs = Math.max(1, Math.min(endsAt - now(), 1_000 * 2 ** tryCount, 6e5));
+      const late = alarm(isLast ? Infinity : tryMs, signal);
+      if (!isLast) {
+        headers["ankylo-session"] = this.session;
+        // The node gives up first, and can tell that nothing was applied.
+        headers["ankylo-timeout"] = `${Math.ceil(tryMs * 0.9)}ms`;
+      }
+      try {
+        const answer = await fetch(url + path, {
+          method,
+          headers,
+          body,
+          signal: late.signal,
+        });
+        this.saw(answer.headers.get("ankylo-session"));
+        if (answer.ok) return await (read ? read(answer, doubt) : answer.json());
+        const problem = await answer.json().catch(() => {});
+        // The cluster was restored to before what this client has seen. The program hears of it once.
+        if (answer.status === 410 && problem?.header) this.session = noSession;
+        throw errorOf({ ...problem, status: answer.status }, isWrite);
+      } catch (cause) {
+        signal?.throwIfAborted();
+        const error = cause instanceof AnkyloError ? cause : new AnkyloError(
+          isWrite ? "unknown" : "unavailable",
+          `Cannot reach ${url}: ${(cause as Error).cause ?? cause}`,
+          undefined,
+          cause,
+        );
+        // A node that checks the token, or a proxy, refuses without a look at earlier tries.
+        const isBlind = error.code === "denied" ||
+          (error.code === "invalid" && !error.problem?.code);
+        if (isFinal(error)) throw isBlind && doubt || error;
+        if (error.code === "unknown") doubt ??= error;
+        // Several requests may have failed at the same node.
+        if (url === this.#nextUrl) this.#failureCount++;
+        this.#leader = undefined;
+        // The holder of a lock must hear of the failure when its lease ends, not later.
+        await pauseBefore(tryCount, endsAt - now());
+        if (now() >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
+      } finally {
+        late.clear();
+      }
+    }
+  }
+
+  /** Notes the URL of the leader if it can be reached. Any other node only takes a step more. */
+  async #findLeader(): Promise<void> {
+    const view = (url: string) =>
+      this.send<ClusterView>({
+        path: "/v1/cluster",
+        url,
+        options: { timeout: "1s" },
+      });
+    const own = this.#nextUrl;
+    const { clusterId, dataLeader, members } = await view(own);
+    const url = members.find(({ name }) => name === dataLeader)?.url;
+    // The token stays on lines like the one that it was given for: http or https.
+    if (!url?.startsWith(own.slice(0, 5))) return;
+    // The address may be known to other nodes only, and belong to somebody else here.
+    const seen = await view(url);
+    if (seen.clusterId === clusterId && seen.node === dataLeader) this.#leader = url;
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * The error with which calls reject, and the error that each problem of the server stands for.
+ *
+ * @module
+ */
+
+/** Reason why a call was not done. */
+export type ErrorCode =
+  /** A condition did not hold. */
+  | "conflict"
+  /** The call can never work as it is. A schema's issues are in `problem`. */
+  | "invalid"
+  /** The token is missing, or may not do this. */
+  | "denied"
+  /** That version is not kept any more. */
+  | "gone"
+  /** Nothing was applied, and every try until `timeout` failed. */
+  | "unavailable"
+  /** The write may have been applied. */
+  | "unknown"
+  /** The server is at fault. */
+  | "failed";
+
+/** The server's own words about an error, or a schema's. */
+export interface Problem {
+  readonly code: string;
+  readonly [detail: string]: unknown;
+}
+
+/** Rejection of a call. */
+export class AnkyloError extends Error {
+  override readonly name = "AnkyloError";
+  readonly code: ErrorCode;
+  readonly problem?: Problem;
+
+  constructor(code: ErrorCode, message: string, problem?: Problem, cause?: unknown) {
+    super(message, { cause });
+    this.code = code;
+    this.problem = problem;
+  }
+
+  /** True if nothing was applied and the same call may succeed later. */
+  get retryable(): boolean {
+    return this.code === "unavailable";
+  }
+}
+
+/** A problem, as the server writes it. */
+export interface ShownProblem {
+  readonly status: number;
+  readonly code?: string;
+  readonly detail?: string;
+  readonly retryable?: boolean;
+}
+
+/** Returns the error that a problem of the server stands for. */
+export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
+  const { status, code = "", detail = `Status ${status}`, retryable } = problem;
+  const finalCodes: Record<number, ErrorCode> = {
+    401: "denied",
+    403: "denied",
+    409: "conflict",
+    410: "gone",
+    412: "conflict",
+  };
+  const own = status < 500 && status !== 408 && status !== 429
+    ? finalCodes[status] ?? "invalid"
+    : isWrite && !retryable
+    ? "unknown"
+    : status === 500
+    ? "failed"
+    : "unavailable";
+  return new AnkyloError(own, detail, { ...problem, code });
+}
+
+/** Tells whether another try would change nothing: conflict, invalid, denied, gone. */
+export function isFinal(error: unknown): boolean {
+  // The host's own errors have no code, or one in capitals.
+  return /^[cidg]/.test((error as AnkyloError).code);
+}
+
+export function isConflict(error: unknown): error is AnkyloError {
+  return error instanceof AnkyloError && error.code === "conflict";
+}

@@ -1,0 +1,60 @@
+/**
+ * Locks, made of a key with a ttl, a condition and a watch.
+ *
+ * @module
+ */
+import type { Timed } from "./connection.ts";
+import { isConflict } from "./errors.ts";
+import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
+import type { Call, Client, Duration, HeldLock } from "./types.ts";
+
+/** Runs a function while it holds a lock: a key that nobody else can write until its ttl is over. */
+export async function holdLock<T>(
+  db: Client,
+  name: string,
+  run: (lock: HeldLock) => T | Promise<T>,
+  options: Call & { readonly lease?: Duration; readonly wait?: Duration } = {},
+): Promise<T> {
+  const { lease = "30s", wait, signal, timeout } = options;
+  const key = `lock/${name}`;
+  const leaseMs = millisecondsOf(lease);
+  const waitsUntil = now() + (wait ? millisecondsOf(wait) : Infinity);
+  const take = (ifVersion: string | null, call: Timed) =>
+    db.set(key, "held", { ...call, ttl: lease, ifVersion });
+  let heldFrom = 0;
+  let version = "";
+  while (!version) {
+    heldFrom = now();
+    try {
+      version = await take(null, { signal, timeout });
+    } catch (error) {
+      if (!isConflict(error) || heldFrom > waitsUntil) throw error;
+      const from = error.problem?.versionstamp as string;
+      const late = alarm(waitsUntil - now(), signal);
+      const range = { start: key, end: `${key}\0` };
+      const changes = db.watch(range, { from, signal: late.signal })[Symbol.asyncIterator]();
+      await changes.next().catch(() => pauseBefore(9));
+      await changes.return?.();
+      late.clear();
+    }
+  }
+  const token = version;
+  const lost = alarm(Infinity, signal);
+  let renewing = Promise.resolve();
+  const timer = setInterval(() => {
+    renewing = renewing.then(async () => {
+      const from = now();
+      version = await take(version, { endsAt: heldFrom + leaseMs });
+      heldFrom = from;
+    }).catch((error) => lost.abort(error));
+  }, leaseMs / 3);
+  try {
+    return await run({ token, signal: lost.signal });
+  } finally {
+    clearInterval(timer);
+    lost.clear();
+    await renewing;
+    // If that fails, the lease ends it.
+    await db.delete(key, { ifVersion: version }).catch(() => {});
+  }
+}

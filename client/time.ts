@@ -1,0 +1,45 @@
+/**
+ * Durations, pauses between tries, and signals that abort after a time.
+ *
+ * @module
+ */
+import { AnkyloError } from "./errors.ts";
+import type { Duration } from "./types.ts";
+
+/** Milliseconds that only grow. */
+export const now = () => performance.now();
+
+export function millisecondsOf(duration: Duration): number {
+  const unitsMs: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
+  const durationMs = parseInt(duration) * unitsMs[duration.replace(/^\d+/, "")];
+  if (durationMs >= 0) return durationMs;
+  throw new AnkyloError("invalid", `Cannot read the time ${duration}`);
+}
+
+/** Pauses before another try: longer each time, and not as long as others do. */
+export function pauseBefore(tryCount: number, pauseMsMax = Infinity): Promise<void> {
+  return new Promise((resolve) => {
+    const pauseMs = Math.random() * Math.min(250, 20 * 2 ** tryCount);
+    setTimeout(resolve, Math.min(pauseMs, Math.max(0, pauseMsMax + 1)));
+  });
+}
+
+/** A controller that aborts by itself after a time, or with other signals. `clear` lets go of them. */
+type Alarm = AbortController & { clear(): void };
+
+export function alarm(delayMs: number, ...others: (AbortSignal | undefined)[]): Alarm {
+  const controller = new AbortController();
+  const ring = () => controller.abort(others.find((other) => other?.aborted)?.reason);
+  // A timer cannot wait for longer.
+  const timer = delayMs < 2 ** 31 ? setTimeout(ring, delayMs) : undefined;
+  for (const other of others) {
+    other?.addEventListener("abort", ring);
+    if (other?.aborted) ring();
+  }
+  return Object.assign(controller, {
+    clear() {
+      clearTimeout(timer);
+      for (const other of others) other?.removeEventListener("abort", ring);
+    },
+  });
+}

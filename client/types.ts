@@ -1,0 +1,191 @@
+/**
+ * The types that programs see: keys, values, options, and the client itself.
+ *
+ * @module
+ */
+
+/** A time with its unit. */
+export type Duration = `${number}${"ms" | "s" | "m" | "h" | "d"}`;
+
+/** A schema of any library that follows https://standardschema.dev. */
+export interface StandardSchemaV1<Input = unknown, Output = Input> {
+  /** Its properties. */
+  readonly "~standard": {
+    readonly version: 1;
+    readonly vendor: string;
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+/** Result of a schema: a value, or the reasons why there is none. */
+export type SchemaResult<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly { readonly message: string }[] };
+
+/** A key whose value has a schema. */
+export interface KeyOf<Schema extends StandardSchemaV1> {
+  readonly key: string;
+  readonly schema: Schema;
+}
+
+/** The keys behind a prefix. Call it with the rest of a key. */
+export interface Keys<Schema extends StandardSchemaV1> {
+  (rest: string): KeyOf<Schema>;
+  readonly prefix: string;
+  readonly schema: Schema;
+}
+
+/** A key: text, or `user("1")`. */
+export type Key = string | KeyOf<StandardSchemaV1>;
+
+/** A range of keys, in the order of their UTF-8 bytes. `start` is in, `end` is out. */
+export type Range = Keys<StandardSchemaV1> | {
+  readonly prefix?: string;
+  readonly start?: string;
+  readonly end?: string;
+};
+
+/** Type of the values that are read from a key or a range. */
+export type Value<Named> = Named extends
+  { readonly schema: StandardSchemaV1<unknown, infer Output> } ? Output
+  : unknown;
+
+/** Type of the values that can be written to a key. */
+export type Input<Named> = Named extends { readonly schema: StandardSchemaV1<infer Given, unknown> }
+  ? Given
+  : unknown;
+
+/** Options of every call. */
+export interface Call {
+  /** Ends the call: it rejects with the signal's reason. */
+  readonly signal?: AbortSignal;
+  /** Time for the call with all its tries. */
+  readonly timeout?: Duration;
+}
+
+/** Options of a read. */
+export interface Reading extends Call {
+  /** Lets any node answer that is no further behind. Left out, the read sees the newest. */
+  readonly maxStaleness?: Duration;
+}
+
+/** A stored value. */
+export interface Entry<Stored = unknown> {
+  readonly key: string;
+  readonly value: Stored;
+  /** Version of the write. Later ones are greater, as text too. */
+  readonly version: string;
+  readonly expiresAt: Date | null;
+}
+
+/** Change of a key. */
+export type Change<Stored = unknown> =
+  | ({ readonly type: "set" } & Entry<Stored>)
+  | { readonly type: "delete" | "expire"; readonly key: string; readonly version: string };
+
+/** Entries of a range, page by page. */
+export interface Entries<Stored> extends AsyncIterable<Entry<Stored>> {
+  toArray(): Promise<Entry<Stored>[]>;
+}
+
+/** Values of a range, kept up to date. The keys do not have the prefix of the range. */
+export interface Mirror<Stored> extends ReadonlyMap<string, Stored>, AsyncDisposable {
+  /** Time at which a node was heard last: some seconds ago at most, unless none can be reached. */
+  readonly heardAt: Date;
+}
+
+/** Writes that happen together or not at all. */
+export interface Atomic {
+  /** Requires a version of a key; null: no value. */
+  check(key: Key, version: string | null): this;
+  set<K extends Key>(key: K, value: Input<K>, options?: { readonly ttl?: Duration }): this;
+  delete(key: Key): this;
+  add(key: Key, n?: number): this;
+  min(key: Key, n: number): this;
+  max(key: Key, n: number): this;
+  /** Returns the new version. */
+  commit(options?: Call): Promise<string>;
+}
+
+/** One run of a transaction. It reads one version, and what it has written itself. */
+export interface Transaction {
+  get<K extends Key>(key: K): Promise<Value<K> | undefined>;
+  set<K extends Key>(key: K, value: Input<K>, options?: { readonly ttl?: Duration }): this;
+  delete(key: Key): this;
+  add(key: Key, n?: number): this;
+}
+
+/** A lock that is held. */
+export interface HeldLock {
+  /** Grows with every holder. */
+  readonly token: string;
+  /** Aborts when the lock is lost, or the caller gives up. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * A connection to a node or a cluster. Disposing of it waits for the calls under way, but not for lists,
+ * watches and locks.
+ */
+export interface Client extends AsyncDisposable {
+  get<K extends Key>(key: K, options?: Reading): Promise<Value<K> | undefined>;
+  getEntry<K extends Key>(key: K, options?: Reading): Promise<Entry<Value<K>> | undefined>;
+  /** Returns the new version. `ifVersion: null` writes only where there is no value. */
+  set<K extends Key>(
+    key: K,
+    value: Input<K>,
+    options?: Call & { readonly ttl?: Duration; readonly ifVersion?: string | null },
+  ): Promise<string>;
+  /** Tells whether there was a value. */
+  delete(key: Key, options?: Call & { readonly ifVersion?: string }): Promise<boolean>;
+  /** Returns the new number. `window` is a ttl that counts from the first `add`. */
+  add(
+    key: Key,
+    n?: number,
+    options?: Call & { readonly ttl?: Duration; readonly window?: Duration },
+  ): Promise<number>;
+  /** Gives a value another time to live. Tells whether there was one. */
+  touch(key: Key, ttl: Duration, options?: Call): Promise<boolean>;
+  /** Lists a range as it is at one moment. `after` is the last key of the page before. */
+  list<R extends Range>(
+    range: R,
+    options?: Reading & {
+      readonly limit?: number;
+      readonly reverse?: boolean;
+      readonly after?: string;
+    },
+  ): Entries<Value<R>>;
+  count(range: Range, options?: Reading): Promise<number>;
+  /** Returns the number of keys that were deleted. */
+  deleteAll(range: Range, options?: Call): Promise<number>;
+  /** Tells of every change after the version `from`; left out, from now on. */
+  watch<R extends Range>(
+    range: R,
+    options?: Call & { readonly from?: string },
+  ): AsyncIterable<Change<Value<R>>>;
+  mirror<R extends Range>(range: R, options?: Call): Promise<Mirror<Value<R>>>;
+  atomic(): Atomic;
+  /** Runs until nobody else has changed what it read. */
+  transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: Call): Promise<T>;
+  /** Runs while it holds a lock. Without `wait` it waits for the lock as long as it takes. */
+  lock<T>(
+    name: string,
+    run: (lock: HeldLock) => T | Promise<T>,
+    options?: Call & { readonly lease?: Duration; readonly wait?: Duration },
+  ): Promise<T>;
+  /** Highest version that this client has seen, for `connect` in another place. */
+  readonly session: string;
+}
+
+/** Options of {@linkcode connect}. */
+export interface ConnectOptions {
+  /** Access token. */
+  readonly token?: string;
+  /** Time for each call with all its tries; "10s" if left out. */
+  readonly timeout?: Duration;
+  /** Session of another client: reads see at least what that one saw. */
+  readonly session?: string;
+  /** Sends the requests: `memory()` in tests. */
+  readonly fetch?: typeof fetch;
+}

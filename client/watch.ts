@@ -1,0 +1,160 @@
+/**
+ * Follows the changes of a range from node to node, for `watch()` and `mirror()`.
+ *
+ * @module
+ */
+import type { Connection } from "./connection.ts";
+import { errorOf, isFinal } from "./errors.ts";
+import { alarm, pauseBefore } from "./time.ts";
+import type { Call, Mirror, Range, Value } from "./types.ts";
+import { entryOf, pathOf, type Shown } from "./wire.ts";
+
+/** An event of a watch. */
+interface WatchEvent extends Shown {
+  readonly type: "set" | "delete" | "expire";
+}
+
+/** Changes of one commit, if any; or all entries, for a mirror that begins anew. */
+interface News {
+  readonly changes: readonly WatchEvent[];
+  readonly isWhole?: boolean;
+}
+
+/**
+ * Follows the changes of a range from node to node, until the client is closed.
+ *
+ * @param from Version to begin after; null for all entries first, also where too much was missed.
+ */
+export async function* follow(
+  connection: Connection,
+  range: Range,
+  options: Call,
+  from: string | null | undefined,
+): AsyncGenerator<News> {
+  const ending = alarm(Infinity, connection.closing.signal, options.signal);
+  const { signal } = ending;
+  let version = from;
+  let isOpen = false;
+  try {
+    for (;;) {
+      try {
+        let isWhole = version === null;
+        const start = isWhole ? { initial: true } : { from: version };
+        const answer = await connection.send({
+          path: pathOf("/v1/watch", { ...range, ...start }),
+          options: { ...options, signal },
+          read: (answer) => answer,
+        });
+        isOpen = true;
+        for await (const { id, events } of commitsOf(answer, signal)) {
+          const changes = events.map(({ type, data }) => ({ ...JSON.parse(data), type })).filter((
+            { key },
+          ) => key);
+          version = id;
+          // News that there was none is nothing that reads could fall behind.
+          if (changes.length > 0) connection.saw(id);
+          yield { changes, isWhole };
+          isWhole = false;
+        }
+      } catch (error) {
+        options.signal?.throwIfAborted();
+        if (signal.aborted) return;
+        if (!isOpen || (isFinal(error) && from !== null)) throw error;
+        if (isFinal(error)) version = null;
+      }
+      await pauseBefore(4);
+    }
+  } finally {
+    ending.clear();
+  }
+}
+
+/** Events of one commit, or of the state with which a watch begins; none if nothing has changed. */
+export interface Commit {
+  /** Version after which the watch can go on. */
+  readonly id: string;
+  /** `data` is JSON as it came. */
+  readonly events: readonly {
+    readonly type: string;
+    readonly id?: string;
+    readonly data: string;
+  }[];
+}
+
+/**
+ * Reads the answer of `/v1/watch`. Ends if nothing comes for long: the node may be gone unheard.
+ *
+ * @throws {AnkyloError} after a reset, with its reason as the code of the problem.
+ */
+export async function* commitsOf({ body }: Response, signal: AbortSignal): AsyncGenerator<Commit> {
+  const reader = (body as ReadableStream<Uint8Array>).getReader();
+  const events = [];
+  const decoder = new TextDecoder();
+  const end = () => void reader.cancel().catch(() => {});
+  signal.addEventListener("abort", end);
+  try {
+    for (let text = ""; !signal.aborted;) {
+      // There is news every 5 s, if only that there is none.
+      const timer = setTimeout(end, 15_000);
+      const { done, value } = await reader.read().finally(() => clearTimeout(timer));
+      if (done) return;
+      text += decoder.decode(value, { stream: true });
+      const parts = text.split("\n\n");
+      text = parts.pop() ?? "";
+      for (const part of parts) {
+        const [, type, id, data] = /event: (\w+)\n(?:id: (\w+)\n)?data: (.+)/s.exec(part) ?? [];
+        if (type === "reset") {
+          const { reason: code, ...fields } = JSON.parse(data);
+          throw errorOf({ ...fields, code, status: code === "vacuumed" ? 410 : 503 });
+        }
+        if (type && type !== "progress") events.push({ type, id, data });
+        // Only the last event of a commit has an id: what is cut comes again whole.
+        if (id) yield { id, events: events.splice(0) };
+      }
+    }
+  } finally {
+    signal.removeEventListener("abort", end);
+    end();
+  }
+}
+
+export async function mirrorOf<R extends Range>(
+  connection: Connection,
+  range: R,
+  options: Call = {},
+): Promise<Mirror<Value<R>>> {
+  const ending = alarm(Infinity, options.signal);
+  const news = follow(connection, range, { ...options, signal: ending.signal }, null);
+  const values = new Map<string, Value<R>>();
+  const next = async () => {
+    const { done, value } = await news.next();
+    if (done) return false;
+    // A value that its schema refuses is none: the others must not wait for it.
+    const entries = await Promise.all(
+      value.changes.map((change) => entryOf(range, change).catch(() => undefined)),
+    );
+    if (value.isWhole) values.clear();
+    value.changes.forEach(({ type, key }, at) => {
+      const name = key.slice(range.prefix?.length);
+      const entry = entries[at];
+      if (type === "set" && entry) values.set(name, entry.value);
+      else values.delete(name);
+    });
+    mirror.heardAt = new Date();
+    return true;
+  };
+  const mirror = Object.assign(values, {
+    heardAt: new Date(),
+    async [Symbol.asyncDispose]() {
+      ending.abort();
+      ending.clear();
+      await running;
+    },
+  });
+  await next();
+  const run = async () => {
+    while (await next());
+  };
+  const running = run().catch(() => {});
+  return mirror;
+}

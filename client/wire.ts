@@ -1,0 +1,106 @@
+/**
+ * Keys, values and queries in the form of the HTTP API. Schemas check values in both directions.
+ *
+ * @module
+ */
+import { AnkyloError, type ShownProblem } from "./errors.ts";
+import type { Entry, Key, KeyOf, Range, StandardSchemaV1, Value } from "./types.ts";
+
+/** An entry, the result of an operation, an event or a problem, as the server writes it. */
+export interface Shown extends ShownProblem {
+  readonly key: string;
+  readonly value?: unknown;
+  readonly valueBase64?: string;
+  readonly versionstamp: string;
+  readonly expiresAt: string | null;
+  readonly deleted?: boolean;
+  readonly touched?: boolean;
+}
+
+/** A change of a key, as JSON writes it; `given` is the value of a `set`. */
+export interface Operation {
+  readonly op: string;
+  readonly key: Key;
+  readonly given?: unknown;
+  readonly [field: string]: unknown;
+}
+
+/** Returns an operation as JSON, once its schema has let the value pass. */
+export async function jsonOf(operation: Operation): Promise<string> {
+  const { op, key, given } = operation;
+  const json = JSON.stringify({ ...operation, key: nameOf(key), given: undefined });
+  if (op !== "set") return json;
+  const whole = `${json.slice(0, -1)},${valueJson(given)}}`;
+  await parse(key, given);
+  return whole;
+}
+
+export async function entryOf<K extends Key | Range>(
+  named: K,
+  found: Shown,
+): Promise<Entry<Value<K>>> {
+  const { key, versionstamp, expiresAt } = found;
+  return {
+    key,
+    value: await parse(named, valueOf(found)) as Value<K>,
+    version: versionstamp,
+    expiresAt: expiresAt === null ? null : new Date(expiresAt),
+  };
+}
+
+/** Returns a path with a query: what is undefined is left out. */
+export function pathOf(
+  path: string,
+  { schema: _, maxStaleness, ...fields }: Record<string, unknown>,
+): string {
+  const query = Object.entries({
+    ...fields,
+    consistency: maxStaleness && "bounded",
+    max_staleness: maxStaleness,
+  }).filter(([, value]) => value !== undefined)
+    .map(([name, value]) => `${name}=${encodeURIComponent(`${value}`)}`).join("&");
+  return query ? `${path}?${query}` : path;
+}
+
+export function nameOf(key: Key): string {
+  return (key as Partial<KeyOf<StandardSchemaV1>>).key ?? key as string;
+}
+
+/** Returns what a schema makes of a value; without one, the value. */
+export async function parse(named: unknown, value: unknown): Promise<unknown> {
+  const { schema } = named as { readonly schema?: StandardSchemaV1 };
+  if (!schema) return value;
+  const result = await schema["~standard"].validate(value);
+  if (!result.issues) return result.value;
+  const { issues } = result;
+  throw new AnkyloError("invalid", issues[0].message, { code: "schema", issues });
+}
+
+/** Returns the value that an answer shows. */
+export function valueOf({ value, valueBase64 }: Partial<Shown>): unknown {
+  return valueBase64 === undefined
+    ? value
+    : Uint8Array.from(atob(valueBase64), (character) => character.charCodeAt(0));
+}
+
+/** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
+function valueJson(value: unknown): string {
+  if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
+  if (value instanceof Uint8Array) {
+    const text = Array.from(value, (byte) => String.fromCharCode(byte)).join("");
+    return `"valueBase64":"${btoa(text)}"`;
+  }
+  const json = JSON.stringify(value, function (this: Record<string, unknown>, name, shown) {
+    const given = this[name];
+    const isKept = given === undefined
+      // Such a field can be left out.
+      ? name && !Array.isArray(this)
+      : given === null || Number.isFinite(given) ||
+        /^(Object|Array|String|Boolean|undefined)$/.test(
+          `${Object.getPrototypeOf(given)?.constructor?.name}`,
+        );
+    if (isKept) return shown;
+    throw new AnkyloError("invalid", `Cannot store ${String(given)}: JSON would change it`);
+  });
+  return `"value":${json}`;
+}

@@ -1,0 +1,129 @@
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { memory } from "../../client/memory.ts";
+import { AnkyloError, connect, keys } from "../../client/mod.ts";
+import { patient, recorded, steppedTime } from "./stand_ins.ts";
+
+/** Returns the operations of each request. */
+function operationsOf(asked: readonly { body: string }[]): string[] {
+  return asked.map(({ body }) =>
+    JSON.parse(body).operations.map((one: { op: string; key: string }) => `${one.op} ${one.key}`)
+      .join()
+  );
+}
+
+Deno.test("calls of one turn are one request, reads and writes apart", async () => {
+  const { asked, fetch } = recorded();
+  await using db = connect("http://test", { fetch });
+  await Promise.all([db.set("a", 1), db.get("x"), db.add("n"), db.delete("b"), db.get("y")]);
+  deepEqual(operationsOf(asked), ["set a,add n,delete b", "get x,get y"]);
+  ok(asked[0].headers.has("idempotency-key"));
+  ok(!asked[1].headers.has("idempotency-key"));
+});
+
+Deno.test("a request has 64 calls; with four requests on the way later calls gather", async () => {
+  const { asked, fetch } = recorded();
+  await using db = connect("http://test", { fetch });
+  const first = Array.from({ length: 300 }, (_, at) => db.set(`k${at}`, at));
+  while (asked.length === 0) await Promise.resolve();
+  equal(asked.length, 4);
+  await Promise.all(first);
+  deepEqual(operationsOf(asked).map((one) => one.split(",").length), [64, 64, 64, 64, 44]);
+  await Promise.all(["a", "b", "c"].map((key) => db.set(key, "x".repeat(40_000))));
+  deepEqual(operationsOf(asked).slice(5), ["set a,set b", "set c"]);
+});
+
+Deno.test("a long queue costs no more for each call than a short one, with many keys or one", async () => {
+  const results = Array(64).fill({ status: 200, value: 1 });
+  // No timer fires meanwhile: nothing here waits for the host.
+  const answer = { ok: true, headers: new Headers(), json: () => ({ results }) };
+  const fetch = () => Promise.resolve(answer as unknown as Response);
+  await using db = connect("http://test", { fetch, timeout: "1h" });
+  const length = 20_000;
+  for (const keyCount of [length, 1]) {
+    let lookCount = 0;
+    const signal = Object.defineProperty(
+      { throwIfAborted() {}, addEventListener() {}, removeEventListener() {} },
+      "aborted",
+      { get: () => lookCount++ < 0 },
+    ) as unknown as AbortSignal;
+    await Promise.all(Array.from({ length }, (_, at) => db.add(`${at % keyCount}`, 1, { signal })));
+    ok(lookCount < 50 * length, `${lookCount} looks at ${length} calls`);
+  }
+});
+
+Deno.test("a call ends at its time, though it waits behind many", async () => {
+  const inner = memory();
+  const open = Promise.withResolvers<void>();
+  const fetch: typeof globalThis.fetch = (input, init) =>
+    open.promise.then(() => inner(input, init));
+  await using db = connect("http://test", { fetch, ...patient });
+  const many = Promise.all(Array.from({ length: 1_500 }, (_, at) => db.get(`k${at}`)));
+  await rejects(db.set("late", 1, { timeout: "1ms" }), { code: "unavailable" });
+  open.resolve();
+  await many;
+  equal(await db.get("late"), undefined);
+});
+
+Deno.test("calls for one key take effect in order, also where a schema takes its time", async () => {
+  const slow = keys("", {
+    "~standard": {
+      version: 1,
+      vendor: "test",
+      validate: async (value) => {
+        await new Promise((resolve) => setTimeout(resolve, 5));
+        return { value };
+      },
+    },
+  });
+  await using db = connect("http://test", { fetch: memory({ loseAnswers: 0.3 }) });
+  const calls = [
+    db.set(slow("a"), 1),
+    db.get("a"),
+    db.add("a", 1),
+    db.add("a", 1),
+    db.get("a"),
+    db.set("a", "end"),
+    db.get("a"),
+    db.delete("a"),
+    db.get("a"),
+  ];
+  const [, ...results] = await Promise.all<unknown>(calls);
+  deepEqual(results, [1, 2, 3, 3, results[4], "end", true, undefined]);
+});
+
+Deno.test("an aborted call leaves the others of its batch alone", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  const controller = new AbortController();
+  const calls = [db.set("a", 1), db.set("b", 2, { signal: controller.signal }), db.set("c", 3)];
+  await Promise.resolve();
+  controller.abort(new Error("Enough"));
+  const ends = await Promise.allSettled(calls);
+  deepEqual(ends.map(({ status }) => status), ["fulfilled", "rejected", "fulfilled"]);
+  equal(await db.get("c"), 3);
+});
+
+Deno.test("a write of a batch that may have been applied is never called unavailable", async () => {
+  const done = { status: 200, value: 1 };
+  const unknown = { status: 504, retryable: false };
+  const refused = { status: 503, retryable: true };
+  const cases = [
+    [[done, unknown, refused]],
+    [[unknown, unknown, unknown], [done, refused, refused]],
+  ];
+  for (const tries of cases) {
+    const fetch = () => Promise.resolve(Response.json({ results: tries.shift() }));
+    using _ = steppedTime();
+    await using db = connect("http://test", { fetch });
+    const adds = ["a", "b", "b"].map((key) => db.add(key).catch(({ code }: AnkyloError) => code));
+    deepEqual(await Promise.all(adds), [1, "unknown", "unknown"]);
+  }
+});
+
+Deno.test("a write that another try has brought behind a later one of its key is unknown", async () => {
+  const results = ["1", "5", "6", "3", "4"].map((versionstamp) => ({ status: 200, versionstamp }));
+  const fetch = () => Promise.resolve(Response.json({ results }));
+  await using db = connect("http://test", { fetch, ...patient });
+  using _ = steppedTime();
+  const sets = [..."aabaa"].map((key) => db.set(key, 1).catch(({ code }: AnkyloError) => code));
+  deepEqual(await Promise.all(sets), ["1", "unknown", "6", "3", "4"]);
+});

@@ -1,0 +1,158 @@
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { memory } from "../../client/memory.ts";
+import { AnkyloError, type Client, connect } from "../../client/mod.ts";
+import { patient, recorded, steppedTime } from "./stand_ins.ts";
+
+Deno.test("a read that may be stale goes to any node, with all that this client has seen", async () => {
+  const { asked, fetch } = recorded();
+  await using db = connect("http://test", { fetch });
+  const version = await db.set("a", 1);
+  equal(await db.get("a", { maxStaleness: "5s" }), 1);
+  match(asked[1].url, /\?consistency=bounded&max_staleness=5s$/);
+  equal(asked[1].headers.get("ankylo-session"), version);
+  await using other = connect("http://test", { fetch, session: db.session });
+  await other.count({}, { maxStaleness: "1m" });
+  match(asked[2].url, /consistency=bounded&max_staleness=1m/);
+  equal(asked[2].headers.get("ankylo-session"), version);
+});
+
+Deno.test("a client begins a new session once it has told that a restore has undone the old one", async () => {
+  const asked: (string | null)[] = [];
+  const problem = { status: 410, code: "version_abandoned", header: "Ankylo-Session" };
+  const fetch = (_url: string | URL | Request, init?: RequestInit) => {
+    asked.push(new Headers(init?.headers).get("ankylo-session"));
+    return Promise.resolve(
+      asked.length === 1
+        ? Response.json(problem, { status: 410 })
+        : Response.json({ count: 2, versionstamp: "1".repeat(20) }),
+    );
+  };
+  const session = "000fffffffffffff0000";
+  await using db = connect("http://test", { fetch, session });
+  await rejects(db.count({}), { code: "gone" });
+  equal(await db.count({}), 2);
+  deepEqual(asked, [session, "0".repeat(20)]);
+});
+
+Deno.test("a write that nobody answers is unknown, a read unavailable, and a later call works", async () => {
+  using _ = steppedTime();
+  let isGone = true;
+  const inner = memory();
+  const fetch: typeof globalThis.fetch = (input, init) =>
+    isGone ? Promise.reject(new TypeError("refused")) : inner(input, init);
+  await using db = connect(["http://a", "http://b/"], { fetch, timeout: "20ms" });
+  const codeOf = (call: Promise<unknown>) => call.catch((error: AnkyloError) => error.code);
+  deepEqual(await Promise.all([codeOf(db.set("a", 1)), codeOf(db.get("b"))]), [
+    "unknown",
+    "unavailable",
+  ]);
+  isGone = false;
+  equal(await db.get("a"), undefined);
+});
+
+Deno.test("a write is not tried again once the cluster may have forgotten it", async () => {
+  using _ = steppedTime();
+  const { now } = performance;
+  const inner = memory();
+  const { asked, fetch } = recorded((input, init) => {
+    if (asked.length > 1) return inner(input, init);
+    performance.now = () => now() + 600_000;
+    return Promise.reject(new TypeError("cut off for ten minutes"));
+  });
+  await using db = connect("http://test", { fetch, timeout: "1h" });
+  await rejects(db.add("n"), { code: "unknown" });
+  equal(asked.length, 1);
+});
+
+Deno.test("a write stays unknown if its next try is refused before the cluster sees it", async () => {
+  const refusals = [
+    [Response.json({ code: "unauthorized" }, { status: 401 }), "unknown"],
+    [new Response("The page of a proxy", { status: 404 }), "unknown"],
+    [Response.json({ code: "check_failed" }, { status: 409 }), "conflict"],
+  ] as const;
+  for (const [refusal, code] of refusals) {
+    const { asked, fetch } = recorded(() =>
+      asked.length === 1 ? Promise.reject(new TypeError("lost")) : Promise.resolve(refusal)
+    );
+    await using db = connect("http://test", { fetch, ...patient });
+    await rejects(db.atomic().add("n").commit(), { code });
+  }
+});
+
+Deno.test("the next URL is asked with the same key and bytes", async () => {
+  const inner = memory();
+  const { asked, fetch } = recorded((input, init) =>
+    String(input).startsWith("http://b/")
+      ? inner(input, init)
+      : Promise.reject(new TypeError("gone"))
+  );
+  await using db = connect(["http://a", "http://b"], { fetch, token: "secret" });
+  await db.add("n");
+  await db.add("n");
+  deepEqual(asked.map(({ url }) => url.slice(0, 8)), ["http://a", "http://b", "http://b"]);
+  const [first, second, third] = asked;
+  equal(first.body, second.body);
+  equal(first.headers.get("idempotency-key"), second.headers.get("idempotency-key"));
+  equal(second.headers.get("authorization"), "Bearer secret");
+  ok(second.headers.get("idempotency-key") !== third.headers.get("idempotency-key"));
+});
+
+Deno.test("calls that fail together move on to the next node together", async () => {
+  const inner = memory();
+  const { asked, fetch } = recorded((input, init) =>
+    String(input).startsWith("http://b/")
+      ? inner(input, init)
+      : Promise.reject(new TypeError("gone"))
+  );
+  await using db = connect(["http://a", "http://b"], { fetch });
+  await Promise.all(Array.from({ length: 256 }, (_, at) => db.set(`k${at}`, at)));
+  equal(asked.length, 8);
+});
+
+/** Lets a minute pass for the client at once, and asks it something. */
+async function askLater(db: Client): Promise<void> {
+  const { now } = performance;
+  performance.now = () => now.call(performance) + 60_000;
+  try {
+    // The first call begins the search for the leader, and does not wait for it.
+    await db.get("a");
+  } finally {
+    performance.now = now;
+  }
+  for (let count = 0; count < 100; count++) await Promise.resolve();
+}
+
+const leaders: { name: string; url: string; clusterId?: string; isAsked: boolean }[] = [
+  { name: "where it is known", url: "http://b", isAsked: true },
+  { name: "unless its address leads nowhere", url: "http://nowhere", isAsked: false },
+  {
+    name: "unless another cluster has its address",
+    url: "http://b",
+    clusterId: "2",
+    isAsked: false,
+  },
+  { name: "unless the token would travel in the clear", url: "http://b", isAsked: false },
+];
+for (const { name, url, clusterId = "1", isAsked } of leaders) {
+  Deno.test(`newest reads and writes go to the leader ${name}`, async () => {
+    const own = name.includes("token") ? "https://a" : "http://a";
+    const inner = memory();
+    const { asked, fetch } = recorded((input, init) => {
+      const { host, pathname } = new URL(String(input));
+      if (host === "nowhere") return Promise.reject(new TypeError("no such host"));
+      if (pathname !== "/v1/cluster") return inner(input, init);
+      return Promise.resolve(Response.json({
+        clusterId: host === "a" ? "1" : clusterId,
+        node: host === "a" ? "node1" : "node2",
+        dataLeader: "node2",
+        members: [{ name: "node1", url: null }, { name: "node2", url }],
+      }));
+    });
+    await using db = connect(own, { fetch });
+    await askLater(db);
+    asked.length = 0;
+    await db.get("a");
+    await db.get("a", { maxStaleness: "1s" });
+    deepEqual(asked.map(({ url }) => new URL(url).host), [isAsked ? "b" : "a", "a"]);
+  });
+}
