@@ -8,14 +8,13 @@
  */
 import { ConsensusError } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { type PieceWrite, Slices, versionMax } from "../../storage/mod.ts";
+import { type PieceWrite, Slices } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
-import { changeTreeKey } from "../shard/change_record.ts";
+import { changesOf } from "../shard/change_record.ts";
 import type { SnapshotHold } from "../shard/database.ts";
 import { toShardError } from "../shard/failures.ts";
 import { treeKeyOf } from "../shard/key_codec.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
-import { changesOf, changeSpaceEnd } from "../shard/watch/catch_up.ts";
 
 /** A span of versions that is read. */
 export interface LogSpan {
@@ -51,7 +50,6 @@ export interface LogReading {
 const sizeBytesMax = 8_388_608;
 const writeCountMax = 65_536;
 const writesPerStep = 32;
-const passedPerStep = 2_048;
 
 /** The part of the thread that shipping may take, so that requests hardly feel it. */
 export const shippingThreadShare = 0.25;
@@ -98,23 +96,12 @@ async function readHeld(
   { replica: { store }, clock, share = 1 }: LogReading,
   { after, through }: LogSpan,
 ): Promise<LogPart | undefined> {
-  using opened = new DisposableStack();
-  const records = opened.adopt(
-    store.cursor({
-      start: changeTreeKey(after + 1),
-      end: changeSpaceEnd,
-      // The last commit that counts may stand in a record that ends later.
-      version: versionMax,
-      pauseAfterCount: passedPerStep,
-    }),
-    (cursor) => cursor.close(),
-  );
   const writes: PieceWrite[] = [];
   let sizeBytes = 0;
   let reached = after;
   let stepCount = 0;
   const slices = new Slices(clock, { threadShare: shippingThreadShare });
-  for (const commit of changesOf(records, through)) {
+  for (const commit of changesOf(store, { after, through })) {
     if (++stepCount % writesPerStep === 0 || commit === undefined) await slices.next();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;

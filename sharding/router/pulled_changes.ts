@@ -13,15 +13,14 @@
  * @module
  */
 import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
-import { Slices, versionMax } from "../../storage/mod.ts";
+import { Slices } from "../../storage/mod.ts";
 import { pause } from "../shard/pause.ts";
 import { ShardError } from "../errors.ts";
-import { changeTreeKey } from "../shard/change_record.ts";
 import type { KeyRange } from "../shard/database.ts";
 import { ExpiryWalk } from "../shard/expiry_index.ts";
 import { resharding, toShardError } from "../shard/failures.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
-import { type CatchUpRequest, changeSpaceEnd, commitsOf } from "../shard/watch/catch_up.ts";
+import { type CatchUpRequest, commitsOf } from "../shard/watch/catch_up.ts";
 import { ChangeEvents, type SharedEvent } from "../shard/watch/event.ts";
 import type { PulledWatches } from "../shard/watch/hub.ts";
 import { type Watchers, WatchIndex } from "../shard/watch/key_index.ts";
@@ -66,7 +65,6 @@ interface Member {
 const pieceSizeBytesMax = 524_288;
 /** Time after which it does so too. */
 const pieceMsMax = 100;
-const passedPerStep = 2_048;
 const stepCount = 64;
 /** More ranges are asked for as one that has them all. */
 const rangeCountMax = 64;
@@ -330,18 +328,7 @@ async function readChanges(
 ): Promise<Changes> {
   const index = new WatchIndex<KeyRange>();
   for (const range of ranges) index.add(range, range);
-  using opened = new DisposableStack();
-  const records = opened.adopt(
-    store.cursor({
-      start: changeTreeKey(after + 1),
-      end: changeSpaceEnd,
-      // The last commit that counts may stand in a record that ends later.
-      version: versionMax,
-      pauseAfterCount: passedPerStep,
-    }),
-    (cursor) => cursor.close(),
-  );
-  const expiries = opened.use(new ExpiryWalk(store, { after, version: through }));
+  using expiries = new ExpiryWalk(store, { after, version: through });
   const slices = new Slices(clock, {});
   const endMs = clock.monotonicMs() + pieceMsMax;
   const events: SharedEvent[] = [];
@@ -351,7 +338,7 @@ async function readChanges(
     await slices.next();
     if (isEnded()) throw resharding();
   };
-  for (const commit of commitsOf(records, { expiries, newest: through })) {
+  for (const commit of commitsOf(store, { after, through, expiries })) {
     if (commit === undefined) await step();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;

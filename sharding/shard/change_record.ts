@@ -27,11 +27,16 @@ import {
   MalformedBytesError,
   UnknownFormatError,
 } from "../../storage/env/mod.ts";
-import { changeSpace } from "../../storage/mod.ts";
+import { changeSpace, versionMax } from "../../storage/mod.ts";
 import { versionCharacters } from "./key_codec.ts";
+import type { ReadStore } from "./replica_store.ts";
 
 const recordFormat = 1;
 const recordSizeBytesTarget = 262_144;
+/** The first tree key after all change records. */
+const changeSpaceEnd = String.fromCharCode(changeSpace.charCodeAt(0) + 1);
+/** Hidden entries that a walk passes between two pauses. */
+const passedPerPause = 2_048;
 
 /** Kinds of changes. On disk since format 1: never renumber. */
 export const ChangeKind = {
@@ -60,6 +65,18 @@ export interface ChangeCommit {
   readonly writer: string;
   /** In the order of the command's mutations, each key once. */
   readonly changes: readonly Change[];
+}
+
+/** All that happened at one version. */
+export interface SweptCommit {
+  readonly version: number;
+  readonly changes: readonly Change[];
+}
+
+/** The versions above `after`, up to and including `through`. */
+export interface ChangeSpan {
+  readonly after: number;
+  readonly through: number;
 }
 
 /** Takes a finished record. Its bytes are valid only during the call. */
@@ -131,6 +148,49 @@ export class ChangeRecordBuilder {
     }
     this.#out.clear();
     this.#lastWriter = "";
+  }
+}
+
+/**
+ * Yields the commits of a span, each as a whole; undefined at a pause.
+ *
+ * The first record may begin before the span. Its earlier commits come too, and the caller skips them.
+ */
+export function* changesOf(
+  store: Pick<ReadStore, "cursor">,
+  { after, through }: ChangeSpan,
+): Generator<SweptCommit | undefined, void, undefined> {
+  const records = store.cursor({
+    start: changeTreeKey(after + 1),
+    end: changeSpaceEnd,
+    // The last commit that counts may stand in a record that ends later.
+    version: versionMax,
+    pauseAfterCount: passedPerPause,
+  });
+  try {
+    /** The last commit that was read. Each shard of a transaction has a record with its part. */
+    let last: SweptCommit | undefined;
+    while (records.isValid || records.isPaused) {
+      if (records.isPaused) {
+        records.resume();
+        yield undefined;
+        continue;
+      }
+      const record = records.source.subarray(records.valueStart, records.valueEnd);
+      records.next();
+      for (const { version, changes } of decodeChangeRecord(record)) {
+        if (last?.version === version) {
+          last = { version, changes: [...last.changes, ...changes] };
+          continue;
+        }
+        if (last !== undefined) yield last;
+        if (version > through) return;
+        last = { version, changes };
+      }
+    }
+    if (last !== undefined) yield last;
+  } finally {
+    records.close();
   }
 }
 

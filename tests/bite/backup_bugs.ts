@@ -70,8 +70,8 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a piece of the log lacks the commit at its end",
     file: "sharding/backup/log_reader.ts",
-    find: "changesOf(records, through)",
-    replace: "changesOf(records, through - 1)",
+    find: "changesOf(store, { after, through })",
+    replace: "changesOf(store, { after, through: through - 1 })",
     tests: ["tests/sharding/backup/log_reader_test.ts"],
   },
   {

@@ -19,13 +19,13 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { changeSpace, type Horizons, versionMax } from "../../../storage/mod.ts";
+import type { Horizons } from "../../../storage/mod.ts";
 import { ShardError } from "../../errors.ts";
-import { type Change, changeTreeKey, decodeChangeRecord } from "../change_record.ts";
+import { changesOf, type ChangeSpan, type SweptCommit } from "../change_record.ts";
 import type { KeyRange } from "../database.ts";
 import { ExpiryWalk } from "../expiry_index.ts";
 import { toShardError } from "../failures.ts";
-import type { ReadStore, StoreCursor } from "../replica_store.ts";
+import type { ReadStore } from "../replica_store.ts";
 import { ChangeEvents, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import type { WatchOptions } from "./queue.ts";
@@ -76,18 +76,9 @@ interface Member {
   sizeBytes: number;
 }
 
-/** All that happened at one version. */
-export interface SweptCommit {
-  readonly version: number;
-  readonly changes: readonly Change[];
-}
-
-/** The first tree key after all change records. */
-export const changeSpaceEnd = String.fromCharCode(changeSpace.charCodeAt(0) + 1);
 const sliceMsMax = 2;
 /** Time after which members of a sweep get the events found so far. */
 const pieceMsMax = 50;
-const passedPerLook = 2_048;
 const changesPerLook = 16;
 
 /** Reads for all lagging watches of a hub. */
@@ -152,21 +143,10 @@ export class CatchUp {
   /** Reads the commits up to the newest one. @returns `false` if the sweep must go on elsewhere. */
   async #takeCommits(newest: number): Promise<boolean> {
     const { store, replica } = this.#config;
-    using opened = new DisposableStack();
-    const records = opened.adopt(
-      store.cursor({
-        start: changeTreeKey(this.#position + 1),
-        end: changeSpaceEnd,
-        // Among several shards, the newest version that counts may lie inside a record.
-        version: versionMax,
-        pauseAfterCount: passedPerLook,
-      }),
-      (cursor) => cursor.close(),
-    );
     // Older programs wrote change records for expiries. The horizon of their tree tells up to where.
     const after = Math.max(this.#position, replica.horizons.expiryVersion);
-    const expiries = opened.use(new ExpiryWalk(store, { after, version: newest }));
-    for (const commit of commitsOf(records, { expiries, newest })) {
+    using expiries = new ExpiryWalk(store, { after, version: newest });
+    for (const commit of commitsOf(store, { after: this.#position, through: newest, expiries })) {
       if (commit !== undefined && commit.version > this.#position) {
         if (commit.changes.length <= changesPerLook) this.#takeChanges(commit, 0);
         else await this.#takeLongCommit(commit);
@@ -292,10 +272,10 @@ export class CatchUp {
 
 /** Yields what was changed and what may have expired, in order of versions; undefined at a pause. */
 export function* commitsOf(
-  records: StoreCursor,
-  { expiries, newest }: { readonly expiries: ExpiryWalk; readonly newest: number },
+  store: Pick<ReadStore, "cursor">,
+  { after, through, expiries }: ChangeSpan & { readonly expiries: ExpiryWalk },
 ): Generator<SweptCommit | undefined, void, undefined> {
-  for (const commit of changesOf(records, newest)) {
+  for (const commit of changesOf(store, { after, through })) {
     if (commit === undefined) {
       yield undefined;
       continue;
@@ -305,33 +285,5 @@ export function* commitsOf(
     const expired = expiries.due === version ? expiries.take() : [];
     yield { version, changes: expired.length === 0 ? changes : [...expired, ...changes] };
   }
-  while (expiries.due <= newest) yield { version: expiries.due, changes: expiries.take() };
-}
-
-/** Yields the commits of all records up to a version, each as a whole; undefined at a pause. */
-export function* changesOf(
-  records: StoreCursor,
-  newest: number,
-): Generator<SweptCommit | undefined, void, undefined> {
-  /** The last commit that was read. Each shard of a transaction has a record with its part. */
-  let last: SweptCommit | undefined;
-  while (records.isValid || records.isPaused) {
-    if (records.isPaused) {
-      records.resume();
-      yield undefined;
-      continue;
-    }
-    const record = records.source.subarray(records.valueStart, records.valueEnd);
-    records.next();
-    for (const { version, changes } of decodeChangeRecord(record)) {
-      if (last?.version === version) {
-        last = { version, changes: [...last.changes, ...changes] };
-        continue;
-      }
-      if (last !== undefined) yield last;
-      if (version > newest) return;
-      last = { version, changes };
-    }
-  }
-  if (last !== undefined) yield last;
+  while (expiries.due <= through) yield { version: expiries.due, changes: expiries.take() };
 }
