@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { invariant } from "./env/mod.ts";
+import { within } from "./env/mod.ts";
 
 const kibibyte = 1_024;
 const mebibyte = 1_048_576;
@@ -84,25 +84,21 @@ export const levelCount = 7;
 /** Completes options with the defaults. A value out of its bounds is a bug of the caller. */
 export function treeOptions(given: Partial<TreeOptions> = {}): TreeOptions {
   const options = { ...treeOptionsDefault, ...given };
-  within("blockSizeBytes", options.table.blockSizeBytes, 128, 4 * mebibyte);
-  within("restartInterval", options.table.restartInterval, 1, 1_024);
-  within("filterBitsPerKey", options.table.filterBitsPerKey, 1, 64);
-  within("memtableSizeBytesMax", options.memtableSizeBytesMax, 1_024, 1_024 * mebibyte);
-  within("frozenMemtableCountMax", options.frozenMemtableCountMax, 1, 64);
-  within("level0FileCountCompact", options.level0FileCountCompact, 1, 1_000);
-  within("level0FileCountSlow", options.level0FileCountSlow, options.level0FileCountCompact, 1_000);
-  within("level0FileCountStop", options.level0FileCountStop, options.level0FileCountSlow, 1_000);
-  within("level1SizeBytesMax", options.level1SizeBytesMax, 1_024, 2 ** 50);
-  within("tableSizeBytesTarget", options.tableSizeBytesTarget, 512, 1_024 * mebibyte);
-  within("slowdownMsMax", options.slowdownMsMax, 0, 10_000);
-  within("autovacuumDeadRatio", options.autovacuumDeadRatio, 0.01, 1);
-  within("vacuumIoBytesPerSecond", options.vacuumIoBytesPerSecond, 0, 2 ** 50);
+  within("blockSizeBytes", options.table.blockSizeBytes, [128, 4 * mebibyte]);
+  within("restartInterval", options.table.restartInterval, [1, 1_024]);
+  within("filterBitsPerKey", options.table.filterBitsPerKey, [1, 64]);
+  within("memtableSizeBytesMax", options.memtableSizeBytesMax, [1_024, 1_024 * mebibyte]);
+  within("frozenMemtableCountMax", options.frozenMemtableCountMax, [1, 64]);
+  within("level0FileCountCompact", options.level0FileCountCompact, [1, 1_000]);
+  within("level0FileCountSlow", options.level0FileCountSlow, [
+    options.level0FileCountCompact,
+    1_000,
+  ]);
+  within("level0FileCountStop", options.level0FileCountStop, [options.level0FileCountSlow, 1_000]);
+  within("level1SizeBytesMax", options.level1SizeBytesMax, [1_024, 2 ** 50]);
+  within("tableSizeBytesTarget", options.tableSizeBytesTarget, [512, 1_024 * mebibyte]);
+  within("slowdownMsMax", options.slowdownMsMax, [0, 10_000]);
+  within("autovacuumDeadRatio", options.autovacuumDeadRatio, [0.01, 1]);
+  within("vacuumIoBytesPerSecond", options.vacuumIoBytesPerSecond, [0, 2 ** 50]);
   return options;
-}
-
-function within(name: string, value: number, smallest: number, largest: number): void {
-  invariant(
-    Number.isFinite(value) && value >= smallest && value <= largest,
-    () => `Cannot use ${name}=${value}: it is ${smallest} to ${largest}`,
-  );
 }

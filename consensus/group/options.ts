@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, within } from "../../storage/env/mod.ts";
 import type { RaftOptions } from "../raft/raft_state.ts";
 
 const mebibyte = 1_048_576;
@@ -88,11 +88,4 @@ export function raftGroupOptions(given: Partial<RaftGroupOptions> = {}): RaftGro
   within("retryMs", options.retryMs, [1, 60_000]);
   invariant(options.quietAfterMs > 0, () => `Cannot use quietAfterMs=${options.quietAfterMs}`);
   return options;
-}
-
-function within(name: string, value: number, [smallest, largest]: [number, number]): void {
-  invariant(
-    Number.isFinite(value) && value >= smallest && value <= largest,
-    () => `Cannot use ${name}=${value}: it is ${smallest} to ${largest}`,
-  );
 }

@@ -14,7 +14,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import { ByteReader, ByteWriter, invariant, MalformedBytesError } from "../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, MalformedBytesError, within } from "../../storage/env/mod.ts";
 import { decodeMembership, encodeMembership } from "../raft/membership.ts";
 import type { Membership } from "../raft/types.ts";
 
@@ -199,11 +199,4 @@ export function snapshotOptions(given: Partial<SnapshotOptions> = {}): SnapshotO
   within("retryMs", options.retryMs, [1, 600_000]);
   within("failureCountMax", options.failureCountMax, [1, 1_000_000]);
   return options;
-}
-
-function within(name: string, value: number, [smallest, largest]: [number, number]): void {
-  invariant(
-    Number.isFinite(value) && value >= smallest && value <= largest,
-    () => `Cannot use ${name}=${value}: it is ${smallest} to ${largest}`,
-  );
 }

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, within } from "../../storage/env/mod.ts";
 import { frameAlignmentBytes } from "../../storage/log/mod.ts";
 
 const kibibyte = 1_024;
@@ -67,11 +67,4 @@ export function nodeLogOptions(given: Partial<NodeLogOptions> = {}): NodeLogOpti
     `Cannot use segmentSizeBytes=${options.segmentSizeBytes}: it is a multiple of 16`,
   );
   return options;
-}
-
-function within(name: string, value: number, [smallest, largest]: [number, number]): void {
-  invariant(
-    Number.isFinite(value) && value >= smallest && value <= largest,
-    () => `Cannot use ${name}=${value}: it is ${smallest} to ${largest}`,
-  );
 }

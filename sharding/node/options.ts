@@ -4,7 +4,7 @@
  * @module
  */
 import type { NodeLogOptions, RaftGroupOptions, SnapshotOptions } from "../../consensus/mod.ts";
-import { invariant } from "../../storage/env/mod.ts";
+import { within } from "../../storage/env/mod.ts";
 import {
   type TreeOptions,
   valueSizeBytesCeiling,
@@ -86,11 +86,4 @@ export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   within("handOverMs", options.handOverMs, [0, 600_000]);
   within("blockCacheBytes", options.blockCacheBytes, [0, 2 ** 50]);
   return options;
-}
-
-function within(name: string, value: number, [smallest, largest]: [number, number]): void {
-  invariant(
-    Number.isFinite(value) && value >= smallest && value <= largest,
-    () => `Cannot use ${name}=${value}: it is ${smallest} to ${largest}`,
-  );
 }

@@ -24,3 +24,11 @@ export function invariant(
 ): asserts condition {
   if (!condition) throw new InvariantError(typeof message === "string" ? message : message());
 }
+
+/** Checks that an option lies between two bounds, both included. @throws {InvariantError} */
+export function within(name: string, value: number, [smallest, largest]: [number, number]): void {
+  invariant(
+    Number.isFinite(value) && value >= smallest && value <= largest,
+    () => `Cannot use ${name}=${value}: it is ${smallest} to ${largest}`,
+  );
+}

@@ -34,6 +34,6 @@ export {
   DurationHistogram,
   type DurationStatistics,
 } from "./duration_histogram.ts";
-export { invariant, InvariantError } from "./invariant.ts";
+export { invariant, InvariantError, within } from "./invariant.ts";
 export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logger.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
