@@ -48,6 +48,11 @@ export function isSyncFailure(error: unknown): boolean {
   return error instanceof StorageError && error.code === "sync_failed";
 }
 
+/** Tells whether an error says that bytes on the disk are not what was written. */
+export function isCorruption(error: unknown): error is StorageError {
+  return error instanceof StorageError && error.code === "corruption";
+}
+
 /** Tells whether an error may mean that bytes on the disk are damaged, or cannot be read at all. */
 export function isUnreadable(error: unknown): error is StorageError {
   return error instanceof StorageError && (error.code === "corruption" || error.code === "io");

@@ -98,7 +98,7 @@ export { EntryKind, versionMax } from "./cursor.ts";
 export { Engine } from "./engine.ts";
 export type { EngineSnapshot } from "./engine_snapshot.ts";
 export type { EngineStatistics } from "./engine_statistics.ts";
-export { StorageError, type StorageErrorCode } from "./errors.ts";
+export { isCorruption, StorageError, type StorageErrorCode } from "./errors.ts";
 export {
   changeSpace,
   expirySpace,

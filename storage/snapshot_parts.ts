@@ -12,7 +12,13 @@
  */
 import { runInSlices } from "./background.ts";
 import { type Clock, type Disk, type DiskFile, type Logger } from "./env/mod.ts";
-import { asStorageError, isSyncFailure, StorageError, syncNewFile } from "./errors.ts";
+import {
+  asStorageError,
+  isCorruption,
+  isSyncFailure,
+  StorageError,
+  syncNewFile,
+} from "./errors.ts";
 import { BlockCache } from "./lsm/block_cache.ts";
 import { SstableReader } from "./lsm/sstable_reader.ts";
 import type { TableMeta } from "./lsm/table_footer.ts";
@@ -88,7 +94,7 @@ export class IncomingPart {
     try {
       await this.#verify();
     } catch (error) {
-      if (error instanceof StorageError && error.code === "corruption") this.remove();
+      if (isCorruption(error)) this.remove();
       throw error;
     }
     this.#isChecked = true;

@@ -14,7 +14,7 @@
  * @module
  */
 import { buggify, invariant, type Timer } from "../../storage/env/mod.ts";
-import { StorageError } from "../../storage/log/mod.ts";
+import { isCorruption, StorageError } from "../../storage/log/mod.ts";
 import type { Entry } from "../raft/types.ts";
 import type { GroupProposals } from "./proposals.ts";
 import type { GroupReads } from "./reads.ts";
@@ -121,7 +121,7 @@ export class GroupApply<Result> {
       try {
         results = machine.apply({ index, term, payload });
       } catch (error) {
-        if (!isDamage(error)) throw error;
+        if (!isCorruption(error)) throw error;
         this.#pauseAfter(error);
         return false;
       }
@@ -191,8 +191,4 @@ export class GroupApply<Result> {
       this.#group.run();
     });
   }
-}
-
-function isDamage(error: unknown): error is StorageError {
-  return error instanceof StorageError && error.code === "corruption";
 }

@@ -23,10 +23,10 @@ import {
 } from "../../storage/env/mod.ts";
 import {
   checkLogReaches,
+  isCorruption,
   type LogFrame,
   type LogMark,
   scanLog,
-  StorageError,
 } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { GroupLogs } from "./group_log.ts";
@@ -95,8 +95,7 @@ export async function recoverLog(
     return recovered;
   } catch (error) {
     for (const { file } of files) file.close();
-    const isCorruption = error instanceof StorageError && error.code === "corruption";
-    if (!isCorruption) throw error;
+    if (!isCorruption(error)) throw error;
     throw new ConsensusError("corruption", error.message, { cause: error });
   }
 }

@@ -26,7 +26,7 @@
  */
 import { ConsensusError, type NodeId, PeerCallError, type RaftGroup } from "../../consensus/mod.ts";
 import type { Clock, Logger, Timer } from "../../storage/env/mod.ts";
-import { StorageError } from "../../storage/mod.ts";
+import { isCorruption, StorageError } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { repairing } from "../shard/failures.ts";
 import { type GroupCalls, jsonKind } from "../shard/group_calls.ts";
@@ -179,7 +179,7 @@ export class Repair {
    * @returns `true` if it is damage and another member may help.
    */
   met(error: unknown): boolean {
-    if (!isDamage(error) && !this.#isUnreadable(error)) return false;
+    if (!isCorruption(error) && !this.#isUnreadable(error)) return false;
     // The same damage is met again and again, and a failed repair is not repeated at once.
     if (this.#damage === undefined && this.#working === undefined) this.#arm(0);
     this.#note(error.message);
@@ -220,7 +220,7 @@ export class Repair {
   #checkLone(error: unknown): void {
     const { applyFailure } = this.#config.group;
     const isLeaderless = error instanceof ShardError && error.code === "no_leader";
-    if (!isLeaderless || !isDamage(applyFailure) || this.#others().length > 0) return;
+    if (!isLeaderless || !isCorruption(applyFailure) || this.#others().length > 0) return;
     const message = `Cannot apply the log: ${applyFailure.message}. Only reads with ` +
       "consistency=eventual are answered, from the state before";
     throw new ShardError("storage_failed", message, { cause: applyFailure });
@@ -257,7 +257,7 @@ export class Repair {
 
   async #look(): Promise<void> {
     const { group, treeDamage } = this.#config;
-    const found = [group.applyFailure, treeDamage()].find(isDamage);
+    const found = [group.applyFailure, treeDamage()].find(isCorruption);
     if (found !== undefined) this.#note(found.message);
     if (this.#damage === undefined) return;
     const isUnread = this.#config.clock.monotonicMs() - this.#unreadAtMs < unreadKeptMs;
@@ -386,10 +386,6 @@ export class Repair {
     this.#config.logger.log("info", "replica_repaired", { how });
     this.#config.onChange(`repaired: ${how}`);
   }
-}
-
-function isDamage(error: unknown): error is StorageError {
-  return error instanceof StorageError && error.code === "corruption";
 }
 
 /** Returns whether the disk could not read. It may do so a moment later. */

@@ -39,6 +39,7 @@ import {
   type Engine,
   horizonOver,
   type Horizons,
+  isCorruption,
   type SnapshotHolder as TreeHolder,
   StorageError,
 } from "../../storage/mod.ts";
@@ -370,7 +371,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
         try {
           return source.read(part, position, sizeBytes);
         } catch (error) {
-          if (isDamage(error)) this.#observer?.damaged(error);
+          if (isCorruption(error)) this.#observer?.damaged(error);
           throw error;
         }
       },
@@ -521,12 +522,13 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     try {
       return this.#applier.apply(...entry);
     } catch (error) {
-      const isUnread = isDamage(error) || (error instanceof StorageError && error.code === "io");
+      const isUnread = isCorruption(error) ||
+        (error instanceof StorageError && error.code === "io");
       if (!isUnread) throw error;
       this.#engine.retract();
       this.#reloadLocks();
       // A disk may fail for a moment only. If not, `Repair` finds that applying stands still.
-      if (isDamage(error)) this.#observer?.damaged(error);
+      if (isCorruption(error)) this.#observer?.damaged(error);
       throw new StorageError("corruption", error.message, { cause: error });
     }
   }
@@ -591,10 +593,6 @@ function horizonsAfter(
     expiryVersion: Math.max(horizons.expiryVersion, watermark),
     rules: horizons.rules,
   });
-}
-
-function isDamage(error: unknown): error is StorageError {
-  return error instanceof StorageError && error.code === "corruption";
 }
 
 /** The state of a replica outside its tree. */

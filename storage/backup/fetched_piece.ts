@@ -10,7 +10,7 @@ import { crc32 } from "node:zlib";
 import { versionMax } from "../cursor.ts";
 import { Slices } from "../background.ts";
 import { type Clock, DiskError } from "../env/mod.ts";
-import { asStorageError, StorageError } from "../errors.ts";
+import { asStorageError, isCorruption } from "../errors.ts";
 import { archiveSpace } from "../key_space.ts";
 import { BlockCache } from "../lsm/block_cache.ts";
 import { SstableReader } from "../lsm/sstable_reader.ts";
@@ -88,8 +88,7 @@ export async function fetchPiece(piece: Piece, options: FetchOptions): Promise<F
     return { piece, backup, note, tables, runs: runsOf(tables), remove };
   } catch (error) {
     remove();
-    const isDamaged = error instanceof StorageError && error.code === "corruption";
-    if (!isDamaged) throw asStorageError(error);
+    if (!isCorruption(error)) throw asStorageError(error);
     const message = `Cannot use ${name}: ${error.message}`;
     throw new ArchiveError("object_damaged", message, { cause: error });
   }

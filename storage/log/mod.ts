@@ -4,7 +4,7 @@
  *
  * @module
  */
-export { StorageError } from "../errors.ts";
+export { isCorruption, StorageError } from "../errors.ts";
 export {
   frameAlignmentBytes,
   frameHeaderSizeBytes,

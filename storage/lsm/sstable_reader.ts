@@ -20,7 +20,7 @@ import {
   type DiskFile,
   MalformedBytesError,
 } from "../env/mod.ts";
-import { asStorageError, attempt, StorageError } from "../errors.ts";
+import { asStorageError, attempt, isCorruption, StorageError } from "../errors.ts";
 import { repeated } from "../lifecycle.ts";
 import type { BlockCache, CachedTable } from "./block_cache.ts";
 import { Block, BlockCursor } from "./block_reader.ts";
@@ -121,8 +121,7 @@ export class SstableReader {
     try {
       return new SstableReader(file, table, readParts(file, table.meta));
     } catch (error) {
-      const isDamaged = error instanceof StorageError && error.code === "corruption";
-      if (table.mayBeDamaged === true && isDamaged && isComplete(file, table.meta)) {
+      if (table.mayBeDamaged === true && isCorruption(error) && isComplete(file, table.meta)) {
         return new SstableReader(file, table, { ...unknownParts(table.meta), damage: error });
       }
       file.close();

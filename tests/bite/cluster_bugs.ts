@@ -376,7 +376,7 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "damage that an entry meets ends the process",
     file: "consensus/group/apply.ts",
-    find: "if (!isDamage(error)) throw error;",
+    find: "if (!isCorruption(error)) throw error;",
     replace: "throw error;",
     tests: ["tests/consensus/group/apply_test.ts"],
   },
