@@ -125,10 +125,14 @@ export class CallQueue {
       const isNext = json && !blocked.has(key) && path === first.path &&
         isWrite === first.isWrite && Math.abs(endsAt - first.endsAt) < 100 &&
         length < lengthMax;
-      if (!isNext) return blocked.add(key);
+      if (!isNext) {
+        blocked.add(key);
+        return true;
+      }
       length += json.length;
       this.#busy.add(key);
-      return !calls.push(call);
+      calls.push(call);
+      return false;
     });
     this.#waiting.unshift(...left);
     if (calls.length === 0) return false;

@@ -73,10 +73,10 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
   return new AnkyloError(own, detail, { ...problem, code });
 }
 
-/** Tells whether another try would change nothing: conflict, invalid, denied, gone. */
+/** Tells whether another try would change nothing. */
 export function isFinal(error: unknown): boolean {
-  // The host's own errors have no code, or one in capitals.
-  return /^[cidg]/.test((error as AnkyloError).code);
+  return error instanceof AnkyloError &&
+    ["conflict", "invalid", "denied", "gone"].includes(error.code);
 }
 
 export function isConflict(error: unknown): error is AnkyloError {
