@@ -101,7 +101,6 @@ export {
   type KnownManifests,
   type ObjectStore,
   openScratch,
-  pasts,
   points,
   putPoint,
   type RestorePoint,

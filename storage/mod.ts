@@ -35,7 +35,7 @@ export {
   type ExpireRequest,
 } from "./backup/expire.ts";
 export { FolderStore } from "./backup/folder_store.ts";
-export { type FetchedPiece, fetchManifest, fetchPiece } from "./backup/fetched_piece.ts";
+export { type FetchedPiece, fetchPiece } from "./backup/fetched_piece.ts";
 export { CopyPacer } from "./backup/copy_pacer.ts";
 export {
   type KeptPlace,
@@ -58,7 +58,6 @@ export {
   type StoredObject,
 } from "./backup/object_store.ts";
 export {
-  deletePast,
   deletePoint,
   getPoint,
   hasPast,
@@ -78,7 +77,7 @@ export {
   type TreeKeyRange,
 } from "./backup/piece_merge.ts";
 export { type PieceNote, type PieceWrite, writeLogPiece } from "./backup/piece_table.ts";
-export { gapsOf, reachOf, type Span } from "./backup/reach.ts";
+export { reachOf, type Span } from "./backup/reach.ts";
 export { openScratch, type Scratch } from "./backup/scratch.ts";
 export { keySizeBytes as archiveKeySizeBytes, SealedStore } from "./backup/sealed_store.ts";
 export { checkStore, type StoreCheck } from "./backup/store_check.ts";
@@ -131,7 +130,6 @@ export {
   windowMicros,
 } from "./mvcc/version_clock.ts";
 export { type Compression, type TreeOptions, treeOptions, treeOptionsDefault } from "./options.ts";
-export type { ContentRequest } from "./range_content.ts";
-export type { ContentEntry } from "./range_content.ts";
+export type { ContentEntry, ContentRequest } from "./range_content.ts";
 export { readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";

@@ -17,7 +17,7 @@ import type { PeerStream } from "./stream_deno.ts";
 /** Size of the longest frame. */
 export const frameSizeBytesMax = 64 * 1_048_576;
 /** Size of the longest frame before the handshake is done. */
-export const strangeFrameSizeBytesMax = 65_536;
+const strangeFrameSizeBytesMax = 65_536;
 
 const headSizeBytes = 8;
 const bufferSizeBytesStart = 65_536;

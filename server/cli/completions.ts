@@ -31,7 +31,7 @@ export function addCompletions(program: Command, io: CliIo): void {
 }
 
 /** Returns the script for a shell. */
-export function completionScript(program: Command, shell: string): string {
+function completionScript(program: Command, shell: string): string {
   const verbs = program.createHelp().visibleCommands(program).map((command) => ({
     name: command.name(),
     description: command.description(),

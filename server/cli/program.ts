@@ -183,7 +183,7 @@ export const laterVerbs: Readonly<Record<string, string>> = {
   stats: "show statistics",
 };
 
-export function addLaterVerbs(program: Command): void {
+function addLaterVerbs(program: Command): void {
   for (const [name, description] of Object.entries(laterVerbs)) {
     program
       .command(name)

@@ -19,7 +19,7 @@ const minuteMs = 60_000;
 const dayMs = 86_400_000;
 
 /** Fields of old versions and VACUUM. */
-export const historyFields: readonly ConfigField[] = [
+const historyFields: readonly ConfigField[] = [
   {
     name: "retention",
     kind: "duration",
@@ -62,7 +62,7 @@ export const historyFields: readonly ConfigField[] = [
 ];
 
 /** Fields of tables and log. */
-export const storageFields: readonly ConfigField[] = [
+const storageFields: readonly ConfigField[] = [
   {
     name: "valueSizeMax",
     kind: "size",

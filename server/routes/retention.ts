@@ -35,7 +35,7 @@ const termFields = {
 };
 
 /** Schema of {@linkcode retentionObject}. */
-export const retentionSchema = objectSchema("Retention", {
+const retentionSchema = objectSchema("Retention", {
   retention: durationSchema,
   ...oldest,
   rules: listSchema(objectSchema("RetentionRule", {

@@ -167,7 +167,7 @@ async function clusterStatistics({ cluster, clock }: AppContext): Promise<object
 }
 
 /** Returns the statistics of the archives for which this node works, by target. */
-export function archiveStatistics(archives: Pick<ArchiveAdmin, "states" | "status">): object {
+function archiveStatistics(archives: Pick<ArchiveAdmin, "states" | "status">): object {
   const found: Record<string, object> = {};
   for (const { target } of archives.states()) {
     const figures = archives.status(target);
@@ -198,7 +198,7 @@ function secondsOf(atMs: number | undefined): number | undefined {
 }
 
 /** Returns the statistics of a tree that `/metrics` shows with labels. */
-export function treeStatistics({ tree, time }: TreeStatistics): object {
+function treeStatistics({ tree, time }: TreeStatistics): object {
   if (tree === undefined || time === undefined) return {};
   const { levels, memtableEntryCount, deadEntryCount: dead } = tree;
   const entryCount = levels.reduce((sum, level) => sum + level.entryCount, memtableEntryCount);
@@ -220,7 +220,7 @@ export function treeStatistics({ tree, time }: TreeStatistics): object {
 }
 
 /** Returns the statistics of a cluster that `/metrics` shows with labels. */
-export function viewStatistics(
+function viewStatistics(
   cluster: Pick<ClusterAdmin, "isMetaLeader" | "isDataLeader">,
   { role, metaTerm, dataTerm, metaLeader, shards, members }: ClusterView,
 ): object {

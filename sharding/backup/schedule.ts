@@ -34,7 +34,7 @@ export interface BackupSchedule {
 }
 
 /** Kinds of backups, from the smallest to the largest. */
-export const backupKinds = ["incremental", "differential", "full"] as const;
+const backupKinds = ["incremental", "differential", "full"] as const;
 
 /** Jobs on an archive. `verify` reads a backup back. */
 export const jobKinds = [...backupKinds, "verify", "expire", "gather", "drill"] as const;

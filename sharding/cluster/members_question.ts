@@ -49,7 +49,7 @@ export interface MembersAnswer extends Partial<ShardLayout> {
 }
 
 /** The code of the refusal for a removed node. */
-export const removedCode = "removed";
+const removedCode = "removed";
 
 /** Returns the refusal for a removed node. */
 export function removedError(nodeId: NodeId): PeerCallError {

@@ -196,7 +196,7 @@ async function askWhoThisIs(
 }
 
 /** Puts the contents of a closed folder aside. @returns The new name of `NODE`. */
-export async function setDataAside(folder: DamagedFolder, identity: NodeIdentity): Promise<string> {
+async function setDataAside(folder: DamagedFolder, identity: NodeIdentity): Promise<string> {
   const { disk, dataDirectory } = folder;
   const number = 1 + Math.max(0, ...numbersOf(folder));
   await dropClaim(disk, dataDirectory);
@@ -253,7 +253,7 @@ export function addressesToReturnTo(folder: DamagedFolder): readonly string[] | 
 }
 
 /** Returns the peer addresses of the other members, as far as the folder knows them. */
-export function addressesOfOthers(
+function addressesOfOthers(
   { disk, dataDirectory }: DamagedFolder,
   identity: Pick<NodeIdentity, "nodeName" | "founders">,
   ending = "",

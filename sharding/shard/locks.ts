@@ -73,7 +73,7 @@ interface Held extends LockingAttempt {
  * 12,000 keys, 10,000 of them twice, or delete a range of 20,000.
  */
 export const lockCountMax = 22_000;
-export const lockCountMaxOfAll = 100_000;
+const lockCountMaxOfAll = 100_000;
 
 const attemptStart = lockSpace.length;
 const attemptSizeBytes = 16;

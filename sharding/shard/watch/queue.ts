@@ -255,7 +255,7 @@ export const watchOptionsDefault: WatchOptions = {
 };
 
 /** Time between progress messages while nothing happens, unless the watch asks for another. */
-export const progressMsDefault = 5_000;
+const progressMsDefault = 5_000;
 
 /** Returns the given options over the defaults. */
 export function watchOptions(given: Partial<WatchOptions> = {}): WatchOptions {
