@@ -346,7 +346,8 @@ function consoleLogger(config: ServerConfig): Logger {
   });
 }
 
-function seedFromHost(): number {
+/** Returns a number that nobody can guess. */
+export function seedFromHost(): number {
   const [high, low] = crypto.getRandomValues(new Uint32Array(2));
   return (high >>> 11) * 2 ** 32 + low;
 }

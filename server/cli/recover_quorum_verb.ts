@@ -8,6 +8,7 @@
 import type { Command } from "commander";
 import { groupTitle, recoverQuorum, type RecoverReport } from "../../sharding/mod.ts";
 import { DenoDisk, SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
+import { seedFromHost } from "../assemble.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { type OutputForm, printJson, printPairs, printTable } from "./output.ts";
 import { withExamples, withOutput } from "./verb_options.ts";
@@ -92,9 +93,3 @@ const choiceOfSeveral = [
   "A survivor is ahead in a shard if its last term there is higher, or is the same and its last index is",
   "higher. All shards come from the same survivor: choose the one that is ahead in most of them, and",
 ];
-
-/** Returns a number that nobody can guess. */
-export function seedFromHost(): number {
-  const [high, low] = crypto.getRandomValues(new Uint32Array(2));
-  return (high >>> 11) * 2 ** 32 + low;
-}

@@ -12,6 +12,7 @@
 import type { Command } from "commander";
 import { ArchiveError, restoreFolder } from "../../sharding/mod.ts";
 import { DenoDisk, SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
+import { seedFromHost } from "../assemble.ts";
 import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
 import { CliError, usageError } from "./cli_error.ts";
@@ -22,7 +23,6 @@ import { ageText, grouped, printJson, Progress, sizeText } from "./output.ts";
 import { restoreIntoCluster } from "./restore_into_cluster.ts";
 import { showPlan } from "./restore_plan.ts";
 import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
-import { seedFromHost } from "./recover_quorum_verb.ts";
 import { wholeNumber, withExamples } from "./verb_options.ts";
 
 interface RestoreOptions extends ArchiveOptions, PrefixOptions {
