@@ -76,6 +76,16 @@ function codesDocumented(): Set<string> {
   return new Set([...section.matchAll(/^\| `([a-z_]+)` +\|/gm)].map((match) => match[1]));
 }
 
+/** The kinds of events that a cluster keeps, but that the API's document does not name. */
+function eventKindsLeftOut(): string[] {
+  const union = tree.get("sharding/cluster/member.ts")?.split("interface ClusterEvent ")[1] ?? "";
+  const kinds = [...union.split("\n}")[0].matchAll(/\| "([a-z_]+)"/g)].map((match) => match[1]);
+  ok(kinds.length > 10, `${kinds.length} kinds of events`);
+  const text = tree.get("server/API.md")?.split("**`GET /v1/events")[1]?.split("\n\n")[0] ?? "";
+  return kinds.filter((kind) => !text.includes(`\`${kind}\``))
+    .map((kind) => `server/API.md: does not tell of the event ${kind}`);
+}
+
 const rules: { name: string; find: () => string[] }[] = [
   {
     name: "source with behaviour has a test",
@@ -98,6 +108,7 @@ const rules: { name: string; find: () => string[] }[] = [
     name: "the API tells of every error code",
     find: () => differentCodes(codesDocumented(), codesBuilt()),
   },
+  { name: "the API tells of every kind of event", find: eventKindsLeftOut },
   { name: "guarantees name their tests", find: () => unprovenGuarantees(tree, "GUARANTEES.md") },
   { name: "words are those of the glossary", find: () => wordsOutsideTheGlossary(tree) },
 ];
