@@ -1,8 +1,8 @@
 /**
  * Terms, entries and memberships.
  *
- * Properties that Raft guarantees at all times (Figure 3.2 of the thesis). `checkState` and the tests hold
- * them against every run:
+ * Properties that Raft guarantees at all times (Figure 3.2 of the thesis). The tests check them in
+ * every run:
  *
  *  1. Election safety: at most one leader in a term.
  *  2. Leader append-only: a leader never replaces or removes entries of its own log.
