@@ -187,8 +187,11 @@ function typeOfValue(given: string, bytes: Uint8Array): string {
   return isText ? "text/plain" : given;
 }
 
-/** Types that no browser runs or takes for another. Most values have one, and need no more headers. */
-const plainTypes = /^(?:text\/plain|application\/(?:json|octet-stream|msgpack))(?:;|$)/i;
+/**
+ * Types that no browser runs or takes for another. Most values have one, and need no more headers. A comma makes a
+ * list of types, and a browser takes the last.
+ */
+const plainTypes = /^(?:text\/plain|application\/(?:json|octet-stream|msgpack))(?:;[^,]*)?$/i;
 
 /** Keeps a stored page from running as a page of this node, where it could read and write all keys. */
 function confine({ headers }: Response): void {

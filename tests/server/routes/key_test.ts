@@ -382,7 +382,9 @@ Deno.test("an Idempotency-Key tells requests with different ttl apart", async ()
 Deno.test("a stored page cannot run as a page of the node, and common values have no more headers", async () => {
   const h = harness();
   const types = ["text/html", "image/svg+xml", "application/xhtml+xml", "text/xml", "x/y", "*/*"];
-  for (const type of types) {
+  // Of a list of types, a browser takes the last.
+  const lists = ["text/plain;,text/html", "application/json; a=b, image/svg+xml"];
+  for (const type of [...types, ...lists]) {
     await put(h, "page", "<script>alert(1)</script>", type);
     for (const method of ["GET", "HEAD"]) {
       const { headers } = await h.send(method, "/v1/kv/page");
