@@ -16,7 +16,7 @@ import { HotKeys } from "../telemetry/hot_keys.ts";
 import { RouteMeter } from "../telemetry/route_meter.ts";
 import { readQuery } from "../wire/fields.ts";
 import { negotiate } from "../wire/forms.ts";
-import { hasDotSegment } from "../wire/url.ts";
+import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
 import { AnswerMemory } from "./answer_memory.ts";
 import { Authenticator, checkReach } from "./auth.ts";
 import { BodyReader } from "./body.ts";
@@ -182,6 +182,9 @@ export class RequestServer implements ExchangeHost {
    */
   #admit(route: Route, exchange: Exchange): boolean {
     const { access, isAboutNode } = route;
+    if (hasPathInHost(exchange.request)) {
+      throw new RequestError("invalid_request", "Cannot use a host that has / ? or # in it");
+    }
     if (access === "open") return false;
     const { cluster, config } = this.context;
     const authenticator = this.#authenticator;

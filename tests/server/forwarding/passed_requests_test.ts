@@ -94,6 +94,24 @@ Deno.test("a path that is folded on its way is refused by a router and by a node
   }
 });
 
+Deno.test("a host cannot bring a path of its own, on a router or on a node with data", async () => {
+  await using pair = await openPair();
+  const requests: [host: string, rest: string][] = [
+    // The runtime writes `Host` and the target one after the other.
+    ["localhost/v1/kv/a#", "/v1/kv/a#/livez"],
+    ["localhost/livez#", "/livez#/v1/kv/a"],
+    ["localhost/v1/kv", "/v1/kv/livez"],
+    // An absolute target whose path is empty.
+    ["localhost", "?/livez"],
+    ["localhost", "#/livez"],
+  ];
+  for (const node of [pair.router, pair.data]) {
+    for (const [host, rest] of requests) {
+      await problem(await node.fetch(raw(rest, { headers: { host } })), 400, "invalid_request");
+    }
+  }
+});
+
 Deno.test("a request that the router has let in is not judged by its host and page again", async () => {
   await using pair = await openPair();
   const headers = { origin: "http://localhost" };
