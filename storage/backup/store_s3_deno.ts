@@ -140,7 +140,7 @@ export class S3Store implements ObjectStore {
       const text = new TextDecoder().decode(bytes);
       for (const [, entry] of text.matchAll(/<Contents>(.*?)<\/Contents>/gs)) {
         const name = fieldOf(entry, "Key").slice(start.length);
-        found.push({ name, sizeBytes: Number(fieldOf(entry, "Size")) });
+        if (isName(name)) found.push({ name, sizeBytes: Number(fieldOf(entry, "Size")) });
       }
       if (fieldOf(text, "IsTruncated") !== "true") {
         // Some stores go by folders.
@@ -155,8 +155,8 @@ export class S3Store implements ObjectStore {
   }
 
   async copy(name: string, target: string): Promise<void> {
-    const { bucket, prefix } = this.#options;
-    const headers = { "x-amz-copy-source": `/${bucket}/${prefix}${name}` };
+    const { bucket } = this.#options;
+    const headers = { "x-amz-copy-source": `/${bucket}/${this.#keyOf(name)}` };
     const answer = await this.#call(`copy ${name}`, { method: "PUT", name: target, headers })
       .catch(async (error) => {
         // SeaweedFS calls a missing object a wrong argument.
@@ -214,7 +214,7 @@ export class S3Store implements ObjectStore {
   /** Sends a request once. A connection that fails gives an answer with the status 0 and the reason. */
   async #attempt(request: S3Request, digest: string | undefined): Promise<S3Answer> {
     const { method, name, query, body } = request;
-    const path = name === undefined ? "" : this.#options.prefix + name;
+    const path = name === undefined ? "" : this.#keyOf(name);
     const url = `${this.#root}/${path}?${new URLSearchParams(query)}`.replace(/\?$/, "");
     const control = new AbortController();
     const limit = (sizeBytes: number) => {
@@ -246,6 +246,12 @@ export class S3Store implements ObjectStore {
     }
   }
 
+  /** Names come from manifests too. @throws {ArchiveError} `invalid_archive`. */
+  #keyOf(name: string): string {
+    if (isName(name)) return this.#options.prefix + name;
+    throw new ArchiveError("invalid_archive", `Cannot use ${name}: it is no name of an object`);
+  }
+
   async #digestOf(bytes: Uint8Array): Promise<string> {
     const hash = createHash("md5");
     const pacer = new CopyPacer(this.#options.clock);
@@ -255,6 +261,14 @@ export class S3Store implements ObjectStore {
     }
     return hash.digest("base64");
   }
+}
+
+/**
+ * Tells whether a name stays the same in a URL. A bucket takes others too: whoever may write below the prefix could
+ * put `a/../../b` there, and have an object outside of it deleted.
+ */
+function isName(name: string): boolean {
+  return /^[\w./-]+$/.test(name) && !name.split("/").some((part) => part === "." || part === "..");
 }
 
 /** Tells whether a put or a listing was answered as S3 does. Objects that are read have checksums. */

@@ -232,6 +232,25 @@ Deno.test("S3Store.put() sends the MD5 of the bytes, and remarks on versions and
   });
 });
 
+Deno.test("S3Store neither lists nor asks for a name that a URL would turn into another", async () => {
+  const strange = ["a/../../b", "a/%2e%2e/%2E./b", "a\\..\\..\\b", "a/./b", "a/..", "a?acl", "a#b"];
+  const entries = [...strange, "a/..b", "a/b.c_D-1"]
+    .map((name) => `<Contents><Key>db/${name}</Key><Size>1</Size></Contents>`);
+  const listing = () => new Response(`<ListBucketResult>${entries.join("")}</ListBucketResult>`);
+  await withAnswers([listing], async (store, _clock, seen) => {
+    deepEqual((await store.list("")).map(({ name }) => name), ["a/..b", "a/b.c_D-1"]);
+    const refusal = failsWith("invalid_archive", "no name of an object");
+    for (const name of strange) {
+      await rejects(store.get(name), refusal);
+      await rejects(store.put(name, new Uint8Array(1)), refusal);
+      await rejects(store.delete(name), refusal);
+      await rejects(store.copy(name, "a"), refusal);
+      await rejects(store.copy("a", name), refusal);
+    }
+    equal(seen.length, 1);
+  });
+});
+
 Deno.test("S3Store puts the bucket into the host where the store wants it so", async () => {
   let url = "";
   const fetched = globalThis.fetch;
