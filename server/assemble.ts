@@ -92,6 +92,15 @@ function warnOfReaders(dataDirectory: string, logger: Logger): void {
   });
 }
 
+/** Warns if the API needs a token and the peer port needs nothing. That is allowed on loopback only. */
+function warnOfJoiners({ tokens, clusterSecret, peerTls }: Credentials, logger: Logger): void {
+  if (tokens.length === 0 || clusterSecret !== "" || peerTls !== undefined) return;
+  logger.log("warn", "peer_port_open", {
+    reason: "any user of this machine can join as a member, and needs no access token then",
+    advice: "give all members --cluster-secret-file",
+  });
+}
+
 /** A node with its HTTP application. It listens nowhere. */
 export interface Assembly {
   readonly logger: Logger;
@@ -159,6 +168,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     throw new Error(`Cannot open ${dataDirectory} alone: ${leaderless}`);
   }
   if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
+  if (transport !== undefined) warnOfJoiners(credentials, logger);
   let scratch: Scratch | undefined;
   const isEncrypted = config.text("archiveKeyFile") !== undefined;
   const protection = archives.length === 0

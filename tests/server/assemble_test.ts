@@ -58,6 +58,26 @@ Deno.test("assemble() warns of a data folder that other users can read, and leav
   });
 });
 
+Deno.test("assemble() warns of a peer port that lets anybody past the access tokens", async () => {
+  await withFolder(async (folder) => {
+    const [accessToken, clusterSecretFile] = ["token", `${folder}/secret`];
+    Deno.writeTextFileSync(clusterSecretFile, "s".repeat(32));
+    const cases = [[{}, false], [{ accessToken }, true], [
+      { accessToken, clusterSecretFile },
+      false,
+    ]] as const;
+    for (const [given, isWarned] of cases) {
+      const events: string[] = [];
+      const logger = { log: (_level: string, event: string) => void events.push(event) };
+      const flags = { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode, ...given };
+      const server = createServer({ config: readConfig({ flags }), parts: { logger } });
+      await server.start();
+      await server.stop();
+      equal(events.includes("peer_port_open"), isWarned);
+    }
+  });
+});
+
 const historyNames = [
   "retention",
   "vacuumDeadRatio",
