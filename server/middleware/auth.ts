@@ -54,7 +54,8 @@ export class Authenticator {
   }
 }
 
-const databaseName = /^db\.(.+)$/;
+/** Also `db.` alone, as from a script whose variable was empty: it opens nothing. */
+const databaseName = /^db\.(.*)$/;
 
 /** Checks that a token opens a path. @throws {RequestError} `forbidden` */
 export function checkReach(tokenName: string, path: string): void {

@@ -27,3 +27,9 @@ Deno.test("checkReach() lets a token of a database into that one only", () => {
     throws(() => checkReach("db.shop", path), { code: "forbidden" }, path);
   }
 });
+
+Deno.test("checkReach() makes no operator of a token whose database has no name", () => {
+  for (const path of ["/", "/v1/kv/a", "/db/shop"]) {
+    throws(() => checkReach("db.", path), { code: "forbidden" }, path);
+  }
+});
