@@ -1,7 +1,7 @@
 /**
  * `ankylo export`: writes all entries of a range as NDJSON, from one snapshot.
  *
- * An incomplete file is called `<name>.partial`.
+ * An incomplete file is called `<name>.partial`. Only its user can read it, as with the data folder.
  *
  * @module
  */
@@ -76,9 +76,13 @@ interface Source {
 
 async function writeFile(source: Source, path: string): Promise<number> {
   const partial = `${path}.partial`;
+  // A file that is there would keep its mode, and a link would lead elsewhere.
+  await Deno.remove(partial).catch((error) => {
+    if (!(error instanceof Deno.errors.NotFound)) throw error;
+  });
   let entryCount: number;
   {
-    using file = await Deno.open(partial, { write: true, create: true, truncate: true });
+    using file = await Deno.open(partial, { write: true, createNew: true, mode: 0o600 });
     entryCount = await copyEntries(source, async (chunk) => {
       for (let written = 0; written < chunk.length;) {
         written += await file.write(chunk.subarray(written));

@@ -12,6 +12,17 @@ Deno.test("export writes a prefix to a file that is whole when it has its name",
   });
 });
 
+Deno.test("export writes a file for its user alone, and not through a link that lies in its way", async () => {
+  await withNode(async (run, _server, folder) => {
+    await run(["put", "a", "precious"]);
+    await Deno.writeTextFile(`${folder}/other`, "as it was");
+    await Deno.symlink(`${folder}/other`, `${folder}/a.ndjson.partial`);
+    equal((await run(["export", "--file", `${folder}/a.ndjson`])).exitCode, 0);
+    equal(await Deno.readTextFile(`${folder}/other`), "as it was");
+    equal(((await Deno.lstat(`${folder}/a.ndjson`)).mode ?? 0) & 0o777, 0o600);
+  });
+});
+
 Deno.test("export fails where the stream ends with a problem", async () => {
   const problem = { type: "/docs#stopping", code: "stopping", detail: "Cannot go on", status: 503 };
   const server = Deno.serve(
