@@ -148,8 +148,12 @@ function parseFile(file: { path: string; text: string }): Readonly<Record<string
   try {
     parsed = JSON.parse(file.text);
   } catch (error) {
-    const found = oneLine(error instanceof Error ? error.message : String(error));
-    throw new ConfigError("invalid_config", `Cannot read file ${file.path}: ${found}`);
+    // The parser quotes the text around the mistake, where a token may stand.
+    const [place = ""] = / \(line \d+ column \d+\)$/.exec(String(error)) ?? [];
+    throw new ConfigError(
+      "invalid_config",
+      `Cannot read file ${file.path}: it is not JSON${place}`,
+    );
   }
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
     throw new ConfigError(

@@ -175,3 +175,14 @@ Deno.test("readConfig() demands certificate and key together", () => {
   match(refusal({ flags: { tlsCert: "c" } }).message, /tlsKey is missing/);
   match(refusal({ flags: { tlsKey: "k" } }).message, /tlsCert is missing/);
 });
+
+Deno.test("readConfig() quotes nothing of a file that is not JSON: it may have a token", () => {
+  for (
+    const text of ['{"accessToken": geheim}', `{\n"name": "node1",\n"accessToken": 'geheim'\n}`]
+  ) {
+    const { message } = refusal({ file: { path: "a.json", text } });
+    equal(message, "Cannot read file a.json: it is not JSON");
+  }
+  const { message } = refusal({ file: { path: "a.json", text: '{\n"a": 1,\n}' } });
+  match(message, /it is not JSON \(line 3 column 1\)$/);
+});
