@@ -305,7 +305,8 @@ function clusterConfig(options: AssembleOptions, transport: TcpTransport): NodeC
   };
 }
 
-function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[0]["options"] {
+/** Returns the options of the rooms below, as the settings give them. */
+export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[0]["options"] {
   return {
     retentionMs: config.number("retention"),
     upkeepMs: config.number("vacuumInterval"),

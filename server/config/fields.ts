@@ -100,7 +100,7 @@ const storageFields: readonly ConfigField[] = [
     kind: "size",
     shape: "SIZE",
     description: "size of a block of an sstable",
-    default: 16 * kibibyte,
+    default: 8 * kibibyte,
     bounds: [kibibyte, mebibyte],
   },
   {

@@ -6,6 +6,11 @@ import {
   type DiskFile,
   silentLogger,
 } from "../../storage/env/mod.ts";
+import { raftGroupOptionsDefault } from "../../consensus/group/options.ts";
+import { nodeLogOptionsDefault } from "../../consensus/log/options.ts";
+import { nodeOptionsDefault } from "../../sharding/node/options.ts";
+import { treeOptionsDefault } from "../../storage/mod.ts";
+import { nodeOptions } from "../../server/assemble.ts";
 import { formatValue } from "../../server/config/config.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
@@ -137,3 +142,15 @@ function brokenFile(file: DiskFile, isBroken: () => boolean): DiskFile {
     },
   });
 }
+
+Deno.test("nodeOptions() has the defaults of the rooms, which their benchmarks measure", () => {
+  const { tree, log, raft, ...node } = nodeOptions(readConfig({ flags: {} })) ?? {};
+  for (
+    const [given, defaults] of [
+      [node, nodeOptionsDefault],
+      [tree, treeOptionsDefault],
+      [log, nodeLogOptionsDefault],
+      [raft, raftGroupOptionsDefault],
+    ]
+  ) deepEqual({ ...defaults, ...given }, defaults);
+});
