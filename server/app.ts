@@ -43,11 +43,11 @@ import { splitUrl } from "./wire/url.ts";
 const plain = { method: "GET", summary: "", query: "any", forms: ["json"] } as const;
 
 /** Routes of the API that this version does not have yet. */
-const laterRoutes = ([
-  ["GET", "/v1/admin/{verb}"],
-  ["POST", "/v1/admin/{verb}"],
-  ["DELETE", "/v1/admin/{verb}"],
-] as const).map(([method, path]): Route => ({
+const laterRoutes = ["indexes", "links", "tokens"].flatMap((name) =>
+  (["GET", "PUT", "POST", "DELETE"] as const).map((method) =>
+    [method, `/v1/admin/${name}`] as const
+  )
+).map(([method, path]): Route => ({
   ...plain,
   method,
   path,

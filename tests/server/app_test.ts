@@ -70,14 +70,18 @@ Deno.test("an unknown path is 404, another method 405 with Allow, OPTIONS 204", 
 });
 
 const later: [string, string][] = [
-  ["POST", "/v1/admin/backup"],
-  ["GET", "/v1/admin/nothing"],
+  ["POST", "/v1/admin/tokens"],
+  ["GET", "/v1/admin/links"],
 ];
 for (const [method, path] of later) {
   Deno.test(`${method} ${path} is not built yet, and says so`, async () => {
     await problem(await harness().send(method, path), 501, "not_implemented");
   });
 }
+
+Deno.test("a mistyped route of operators is not found", async () => {
+  await problem(await harness().send("GET", "/v1/admin/retentoin"), 404, "not_found");
+});
 
 Deno.test("the deadline reaches the database and has bounds", async () => {
   const h = harness();
