@@ -187,7 +187,8 @@ export class Connection {
     const url = members.find(({ name }) => name === dataLeader)?.url;
     // The token stays on lines like the one that it was given for: http or https.
     if (!url?.startsWith(own.slice(0, 5))) return;
-    // The address may be known to other nodes only, and belong to somebody else here.
+    // The address may be known to other nodes only, and belong to somebody else here. Only TLS would tell.
+    if (this.#options.token && url.startsWith("http:") && !this.#urls.includes(url)) return;
     const seen = await view(url);
     if (seen.clusterId === clusterId && seen.node === dataLeader) this.#leader = url;
   }

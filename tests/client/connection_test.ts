@@ -122,7 +122,13 @@ async function askLater(db: Client): Promise<void> {
   for (let count = 0; count < 100; count++) await Promise.resolve();
 }
 
-const leaders: { name: string; url: string; clusterId?: string; isAsked: boolean }[] = [
+const leaders: {
+  name: string;
+  url: string;
+  clusterId?: string;
+  token?: string;
+  isAsked: boolean;
+}[] = [
   { name: "where it is known", url: "http://b", isAsked: true },
   { name: "unless its address leads nowhere", url: "http://nowhere", isAsked: false },
   {
@@ -132,8 +138,9 @@ const leaders: { name: string; url: string; clusterId?: string; isAsked: boolean
     isAsked: false,
   },
   { name: "unless the token would travel in the clear", url: "http://b", isAsked: false },
+  { name: "unless a stranger might get the secret", url: "http://b", token: "t", isAsked: false },
 ];
-for (const { name, url, clusterId = "1", isAsked } of leaders) {
+for (const { name, url, clusterId = "1", token, isAsked } of leaders) {
   Deno.test(`newest reads and writes go to the leader ${name}`, async () => {
     const own = name.includes("token") ? "https://a" : "http://a";
     const inner = memory();
@@ -148,7 +155,7 @@ for (const { name, url, clusterId = "1", isAsked } of leaders) {
         members: [{ name: "node1", url: null }, { name: "node2", url }],
       }));
     });
-    await using db = connect(own, { fetch });
+    await using db = connect(own, { fetch, token });
     await askLater(db);
     asked.length = 0;
     await db.get("a");
