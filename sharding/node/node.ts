@@ -17,7 +17,6 @@ import type { PeerChannel } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
 import type { ClusterAdmin } from "../cluster/member.ts";
-import { newerSince } from "../shard/commands/mutation.ts";
 import type { Database } from "../shard/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
@@ -81,7 +80,7 @@ export class Node {
       nodeName: config.nodeName,
       watches,
       identify: (touched) => router.identify(touched),
-      olderMember: () => olderMember(parts, newerSince)?.name,
+      olderMember: (version) => olderMember(parts, version)?.name,
       standbyReason: () => parts.standby?.reason,
       distant: () => router.isPlaced ? router.placed.reads : undefined,
       // The holders of placed shards mend their own reads.

@@ -9,7 +9,7 @@
 import { type ByteWriter, type Clock, invariant } from "../../storage/env/mod.ts";
 import { ShardError } from "../errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./command.ts";
-import { isNewer } from "./commands/mutation.ts";
+import { protocolFor } from "./commands/mutation.ts";
 import { evaluateReads, readsSizeBytesMax } from "./commands/transaction.ts";
 import { type AbandonedSpan, checkKept } from "./abandoned_span.ts";
 import type {
@@ -104,8 +104,8 @@ export interface LocalDatabaseConfig {
   readonly watches: { watch(request: WatchRequest): Watch };
   /** Returns who reads in place of the replica; undefined while that has all keys. It may change during a wait. */
   distant?(): DistantReads | undefined;
-  /** Names a member whose program would stop at a mutation that it does not know; undefined if there is none. */
-  olderMember?(): string | undefined;
+  /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
+  olderMember?(version: number): string | undefined;
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
   standbyReason?(): string | undefined;
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
@@ -328,9 +328,8 @@ export class LocalDatabase implements Database {
     const { valueSizeBytesMax, leader, gate } = this.#config;
     const refusal = refusalOf(command, valueSizeBytesMax);
     if (refusal !== undefined) return Promise.resolve(refusal);
-    const older = command.kind === "transaction" && command.mutations.some(isNewer)
-      ? this.#config.olderMember?.()
-      : undefined;
+    const protocol = command.kind === "transaction" ? protocolFor(command.mutations) : 0;
+    const older = protocol > 0 ? this.#config.olderMember?.(protocol) : undefined;
     if (older !== undefined) {
       const message = `Cannot write: ${older} runs an older version that does not know this ` +
         "operation; upgrade it first";

@@ -76,8 +76,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a member with an older program gets a command that it stops at",
     file: "sharding/shard/commands/mutation.ts",
-    find: "return operationCodes[op] >= newerCodeMin;",
-    replace: "return operationCodes[op] > 99;",
+    find: "Math.max(version, knownSince[op])",
+    replace: "Math.min(version, knownSince[op])",
     tests: ["tests/sharding/node/node_test.ts"],
   },
   {

@@ -12,7 +12,7 @@
  * ```
  *
  * A program that does not know a code stops at it. So codes from 7 on are only written while no
- * member is known to be that old: see `isNewer`.
+ * member is known to be that old: see `protocolFor`.
  *
  * Evaluation is pure and the same on every replica: numbers are read and written as JSON text, whose
  * rounding the language fixes. On disk since format 1: never renumber.
@@ -102,9 +102,11 @@ const valueOperationNames = {
   10: "kv_max",
   11: "set_stamped",
 } as const;
-const newerCodeMin = operationCodes.touch;
-/** Version of the peers' protocol from which on a program knows all codes. */
-export const newerSince = 6;
+/** Version of the peers' protocol from which on a program knows each code; 0 if all do. */
+const knownSince: Readonly<Record<Mutation["op"], number>> = {
+  ...{ set: 0, delete: 0, append: 0, add: 0, min: 0, max: 0 },
+  ...{ touch: 6, kv_sum: 6, kv_min: 6, kv_max: 6, set_stamped: 6 },
+};
 const operationMask = 0x0f;
 const flagTtl = 0x10;
 const flagWindow = 0x20;
@@ -116,9 +118,9 @@ const sumFlags = flagLowest | flagHighest | flagClamped;
 /** Longer text is not parsed: no number needs as many digits. */
 const numberTextLengthMax = 1_024;
 
-/** Tells whether programs of before `newerSince` do not know a mutation. */
-export function isNewer({ op }: Pick<Mutation, "op">): boolean {
-  return operationCodes[op] >= newerCodeMin;
+/** Returns the version of the peers' protocol that all members need for some mutations; 0 for any. */
+export function protocolFor(mutations: readonly Pick<Mutation, "op">[]): number {
+  return mutations.reduce((version, { op }) => Math.max(version, knownSince[op]), 0);
 }
 
 /** Tells whether the answer to a transaction has a number for a mutation. */
