@@ -128,12 +128,10 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
     return io.writeError("the archived log has no such write\n");
   }
   const before = versionstampText(newest.version - 1);
-  const from = options.from === undefined ? "" : `--from ${options.from} `;
-  const what = key === undefined ? prefix : key;
+  const from = options.from === undefined ? "" : `--from ${shellWord(options.from)} `;
+  const what = shellWord(key ?? prefix ?? "");
   await io.write(
-    `just before the newest: ankylo restore ${from}--to ${before} --prefix ${
-      JSON.stringify(what)
-    }` +
+    `just before the newest: ankylo restore ${from}--to ${before} --prefix ${what}` +
       `${keyBase64 === true ? " --key-base64" : ""} --diff\n`,
   );
 }
@@ -143,4 +141,9 @@ function sinceOf(text: string | undefined): number {
   const asked = readMoment(text, Date.now());
   if (asked.kind === "version") return asked.version;
   throw usageError(`Cannot search since ${text}: use a time or a versionstamp`);
+}
+
+/** Returns a text as one word of a command, in which a shell runs nothing. */
+function shellWord(text: string): string {
+  return /^[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

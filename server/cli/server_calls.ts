@@ -55,9 +55,13 @@ export class ServerCalls {
   readonly #connection: Connection;
   #hasAnswer = false;
 
-  /** @throws {CliError} for a wrong URL. @throws {TypeError} for a wrong certificate. */
+  /** @throws {CliError} for a wrong URL or token. @throws {TypeError} for a wrong certificate. */
   constructor({ url, token, ca }: ApiAddress) {
     this.urls = parseUrls(url);
+    // `fetch` would repeat it in its error.
+    if (/[^\t -~\x80-\xff]/.test(token ?? "")) {
+      throw usageError("Cannot use --token: it has a character that no header can carry");
+    }
     this.token = token === "" ? undefined : token;
     this.ca = ca;
     // Its connections end with the process.
@@ -186,6 +190,9 @@ function parseUrls(text: string): string[] {
   const urls = text.split(",").map((part) => part.trim()).filter((part) => part !== "");
   if (urls.length === 0) throw usageError("Cannot use --url: it names no server");
   return urls.map((url) => {
+    if (/\/\/[^/]*@/.test(url)) {
+      throw usageError("Cannot use --url: it has a password; give --token");
+    }
     if (!/^https?:\/\/[^/?#\s]+(\/[^?#\s]*)?$/.test(url) || !URL.canParse(url)) {
       throw usageError(`Cannot use --url ${url}: it is http://HOST:PORT or https://HOST:PORT`);
     }

@@ -125,7 +125,8 @@ export function readConfig(sources: ConfigSources): ServerConfig {
 export function formatValue(field: ConfigField, value: ConfigValue | undefined): string {
   if (value === undefined) return "";
   if (field.isSecret) return "***";
-  if (typeof value !== "number") return String(value);
+  // A URL may have a password, though no setting takes one there.
+  if (typeof value !== "number") return String(value).replaceAll(/:\/\/[^/]*@/g, "://***@");
   if (field.kind === "duration") return formatDuration(value);
   return field.kind === "size" ? formatSize(value) : String(value);
 }

@@ -15,6 +15,7 @@ Deno.test("archive find lists writes, newest first, and the command that shows t
       write("city/b", start + 2, "1"),
       write("city/a", start + 3, undefined, { writer: "node2/bob" }),
       write("town", start + 4, "1"),
+      write("$(it's)", start + 5, "1"),
     ];
     await archive.full(writes, start);
     await archive.log(writes, start, start + 9);
@@ -31,12 +32,13 @@ Deno.test("archive find lists writes, newest first, and the command that shows t
     ]);
     match(
       found.stdout,
-      new RegExp(`--to ${versionstampText(start + 2)} --prefix "city/" --diff\\n$`),
+      new RegExp(`--to ${versionstampText(start + 2)} --prefix city/ --diff\\n$`),
     );
     const json = await cli([...from, "--key", "city/a", "--op", "put", "--output", "json"]);
     const { key, op, versionstamp } = JSON.parse(json.stdout);
     deepEqual([key, op, versionstamp], ["city/a", "put", versionstampText(start + 1)]);
     match((await cli([...from, "--key", "town", "--op", "delete"])).stderr, /has no such write/);
+    match((await cli([...from, "--key", "$(it's)"])).stdout, /--prefix '\$\(it'\\''s\)' --diff\n$/);
     equal((await cli(from)).exitCode, 2);
     // A restore begins another past, and the log of the old one stays.
     const newer = writes.map((one) => ({ ...one, version: one.version + 100 }));

@@ -112,6 +112,12 @@ Deno.test("ServerCalls.send() asks the next server where one refuses the connect
   }
 });
 
+Deno.test("ServerCalls repeats no secret that it refuses", () => {
+  for (const given of [{ url: "http://ann:hush@a" }, { url: "http://a", token: "hush\nnow" }]) {
+    throws(() => new ServerCalls(given), { code: "invalid_usage", message: /^(?!.*hush)/s });
+  }
+});
+
 Deno.test("ServerCalls refuses what is no URL", () => {
   for (const url of ["", ",", "localhost:1", "ftp://a", "http://a?b", "http://"]) {
     throws(() => new ServerCalls({ url }), { code: "invalid_usage" }, url);

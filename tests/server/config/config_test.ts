@@ -186,3 +186,8 @@ Deno.test("readConfig() quotes nothing of a file that is not JSON: it may have a
   const { message } = refusal({ file: { path: "a.json", text: '{\n"a": 1,\n}' } });
   match(message, /it is not JSON \(line 3 column 1\)$/);
 });
+
+Deno.test("formatValue() shows no password of a URL", () => {
+  const [field] = configFields.filter(({ name }) => name === "archive");
+  equal(formatValue(field, "s3://key:secret@bucket/a@b"), "s3://***@bucket/a@b");
+});
