@@ -29,4 +29,5 @@ export type { Transport } from "./peers/transport.ts";
 export { TcpTransport } from "./peers/transport_tcp_deno.ts";
 export { encodeMembership } from "./raft/membership.ts";
 export type { FollowerStatus } from "./raft/ready.ts";
+export type { LogStand } from "./raft/takeover.ts";
 export type { EntryId, Membership, MembershipTarget, NodeId } from "./raft/types.ts";

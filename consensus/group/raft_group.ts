@@ -31,6 +31,7 @@ import type { PeerChannel } from "../peers/channel.ts";
 import { isLoneVoter } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
 import type { FollowerStatus, Ready } from "../raft/ready.ts";
+import type { LogStand } from "../raft/takeover.ts";
 import type { Membership, MembershipTarget, NodeId, Role } from "../raft/types.ts";
 import { GroupApply } from "./apply.ts";
 import { GroupChanges } from "./changes.ts";
@@ -291,7 +292,7 @@ export class RaftGroup<Result> implements Ticked {
     return this.#reads.askQuorum(options.deadlineMs);
   }
 
-  /** Resolves once an entry is applied here. @throws {ConsensusError} `deadline_exceeded`, `stopped`. */
+  /** Resolves once an entry is applied here. @throws {ConsensusError} `deadline_exceeded`, `stopped`; `not_leader` at a fence. */
   whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void> {
     return this.#reads.whenApplied(index, options.deadlineMs);
   }
@@ -338,6 +339,31 @@ export class RaftGroup<Result> implements Ticked {
   campaign(options: { readonly isForced: boolean }): void {
     if (this.#snapshots.isInstalling) return;
     this.#input((nowMs) => this.#group.node.campaign(nowMs, options));
+  }
+
+  /** Returns the end of the log, for a comparison with other survivors. */
+  stand(): LogStand {
+    const stand = this.#group.node.stand();
+    return { ...stand, isStored: stand.isStored && !this.#snapshots.isInstalling };
+  }
+
+  /**
+   * Takes no part any more with members whose logs lack a term (`raft/takeover.ts`). This is not durable: the caller
+   * opens the group with that term as its floor from now on.
+   */
+  fence(term: number): void {
+    this.#input((nowMs) => {
+      if (!this.#group.node.fence(term, nowMs)) return;
+      this.#snapshots.giveUp();
+      this.#reads.forgetEntries();
+      this.#group.machine.forgetNote?.();
+    });
+  }
+
+  /** Has the group go on from this log with other members, in the term of its fence. May be called again. */
+  takeOver(term: number, membership: Membership): void {
+    if (this.#snapshots.isInstalling) return;
+    this.#input((nowMs) => this.#group.node.takeOver(term, membership, nowMs));
   }
 
   /** Returns the progress of all followers; empty if this member does not lead. */

@@ -121,6 +121,11 @@ export class GroupReads {
     return this.#waiting.length + this.#gathering.length + this.#asked.size > 0;
   }
 
+  /** Rejects the callers that wait for an entry. It may be lost with the majority, and another get its index. */
+  forgetEntries(): void {
+    for (const waiter of this.#waiting.splice(0)) waiter.reject(notLeader());
+  }
+
   /** Rejects all callers, those to come too. */
   stop(error: ConsensusError): void {
     if (this.#stop !== undefined) return;

@@ -84,6 +84,11 @@ export class GroupSnapshots {
     if (this.#group.node.role === "leader" && !this.isInstalling) this.#fetching?.abort.abort();
   }
 
+  /** Gives up a fetch. An installation goes on. */
+  giveUp(): void {
+    if (!this.isInstalling) this.#fetching?.abort.abort();
+  }
+
   /** See `RaftGroup.repair`. */
   async repair(source: NodeId): Promise<void> {
     const { node, machine } = this.#group;

@@ -107,6 +107,8 @@ export interface StateMachine<Result> {
    * @param index The note of a leader holds once this entry is applied. Undefined on a leader.
    */
   noted?(note: number, index?: number): void;
+  /** Forgets a leader's note that does not hold yet. Its entry may be lost with the majority, and another come. */
+  forgetNote?(): void;
 }
 
 /** Durable state of a machine, immutable until it is released. */

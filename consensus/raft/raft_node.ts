@@ -53,6 +53,7 @@ import { askRead, leaseIndex, soleAtMs } from "./read_index.ts";
 import type { FollowerStatus, Ready } from "./ready.ts";
 import { advanceCommit, handleAppendResponse, lacksRoom, reviewSafeIndex } from "./replication.ts";
 import { stepDown } from "./roles.ts";
+import { fence, type LogStand, standOf, takeOver } from "./takeover.ts";
 import { isOfLeader, settleTerm } from "./terms.ts";
 import type { Entry, EntryId, Membership, MembershipTarget, NodeId, Role } from "./types.ts";
 
@@ -242,6 +243,26 @@ export class RaftNode {
   campaign(nowMs: number, options: { readonly isForced: boolean }): void {
     const core = this.#enter(nowMs);
     campaign(core, options);
+    check(core);
+  }
+
+  /** Returns the end of the log, for a comparison with other survivors. */
+  stand(): LogStand {
+    return standOf(this.#core);
+  }
+
+  /** Takes no part any more with those whose logs lack a term. @returns `true` if its own log lacks it. */
+  fence(term: number, nowMs: number): boolean {
+    const core = this.#enter(nowMs);
+    const isStopped = fence(core, term);
+    check(core);
+    return isStopped;
+  }
+
+  /** Has the group go on from this log with other members, in the term of its fence. */
+  takeOver(term: number, membership: Membership, nowMs: number): void {
+    const core = this.#enter(nowMs);
+    takeOver(core, term, membership);
     check(core);
   }
 

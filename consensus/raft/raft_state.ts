@@ -86,7 +86,8 @@ export interface RaftConfig {
 export class RaftState {
   readonly id: NodeId;
   readonly isWitness: boolean;
-  readonly floor: EntryId;
+  /** It rises only for a recovery (`takeover.ts`). */
+  floor: EntryId;
   /** Set if it has a floor, and had no entry when it was opened. */
   readonly isAnew: boolean;
   readonly options: RaftOptions;

@@ -348,6 +348,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     else this.marked(note, index);
   }
 
+  forgetNote(): void {
+    this.#versions.forgetMark();
+  }
+
   /** Has this leader draw versions above another one. Not among several shards: there the oracle gives them. */
   drawAbove(version: number): void {
     this.#versions.drawAbove(version);

@@ -199,6 +199,11 @@ export class ReplicaVersions {
     else this.#told = { mark, index };
   }
 
+  /** Forgets a mark that does not count yet. After a recovery, entries below it may follow its index. */
+  forgetMark(): void {
+    if (this.isBehind) this.#told = { mark: 0, index: 0 };
+  }
+
   /**
    * Takes over the state of a raft snapshot.
    *

@@ -165,6 +165,20 @@ Deno.test("a witness begins where its log begins", async () => {
   await opened.log.close();
 });
 
+Deno.test("a group whose floor rises counts on no entry that it has not applied", async () => {
+  const opened = await logOf(2);
+  let isForgotten = false;
+  const machine = Object.assign(new TextMachine(), { forgetNote: () => isForgotten = true });
+  const config = { groupId: 2, machine, initialMembership: votersOf(1, 2, 3) };
+  const group = await new GroupHost(hostOver(opened)).openGroup(config);
+  const waiting = group.whenApplied(3, { deadlineMs: Infinity });
+  group.fence(50);
+  equal(isForgotten, true);
+  await rejects(waiting, { code: "not_leader" });
+  await group.close();
+  await opened.log.close();
+});
+
 Deno.test("a lone voter that lacks its floor opens, and does not lead", async () => {
   const opened = await logOf(2);
   const group = await new GroupHost(hostOver(opened)).openGroup({

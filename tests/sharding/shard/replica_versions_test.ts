@@ -49,6 +49,15 @@ Deno.test("ReplicaVersions takes at once a mark whose entry is applied, whatever
   equal(versions.closed, 2_000);
 });
 
+Deno.test("ReplicaVersions.forgetMark() lets entries below a mark follow its index", () => {
+  const { versions, apply } = fixture();
+  apply(1_000, 201_000);
+  versions.marked(5_000, 2);
+  versions.forgetMark();
+  apply(1_500, 201_500);
+  equal(versions.closed, 1_500);
+});
+
 Deno.test("ReplicaVersions takes nothing back while the locks of transactions cannot be read", () => {
   const horizons = { ...appliedNothing.horizons, userVersion: 400 };
   const engine = { applied: { ...appliedNothing, lastVersion: 1_000, horizons } };
