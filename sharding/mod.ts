@@ -43,6 +43,7 @@ export {
   type MemberRole,
   memberRoles,
   type MemberView,
+  type RecoveryView,
   shardStates,
   type ShardView,
 } from "./cluster/member.ts";

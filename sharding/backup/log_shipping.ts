@@ -248,6 +248,11 @@ export class LogShipping {
     let isCompared = this.#config.isNew;
     for (;;) {
       try {
+        // No comparison would find them: they may lie below the position.
+        if (this.#state.isAhead === true) {
+          const why = "may have commits that were lost with the majority of a shard";
+          await this.#beginPast("commits_lost", `${this.#state.target} ${why}`);
+        }
         if (!isCompared) {
           if (!this.#state.isCompared) await this.#watch();
           await this.#compare();
@@ -591,7 +596,8 @@ export class LogShipping {
       `${this.#state.past}, up to ${timeOf(this.#shipped)}`;
     const began = { at, reason, origin: this.#state.past };
     const kind = reason === "cloned" ? "archive_cloned" : "commits_lost";
-    await this.#change({ past, began, position: at, isCompared: true }, eventOf(kind, text));
+    const set = { past, began, position: at, isCompared: true };
+    await this.#change(this.#state.isAhead ? { ...set, isAhead: false } : set, eventOf(kind, text));
   }
 
   /** Lists the pieces of the log that end above a version, once the store answers. */

@@ -32,6 +32,7 @@ import {
   shardsOf,
 } from "./parts.ts";
 import { cancelMoves, orderMoves, whyUnknown } from "./placement_orders.ts";
+import { giveUp } from "./shard_recovery.ts";
 
 /** Asks the leader of a group to hand over to a node. */
 const transferKind = jsonKind<NodeId, void>("transfer");
@@ -85,6 +86,8 @@ export async function runAdminCommand(
       const change = { step: "cancel", reason: "an operator has cancelled it" } as const;
       return await proposeMeta(parts, { kind: "shards", change }, options);
     }
+    case "give_up":
+      return await giveUp(parts, command, options);
     case "transfer":
       return await transfer(context, command.to, options);
     case "remove":
@@ -103,9 +106,9 @@ export async function runAdminCommand(
 async function onMember(
   context: AdminContext,
   { command, member }: {
-    command: Exclude<
+    command: Extract<
       AdminCommand,
-      { kind: "add" | "set" | "transfer" | "split" | "merge" | "move" | "rebalance" | "cancel" }
+      { kind: "remove" | "promote" | "failover" | "drain" | "undrain" }
     >;
     member: Member;
   },
@@ -355,7 +358,9 @@ export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOut
       const aliveCount = ids.filter(isAlive).length;
       if (aliveCount * 2 > ids.length) continue;
       const found = `Of the ${ids.length} voters that ${who} ${aliveCount} are alive`;
-      return refused("unsafe", `${found}: no majority${inShard(parts, group)}`);
+      const where = inShard(parts, group);
+      const advice = where !== "" && ids === voters ? "; see `give-up` for lost nodes" : "";
+      return refused("unsafe", `${found}: no majority${where}${advice}`);
     }
   }
   return undefined;

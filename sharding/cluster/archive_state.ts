@@ -28,6 +28,8 @@ export interface ArchiveState {
    * since.
    */
   readonly isCompared: boolean;
+  /** Set if a shard has lost its majority since this past began. It may have commits that the cluster lacks. */
+  readonly isAhead?: boolean;
   /** The archiver: the node that works for it. */
   readonly archiverId: NodeId;
   /** Rises with each claim. */

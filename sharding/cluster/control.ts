@@ -58,6 +58,7 @@ import {
 } from "./parts.ts";
 import { goneFrom, PeerBook } from "./peer_book.ts";
 import { layoutFrom } from "./shard_layout.ts";
+import { serveRecovery } from "./shard_recovery.ts";
 import { mapOf, recoveredShards, shardIdOf, type ShardsState } from "./shards_state.ts";
 import { type CopyReport, serveCopies, shardsView } from "./shards_view.ts";
 import { answerSpare, serveSpare } from "./sparing.ts";
@@ -246,6 +247,10 @@ export class ClusterControl implements ClusterAdmin {
       const reason = "The leader runs an older version, which does not know this order";
       return { isDone: false, code: "member_missing", reason };
     }
+    if (command.kind === "give_up" && command.isDry !== true && outcome.isDone) {
+      const ids = outcome.recoveries?.map(({ shard }) => shard) ?? [];
+      return await this.#areLed(ids, deadlineMs) ? outcome : { ...outcome, isChanging: true };
+    }
     if (command.kind !== "remove" || !outcome.isDone || outcome.nodeId === undefined) {
       return outcome;
     }
@@ -267,6 +272,17 @@ export class ClusterControl implements ClusterAdmin {
       await clock.sleep(goneLookMs);
     }
     return true;
+  }
+
+  /** Waits until some shards have leaders. */
+  async #areLed(ids: readonly number[], deadlineMs: number): Promise<boolean> {
+    const { clock } = this.#parts;
+    while (!this.#isStopped && clock.monotonicMs() < deadlineMs) {
+      const shards = await this.shards({ deadlineMs });
+      if (shards.every(({ id, leader }) => leader !== undefined || !ids.includes(id))) return true;
+      await clock.sleep(goneLookMs);
+    }
+    return false;
   }
 
   get clockProblem(): string | undefined {
@@ -339,6 +355,7 @@ export class ClusterControl implements ClusterAdmin {
     calls.handle(joinKind, metaGroup, (who, { deadlineMs }) => this.#take(who, deadlineMs));
     serveRoom(parts);
     serveAdmission(parts);
+    serveRecovery(parts);
     serveCopies(parts, () => this.#copies());
   }
 

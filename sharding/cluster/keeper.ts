@@ -37,6 +37,7 @@ import {
   shardInNeedOf,
 } from "./parts.ts";
 import { leadersOf } from "./placement.ts";
+import { keepRecoveries } from "./shard_recovery.ts";
 import { idsOf, type Placement, recordsOf } from "./shards_state.ts";
 
 const lookMs = 200;
@@ -106,6 +107,8 @@ export class ClusterKeeper {
       }
     }
     try {
+      const deadlineMs = this.#parts.clock.monotonicMs() + workMsMax;
+      if (!this.#isStopped) await keepRecoveries(this.#parts, { deadlineMs });
       if (metaGroup.isLeader && !this.#isStopped) await this.#replaceDead();
       if (metaGroup.isLeader && !this.#isStopped) await this.#balancer?.look(this.#lostSinceMs);
     } catch (error) {
@@ -357,7 +360,10 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
       continue;
     }
     const isVoter = role === "data" || role === "witness";
-    const votes = isVoter && (membership.voters.includes(nodeId) || hasCaughtUp(nodeId, input));
+    // A learner votes only in a shard that has gone on from its copy, until others have that.
+    const votes = membership.voters.includes(nodeId)
+      ? isVoter || (input.placed !== undefined && isStillNeeded(nodeId, input))
+      : isVoter && hasCaughtUp(nodeId, input);
     (votes ? voters : learners).add(nodeId);
     if (votes && role === "witness" && !isMeta) witnesses.add(nodeId);
   }

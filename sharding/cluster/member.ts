@@ -131,6 +131,15 @@ export interface MoveView {
   readonly to: readonly string[];
 }
 
+/** A shard that has lost its majority, and the copy that it goes on from. */
+export interface RecoveryView {
+  readonly shard: number;
+  /** The name of its node. */
+  readonly from: string;
+  /** The copy has all writes up to it, and perhaps later ones; 0 if it has applied none. */
+  readonly lastVersion: number;
+}
+
 /** A copy of a shard. */
 export interface CopyView {
   /** The name of its node. */
@@ -220,6 +229,8 @@ export type AdminCommand =
     readonly zone: string;
   }
   | { readonly kind: "remove"; readonly name: string; readonly isForced: boolean }
+  /** Removes members that are lost for good. Placed shards that had their majority there go on from a copy. */
+  | { readonly kind: "give_up"; readonly names: readonly string[]; readonly isDry?: boolean }
   /** Makes a learner a voter. */
   | { readonly kind: "promote"; readonly name: string }
   /** Hands the leadership over without a gap, to the best voter if no name is given. */
@@ -261,6 +272,8 @@ export type AdminOutcome =
     readonly ranges?: readonly HashRange[];
     /** The moves that an order makes. */
     readonly moves?: readonly MoveView[];
+    /** The shards that an order recovers. */
+    readonly recoveries?: readonly RecoveryView[];
   }
   /** Nothing was changed. Codes: `unknown_member`, `already_there`, `last_voter`, `unsafe`, `changing`… */
   | { readonly isDone: false; readonly code: string; readonly reason: string };

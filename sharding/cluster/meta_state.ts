@@ -24,9 +24,17 @@ import {
   type PlacementChange,
   withHolder,
   withPlacementChange,
+  withRecovery,
   withSourcesTogether,
 } from "./placement_state.ts";
-import { type ShardsChange, type ShardsState, withShardsChange } from "./shards_state.ts";
+import {
+  type Recovery,
+  shardIdOf,
+  type ShardsChange,
+  type ShardsState,
+  stepOf,
+  withShardsChange,
+} from "./shards_state.ts";
 import { isStandby, type StandbyChange, type StandbyState, withStandby } from "./standby_state.ts";
 
 /** The replicated state. Plain data, stored and sent as JSON. */
@@ -106,6 +114,23 @@ export type MetaCommand =
   | { readonly kind: "shards"; readonly change: ShardsChange }
   /** Known since version 9. */
   | { readonly kind: "place"; readonly change: PlacementChange }
+  /**
+   * Removes lost members at once, and begins the recovery of the shards that they stop. This and `inherit` are
+   * proposed only after all other members have answered a call that came with them (`shard_recovery.ts`).
+   */
+  | {
+    readonly kind: "give_up";
+    readonly nodeIds: readonly NodeId[];
+    /** The step of the list of shards that was looked at. */
+    readonly after: number;
+    readonly groupIds: readonly number[];
+    readonly term: number;
+  }
+  | Required<Recovery> & {
+    readonly kind: "inherit";
+    readonly groupId: number;
+    readonly reason: string;
+  }
   /** Makes a new cluster with one member, after the majority was lost. */
   | {
     readonly kind: "recover";
@@ -220,6 +245,10 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     }
     case "recover":
       return recover(state, command, atMicros);
+    case "give_up":
+      return giveUp(state, command, atMicros);
+    case "inherit":
+      return inherit(state, command, atMicros);
     case "remove":
     case "promote":
     case "drain":
@@ -426,6 +455,53 @@ function recover(
   const reason = `a new cluster of one; given up: ${names === "" ? "nobody" : names}`;
   const name = recovered.members.at(0)?.name ?? "";
   return done(withEvent(recovered, text("recovered", name, reason), atMicros));
+}
+
+function giveUp(
+  before: MetaState,
+  { nodeIds, after, groupIds, term }: Extract<MetaCommand, { kind: "give_up" }>,
+  atMicros: number,
+): MetaApplied {
+  let { shards } = before;
+  if (shards === undefined || stepOf(shards) !== after) {
+    refused("changing", "The shards have changed meanwhile: try again");
+  }
+  let state = before;
+  for (const member of before.members.filter(({ nodeId }) => nodeIds.includes(nodeId))) {
+    const event = text("remove", member.name, "given up by an operator");
+    state = withEvent(withoutMember(state, member), event, atMicros);
+  }
+  // Its targets may have lost their majority too.
+  const cancelled = withShardsChange(shards, { step: "cancel", reason: "nodes are lost" });
+  if (!("code" in cancelled)) {
+    shards = cancelled.shards;
+    state = withEvent(state, text(cancelled.event.kind, "", cancelled.event.reason), atMicros);
+  }
+  state = {
+    ...state,
+    // Nobody waits for their votes, or connects with them again.
+    leaving: state.leaving.filter(({ nodeId }) => !nodeIds.includes(nodeId)),
+    shards: withRecovery({ members: state.members, shards }, groupIds, { term }),
+  };
+  if (groupIds.length === 0) return done(state);
+  const archives = state.archives.map((one) => ({ ...one, epoch: one.epoch + 1, isAhead: true }));
+  const reason = `shards without a majority are recovered: ${groupIds.map(shardIdOf).join(", ")}`;
+  return done(withEvent({ ...state, archives }, text("recovered", "", reason), atMicros));
+}
+
+function inherit(
+  state: MetaState,
+  { groupId, term, heir, reason }: Extract<MetaCommand, { kind: "inherit" }>,
+  atMicros: number,
+): MetaApplied {
+  const { members, shards: known } = state;
+  const { recovery } = known?.current.find((one) => one.groupId === groupId)?.placement ?? {};
+  if (known === undefined || recovery?.term !== term || recovery.heir !== undefined) {
+    refused("changing", "The recovery has gone on meanwhile");
+  }
+  const shards = withRecovery({ members, shards: known }, [groupId], { term, heir });
+  const event = { ...text("recovered", "", reason), groupId, term };
+  return done(withEvent({ ...state, shards }, event, atMicros));
 }
 
 function withoutMember(state: MetaState, member: Member): MetaState {

@@ -13,6 +13,7 @@ import { encodeMetaCommand, type MetaMachine } from "./meta_machine.ts";
 import type { MetaCommand } from "./meta_state.ts";
 import { onlyHeldBy } from "./placement_state.ts";
 import { firstShards, type ShardsState } from "./shards_state.ts";
+import type { Survivor } from "./survivors.ts";
 
 /** A group, as the administration uses it. */
 export type AdminGroup = Pick<
@@ -29,6 +30,9 @@ export type AdminGroup = Pick<
   | "changeMembership"
   | "transfer"
   | "campaign"
+  | "stand"
+  | "fence"
+  | "takeOver"
   | "observe"
   | "statistics"
   | "confirmRead"
@@ -68,6 +72,8 @@ export interface ClusterParts {
   freeBytes(): number | undefined;
   /** Returns size and load of the replica of a data group. */
   replicaFigures(groupId: number): { readonly sizeBytes: number; readonly writesPerSecond: number };
+  /** Returns how far the data of a replica is; undefined on a node without data. */
+  replicaData?(groupId: number): Survivor["data"];
   /** Asks a member if its replica of a data group is sound, and serves. @returns `false` without an answer. */
   isSoundAt(group: AdminGroup, nodeId: NodeId): Promise<boolean>;
   /** Tells whether this node has read all of its replica for an occasion, and found it sound. Begins to if not. */

@@ -26,6 +26,7 @@ import {
   firstShards,
   type Placement,
   recordsOf,
+  type Recovery,
   shardIdOf,
   type ShardRecord,
   type ShardsRefusal,
@@ -109,6 +110,14 @@ export function onlyHeldBy(
   );
 }
 
+/** Returns the entry that a log must have to count: that of the last move, or of a later recovery. */
+export function floorOf(
+  { floor, recovery }: Pick<Placement, "floor" | "recovery"> = {},
+): EntryId | undefined {
+  const term = recovery?.term ?? 0;
+  return term > (floor?.term ?? 0) ? { index: 0, term } : floor;
+}
+
 /** Returns the members on which shards are placed. */
 export function dataMembers(members: readonly Member[]): readonly Member[] {
   return members.filter(({ role, isExpected }) => role === "data" && !isExpected);
@@ -134,11 +143,20 @@ export function withPlacementChange(
     return { shards, groupId, reason };
   }
   if (record.placement?.revision !== change.revision) return changing;
-  const { nodes, isPinned } = record.placement;
+  const { nodes, isPinned, recovery } = record.placement;
+  // A leader of before a recovery, which is not fenced yet.
+  if (change.floor.term < (recovery?.term ?? 0)) return changing;
   const shards = revised(before, (other, revision) =>
     other !== record ? other : {
       ...other,
-      placement: { nodes, holders: nodes, floor: change.floor, isPinned, revision },
+      placement: {
+        nodes,
+        holders: nodes,
+        floor: change.floor,
+        isPinned,
+        revision,
+        ...recovery && { recovery },
+      },
     });
   const names = members.filter(({ nodeId }) => nodes.includes(nodeId)).map(({ name }) => name);
   return { shards, groupId, reason: `shard ${shardIdOf(groupId)} is on ${names.join(", ")}` };
@@ -157,6 +175,21 @@ export function withHolder(state: ShardsState, nodeId: NodeId): ShardsState {
       revision,
     };
     return { ...record, placement };
+  });
+}
+
+/** Notes a step in the recovery of some shards. They move to those of their holders that are still members. */
+export function withRecovery(
+  { members, shards }: Required<PlacedState>,
+  groupIds: readonly number[],
+  recovery: Recovery,
+): ShardsState {
+  return revised(shards, (record, revision) => {
+    if (record.placement === undefined || !groupIds.includes(record.groupId)) return record;
+    const left = record.placement.holders.filter((id) =>
+      members.some(({ nodeId }) => nodeId === id)
+    );
+    return { ...record, placement: { ...moving(record.placement, left, revision), recovery } };
   });
 }
 

@@ -50,10 +50,20 @@ export interface Placement {
   readonly before?: readonly NodeId[];
   /** An entry of its log that was committed without all nodes that have given their replica up. */
   readonly floor?: EntryId;
+  /** The last time that it has lost its majority. */
+  readonly recovery?: Recovery;
   /** Set if an operator has chosen the nodes: it does not move just to even the nodes out. */
   readonly isPinned?: boolean;
   /** That of the list when this was last changed. */
   readonly revision: number;
+}
+
+/** The way on for a shard that has lost its majority (`shard_recovery.ts`). */
+export interface Recovery {
+  /** Only logs that have this term count from now on. */
+  readonly term: number;
+  /** The replica whose log goes on, and the members that it goes on with; absent until it is chosen. */
+  readonly heir?: { readonly nodeId: NodeId; readonly membership: Membership };
 }
 
 /** A split or a merge that is under way. */

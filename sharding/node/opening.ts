@@ -375,6 +375,10 @@ function openShards(
       return { sizeBytes, writesPerSecond: writes.perSecondOf(replica) };
     },
     isScrubbed: ({ groupId }, occasion) => shardOf(groupId)?.repair.isScrubbed(occasion) === true,
+    replicaData: (groupId) => {
+      const replica = holdsData ? shardOf(groupId)?.replica : undefined;
+      return replica && { isWhole: replica.tenure.isWhole, lastVersion: replica.lastVersion };
+    },
     isSoundAt: async ({ groupId }, other) =>
       await shardOf(groupId)?.repair.isSoundAt(other) === true,
     replicaCount: config.replicaCount,

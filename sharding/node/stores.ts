@@ -28,6 +28,7 @@ import { ArchivePositions } from "../cluster/archive_positions.ts";
 import type { AdminOutcome } from "../cluster/member.ts";
 import { MetaMachine } from "../cluster/meta_machine.ts";
 import { Oracle } from "../cluster/oracle.ts";
+import { floorOf } from "../cluster/placement_state.ts";
 import { GivenVersions } from "../shard/given_versions.ts";
 import type { AppliedResult } from "../shard/command_result.ts";
 import { groupDirectory, groupIdsIn, logDirectory, metaGroupId } from "../cluster/data_folder.ts";
@@ -255,11 +256,17 @@ export async function openGroups(
   });
   const openGroup = async (tree: ShardTree): Promise<ShardGroup> => {
     const { groupId, engine, replica, record } = tree;
+    // The list of another cluster is that of before `recover-quorum`.
+    const { shards, clusterId } = machine.state;
+    const known = clusterId === identity.clusterId ? shards?.current : undefined;
     const group = await host.openGroup<AppliedResult>({
       groupId,
       machine: identity.role === "witness" ? new WitnessMachine<AppliedResult>() : replica,
       initialMembership: firstMembersOf(record, identity),
-      floor: identity.role === "witness" ? undefined : record.placement?.floor,
+      floor: floorOf({
+        floor: identity.role === "witness" ? undefined : record.placement?.floor,
+        recovery: known?.find((other) => other.groupId === groupId)?.placement?.recovery,
+      }),
     });
     const setFlushes = (membership: Membership) => {
       engine.memtableFullFraction = memtableFullFraction(membership, identity.nodeId);

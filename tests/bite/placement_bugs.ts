@@ -15,6 +15,7 @@ const admission = twinOf("sharding/cluster/admission");
 const keeper = twinOf("sharding/cluster/keeper");
 const placing = twinOf("sharding/cluster/placement");
 const orders = twinOf("sharding/cluster/placement_orders");
+const recovery = twinOf("sharding/cluster/shard_recovery");
 const balancer = twinOf("sharding/cluster/balancer");
 
 /** Every one of them. */
@@ -291,5 +292,38 @@ export const placementBugs: readonly PlantedBug[] = [
     name: "a folder that lacks shards is recovered",
     find: "if (lacking.length > 0) {",
     replace: "if (false) {",
+  },
+  {
+    ...twinOf("consensus/raft/takeover"),
+    name: "a replica takes over by an old order",
+    find: "term !== core.floor.term || ",
+    replace: "",
+  },
+  {
+    ...twinOf("sharding/cluster/survivors"),
+    name: "the last term alone decides among survivors",
+    find: "ranked.filter((one) => has(one, committed))",
+    replace: "ranked",
+  },
+  {
+    ...recovery,
+    name: "a restart forgets the fence",
+    file: "sharding/node/stores.ts",
+    find: "clusterId === identity.clusterId ? shards?.current : undefined",
+    replace: 'clusterId === "" ? shards?.current : undefined',
+  },
+  {
+    ...recovery,
+    name: "an archive goes on in its past after a recovery",
+    file: "sharding/backup/log_shipping.ts",
+    find: "if (this.#state.isAhead === true) {",
+    replace: "if (false) {",
+  },
+  {
+    ...recovery,
+    name: "a learner that has the last copy gets no other voters",
+    file: "sharding/cluster/keeper.ts",
+    find: "(input.placed !== undefined && isStillNeeded(nodeId, input))",
+    replace: "false",
   },
 ];

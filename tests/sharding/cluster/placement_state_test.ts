@@ -1,10 +1,12 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import fc from "fast-check";
 import {
+  floorOf,
   keeps,
   type PlacementChange,
   withHolder,
   withPlacementChange,
+  withRecovery,
   withSourcesTogether,
 } from "../../../sharding/cluster/placement_state.ts";
 import { plainLayout } from "../../../sharding/cluster/shard_layout.ts";
@@ -131,4 +133,15 @@ Deno.test("keeps() holds for holders and learners, and for all before a placemen
     false,
     true,
   ]);
+});
+
+Deno.test("withRecovery() raises the floor for good, and lets no leader of before end the move", () => {
+  const left = members.filter(({ nodeId }) => nodeId !== 2);
+  const lost = withRecovery({ members: left, shards: placed }, [2], { term: 50 });
+  const { placement } = lost.current[0];
+  deepEqual([placement?.nodes, floorOf(placement)], [[1], { index: 0, term: 50 }]);
+  equal(codeOf(lost, movedOf(lost)), "changing");
+  const later = { index: 9, term: 51 };
+  const moved = changed(lost, { ...movedOf(lost), floor: later } as PlacementChange).current[0];
+  deepEqual([floorOf(moved.placement), moved.placement?.recovery], [later, { term: 50 }]);
 });
