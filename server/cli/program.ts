@@ -37,6 +37,7 @@ import { addRetention } from "./retention_verb.ts";
 import { addServe, printConfigHelp } from "./serve_verb.ts";
 import { addShell } from "./shell_verb.ts";
 import { addShards } from "./shards_verb.ts";
+import { addGiveUp } from "./give_up_verb.ts";
 import { addMove } from "./move_verb.ts";
 import { addSplit } from "./split_verb.ts";
 import { addStatus } from "./status_verb.ts";
@@ -92,6 +93,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addSplit(program, io);
   addMove(program, io);
   addHot(program, io);
+  addGiveUp(program, io);
   addRecoverQuorum(program, io);
   addPromoteStandby(program, io);
   addKeyVerbs(program, io);

@@ -10,6 +10,7 @@ import {
   type ClusterView,
   groupTitle,
   memberRoles,
+  type RecoveryView,
 } from "../../sharding/mod.ts";
 import { formatHostPort, parseHostPort } from "../config/values.ts";
 import { RequestError } from "../errors.ts";
@@ -17,6 +18,7 @@ import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/r
 import {
   boolean,
   duration,
+  type Field,
   type Fields,
   integer,
   integerText,
@@ -35,6 +37,14 @@ const eventCountDefault = 100;
 const shortName = (given: string) =>
   /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(given) ? given : undefined;
 const memberName = textField("the name of a member", shortName);
+const memberNames: Field<readonly string[]> = {
+  rule: "a list of names of members",
+  schema: listSchema(memberName.schema),
+  parse: (given) =>
+    Array.isArray(given) && given.every((name) => typeof name === "string" && shortName(name))
+      ? given
+      : undefined,
+};
 const peerAddress = textField("HOST:PORT, with a port from 1 to 65535", (given) => {
   const address = parseHostPort(given);
   return address === undefined || address.port === 0 ? undefined : formatHostPort(address);
@@ -73,6 +83,10 @@ const orders: Readonly<Record<string, Order>> = {
   remove: order(
     { ...named, force: boolean },
     ({ name, force = false }) => ({ kind: "remove", name, isForced: force }),
+  ),
+  "give-up": order(
+    { names: required(memberNames), dryRun: boolean },
+    ({ names, dryRun: isDry }) => ({ kind: "give_up", names, isDry }),
   ),
   promote: order(named, ({ name }) => ({ kind: "promote", name })),
   transfer: order({ to: memberName }, ({ to }) => ({ kind: "transfer", to })),
@@ -208,7 +222,10 @@ export const clusterRoutes: readonly Route[] = [
     answer: objectSchema("ClusterDone", {
       done: { const: true },
       nodeId: described("integer|null", "Id of a member that was added"),
-      "changing?": described("boolean", "True while the groups still count a removed member"),
+      "changing?": described(
+        "boolean",
+        "True while the groups still count a removed member, or a recovered shard has no leader",
+      ),
       "ranges?": described(
         listSchema(objectSchema("HashRange", { start: "integer", end: "integer" })),
         "Hashes of the shards that a split or a merge makes",
@@ -220,6 +237,14 @@ export const clusterRoutes: readonly Route[] = [
           to: listSchema({ type: "string" }),
         })),
         "Shards that move: the nodes that give each up, and those that get it",
+      ),
+      "recoveries?": described(
+        listSchema(objectSchema("ShardRecovery", {
+          shard: "integer",
+          from: described("string", "Node whose copy it goes on from"),
+          lastWrite: described("string|null", "Time up to which that copy surely has its writes"),
+        })),
+        "Shards that have lost their majority",
       ),
     }),
     problems: [...writeProblems, "not_found", "refused", "changing"],
@@ -234,11 +259,12 @@ export const clusterRoutes: readonly Route[] = [
       const { deadlineMs, context } = exchange;
       const outcome = await context.cluster.run(command, { deadlineMs });
       if (outcome.isDone) {
-        const { nodeId = null, isChanging, ranges, moves } = outcome;
+        const { nodeId = null, isChanging, ranges, moves, recoveries } = outcome;
         const more = {
           ...isChanging && { changing: true },
           ...ranges && { ranges },
           ...moves && { moves },
+          ...recoveries && { recoveries: recoveries.map(recoveryObject) },
         };
         return exchange.answerObject({ done: true, nodeId, ...more });
       }
@@ -285,6 +311,11 @@ function clusterObject(view: ClusterView): object {
       url: member.apiUrl,
     })),
   };
+}
+
+function recoveryObject({ shard, from, lastVersion }: RecoveryView): object {
+  const lastWrite = lastVersion === 0 ? null : new Date(lastVersion / 1_000).toISOString();
+  return { shard, from, lastWrite };
 }
 
 function eventObject(event: ClusterEvent, shardCount: number): object {

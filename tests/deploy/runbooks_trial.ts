@@ -5,9 +5,10 @@
  */
 import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
 import { get, put, untilState } from "../cluster/cluster_life.ts";
+import type { NodeProcess } from "../cluster/node_process.ts";
 import { sh } from "../programs.ts";
 import { RunningProcess } from "../running_process.ts";
-import { eventually, root, type Trial, trial } from "./trials.ts";
+import { eventually, root, tell, type Trial, trial } from "./trials.ts";
 
 const ankylo = `${Deno.execPath()} run -A ${root}server/main.ts`;
 
@@ -70,6 +71,38 @@ trial("replace a node, then lose the majority", ["curl"], async (given) => {
     `ankylo serve --name node1 --data-dir /var/lib/ankylo --listen ${new URL(first.url).host}`,
   );
   equal(await get(first, "user/1"), "Ada");
+});
+
+trial("two of five nodes are lost, with the majority of a shard", [], async (given) => {
+  const cluster = await given.startCluster({ nodeCount: 5, shardCount: 5 });
+  const keys = Array.from({ length: 30 }, (_, at) => `user/${at}`);
+  for (const key of keys) await put(cluster.nodes[0], key, "Ada");
+  type Shard = { state: string; replicas: { node: string }[] };
+  const untilWhole = async (node: NodeProcess) => {
+    let shards: Shard[] = [];
+    await eventually(async () => {
+      shards = (await (await node.ask("/v1/shards")).json()).shards;
+      ok(shards.every(({ state, replicas }) => state === "ok" && replicas.length === 3));
+    });
+    return shards;
+  };
+  const [{ replicas: [{ node: node4 }, { node: node5 }] }] = await untilWhole(cluster.nodes[0]);
+  const lost = cluster.nodes.filter(({ setting }) => [node4, node5].includes(setting.name));
+  const [first, second, third] = cluster.nodes.filter((node) => !lost.includes(node));
+  const { run } = operator(given, { "http://127.0.0.1:4512": first.url, node4, node5 });
+  for (const node of lost) await node.kill();
+  await eventually(async () => match(await run("ankylo shards"), /leaderless/));
+  await eventually(async () =>
+    match(await run("ankylo give-up node4 node5"), /goes on from.*Nothing was changed/s)
+  );
+  tell(await run("ankylo give-up node4 node5 --yes"));
+  match(await run("ankylo events"), /shard 1 goes on from/);
+  await untilWhole(first);
+  await third.kill();
+  await eventually(async () => {
+    for (const key of keys) equal(await get(second, key), "Ada");
+    for (const key of keys) await put(first, key, "Ada");
+  });
 });
 
 trial("a wrong clock, a slow node, an upgrade, and a new zone", [], async (given) => {

@@ -102,6 +102,7 @@ const orders: [string, object, object][] = [
     to: "n4",
     isDry: true,
   }],
+  ["give-up", { names: ["n4"], dryRun: true }, { kind: "give_up", names: ["n4"], isDry: true }],
   ["rebalance", { replicas: 3 }, { kind: "rebalance", replicaCount: 3, isDry: undefined }],
   ["rebalance", { dryRun: true }, { kind: "rebalance", replicaCount: undefined, isDry: true }],
 ];
@@ -122,6 +123,8 @@ const badOrders: [string, object][] = [
   ["add", { name: "n4", peerAddress: "h:1", role: "king" }],
   ["remove", { name: 4 }],
   ["remove", { name: "n4", force: "yes" }],
+  ["give-up", { names: "n4" }],
+  ["give-up", { names: [4] }],
   ["failover", {}],
   ["drain", { name: "n1", more: 1 }],
   ["settings", {}],
@@ -213,6 +216,15 @@ Deno.test("an order that moves shards is answered with the moves", async () => {
   h.cluster.outcome = { isDone: true, moves };
   const response = await h.post("/v1/admin/cluster/rebalance", {});
   deepEqual(await response.json(), { done: true, nodeId: null, moves });
+});
+
+Deno.test("give-up is answered with the shards that it recovers", async () => {
+  const h = harness();
+  h.cluster.outcome = { isDone: true, recoveries: [{ shard: 2, from: "n1", lastVersion: 5_000 }] };
+  const response = await h.post("/v1/admin/cluster/give-up", { names: ["n4"] });
+  deepEqual((await response.json()).recoveries, [
+    { shard: 2, from: "n1", lastWrite: "1970-01-01T00:00:00.005Z" },
+  ]);
 });
 
 Deno.test("GET /v1/cluster shows the number of replicas, and when shards are split", async () => {

@@ -1,0 +1,66 @@
+/**
+ * `ankylo give-up`: removes nodes that are lost for good, and has placed shards go on that had their majority there.
+ *
+ * Without `--yes` it only shows these shards, and what would be lost.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { CliError } from "./cli_error.ts";
+import type { CliIo } from "./cli_io.ts";
+import { printJson, printTable } from "./output.ts";
+import { order } from "./split_verb.ts";
+import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
+
+interface GiveUpOptions extends ServerVerbOptions {
+  readonly yes?: boolean;
+}
+
+interface Recovery {
+  readonly shard: number;
+  readonly from: string;
+  readonly lastWrite: string | null;
+}
+
+const loss = [
+  "Writes to these shards that only the lost nodes had are gone, even acknowledged ones.",
+  "Of the last transactions over several shards, a part may be gone.",
+];
+
+export function addGiveUp(program: Command, io: CliIo): void {
+  const command = program
+    .command("give-up")
+    .description("remove nodes that are lost for good; shards without a majority go on from a copy")
+    .argument("<names...>", "all members that are lost")
+    .option("--yes", "do it; without this flag nothing is changed");
+  withExamples(withServer(command), ["give-up n4 n5", "give-up n4 n5 --yes"]);
+  command.action((names: string[], options: GiveUpOptions) => run(io, names, options));
+}
+
+async function run(io: CliIo, names: readonly string[], options: GiveUpOptions): Promise<void> {
+  const dryRun = options.yes !== true;
+  const answer = await order(clientOf(io, options), "give-up", { names, dryRun });
+  const recoveries = (answer.recoveries ?? []) as readonly Recovery[];
+  if (options.output === "json") await printJson(io, answer);
+  else await printReport(io, recoveries);
+  if (answer.changing === true) {
+    const found = "the nodes are given up, but a shard has no leader yet";
+    throw new CliError("recovery_waits", `Cannot finish: ${found}; run this again to learn why`);
+  }
+  if (options.output === "json") return;
+  await io.write(
+    dryRun
+      ? "Nothing was changed. Make sure that these nodes never run again, then add --yes.\n"
+      : `done: gave up ${names.join(", ")}. \`ankylo shards\` shows the new replicas coming.\n`,
+  );
+}
+
+async function printReport(io: CliIo, recoveries: readonly Recovery[]): Promise<void> {
+  if (recoveries.length === 0) return await io.write("All shards have a majority.\n");
+  await printTable(
+    io,
+    ["shard", "goes on from", "has writes up to"],
+    recoveries.map(({ shard, from, lastWrite }) => [String(shard), from, lastWrite ?? ""]),
+  );
+  await io.write(`${loss.join("\n")}\n`);
+}
