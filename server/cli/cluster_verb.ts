@@ -54,6 +54,7 @@ export function addCluster(program: Command, io: CliIo): void {
 }
 
 async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
+  checkPorts(options);
   const nodes = Array.from({ length: options.nodes }, (_, index) => startNode(io, options, index));
   const stopped = stopOnSignal(nodes);
   const ended = Promise.all(nodes.map(({ child }) => child.status));
@@ -73,6 +74,23 @@ async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
     throw error;
   } finally {
     stopped.release();
+  }
+}
+
+/**
+ * Checks that all ports are free. The new nodes would take another node on one of them for a first member, and
+ * join its cluster for good.
+ */
+function checkPorts({ nodes, basePort }: ClusterOptions): void {
+  const ports = Array.from({ length: nodes }, (_, index) => basePort + index * portStep);
+  for (const port of ports.flatMap((port) => [port, port + 1])) {
+    try {
+      Deno.listen({ hostname: "127.0.0.1", port }).close();
+    } catch (error) {
+      if (!(error instanceof Deno.errors.AddrInUse)) throw error;
+      const found = "the port is in use; stop what runs there, or give another --base-port";
+      throw new CliError("cannot_start", `Cannot listen on 127.0.0.1:${port}: ${found}`);
+    }
   }
 }
 

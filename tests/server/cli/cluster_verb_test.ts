@@ -97,13 +97,27 @@ Deno.test("cluster starts three nodes that act as one, and stops them all", asyn
 Deno.test("cluster says which node could not start, and stops the others", async () => {
   await withFolder(async (folder) => {
     const [port] = freePorts(30);
-    using _taken = Deno.listen({ hostname: "127.0.0.1", port: port + 10 });
+    await Deno.writeTextFile(`${folder}/node2`, "no folder");
     const { code, stderr } = await clusterCommand([
       ...["--base-port", String(port), "--data-dir", folder],
     ]).output();
     equal(code, 1);
     match(new TextDecoder().decode(stderr), /node_failed: [^\n]*node2 has ended/);
   });
+});
+
+Deno.test("cluster starts no node while one of its ports is in use", async () => {
+  for (const offset of [0, 1, 21]) {
+    await withFolder(async (folder) => {
+      const [port] = freePorts(30);
+      using _taken = Deno.listen({ hostname: "127.0.0.1", port: port + offset });
+      const args = ["cluster", "--base-port", String(port), "--data-dir", folder];
+      const { exitCode, stderr } = await cli(args);
+      equal(exitCode, 1);
+      match(stderr, new RegExp(`^ankylo: cannot_start: .*:${port + offset}: .* --base-port\\n$`));
+      deepEqual([...Deno.readDirSync(folder)], []);
+    });
+  }
 });
 
 Deno.test("cluster refuses numbers that make no sense", async () => {
