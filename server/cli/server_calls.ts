@@ -11,12 +11,12 @@
  * | order (`/v1/admin/`) | never; nor does the host, as it gets a connection of its own      |
  *
  * The host's `fetch` may send a request again by itself, and then reports the second failure only. So even
- * "connection refused" does not mean that a write was not done. The first write therefore follows a read that
- * finds a server, and a failure after that is `outcome_unknown`.
+ * "connection refused" does not mean that a write was not done. The first write to each server therefore
+ * follows a read that finds it, and a failure after that is `outcome_unknown`.
  *
  * @module
  */
-import { AnkyloError, Connection } from "../../client/mod.ts";
+import { AnkyloError, Connection, type Problem } from "../../client/mod.ts";
 import { trustingFetch } from "../wire/trusting_fetch.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import { readLines } from "./cli_io.ts";
@@ -53,7 +53,8 @@ export class ServerCalls {
   readonly token: string | undefined;
   readonly ca: string | undefined;
   readonly #connection: Connection;
-  #hasAnswer = false;
+  /** The URLs at which a server has answered. */
+  readonly #found = new Set<string>();
 
   /** @throws {CliError} for a wrong URL or token. @throws {TypeError} for a wrong certificate. */
   constructor({ url, token, ca }: ApiAddress) {
@@ -70,10 +71,19 @@ export class ServerCalls {
       token,
       fetch: async (url, given) => {
         const init: RequestInit = { ...given as RequestInit, redirect: "manual" };
+        const server = this.urls.find((known) => `${url}`.startsWith(`${known}/`)) ?? "";
+        if (!isRead(init) && !this.#found.has(server)) {
+          const read = { redirect: "manual", signal: init.signal } as const;
+          const found = await pooled.fetch(`${server}/livez`, read).catch((cause) => {
+            throw new NotSentError(server, cause);
+          });
+          await found.body?.cancel();
+          this.#found.add(server);
+        }
         const mayRepeat = isRead(init) || new Headers(init.headers).has("idempotency-key");
         const answer =
           await (mayRepeat ? pooled.fetch(`${url}`, init) : this.#fetchOnce(`${url}`, init));
-        this.#hasAnswer = true;
+        this.#found.add(server);
         return answer;
       },
     });
@@ -126,11 +136,15 @@ export class ServerCalls {
     const { method = "GET", headers = {}, body, accepted = [], signal, read } = request;
     const isOrder = !isRead(request) && path.startsWith(orderPrefix);
     const isWrite = !isRead(request) && !isOrder;
-    if (!isRead(request) && !this.#hasAnswer) await (await this.send("/livez")).body?.cancel();
-    const isLast = ({ problem }: AnkyloError, tryCount: number) => {
+    let answered: Problem | undefined;
+    let isLost = false;
+    const isLast = (failure: AnkyloError, tryCount: number) => {
+      const { problem } = failure;
+      answered = problem ?? answered;
       const roundCount = tryCount / this.urls.length;
       if (problem !== undefined) return problem.status !== unavailableStatus || roundCount >= 1;
-      return isOrder || roundCount >= (isWrite ? lostWriteTryCount : 1);
+      isLost ||= !(failure instanceof NotSentError);
+      return (isLost && isOrder) || roundCount >= (isLost && isWrite ? lostWriteTryCount : 1);
     };
     try {
       const options = { signal };
@@ -145,10 +159,14 @@ export class ServerCalls {
         isLast,
       });
     } catch (error) {
-      const problem = error instanceof AnkyloError ? error.problem : undefined;
+      const hadNoEffect = isRead(request) || error instanceof NotSentError;
+      // A node that has answered knows more than one that is away.
+      const problem = error instanceof AnkyloError
+        ? error.problem ?? (hadNoEffect ? answered : undefined)
+        : undefined;
       if (problem === undefined) {
         const found = oneLine(error instanceof Error ? error.message : String(error));
-        if (isRead(request)) throw new CliError("unreachable", found, { cause: error });
+        if (hadNoEffect) throw new CliError("unreachable", found, { cause: error });
         const message = `Cannot tell whether it happened: ${found}`;
         throw new CliError("outcome_unknown", message, { cause: error });
       }
@@ -172,6 +190,13 @@ export class ServerCalls {
     } finally {
       close();
     }
+  }
+}
+
+/** Failure of the read before a write: the write did not go to this server. */
+class NotSentError extends AnkyloError {
+  constructor(url: string, cause: Error) {
+    super("unavailable", `Cannot reach ${url}: ${cause.cause ?? cause}`, undefined, cause);
   }
 }
 

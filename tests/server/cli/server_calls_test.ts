@@ -118,6 +118,29 @@ Deno.test("ServerCalls repeats no secret that it refuses", () => {
   }
 });
 
+Deno.test("ServerCalls.send() tells the answer of a node, not the silence of those behind it", async () => {
+  const problem = { code: "no_leader", detail: "No leader", retryable: true };
+  await using alone = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen() {} },
+    ({ url }) => Response.json(problem, { status: url.endsWith("/livez") ? 200 : 503 }),
+  );
+  const [up, down] = [`http://127.0.0.1:${alone.addr.port}`, "http://127.0.0.1:1"];
+  const calls = [["/v1/kv/a", {}], ["/v1/kv/a", put], ["/v1/admin/vacuum", put]] as const;
+  for (const url of [[up, down, down], [down, up, down], [down, down, up]].map(String)) {
+    for (const [path, request] of calls) {
+      await rejects(() => new ServerCalls({ url }).send(path, request), { code: "no_leader" }, url);
+    }
+  }
+});
+
+Deno.test("ServerCalls.send() stays in doubt about a lost write while other servers are away", async () => {
+  await hangUp(async (url, writes) => {
+    const client = new ServerCalls({ url: `${url},http://127.0.0.1:1` });
+    await rejects(() => client.send("/v1/kv/a", put), { code: "outcome_unknown" });
+    equal(writes.length, 5);
+  });
+});
+
 Deno.test("ServerCalls refuses what is no URL", () => {
   for (const url of ["", ",", "localhost:1", "ftp://a", "http://a?b", "http://"]) {
     throws(() => new ServerCalls({ url }), { code: "invalid_usage" }, url);
