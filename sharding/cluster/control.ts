@@ -451,9 +451,14 @@ export class ClusterControl implements ClusterAdmin {
     if (!isLeader || this.#isStopped) return;
     const { groupId } = group;
     if (group === this.#parts.metaGroup) this.#inBackground(this.#create());
-    const { identity, clock } = this.#parts;
+    const { identity, clock, machine } = this.#parts;
     const kind = why.startsWith("transfer") ? "transfer" : "election";
-    const event: EventText = { kind, node: identity.nodeName, groupId, term, reason: why };
+    // Raft knows a node only by its id.
+    const reason = why.replace(
+      /(?<=^transfer from )\d+$/,
+      (id) => memberOfId(machine.state, Number(id))?.name ?? `node ${id}`,
+    );
+    const event: EventText = { kind, node: identity.nodeName, groupId, term, reason };
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;
     this.#inBackground(this.#post({ kind: "event", event }, deadlineMs));
   }

@@ -87,6 +87,7 @@ Deno.test("ClusterControl has every election written among the events, by whoeve
   cluster.data.ledBy(1, "transfer from 2");
   await cluster.pass(10);
   deepEqual(eventsOf(cluster).slice(1), ["election n1 1", "election n1 2", "transfer n1 2"]);
+  equal(control.events({ limit: 1 })[0].reason, "transfer from n2");
   await control.stop();
   cluster.data.ledBy(2);
   cluster.data.ledBy(1);
