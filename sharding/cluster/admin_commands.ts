@@ -80,7 +80,7 @@ export async function runAdminCommand(
     case "rebalance":
       return await orderMoves(parts, command, options);
     case "cancel": {
-      if (state.shards?.job === undefined && state.shards?.replicaCount !== undefined) {
+      if (state.shards?.job === undefined) {
         return await cancelMoves(parts, options);
       }
       const change = { step: "cancel", reason: "an operator has cancelled it" } as const;
