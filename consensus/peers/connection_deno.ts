@@ -20,6 +20,8 @@ export const frameSizeBytesMax = 64 * 1_048_576;
 const strangeFrameSizeBytesMax = 65_536;
 
 const headSizeBytes = 8;
+/** The letters HTTP, read as a size. No frame is so large. */
+const httpStart = 0x50_54_54_48;
 const bufferSizeBytesStart = 65_536;
 const bufferSizeBytesKept = 4 * 1_048_576;
 
@@ -82,6 +84,9 @@ export class PeerConnection {
     const view = new DataView(this.#input.buffer, this.#inputStart);
     const sizeBytes = view.getUint32(0, true);
     const checksum = view.getUint32(4, true);
+    if (sizeBytes === httpStart) {
+      throw new RangeError("It answers in HTTP: give the peer address, by default the next port");
+    }
     if (sizeBytes > this.frameSizeBytesMax) throw new RangeError(`A frame of ${sizeBytes} bytes`);
     if (!await this.#fill(headSizeBytes + sizeBytes)) return undefined;
     const start = this.#inputStart + headSizeBytes;
