@@ -197,6 +197,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
         transport: transport?.statistics(),
       }),
       check: (onProgress) => node.check(onProgress),
+      checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),
     },

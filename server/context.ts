@@ -39,6 +39,8 @@ export interface NodeView {
   statistics(): object;
   /** Reads every byte on disk. */
   check(...args: Parameters<Node["check"]>): Promise<object>;
+  /** Checks that the node has something to vacuum. @throws {ShardError} `no_shard`. */
+  checkVacuum(): void;
   /** Drops versions that nobody can read any more. */
   vacuum(request: VacuumRequest): Promise<object>;
   /** Reports what a vacuum would drop. */

@@ -75,7 +75,7 @@ export function vacuumRoutes(jobs: Jobs): readonly Route[] {
       status: 202,
       answer: jobSchema,
       others: { 200: objectSchema("Released", { released: { const: true } }) },
-      problems: ["not_found", "key_too_large"],
+      problems: ["not_found", "key_too_large", "refused"],
       async handle(exchange) {
         const { node, database } = exchange.context;
         const { value } = await exchange.readMessage({ isOptional: true });
@@ -84,6 +84,7 @@ export function vacuumRoutes(jobs: Jobs): readonly Route[] {
         const { report, ioBytesPerSecond } = fields;
         const prefix = readPrefix(fields.prefix, fields.prefixBase64);
         const shown = prefix === undefined ? {} : prefixDetails(prefix);
+        node.checkVacuum();
         if (!report) {
           return jobs.start(exchange, {
             kind: "vacuum",

@@ -31,7 +31,7 @@ import {
   shardProgress,
 } from "./statistics.ts";
 import type { Comparison } from "../shard/state_comparison.ts";
-import { vacuum, vacuumReport, type VacuumRequest, type VacuumView } from "./vacuum.ts";
+import { checkAny, vacuum, vacuumReport, type VacuumRequest, type VacuumView } from "./vacuum.ts";
 import { sumOf } from "./figures.ts";
 
 export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
@@ -148,6 +148,11 @@ export class Node {
    */
   vacuum(request: VacuumRequest = {}): Promise<VacuumView> {
     return vacuum(this.#parts.shards, request);
+  }
+
+  /** Checks that this node has something to vacuum. @throws {ShardError} `no_shard`. */
+  checkVacuum(): void {
+    checkAny(this.#parts.shards);
   }
 
   /** Counts live, held and dead versions exactly, by reading all of them. */

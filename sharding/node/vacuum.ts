@@ -115,7 +115,7 @@ function prefixesOf(reports: readonly VacuumReport[]): VacuumReport["prefixes"] 
 const restPrefix = "…other";
 
 /** Checks that there is something to vacuum. @throws {ShardError} `no_shard`. */
-function checkAny(shards: readonly unknown[]): void {
+export function checkAny(shards: readonly unknown[]): void {
   if (shards.length > 0) return;
   throw new ShardError("no_shard", "Cannot vacuum: this node holds no shard; ask one that does");
 }

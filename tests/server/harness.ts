@@ -101,6 +101,7 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
     statistics: () => ({ engine: { writeCount: 3 } }),
     check: nothing,
+    checkVacuum() {},
     vacuum: nothing,
     vacuumReport: () => Promise.resolve(emptyReport()),
     ...work,

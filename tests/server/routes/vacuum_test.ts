@@ -5,7 +5,12 @@
  */
 import { deepEqual, equal, match } from "node:assert/strict";
 import { holdersObject, vacuumReportObject } from "../../../server/routes/vacuum.ts";
-import type { Holder, RetentionView, VacuumRequest } from "../../../sharding/mod.ts";
+import {
+  type Holder,
+  type RetentionView,
+  ShardError,
+  type VacuumRequest,
+} from "../../../sharding/mod.ts";
 import { emptyReport, type Harness, harness, idleNode, problem, put } from "../harness.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { MemoryDatabase } from "../memory_database.ts";
@@ -186,4 +191,16 @@ Deno.test("holdersObject() shows versions as time and ages as durations", () => 
   deepEqual(rows.map(({ owner }) => owner), ["list-1", "list-1", "ä", "base64:/w=="]);
   equal(shown.watermark, "00065bfeda25e0010000");
   equal(shown.watermarkTime, "2026-09-21T14:13:20.000001Z");
+});
+
+Deno.test("a node without shards refuses a vacuum, and starts no job", async () => {
+  const checkVacuum = () => {
+    throw new ShardError("no_shard", "Cannot vacuum: this node holds no shard");
+  };
+  const h = harness({}, idleNode({ checkVacuum }));
+  for (const order of [{}, { report: true }]) {
+    await problem(await h.post(path, order), 409, "refused");
+  }
+  deepEqual(await (await h.send("GET", "/v1/admin/jobs")).json(), { jobs: [] });
+  deepEqual(h.lines, []);
 });

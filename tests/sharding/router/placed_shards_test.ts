@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { all, keys, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
 import {
   commit,
@@ -25,6 +25,7 @@ Deno.test("A node without shards tells its figures, checks its folder, and refus
     const { problems, tableCount } = await scheduler.until(node.check());
     deepEqual([problems, tableCount], [[], 0]);
     equal((await scheduler.until(node.compareReplicas(soon))).comparedCount, 0);
+    throws(() => node.checkVacuum(), { code: "no_shard" });
     await rejects(node.vacuum(), { code: "no_shard" });
     await rejects(node.vacuumReport(), { code: "no_shard" });
     if (value === "0") await restart(cluster, "a");

@@ -46,6 +46,7 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
       },
       statistics: () => node.statistics(),
       check: (onProgress) => node.check(onProgress),
+      checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),
     },
