@@ -35,6 +35,9 @@ export interface MemberRow {
   readonly alive: boolean;
   readonly draining: boolean;
   readonly lagEntries: number | null;
+  /** Both are missing in the answer of an older version. */
+  readonly shardCount?: number;
+  readonly comingCount?: number;
   readonly peerAddress: string;
   readonly url: string;
 }
@@ -86,20 +89,35 @@ export function addMembers(program: Command, io: CliIo): void {
 async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> {
   const cluster = await clientOf(io, options).json("/v1/cluster");
   if (options.output === "json") return await printJson(io, cluster);
-  const { members, metaLeader, shardLeaders, removed } = cluster as unknown as {
+  const { members, metaLeader, shardLeaders, removed, replicas } = cluster as unknown as {
     members: readonly MemberRow[];
     removed?: string | null;
     shardLeaders: readonly (string | null)[];
     metaLeader: string | null;
+    replicas?: number | null;
   };
+  const isPlaced = typeof replicas === "number";
   await printTable(
     io,
-    ["name", "id", "role", "state", "leads", "alive", "lag", "zone", "peers", "API"],
+    [
+      "name",
+      "id",
+      "role",
+      "state",
+      ...isPlaced ? ["shards"] : [],
+      "leads",
+      "alive",
+      "lag",
+      "zone",
+      "peers",
+      "API",
+    ],
     members.map((member) => [
       member.name,
       String(member.nodeId),
       member.role,
       member.draining ? `${member.state}, draining` : member.state,
+      ...isPlaced ? [heldShards(member)] : [],
       [ledShards(member.name, shardLeaders), member.name === metaLeader ? "meta" : ""]
         .filter((text) => text !== "").join(", "),
       member.alive ? "yes" : "no",
@@ -111,6 +129,13 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
   );
   // The table is outdated: the cluster goes on without this node.
   if (typeof removed === "string") await io.write(`${removed}: ask another node\n`);
+}
+
+/** Returns the number of shards that a member holds, such as `3` or `1, 2 coming`. */
+export function heldShards(
+  { shardCount, comingCount = 0 }: Pick<MemberRow, "shardCount" | "comingCount">,
+): string {
+  return `${shardCount ?? ""}${comingCount > 0 ? `, ${comingCount} coming` : ""}`;
 }
 
 /** Returns `data` for the only shard, and `2 of 4 shards` for some of several. */

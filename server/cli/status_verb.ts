@@ -9,7 +9,7 @@
 import type { Command } from "commander";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { ledShards, type MemberRow } from "./members_verb.ts";
+import { heldShards, ledShards, type MemberRow } from "./members_verb.ts";
 import { ageText, flatten, printJson, printPairs, printTable, sizeText } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
@@ -37,6 +37,7 @@ interface ClusterStatus {
   readonly shardLeaders: readonly (string | null)[];
   readonly metaLeader: string | null;
   readonly removed?: string | null;
+  readonly replicas?: number | null;
 }
 
 /** Time in which another node has to answer. */
@@ -63,7 +64,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   // A node that has just begun to start does not know of itself yet.
   const members = cluster.members.length > 0 ? cluster.members : [startingMember(asked)];
   const nodes = await Promise.all(members.map(async (member) => {
-    const { name, url, role, state, alive, draining, lagEntries } = member;
+    const { name, url, role, state, alive, draining, lagEntries, shardCount, comingCount } = member;
     const found = name === asked.node
       ? asked
       : alive
@@ -77,6 +78,8 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       state,
       alive,
       draining,
+      shardCount,
+      comingCount,
       leads: [
         ledShards(name, cluster.shardLeaders),
         name === cluster.metaLeader ? "meta" : "",
@@ -92,13 +95,25 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   if (options.output === "json") return await printJson(io, { ...status, nodes });
   const shown = <Value>(value: Value | null, text: (value: Value) => string) =>
     value === null ? "" : text(value);
+  const isPlaced = typeof cluster.replicas === "number";
   await printTable(
     io,
-    ["node", "state", "leads", "version", "up", "data", "lag", "API"],
+    [
+      "node",
+      "state",
+      ...isPlaced ? ["shards"] : [],
+      "leads",
+      "version",
+      "up",
+      "data",
+      "lag",
+      "API",
+    ],
     nodes.map((node) => [
       node.name,
       [node.state, node.draining ? "draining" : "", node.alive ? "" : "away"]
         .filter((text) => text !== "").join(", "),
+      ...isPlaced ? [heldShards(node)] : [],
       node.leads.join(", "),
       node.version ?? "",
       shown(node.uptimeMs, ageText),

@@ -137,6 +137,8 @@ const memberSchema = objectSchema("Member", {
   alive: described("boolean", "True if the node that answers is connected to the member"),
   draining: "boolean",
   lagEntries: described("integer|null", "Log entries that the member lacks; null where unknown"),
+  shardCount: described("integer", "Shards of which the member has a copy"),
+  comingCount: described("integer", "Shards that are on their way to the member"),
   peerAddress: "string",
   url: "string",
 });
@@ -307,6 +309,8 @@ function clusterObject(view: ClusterView): object {
       alive: member.isAlive,
       draining: member.isDraining,
       lagEntries: member.lagEntries ?? null,
+      shardCount: member.shardCount,
+      comingCount: member.comingCount,
       peerAddress: member.peerAddress,
       url: member.apiUrl,
     })),

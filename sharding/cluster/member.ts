@@ -61,6 +61,10 @@ export interface MemberView extends Omit<Member, "nonce" | "isExpected" | "isEmp
   readonly isAlive: boolean;
   /** Entries of the data group that it still lacks, if known. */
   readonly lagEntries: number | undefined;
+  /** Shards of which it has a copy. */
+  readonly shardCount: number;
+  /** Shards that are on their way to it. */
+  readonly comingCount: number;
 }
 
 /** The operators' view of a cluster. */

@@ -22,6 +22,7 @@ import {
   type KnownGroup,
   knownGroupsOf,
   shardGroupsOf,
+  shardsOf,
 } from "./parts.ts";
 
 /** Progress of the members of a group. */
@@ -146,7 +147,25 @@ function memberView(
     isAlive,
     state,
     lagEntries,
+    ...countsOf(parts, member, state),
   };
+}
+
+/** Counts the shards of a member. One that moves counts for its old nodes until the move is over. */
+function countsOf(
+  parts: ClusterParts,
+  { nodeId, role, isExpected }: Member,
+  state: MemberState,
+): Pick<MemberView, "shardCount" | "comingCount"> {
+  const counts = { shardCount: 0, comingCount: 0 };
+  if (isExpected || (role !== "data" && role !== "learner")) return counts;
+  for (const { placement } of shardsOf(parts).current) {
+    if (placement === undefined || role === "learner") {
+      counts[state === "joining" ? "comingCount" : "shardCount"]++;
+    } else if ((placement.before ?? placement.nodes).includes(nodeId)) counts.shardCount++;
+    else if (placement.nodes.includes(nodeId)) counts.comingCount++;
+  }
+  return counts;
 }
 
 function stateOf(

@@ -28,6 +28,8 @@ export function memberView(name: string, given: Partial<MemberView> = {}): Membe
     state: "voter",
     isAlive: true,
     lagEntries: 0,
+    shardCount: 1,
+    comingCount: 0,
     ...given,
   };
 }

@@ -41,6 +41,26 @@ Deno.test("members shows how many of several shards each member leads", async ()
   });
 });
 
+Deno.test("members and status show how many placed shards each member holds", async () => {
+  const members = [
+    { ...member, shardCount: 3, comingCount: 0 },
+    { ...member, name: "node2", alive: false, shardCount: 0, comingCount: 2 },
+  ];
+  for (const replicas of [3, null]) {
+    const answer = { ...cluster, members, replicas, node: "node1", statistics: {} };
+    await withStub(() => Response.json(answer), async (run) => {
+      for (const verb of ["members", "status"]) {
+        const { stdout } = await run([verb]);
+        equal(
+          /│ shards +│[^]*node1 .*│ 3 +│[^]*node2 .*│ 0, 2 coming │/.test(stdout),
+          replicas !== null,
+          stdout,
+        );
+      }
+    });
+  }
+});
+
 Deno.test("members says that the node that answers was removed", async () => {
   const removed = "node 3 was removed from the cluster";
   await withStub(() => Response.json({ ...cluster, removed }), async (run) => {

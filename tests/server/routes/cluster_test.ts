@@ -28,6 +28,8 @@ Deno.test("GET /v1/cluster shows the members, their state and their lag", async 
     alive: false,
     draining: false,
     lagEntries: null,
+    shardCount: 1,
+    comingCount: 0,
     peerAddress: "127.0.0.1:4513",
     url: "http://127.0.0.1:4512",
   });

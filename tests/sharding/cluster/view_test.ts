@@ -3,7 +3,7 @@ import { clusterView, LagMeter, serveFollowers } from "../../../sharding/cluster
 import { ManualClock } from "../../server/manual_clock.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { member } from "./member_fixture.ts";
-import { placedCluster } from "./placement_fixture.ts";
+import { arrive, membersTo, move, placedCluster } from "./placement_fixture.ts";
 
 Deno.test("clusterView() says who is in the cluster and how far behind", async () => {
   const members = [
@@ -38,6 +38,10 @@ Deno.test("clusterView() says who is in the cluster and how far behind", async (
       ["n6", "expected", true, undefined],
       ["n7", "joining", true, 0],
     ],
+  );
+  deepEqual(
+    view.members.map(({ shardCount, comingCount }) => `${shardCount}+${comingCount}`),
+    ["1+0", "1+0", "1+0", "0+0", "0+0", "0+0", "0+1"],
   );
   deepEqual(
     [view.metaLeader, view.dataLeader, view.clusterId, view.nodeName, view.role],
@@ -142,4 +146,18 @@ Deno.test("clusterView() tells of placed shards that are elsewhere, and calls al
   deepEqual(shards.map(({ leader }) => leader), ["n1", "n3"]);
   deepEqual(members.map(({ state }) => state), ["voter", "voter", "voter", "voter"]);
   deepEqual([members[3].lagEntries, replicaCount, settings.splitSizeBytes], [5, 2, 8 * 2 ** 30]);
+});
+
+Deno.test("clusterView() counts the shards that each member holds, and those on their way to it", async () => {
+  const others = [member(5, { role: "learner" }), member(6, { role: "witness" })];
+  const cluster = await placedCluster([[1, 2], [2, 3]], [...membersTo(4), ...others]);
+  cluster.meta.membership = { ...cluster.meta.membership, learners: [5] };
+  const counts = async () =>
+    (await clusterView(cluster.parts, cluster.soon)).members
+      .map(({ shardCount, comingCount }) => `${shardCount}+${comingCount}`);
+  deepEqual(await counts(), ["1+0", "2+0", "1+0", "0+0", "2+0", "0+0"]);
+  move(cluster, 1, [1, 4]);
+  deepEqual(await counts(), ["1+0", "2+0", "1+0", "0+1", "2+0", "0+0"]);
+  arrive(cluster);
+  deepEqual(await counts(), ["1+0", "1+0", "1+0", "1+0", "2+0", "0+0"]);
 });
