@@ -4,10 +4,11 @@
  * @module
  */
 import { type Command, Option } from "commander";
+import { durationText } from "../wire/times.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { untilEmptied } from "./move_verb.ts";
-import { printJson, printTable } from "./output.ts";
+import { printJson, printPairs, printTable, sizeText } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { shardsOf } from "./split_verb.ts";
 import {
@@ -235,7 +236,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
   addLeadershipVerbs(program, io);
   const settings = program
     .command("cluster-settings")
-    .description("change the settings of the whole cluster")
+    .description("show or change the settings of the whole cluster")
     .option(
       "--auto-replace-after <duration>",
       "time after which a learner, or the other nodes, replace a dead data node; 0s for never",
@@ -248,15 +249,14 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
       wholeNumber(0, Number.MAX_SAFE_INTEGER),
     );
   withExamples(withServer(settings), [
+    "cluster-settings",
     "cluster-settings --auto-replace-after 5m",
     "cluster-settings --split-size 2GiB --split-writes 20000",
   ]);
   settings.action((options: SettingsOptions) => {
     const { autoReplaceAfter, splitSize: splitSizeBytes, splitWrites } = options;
     const body = { autoReplaceAfter, splitSizeBytes, splitWritesPerSecond: splitWrites };
-    if (Object.values(body).every((value) => value === undefined)) {
-      throw usageError("Cannot change the settings: name one; --help lists them");
-    }
+    if (Object.values(body).every((value) => value === undefined)) return showSettings(io, options);
     return run(io, options, { verb: "settings", body });
   });
 }
@@ -265,6 +265,19 @@ interface SettingsOptions extends ServerVerbOptions {
   readonly autoReplaceAfter?: string;
   readonly splitSize?: number;
   readonly splitWrites?: number;
+}
+
+async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void> {
+  const cluster = await clientOf(io, options).json("/v1/cluster");
+  const settings = cluster.settings as Readonly<Record<string, number>>;
+  if (options.output === "json") return await printJson(io, settings);
+  const shown = (value: number, text: (value: number) => string) =>
+    value > 0 ? text(value) : "never";
+  await printPairs(io, [
+    ["--auto-replace-after", shown(settings.autoReplaceAfterMs, durationText)],
+    ["--split-size", shown(settings.splitSizeBytes, sizeText)],
+    ["--split-writes", shown(settings.splitWritesPerSecond, String)],
+  ]);
 }
 
 function addLeadershipVerbs(program: Command, io: CliIo): void {

@@ -167,7 +167,6 @@ const wrong = [
   ["add", "n4=h:1", "--role", "king"],
   ["remove"],
   ["failover"],
-  ["cluster-settings"],
   ["cluster-settings", "--auto-replace-after", "soon"],
   ["cluster-settings", "--split-size", "large"],
 ];
@@ -224,5 +223,21 @@ Deno.test("what the cluster refuses exits 1 with its reason", async () => {
     const { exitCode, stderr } = await run(["remove", "n1"]);
     equal(exitCode, 1);
     equal(stderr, "ankylo: refused: Cannot do it: it is the last voter\n");
+  });
+});
+
+Deno.test("cluster-settings without a setting shows them", async () => {
+  await withNode(async (run) => {
+    await run(["cluster-settings", "--auto-replace-after", "5m", "--split-size", "2GiB"]);
+    const { stdout } = await run(["cluster-settings"]);
+    match(
+      stdout,
+      /--auto-replace-after +│ 5m [^]*--split-size +│ 2\.00 GiB [^]*--split-writes +│ never /,
+    );
+    deepEqual(JSON.parse((await run(["cluster-settings", "-o", "json"])).stdout), {
+      autoReplaceAfterMs: 300_000,
+      splitSizeBytes: 2 ** 31,
+      splitWritesPerSecond: 0,
+    });
   });
 });
