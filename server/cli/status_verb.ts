@@ -1,5 +1,5 @@
 /**
- * `ankylo status`: one line for each node of the cluster.
+ * `ankylo status`: one line for each node of the cluster, and one for each problem.
  *
  * The node that is asked knows who is there and who leads. Version, age and size come from each node
  * itself, if its URL can be reached from here.
@@ -40,13 +40,19 @@ interface ClusterStatus {
   readonly replicas?: number | null;
 }
 
+/** The used part of `/v1/overview`. */
+interface Overview {
+  readonly problems?: readonly { readonly severity: string; readonly detail: string }[];
+  readonly standby?: { readonly from: string } | null;
+}
+
 /** Time in which another node has to answer. */
 const answerMsMax = 2_000;
 
 export function addStatus(program: Command, io: CliIo): void {
   const command = program
     .command("status")
-    .description("show the nodes of the cluster, one a line")
+    .description("show the nodes of the cluster, one a line, and what needs somebody")
     .option("-a, --all", "also all figures of the node that is asked");
   withExamples(withServer(command), [
     "status",
@@ -92,7 +98,14 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
         : tree.levels.reduce((sum, { sizeBytes }) => sum + sizeBytes, tree.memtableBytes),
     };
   }));
-  if (options.output === "json") return await printJson(io, { ...status, nodes });
+  const { problems, standby }: Overview = await client.json("/v1/overview").catch((error) => {
+    // A node that starts, or was removed, has no overview.
+    if (error instanceof CliError) return {};
+    throw error;
+  });
+  if (options.output === "json") {
+    return await printJson(io, { ...status, nodes, problems: problems ?? null });
+  }
   const shown = <Value>(value: Value | null, text: (value: Value) => string) =>
     value === null ? "" : text(value);
   const isPlaced = typeof cluster.replicas === "number";
@@ -122,6 +135,8 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       node.url,
     ]),
   );
+  for (const { severity, detail } of problems ?? []) await io.write(`${severity}: ${detail}\n`);
+  if (standby) await io.write(`the cluster follows ${standby.from}, and takes no writes\n`);
   if (typeof cluster.removed === "string") await io.write(`${cluster.removed}: ask another node\n`);
   if (options.all === true) await printPairs(io, flatten(status));
 }

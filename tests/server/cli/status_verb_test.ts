@@ -9,7 +9,7 @@ Deno.test("status shows a line for each node, and with --all the figures of the 
       stdout,
       /\n│ n7 +│ voter +│ data, meta │ 0\.1\.0 +│ [^│]+│ [\d.]+ (?:Ki)?B +│ 0 +│ http:/,
     );
-    equal(stdout.trim().split("\n").length, 5);
+    equal(stdout.match(/^[┌│├└]/gm)?.length, 5);
     match((await run(["status", "--all"])).stdout, /node +│ n7/);
     const { node, nodes } = JSON.parse((await run(["status", "-o", "json"])).stdout);
     deepEqual([node, nodes[0].name, nodes[0].leads], ["n7", "n7", ["data", "meta"]]);
@@ -55,4 +55,23 @@ Deno.test("status tries the next URL where none listens at the first", async () 
     match(none.stderr, /^ankylo: unreachable: [^\n]+\n$/);
     equal((await cli(["status", "--url", "localhost"])).exitCode, 2);
   });
+});
+
+Deno.test("status names what needs somebody, and a standby, or does without", async () => {
+  const problems = [{ code: "disk_full", severity: "critical", detail: "The disk of a is full" }];
+  const answer = { node: "a", statistics: {}, members: [], shardLeaders: [] };
+  let overview = () => Response.json({ problems, standby: { from: "s3://b" } });
+  await withStub(
+    ({ path }) => path === "/v1/overview" ? overview() : Response.json(answer),
+    async (run) => {
+      match(
+        (await run(["status"])).stdout,
+        /┘\ncritical: The disk of a is full\nthe cluster follows s3:\/\/b, and takes no writes\n$/,
+      );
+      deepEqual(JSON.parse((await run(["status", "-o", "json"])).stdout).problems, problems);
+      overview = () => Response.json({ code: "removed" }, { status: 503 });
+      match((await run(["status"])).stdout, /┘\n$/);
+      equal(JSON.parse((await run(["status", "-o", "json"])).stdout).problems, null);
+    },
+  );
 });
