@@ -77,6 +77,11 @@ async function runVacuum(io: CliIo, options: VacuumOptions): Promise<void> {
   const result = await runJob(io, client, { path: route, name: "vacuum", body });
   if (options.output === "json") return await printJson(io, result);
   await printPairs(io, resultPairs(result));
+  if (result.droppedCount !== 0) return;
+  await io.write(
+    "old versions and deleted keys stay for their retention: `ankylo vacuum --report` shows how " +
+      "many,\nand `ankylo retention set PREFIX 0s` lets them go at once\n",
+  );
 }
 
 async function showHolders(io: CliIo, options: VacuumOptions): Promise<void> {
@@ -174,7 +179,7 @@ function totalPairs(report: VacuumReportView): [string, string][] {
   const cells = figureCells(totals);
   const pairs: [string, string][] = figureHead.map((name, index) => [name, cells[index]]);
   if (sizeBytes !== undefined) pairs.push(["files of the tree", sizeText(sizeBytes)]);
-  if (folderBytes !== undefined) pairs.push(["data folder", sizeText(folderBytes)]);
+  if (folderBytes !== undefined) pairs.push(["folders of the tables", sizeText(folderBytes)]);
   if (typeof bloat === "number") pairs.push(["bloat", `${bloat.toFixed(2)} times the live size`]);
   return pairs;
 }

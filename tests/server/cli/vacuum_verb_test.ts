@@ -74,6 +74,16 @@ Deno.test("vacuum drops old versions of a node, and its report tells of them", a
   }, { retention: "0s" });
 });
 
+Deno.test("vacuum that drops nothing says what may keep deleted keys", async () => {
+  await withNode(async (run) => {
+    await run(["put", "tmp/1", "a"]);
+    await run(["del", "tmp/1"]);
+    match((await run(["vacuum"])).stdout, /dropped │ 0 [^]*`ankylo retention set PREFIX 0s`/);
+    await run(["retention", "set", "tmp/", "0s"]);
+    match((await run(["vacuum"])).stdout, /dropped │ [1-9][^]*┘\n$/);
+  });
+});
+
 const figures = {
   liveCount: 1_234,
   liveBytes: 2_048,
@@ -108,7 +118,7 @@ Deno.test("printReport() shows levels, prefixes, what there is in all, and holde
   equal(rows.includes("user/|1,234|2.00 KiB|5|1.00 MiB|0|0 B"), true);
   equal(rows.includes("base64:/w==|1,234|2.00 KiB|5|1.00 MiB|0|0 B"), true);
   equal(rows.includes("bloat|2.35 times the live size"), true);
-  equal(rows.includes("data folder|2.86 MiB"), true);
+  equal(rows.includes("folders of the tables|2.86 MiB"), true);
 });
 
 Deno.test("printReport() takes a report that tells less", async () => {
