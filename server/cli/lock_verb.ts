@@ -50,7 +50,7 @@ export function addLockVerbs(program: Command, io: CliIo): void {
     .command("lock")
     .description("run a command while holding a lock, and end with its exit code")
     .argument("<name>", "name of the lock")
-    .argument("<command...>", "the command, behind --")
+    .argument("<command...>", "the command, behind --; ANKYLO_LOCK_TOKEN grows with every holder")
     .option(
       "--wait <duration>",
       "longest wait for the lock (default: as long as it takes)",

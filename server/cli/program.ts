@@ -61,7 +61,11 @@ export async function runCli(args: readonly string[], io: CliIo): Promise<number
     return exitCodes.done;
   } catch (error) {
     const { code, message, exitCode } = failureOf(error);
-    if (message !== "") io.writeError(`ankylo: ${code}: ${withAdvice(code, message)}\n`);
+    const meant = meantVerbs.get(args[0]);
+    const text = meant === undefined
+      ? withAdvice(code, message)
+      : `unknown command '${args[0]}' (Did you mean ${meant}?)`;
+    if (message !== "") io.writeError(`ankylo: ${code}: ${text}\n`);
     return exitCode;
   }
 }
@@ -142,9 +146,25 @@ function addHelp(program: Command, io: CliIo): void {
     });
 }
 
+/** Advice by the code and the message of a failure. The texts for `unreachable` are those of the runtime. */
+const advices: readonly (readonly [RegExp, string])[] = [
+  [/^key_missing: /, "give the right file with --key-file"],
+  [/^unauthorized: /, "give a token with --token or ANKYLO_TOKEN"],
+  [/^unreachable: .*UnknownIssuer/, "give the authority with --tls-ca or ANKYLO_TLS_CA"],
+  [/^unreachable: .*invalid HTTP version/, "the server may speak https://"],
+  [/^unreachable: .*InvalidContentType/, "the server may speak http://"],
+];
+
+/** Verbs of other programs. By its letters alone, `delete` is nearest to `undelete`. */
+const meantVerbs: ReadonlyMap<string, string> = new Map([["delete", "del"], ["rm", "del"], [
+  "set",
+  "put",
+]]);
+
 /** Names the flag that helps. The runtime's advice about permissions is for those who call deno themselves. */
 function withAdvice(code: string, message: string): string {
-  if (code === "key_missing") return `${message}; give the right file with --key-file`;
+  const advice = advices.find(([pattern]) => pattern.test(`${code}: ${message}`));
+  if (advice !== undefined) return `${message}; ${advice[1]}`;
   return message.replace(
     /, run again with the (--allow-\w+) flag/,
     ", and may not: use `deno task ankylo serve`, or give deno $1",

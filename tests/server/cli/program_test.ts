@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { buildProgram, laterVerbs } from "../../../server/cli/program.ts";
-import { cli, fakeIo } from "./harness.ts";
+import { cli, fakeIo, withNode } from "./harness.ts";
 
 const program = buildProgram(fakeIo().io, () => {});
 
@@ -40,6 +40,16 @@ for (const args of [["nonsense"], ["help", "nonsense"], ["get", "a", "--nonsense
 
 Deno.test("ankylo suggests the verb that was meant", async () => {
   match((await cli(["lst"])).stderr, /unknown command 'lst' \(Did you mean list\?\)/);
+  match((await cli(["delete", "a"])).stderr, /'delete' \(Did you mean del\?\)\n$/);
+  match((await cli(["set", "a", "1"])).stderr, /'set' \(Did you mean put\?\)\n$/);
+});
+
+Deno.test("ankylo names the flag for a token, and the scheme that a server speaks", async () => {
+  await withNode(async (run, { url }) => {
+    match((await run(["get", "a"])).stderr, /; give a token with --token or ANKYLO_TOKEN\n$/);
+    const { stderr } = await cli(["get", "a", "--url", url.replace("http", "https")]);
+    match(stderr, /; the server may speak http:\/\/\n$/);
+  }, { accessToken: "t" });
 });
 
 Deno.test("runCli() does not print what a reader that has gone cannot read", async () => {
