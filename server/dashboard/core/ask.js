@@ -60,3 +60,9 @@ export function keyPath(key) {
   const parts = key.split("/").map(encodeURIComponent);
   return parts.join(parts.includes("..") || parts.includes(".") ? "%2F" : "/");
 }
+
+/** Returns a query. A node reads `+` as a plus, so a space is `%20`. */
+export function queryOf(parameters) {
+  return Object.entries(parameters).filter(([, value]) => value !== undefined)
+    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&");
+}

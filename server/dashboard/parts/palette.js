@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { queryOf } from "../core/ask.js";
 import { html, useState } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
 import { go, placeNames } from "../core/place.js";
@@ -36,7 +37,7 @@ function findActions({ text, nodes, keys, changeTheme }) {
 export function Palette({ nodes, close, changeTheme }) {
   const [text, setText] = useState("");
   const [index, setIndex] = useState(0);
-  const query = new URLSearchParams({ prefix: text, keys_only: "true", limit: keyCountMax });
+  const query = queryOf({ prefix: text, keys_only: "true", limit: keyCountMax });
   const { value } = useAnswer(text.length > 1 ? `/v1/kv?${query}` : null);
   const actions = findActions({ text, nodes, keys: value?.entries ?? [], changeTheme });
   const run = (action) => {

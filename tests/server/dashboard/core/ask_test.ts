@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { keyPath, readJson } from "../../../../server/dashboard/core/ask.js";
+import { keyPath, queryOf, readJson } from "../../../../server/dashboard/core/ask.js";
 
 Deno.test("keyPath() leads a browser to no other key or route", () => {
   for (
@@ -14,4 +14,8 @@ Deno.test("readJson() rounds no number of a value", () => {
   const text = '{"id":12345678901234567891,"price":0.12345678901234567891,"far":1e400,"count":3}';
   equal(JSON.stringify(readJson(text)), text);
   equal(readJson(text).count, 3);
+});
+
+Deno.test("queryOf() tells a space from a plus, as a node does", () => {
+  equal(queryOf({ prefix: "a b+", at: undefined, limit: 3 }), "prefix=a%20b%2B&limit=3");
 });
