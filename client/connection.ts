@@ -81,6 +81,9 @@ export class Connection {
   #writeCount = 0;
 
   constructor(urls: readonly string[], options: ConnectOptions) {
+    if (urls.length === 0 || urls.some((url) => !/^(https?:\/\/|\/|$)/.test(url))) {
+      throw new AnkyloError("invalid", "Cannot connect: a URL begins with http:// or https://");
+    }
     this.#urls = urls.map((url) => url.replace(/\/$/, ""));
     this.#options = options;
     this.session = options.session ?? noSession;

@@ -53,6 +53,8 @@ export function pathOf(
   path: string,
   { schema: _, maxStaleness, ...fields }: Record<string, unknown>,
 ): string {
+  // The letters of a text that was spread in place of a range.
+  if (0 in fields) throw new AnkyloError("invalid", "Cannot read a range: it is like { prefix }");
   const query = Object.entries({
     ...fields,
     consistency: maxStaleness && "bounded",

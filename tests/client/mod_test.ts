@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { memory } from "../../client/memory.ts";
 import { type Client, connect } from "../../client/mod.ts";
 import { cli, withNode } from "../server/cli/harness.ts";
@@ -128,4 +128,10 @@ Deno.test("the end of a client waits for every kind of write, and for its second
     await db[Symbol.asyncDispose]();
     equal(await Promise.race([end, "under way"]), "done");
   }
+});
+
+Deno.test("a URL without a scheme, and a text in place of a range, are refused at once", async () => {
+  throws(() => connect("127.0.0.1:4512"), { code: "invalid" });
+  await using db = connect("http://test", { fetch: memory() });
+  await rejects(db.count("user/" as never), { code: "invalid", message: /like \{ prefix \}/ });
 });
