@@ -137,7 +137,7 @@ async function run(
   }
   const answer =
     await (cancel === true
-      ? order(client, "cancel", {})
+      ? order(client, "cancel", { only: "moves" })
       : order(client, verb, { ...body, dryRun }));
   const moves = (answer.moves ?? []) as readonly Move[];
   const isAwaited = wait && dryRun !== true && cancel !== true;

@@ -82,7 +82,7 @@ async function run(
     if (shards[0] !== undefined || dryRun === true) {
       throw usageError("Cannot cancel: --cancel goes without shards and without --dry-run");
     }
-    return await print(await order(client, "cancel", {}), "cancelled");
+    return await print(await order(client, "cancel", { only: "split" }), "cancelled");
   }
   if (shards.includes(undefined)) {
     const needed = verb === "split" ? "a shard" : "two shards";

@@ -111,7 +111,7 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
 function unattended(target: string, node: string | null): string {
   return `nobody works for it: ${
     node ?? "its node"
-  } is away, or was started without it. If it is ` +
+  } is away, was started without it, or lacks a majority. Only if the archive is ` +
     `not used any more: ankylo archive forget ${target}`;
 }
 

@@ -67,6 +67,7 @@ function order<Shape extends Fields>(
 const shardId = required(integer(1, Number.MAX_SAFE_INTEGER));
 const amount = integer(0, Number.MAX_SAFE_INTEGER);
 const replicaCountMax = 1_000;
+const replaceAfterMsMin = 5_000;
 const named = { name: required(memberName) };
 
 /** Orders by verb. */
@@ -112,10 +113,15 @@ const orders: Readonly<Record<string, Order>> = {
     { replicas: integer(1, replicaCountMax), dryRun: boolean },
     ({ replicas: replicaCount, dryRun: isDry }) => ({ kind: "rebalance", replicaCount, isDry }),
   ),
-  cancel: order({}, () => ({ kind: "cancel" })),
+  cancel: order({ only: word("split", "moves") }, (given) => ({ kind: "cancel", ...given })),
   settings: order(
     { autoReplaceAfter: duration(), splitSizeBytes: amount, splitWritesPerSecond: amount },
     ({ autoReplaceAfter: autoReplaceAfterMs, ...others }) => {
+      if (autoReplaceAfterMs && autoReplaceAfterMs < replaceAfterMsMin) {
+        const message =
+          "Cannot replace nodes that are away for less than 5s: a restart takes as long";
+        throw new RequestError("invalid_request", message);
+      }
       const given = Object.entries({ autoReplaceAfterMs, ...others })
         .filter(([, value]) => value !== undefined);
       if (given.length > 0) return { kind: "set", settings: Object.fromEntries(given) };

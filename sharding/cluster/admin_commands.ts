@@ -80,9 +80,8 @@ export async function runAdminCommand(
     case "rebalance":
       return await orderMoves(parts, command, options);
     case "cancel": {
-      if (state.shards?.job === undefined) {
-        return await cancelMoves(parts, options);
-      }
+      const only = command.only ?? (state.shards?.job === undefined ? "moves" : "split");
+      if (only === "moves") return await cancelMoves(parts, options);
       const change = { step: "cancel", reason: "an operator has cancelled it" } as const;
       return await proposeMeta(parts, { kind: "shards", change }, options);
     }

@@ -263,7 +263,7 @@ export type AdminCommand =
   /** Begins to even the shards out over nodes and zones, with another number of replicas if one is given. */
   | { readonly kind: "rebalance"; readonly replicaCount?: number; readonly isDry?: boolean }
   /** Gives up the split or the merge that is under way, or else all moves. */
-  | { readonly kind: "cancel" };
+  | { readonly kind: "cancel"; readonly only?: "split" | "moves" };
 
 /** The result of an {@linkcode AdminCommand}. */
 export type AdminOutcome =

@@ -60,7 +60,7 @@ export function cancelMoves(
   parts: ClusterParts,
   options: { readonly deadlineMs: number },
 ): Promise<AdminOutcome> {
-  const { current, replicaCount: now = 0, replicaCountBefore } = shardsOf(parts);
+  const { current, job, replicaCount: now = 0, replicaCountBefore } = shardsOf(parts);
   const replicaCount = replicaCountBefore ?? now;
   const shards = current.flatMap(({ groupId, placement }) => {
     const nodes = placement?.before?.filter((id) => memberOfId(parts.machine.state, id)) ?? [];
@@ -68,7 +68,9 @@ export function cancelMoves(
     return isBack ? [] : [{ groupId, nodes }];
   });
   if (shards.length === 0) {
-    const reason = "No shard is being split, merged or moved";
+    const reason = job === undefined
+      ? "No shard is being split, merged or moved"
+      : "No shard moves; `split --cancel` gives up the split or merge";
     return Promise.resolve({ isDone: false, code: "not_resharding", reason });
   }
   const why = "an operator has cancelled the moves";

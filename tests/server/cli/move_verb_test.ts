@@ -44,7 +44,7 @@ const orders: [string[], string, object, RegExp][] = [
   [["--replicas", "3", "--no-wait"], "rebalance", { replicas: 3 }, /\nmoving 1 shard\n$/],
   [["--replicas", "1", "--yes", "--no-wait"], "rebalance", { replicas: 1 }, /\nmoving 1 shard\n$/],
   [["--dry-run"], "rebalance", { dryRun: true }, /\nwould move 1 shard\n$/],
-  [["--cancel"], "cancel", {}, /\ncancelled\n$/],
+  [["--cancel"], "cancel", { only: "moves" }, /\ncancelled\n$/],
 ];
 for (const [args, verb, body, text] of orders) {
   Deno.test(`rebalance ${args.join(" ")} does not wait`, async () => {

@@ -118,6 +118,8 @@ for (const [verb, body, want] of orders) {
 }
 
 const badOrders: [string, object][] = [
+  ["settings", { autoReplaceAfter: "1ms" }],
+  ["cancel", { only: "all" }],
   ["add", { name: "n4" }],
   ["add", { name: "n4", peerAddress: "h" }],
   ["add", { name: "n4", peerAddress: "h:0" }],

@@ -177,3 +177,10 @@ Deno.test("A split is refused while a member is away or older, and a dry run beg
   await cluster.start([["c", image]], { protocolVersion: 9 });
   match(await reasonOf(), /^c runs an older version/);
 });
+
+Deno.test("An order to cancel the moves leaves a split alone", async () => {
+  await using cluster = await ArchivedCluster.open(names);
+  await order(cluster, split);
+  equal((await cluster.member().run({ kind: "cancel", only: "moves" })).isDone, false);
+  await cluster.until(() => servingAt(cluster).length === 2);
+});
