@@ -85,6 +85,7 @@ export type {
   WatchBatch,
   WatchEvent,
 } from "./shard/database.ts";
+export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
 export { prefixRange } from "./shard/key_codec.ts";
 export { rulePrefixSizeBytesMax } from "./shard/retention_rules.ts";

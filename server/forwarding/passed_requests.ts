@@ -24,6 +24,8 @@ import { PassedBodies } from "./passed_bodies.ts";
 
 /** Names the node that passed a request on. Its receiver answers it, or refuses it. */
 export const forwardedHeader = "ankylo-forwarded";
+/** Says that an earlier attempt of a request may have been applied. */
+export const inDoubtHeader = "ankylo-in-doubt";
 
 /** Dependencies of {@linkcode PassedRequests}. */
 export interface PassedRequestsConfig {
@@ -97,6 +99,7 @@ export class PassedRequests {
     options: {
       readonly body?: Uint8Array<ArrayBuffer> | null;
       readonly name?: string;
+      readonly isInDoubt?: boolean;
       onEnd?(): void;
     } = {},
   ): Promise<Response> {
@@ -109,6 +112,7 @@ export class PassedRequests {
     headers.set("x-request-id", exchange.requestId);
     headers.set(forwardedHeader, nodeName);
     if (name !== undefined) headers.set("idempotency-key", name);
+    if (options.isInDoubt === true) headers.set(inDoubtHeader, "1");
     if (body !== null) headers.set("content-length", String(body.length));
     const isWhole = body === null || body.length <= wholeSizeBytesMax;
     const bodyId = isWhole ? 0 : this.#bodies.send(nodeId, ReadableStream.from(piecesOf(body)));

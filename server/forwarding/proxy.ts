@@ -15,10 +15,17 @@
  *
  *  1. A request is passed on once: the node that gets it answers it or refuses it.
  *  2. A request is answered once, and a write without an `Idempotency-Key` reaches one node.
+ *  3. Once an attempt may have been applied, no refusal of a later one reaches the client.
  *
  * @module
  */
-import { type CallEffect, retry, ShardError, untilReplaced } from "../../sharding/mod.ts";
+import {
+  type CallEffect,
+  isUncertain,
+  retry,
+  ShardError,
+  untilReplaced,
+} from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { BodyReader } from "../middleware/body.ts";
@@ -99,6 +106,8 @@ interface Passed {
   readonly effect: CallEffect;
   /** Nodes that did not answer, with the reason. */
   readonly troubles: Set<string>;
+  /** Set once an attempt may have had an effect. */
+  isInDoubt: boolean;
 }
 
 /** Passes requests on. */
@@ -161,7 +170,8 @@ export class Proxy {
       (operation === "writeKv" ? crypto.randomUUID() : undefined);
     const isReadOnly = isRead || postedReads.has(operation);
     const effect = isReadOnly ? "read" : name === undefined ? "once" : "idempotent";
-    const passed: Passed = { operation, exchange, body, name, effect, troubles: new Set() };
+    const troubles = new Set<string>();
+    const passed: Passed = { operation, exchange, body, name, effect, troubles, isInDoubt: false };
     const isClosing = () => closing.aborted || request.signal.aborted;
     this.#counts.forwardedCount++;
     let attemptCount = 0;
@@ -200,7 +210,7 @@ export class Proxy {
 
   /** Asks one node. @returns `undefined` if that is this node. */
   async #attempt(passed: Passed): Promise<Response | undefined> {
-    const { operation, exchange, body, name, effect, troubles } = passed;
+    const { operation, exchange, body, name, effect, troubles, isInDoubt } = passed;
     const { context: { cluster, clock, config: { nodeName } }, requests } = this.#config;
     const shard = keyOperations.has(operation) && cluster.shardMap.count > 1
       ? this.#nodes.shardOf(keyOf(exchange))
@@ -211,7 +221,7 @@ export class Proxy {
     if (node.name === nodeName) return undefined;
     const onEnd = this.#nodes.begin(node);
     const sentAtMs = clock.monotonicMs();
-    const answering = requests.send(node.nodeId, exchange, { body, name, onEnd });
+    const answering = requests.send(node.nodeId, exchange, { body, name, isInDoubt, onEnd });
     try {
       const isReplaceable = leader !== undefined && shard === undefined && effect !== "once";
       const answer =
@@ -220,10 +230,14 @@ export class Proxy {
       const isTimed = operation === "getKey" && (answer.ok || answer.status === 404);
       if (isTimed && waitMsIn(exchange.query) === 0) this.#nodes.answered(node, sentAtMs);
       const isLate = clock.monotonicMs() >= exchange.deadlineMs;
-      if (answer.status !== 503 || isLate) return answer;
+      const isFinal = isInDoubt
+        ? answer.status < 500 && answer.status !== 429
+        : answer.status !== 503 || isLate;
+      if (isFinal) return answer;
       throw new ShardError("no_leader", "it cannot answer now");
     } catch (error) {
       onEnd();
+      passed.isInDoubt ||= effect !== "read" && isUncertain(error);
       // Nobody reads an answer that comes too late.
       answering.then(({ body }) => body?.cancel()).catch(() => undefined);
       troubles.add(`${node.name}: ${reasonOf(error)}`);

@@ -9,6 +9,7 @@
 import type { BatchOperation, BatchOperationResult, Condition } from "../../sharding/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
 import { problemBody, problemOf, RequestError } from "../errors.ts";
+import { inDoubtHeader } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
 import { entryObject, keyJson, readValue, storedJson, valueFields } from "../wire/entries.ts";
@@ -211,7 +212,13 @@ function writeResult(
   { op, key }: BatchOperation,
   result: Exclude<BatchOperationResult, { kind: "read" }>,
 ): object {
-  if (result.kind === "failed") return problemOf(result.error).problem;
+  if (result.kind === "failed") {
+    const { problem } = problemOf(result.error);
+    // The node that has passed the batch on does not look into its answer.
+    if (op === "get" || exchange.header(inDoubtHeader) === null) return problem;
+    const message = `Cannot tell whether an earlier attempt was applied (${problem.detail})`;
+    return problemBody("outcome_unknown", message);
+  }
   if (result.result.outcome !== "committed") {
     return problemOf(refusalOf(result.result, key)).problem;
   }

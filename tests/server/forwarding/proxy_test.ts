@@ -103,6 +103,26 @@ Deno.test("a write whose connection broke is not sent again, but for an Idempote
   equal(given.sent.length, 2);
 });
 
+Deno.test("a write that may have been applied is never called refused by a later attempt", async () => {
+  for (const status of [429, 503, 504, 507]) {
+    const opening: Promise<Forwarding> = Forwarding.open(async ({ headers }, count) => {
+      const given = await opening;
+      if (count === 1) await given.reconnect();
+      // A node without a leader waits for one until the deadline.
+      else if (status === 503) {
+        await given.clock.sleep(parseInt(`${headers.get("ankylo-timeout")}`));
+      }
+      return new Response("", { status });
+    });
+    await using given = await opening;
+    const headers = { "idempotency-key": "k", "ankylo-timeout": "300ms" };
+    const response = await given.app.request("/v1/kv/a", { method: "PUT", body: "1", headers });
+    await problem(response, 504, "outcome_unknown");
+    const told = given.sent.slice(0, 2).map(({ headers }) => headers.get("ankylo-in-doubt"));
+    deepEqual(told, [null, "1"]);
+  }
+});
+
 Deno.test("a frame that the network doubles is one request", async () => {
   await using given = await Forwarding.open(() => ok());
   const own = given.hub.nodes.get("n1");

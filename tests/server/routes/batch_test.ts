@@ -218,3 +218,17 @@ Deno.test("a lone get is read at once, unless it is remembered or has others bes
   equal(await statusOf([get], { "idempotency-key": "k" }), 200);
   equal(await statusOf([{ op: "delete", key: "a" }]), 200);
 });
+
+Deno.test("a write that fails in a batch is unknown if an earlier attempt may have applied it", async () => {
+  const h = harness();
+  const error = new ShardError("no_leader", "Cannot answer");
+  h.database.batch = (operations) =>
+    Promise.resolve(operations.map(() => ({ kind: "failed", error })));
+  const codesOf = async (headers: Record<string, string>) => {
+    const operations = [{ op: "delete", key: "a" }, { op: "get", key: "a" }];
+    const { results } = await (await h.post("/v1/batch", { operations }, headers)).json();
+    return results.map(({ code }: { code: string }) => code).join();
+  };
+  equal(await codesOf({}), "no_leader,no_leader");
+  equal(await codesOf({ "ankylo-in-doubt": "1" }), "outcome_unknown,no_leader");
+});
