@@ -77,9 +77,29 @@ export const writeCall: Call = async (exchange) => {
   const { database: { versionNow }, node } = exchange.context;
   const nowMicros = node.agreedMicros() ?? versionNow;
   const command = transactionOf(write, kv, { nowMicros, versionNow });
-  const request = nameOf(exchange, write.body);
-  return () => commit(exchange, command, request);
+  const named = identityOf(
+    exchange,
+    () => ({ scope: [exchange.path], content: [], body: write.body }),
+  );
+  if (named === undefined) {
+    const id = crypto.getRandomValues(new Uint8Array(identitySizeBytes));
+    return () => commit(exchange, command, { id, fingerprint: noFingerprint });
+  }
+  // The client, or the node that has passed it on, may send it again.
+  const mutations = [...anchorOf(write, kv, named), ...command.mutations];
+  return () => commit(exchange, { ...command, mutations }, named);
 };
+
+/**
+ * Returns a first mutation that changes nothing, if the commit's own may be another one the next time. A commit is
+ * remembered beside its first key. That of a message is drawn anew, and a stamped key is left out after its time.
+ */
+function anchorOf({ mutations }: AtomicWrite, kv: KvDatabase, { id }: RequestIdentity): Mutation[] {
+  const first = mutations.at(0);
+  const isSteady = first !== undefined &&
+    (first.type !== MutationType.setStamped || first.expireAtMs < 1);
+  return isSteady ? [] : [{ op: "delete", key: `${kv.queuePrefix}put-${id.toHex()}` }];
+}
 
 async function commit(
   exchange: Exchange,
@@ -106,14 +126,6 @@ async function commit(
     await clock.sleep(pauseMs);
     deadlineMs = clock.monotonicMs() + timeoutMsDefault;
   }
-}
-
-/** Returns the name of a commit: that of the client or of the node that has passed it on, or a new one. */
-function nameOf(exchange: Exchange, body: Uint8Array): RequestIdentity {
-  return identityOf(exchange, () => ({ scope: [exchange.path], content: [], body })) ?? {
-    id: crypto.getRandomValues(new Uint8Array(identitySizeBytes)),
-    fingerprint: noFingerprint,
-  };
 }
 
 function checkLimits({ checks, mutations, enqueues }: AtomicWrite, kv: KvDatabase): void {

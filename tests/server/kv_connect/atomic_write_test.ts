@@ -242,6 +242,21 @@ Deno.test("atomic_write does a commit once that comes again with its Idempotency
   });
 });
 
+Deno.test("atomic_write sends a message once that comes again with its Idempotency-Key", async () => {
+  await withKv(async (_kv, { url }) => {
+    const body = message([3, message([1, "x"])]);
+    const send = async (name: string) => {
+      const headers = { "idempotency-key": name };
+      const response = await fetch(`${url}/v2/atomic_write`, { method: "POST", body, headers });
+      return (await response.bytes()).toHex();
+    };
+    equal(await send("one"), await send("one"));
+    await send("two");
+    const { count } = await (await fetch(`${url}/v1/kv?prefix=&count_only=true`)).json();
+    equal(count, 2);
+  }, { flags: { shards: 4 } });
+});
+
 Deno.test("atomic_write refuses a small body that would take much memory", async () => {
   const h = harness();
   const write = async (body: Uint8Array<ArrayBuffer>) => {
