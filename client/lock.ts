@@ -4,9 +4,12 @@
  * @module
  */
 import type { Timed } from "./connection.ts";
-import { isConflict } from "./errors.ts";
+import { AnkyloError, isConflict } from "./errors.ts";
 import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
 import type { Call, Client, Duration, HeldLock } from "./types.ts";
+
+/** Late answers after which a lock is given up. */
+const lateCountMax = 20;
 
 /** Runs a function while it holds a lock: a key that nobody else can write until its ttl is over. */
 export async function holdLock<T>(
@@ -23,13 +26,23 @@ export async function holdLock<T>(
     db.set(key, "held", { ...call, ttl: lease, ifVersion });
   let heldFrom = 0;
   let version = "";
+  let taken: string | null = null;
+  let lateCount = 0;
   while (!version) {
     heldFrom = now();
     try {
-      version = await take(null, { signal, timeout });
+      taken = await take(taken, { signal, timeout });
+      // After a late answer the lease may be over, or would be before its first renewal.
+      if (now() - heldFrom <= leaseMs / 2) version = taken;
+      else if (++lateCount > lateCountMax) {
+        throw new AnkyloError("unavailable", "Cannot lock: answers take too long for the lease");
+      }
     } catch (error) {
+      taken = null;
       if (!isConflict(error) || heldFrom > waitsUntil) throw error;
-      const from = error.problem?.versionstamp as string;
+      const from = error.problem?.versionstamp as string | null;
+      // Nobody holds it.
+      if (from === null) continue;
       const late = alarm(waitsUntil - now(), signal);
       const range = { start: key, end: `${key}\0` };
       const changes = db.watch(range, { from, signal: late.signal })[Symbol.asyncIterator]();

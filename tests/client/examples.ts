@@ -286,7 +286,7 @@ export const examples: Readonly<Record<string, (db: Client) => Promise<void>>> =
     await db.lock("nightly", async ({ signal }) => {
       await db.delete("lock/nightly");
       while (!signal.aborted) await new Promise((resolve) => setTimeout(resolve, 5));
-    }, { lease: "60ms" });
+    }, { lease: "300ms" });
   },
 
   async "an aborted call rejects with the reason of its signal"(db) {
