@@ -26,7 +26,7 @@ export class MergedLeader {
     const { touched } = offer;
     const { range } = touched;
     if (!hasKeys(touched)) return this.#runEverywhere(offer, options);
-    const only = range && this.#map.onlyShardOf(range);
+    const only = range && this.#map.deletingShardOf(range);
     return this.#leaders[only ?? this.#map.shardOf(firstKey(touched))].run(offer, options);
   }
 

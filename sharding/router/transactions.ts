@@ -215,7 +215,7 @@ export class Transactions implements AcrossShards {
   spans({ reads, writes, range }: Footprint): boolean {
     const map = this.#map;
     if (map.count === 1) return false;
-    if (range !== undefined) return map.onlyShardOf(range) === undefined;
+    if (range !== undefined) return map.deletingShardOf(range) === undefined;
     const keys = reads.length === 0 ? writes : writes.length === 0 ? reads : [...reads, ...writes];
     if (keys.length < 2) return false;
     const shard = map.shardOf(keys[0]);

@@ -135,6 +135,17 @@ export class ShardMap {
 
   /** Returns the only shard that can have keys of a range; undefined if there may be several. */
   onlyShardOf(range: KeyRange): number | undefined {
+    const { start = "", end } = range;
+    // The rest of a list begins inside its prefix, and ends where that does.
+    const prefix = start.slice(0, end?.length);
+    return this.deletingShardOf(end === prefixRange(prefix).end ? { start: prefix, end } : range);
+  }
+
+  /**
+   * Returns the shard that deletes a range by itself; undefined if all do it together. It misses some ranges that
+   * lie in one shard. Never change it: nodes of all versions have to agree.
+   */
+  deletingShardOf(range: KeyRange): number | undefined {
     if (this.count === 1) return 0;
     const { start = "", end } = range;
     if (end === `${start}\0`) return this.shardOf(start);

@@ -1,9 +1,10 @@
 import { deepEqual, doesNotReject, equal, ok, rejects } from "node:assert/strict";
 import type { KeyRange, ScanOptions } from "../../../sharding/shard/database.ts";
+import { prefixRange } from "../../../sharding/shard/key_codec.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { putText, transaction } from "../entry_building.ts";
 import { all, keys, run, servingAt, setAll, text, textsAt } from "../node/resharded_cluster.ts";
-import { commit, keysIn, placedCluster, textOf } from "./placed_cluster.ts";
+import { commit, keysIn, placedCluster, textOf, unplacedCluster } from "./placed_cluster.ts";
 
 Deno.test("PlacedReads gives a node without shards keys, counts and histories, now and in the past", async () => {
   await using cluster = await placedCluster();
@@ -142,4 +143,21 @@ Deno.test("PlacedReads shows no value long after its end, though its shard is cu
   equal(textOf((await scheduler.until(stale)).value), "goes");
   cluster.world.hub.heal();
   equal(await holder.text(brief), undefined);
+});
+
+Deno.test("A list inside one partition key goes on after VACUUM has passed it in other shards", async () => {
+  await using cluster = await unplacedCluster({ retentionMs: 1_000 });
+  const { node: { database }, soon, scheduler } = cluster.member();
+  const [[own], [other]] = [keysIn(cluster, 0), keysIn(cluster, 1)];
+  const range = prefixRange(`{${own}}`);
+  await cluster.put(`{${own}}b`, "1");
+  const version = await scheduler.until(Promise.resolve(database.fresh(soon)));
+  const snapshot = database.hold({ kind: "cursor", owner: "test" }, { version, range });
+  for (let count = 0; count < 4; count++) {
+    await cluster.run(1_500);
+    await cluster.put(other, "1");
+  }
+  const rest = { ...range, start: `{${own}}a\0` };
+  const page = await scheduler.until(database.scan(rest, { ...soon, limit: 5, snapshot }));
+  equal(page.entries.length, 1);
 });

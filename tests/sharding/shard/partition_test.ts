@@ -78,7 +78,8 @@ Deno.test("ShardMap.onlyShardOf() names a shard only if all keys of the range ar
       anyKey,
       (rule, keys, start, other) => {
         const map = new ShardMap(64, rule);
-        for (const range of [prefixRange(start), { start, end: other }, { start }]) {
+        const rest = { ...prefixRange(start), start: start + other };
+        for (const range of [prefixRange(start), { start, end: other }, { start }, rest]) {
           const only = map.onlyShardOf(range);
           if (only === undefined) continue;
           for (const key of [...keys, ...keys.map((rest) => start + rest)]) {
@@ -99,6 +100,18 @@ Deno.test("ShardMap.onlyShardOf() knows a range inside one partition key", () =>
   const bySegment = new ShardMap(64, { kind: "segments", count: 1 });
   equal(bySegment.onlyShardOf(prefixRange("cart/")), bySegment.shardOf("cart/1"));
   equal(bySegment.onlyShardOf(prefixRange("cart")), undefined);
+});
+
+Deno.test("ShardMap.onlyShardOf() knows the rest of a list inside one partition key", () => {
+  const cases = [[tag, "{7}"], [{ kind: "segments", count: 1 }, "cart/"]] as const;
+  for (const [rule, prefix] of cases) {
+    const map = new ShardMap(64, rule);
+    const rest = { ...prefixRange(prefix), start: `${prefix}a\0` };
+    equal(map.onlyShardOf(rest), map.shardOf(`${prefix}a`));
+    // As older programs have it.
+    equal(map.deletingShardOf(rest), undefined);
+    equal(map.deletingShardOf(prefixRange(prefix)), map.shardOf(`${prefix}a`));
+  }
 });
 
 Deno.test("ShardMap.shardsOf() names the shards of keys and ranges, and all if none is named", () => {
