@@ -174,8 +174,11 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   ): Promise<Uint8Array<ArrayBuffer> | undefined> {
     const { context: { database } } = this.#exchange;
     const { values, version } = await database.getMany(this.#keys, { freshness, deadlineMs });
+    const isOpen = this.#watches.length > 0;
+    // A watch begins at a version that all shards have closed.
+    if (!isOpen) await database.reach(version, { deadlineMs });
     if (this.#isEnded) return undefined;
-    if (this.#watches.length === 0) this.#open(version);
+    if (!isOpen) this.#open(version);
     this.#version = Math.max(this.#version, version);
     let hasChanges = false;
     const entries = values.map((value, place) => {

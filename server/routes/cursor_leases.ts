@@ -90,7 +90,7 @@ export class CursorLeases {
     const lease = this.#leaseOf(token);
     if (lease?.hold.version === version) return this.#extended(lease, version);
     if (token.expiresAtMs < this.#nowMs()) throw expired();
-    await this.#reach(version, deadlineMs);
+    await this.#reach(token, deadlineMs);
     const kept = this.#leaseOf(token);
     if (kept !== undefined) return this.#extended(kept, version);
     try {
@@ -135,12 +135,13 @@ export class CursorLeases {
     return held;
   }
 
-  /** Holds all keys; the wanted ones alone if only a rule of their own still keeps the version. */
+  /** Holds all keys; the wanted ones alone if others have lost the version, or have not closed it. */
   #holdWidely(id: number, wanted: WantedCursor): Pick<Lease, "hold" | "range"> {
     try {
       return this.#hold(id, { ...wanted, range: allKeys });
     } catch (error) {
-      if (!(error instanceof ShardError) || error.code !== "version_vacuumed") throw error;
+      const code = error instanceof ShardError ? error.code : undefined;
+      if (code !== "version_vacuumed" && code !== "version_to_come") throw error;
       return this.#hold(id, wanted);
     }
   }
@@ -219,9 +220,9 @@ export class CursorLeases {
   }
 
   /** Waits until a version can be read. Only a forged token names one ahead of the clock. */
-  async #reach(version: number, deadlineMs: number): Promise<void> {
+  async #reach({ version, range }: CursorToken, deadlineMs: number): Promise<void> {
     try {
-      await this.#context.database.reach(version, { deadlineMs });
+      await this.#context.database.reach(version, { deadlineMs, range });
     } catch (error) {
       if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
       const message = "Cannot use the cursor: its version lies in the future";

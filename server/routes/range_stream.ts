@@ -51,8 +51,8 @@ export async function openStream(
   const { context, deadlineMs, owner } = exchange;
   const { database } = context;
   const { at, freshness, range } = request;
-  if (at !== undefined) await database.reach(at, { deadlineMs });
-  const version = at ?? await database.fresh({ deadlineMs, freshness });
+  if (at !== undefined) await database.reach(at, { deadlineMs, range });
+  const version = at ?? await database.fresh({ deadlineMs, freshness, range });
   exchange.admitStream("streams");
   const hold = database.hold({ kind: "stream", owner }, {
     version,

@@ -3,11 +3,12 @@
  *
  * | read                      | version                                                                  |
  * | ------------------------- | ------------------------------------------------------------------------ |
- * | of one key, or one shard  | that of the shard's own gate                                             |
- * | `linearizable`, `bounded` | one of the oracle, once all shards have closed it here                   |
+ * | of one key                | that of the shard's own gate                                             |
+ * | `linearizable`, `bounded` | one of the oracle, once the shards of its keys have closed it here       |
  * | `eventual`                | the newest that all shards have closed here, if all still keep it        |
  *
- * Reads that come in the same turn share a version.
+ * Reads that come in the same turn share a version. A list inside one shard gets it from the oracle too: that of an
+ * idle shard may be too old for a watch to begin at.
  *
  * Invariant: the version of a linearizable read is given by the oracle after the read has come.
  *
@@ -38,9 +39,9 @@ export interface MergedGateConfig {
 interface Gathering {
   deadlineMs: number;
   readonly version: Promise<number>;
+  /** By shard: resolves once it has closed the version. */
+  readonly closings: Promise<void>[];
 }
-
-const allKeys = {};
 
 /** The gates of several shards as one. */
 export class MergedGate {
@@ -58,9 +59,10 @@ export class MergedGate {
    */
   version(options: GateOptions, key?: string): number | Promise<number> {
     const { map, gates, replica, keptVersion } = this.#config;
-    const { freshness, range = allKeys } = options;
-    const only = key === undefined ? map.onlyShardOf(range) : map.shardOf(key);
-    if (only !== undefined) return gates[only].version(options, key);
+    const { freshness } = options;
+    if (key !== undefined || map.count === 1) {
+      return gates[map.shardOf(key ?? "")].version(options, key);
+    }
     const { closedVersion } = replica;
     // An idle shard closes versions late: the horizons of a busy one may have passed them.
     const isHere = freshness?.kind === "eventual" &&
@@ -79,52 +81,57 @@ export class MergedGate {
     return gates[map.shardOf(key)].versionNow(key);
   }
 
-  /** Resolves once all shards have closed a version here. @throws {ShardError} */
-  async reach(version: number, options: { readonly deadlineMs: number }): Promise<void> {
+  /** Resolves once the shards of some keys have closed a version here. @throws {ShardError} */
+  async reach(version: number, options: GateOptions): Promise<void> {
     const { gates, replica, oracle } = this.#config;
     if (version <= replica.closedVersion) return;
     // A single shard may have versions of its own.
     if (gates.length > 1) await checkGiven(version, oracle, options.deadlineMs);
-    await Promise.all(gates.map((gate) => gate.reach(version, options)));
+    await Promise.all(this.#shardsOf(options).map((shard) => gates[shard].reach(version, options)));
   }
 
+  #shardsOf({ keys, range }: GateOptions): number[] {
+    return [...this.#config.map.shardsOf({ reads: keys, range })];
+  }
+
+  /** Has the shards of some keys close a new version of the oracle. */
   async #shared(options: GateOptions): Promise<number> {
+    const { gates, replica, clock } = this.#config;
     const { deadlineMs, freshness } = options;
     const gathering = this.#gathering ??= this.#gather(deadlineMs);
     gathering.deadlineMs = Math.min(gathering.deadlineMs, deadlineMs);
     let version: number;
     try {
       version = await gathering.version;
+      const shared = { deadlineMs: gathering.deadlineMs };
+      const close = (shard: number) =>
+        gathering.closings[shard] ??= gates[shard].reach(version, shared);
+      await Promise.all(this.#shardsOf(options).map(close));
     } catch (error) {
       // Reads with a later deadline ask again.
       if (gathering.deadlineMs >= deadlineMs) throw error;
       return this.#shared(options);
     }
+    // If a transaction has held it up for long, VACUUM may have passed it.
+    if (version < replica.watermark) {
+      checkDeadline(clock.monotonicMs(), deadlineMs);
+      return this.#shared(options);
+    }
     const { sessionVersion = 0 } = freshness ?? {};
     if (version >= sessionVersion) return version;
-    await this.reach(sessionVersion, { deadlineMs });
+    await this.reach(sessionVersion, options);
     return sessionVersion;
   }
 
   #gather(deadlineMs: number): Gathering {
+    const { oracle, clock } = this.#config;
     const { promise, resolve } = Promise.withResolvers<number>();
-    const gathering: Gathering = { deadlineMs, version: promise };
-    this.#config.clock.defer(() => {
+    const gathering: Gathering = { deadlineMs, version: promise, closings: [] };
+    const draw = async () => await oracle.draw(1, { deadlineMs: gathering.deadlineMs });
+    clock.defer(() => {
       this.#gathering = undefined;
-      resolve(this.#fresh(gathering.deadlineMs));
+      resolve(draw());
     });
     return gathering;
-  }
-
-  /** Has all shards close a new version of the oracle. */
-  async #fresh(deadlineMs: number): Promise<number> {
-    const { oracle, replica, clock } = this.#config;
-    for (;;) {
-      const version = await oracle.draw(1, { deadlineMs });
-      await this.reach(version, { deadlineMs });
-      // If a transaction has held it up for long, VACUUM may have passed it.
-      if (version >= replica.watermark) return version;
-      checkDeadline(clock.monotonicMs(), deadlineMs);
-    }
   }
 }

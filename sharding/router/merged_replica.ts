@@ -8,7 +8,7 @@
  */
 import type { Horizons, RetentionRule, SnapshotHolder as TreeHolder } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
-import type { HoldOptions, KeyRange, SnapshotHold, SnapshotHolder } from "../shard/database.ts";
+import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/database.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import type { ArchivePosition } from "../shard/horizon_drawing.ts";
 import type { ShardMap } from "../shard/partition.ts";
@@ -118,7 +118,7 @@ export class MergedReplica implements ReplicaView {
   }
 
   hold(holder: SnapshotHolder, options: HoldOptions = {}): SnapshotHold {
-    const { version = this.closedVersion, range = {}, onEnded } = options;
+    const { version = this.closedVersion, range, keys: reads, onEnded } = options;
     const id = this.#idOf(++this.#lastId, 0);
     let isEnded = false;
     const release = () => {
@@ -134,7 +134,9 @@ export class MergedReplica implements ReplicaView {
     const take: SharedHold["take"] = (before) => {
       shared.parts = [];
       // After a split by an older program, the change records of a key may be in another shard.
-      for (const shard of this.#shardsOf(options.readsChanges === true ? {} : range)) {
+      for (
+        const shard of this.#map.shardsOf(options.readsChanges === true ? {} : { reads, range })
+      ) {
         const replica = this.#replicas[shard];
         shared.parts[shard] = before?.get(replica) ??
           replica.hold(holder, { ...options, version, onEnded: end });
@@ -169,11 +171,6 @@ export class MergedReplica implements ReplicaView {
   /** Returns a number for a hold: that of a shard (from 1), or of all (0). */
   #idOf(id: number, shard: number): number {
     return id * idStep + shard;
-  }
-
-  #shardsOf(range: KeyRange): Iterable<number> {
-    const only = this.#map.onlyShardOf(range);
-    return only === undefined ? this.#replicas.keys() : [only];
   }
 }
 

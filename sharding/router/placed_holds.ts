@@ -103,7 +103,9 @@ export class PlacedHolds implements ReplicaView {
   }
 
   hold({ kind, owner }: SnapshotHolder, options: HoldOptions = {}): SnapshotHold {
-    const shards = this.#config.shardsOf(options.range ?? {});
+    const ranges = options.keys?.map((key) => ({ start: key, end: `${key}\0` })) ??
+      [options.range ?? {}];
+    const shards = [...new Set(ranges.flatMap((range) => this.#config.shardsOf(range)))];
     const closedVersion = closedOf(shards);
     const { version = closedVersion, readsChanges, onEnded } = options;
     if (version > closedVersion) {

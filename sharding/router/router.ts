@@ -3,7 +3,7 @@
  *
  * ```
  * one key          ─▶ its shard
- * several keys     ─▶ read: one version of the oracle, once all shards have closed it    merged_gate.ts
+ * several keys     ─▶ read: one version of the oracle, once their shards have closed it  merged_gate.ts
  *                     written: by the leader of the first key's shard                    transactions.ts
  * ranges, watches  ─▶ all trees, merged                                                  merged_store.ts
  * ```

@@ -72,9 +72,11 @@ export interface Database {
    */
   hold(holder: SnapshotHolder, options?: HoldOptions): SnapshotHold;
   /** Returns the version that such a read would see, to hold it. A number if no node is asked. */
-  fresh(options: Pick<ReadOptions, "deadlineMs" | "freshness">): number | Promise<number>;
+  fresh(
+    options: Pick<ReadOptions, "deadlineMs" | "freshness"> & ReadScope,
+  ): number | Promise<number>;
   /** Waits until no commit can come at or below a version any more. */
-  reach(version: number, options: { readonly deadlineMs: number }): Promise<void>;
+  reach(version: number, options: { readonly deadlineMs: number } & ReadScope): Promise<void>;
   /** Returns the versions of a key that are still kept. */
   history(key: string, options: HistoryOptions): Promise<KeyHistory>;
   /**
@@ -107,6 +109,16 @@ export interface WriteOptions {
 export interface BatchOptions extends WriteOptions {
   /** Freshness of the gets that no write of the batch comes before. */
   readonly freshness?: Freshness;
+}
+
+/**
+ * Keys that will be read; all keys by default. Only their shards close the version of the read: to hold or watch
+ * other keys at it, `reach` it first.
+ */
+export interface ReadScope {
+  readonly range?: KeyRange;
+  /** In place of a range. */
+  readonly keys?: readonly string[];
 }
 
 /** Options of a read. */
@@ -201,11 +213,9 @@ export interface SnapshotHold {
 }
 
 /** Options of a hold. */
-export interface HoldOptions {
+export interface HoldOptions extends ReadScope {
   /** The newest version by default. */
   readonly version?: number;
-  /** Keys that will be read; all keys by default. */
-  readonly range?: KeyRange;
   /** Set if change records will be read too: the watermark decides how long those are kept. */
   readonly readsChanges?: boolean;
   /** Called once, if an operator ends the hold before it was released. */

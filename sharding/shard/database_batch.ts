@@ -21,6 +21,7 @@ import type {
   Command,
   CommandResult,
   Database,
+  ReadOptions,
   RequestIdentity,
   SnapshotHold,
   SnapshotHolder,
@@ -48,8 +49,8 @@ const readCountAtOnce = 64;
 /** Dependencies of {@linkcode runBatch}. */
 export interface BatchTarget extends Pick<Database, "get"> {
   readonly clock: Clock;
-  /** Holds the version that a read of the batch sees now. */
-  hold(holder: SnapshotHolder): Promise<SnapshotHold>;
+  /** Holds the version that a read of some keys sees now. */
+  hold(holder: SnapshotHolder, keys: readonly string[]): Promise<SnapshotHold>;
   /** Proposes a command, also one that only reads. */
   propose(command: Command, options: WriteOptions): Promise<CommandResult>;
 }
@@ -67,6 +68,11 @@ export function runBatch(
   options: BatchOptions,
   target: BatchTarget,
 ): Promise<readonly BatchOperationResult[]> {
+  const [first] = operations;
+  if (operations.length === 1 && first.op === "get" && options.request === undefined) {
+    // It needs no snapshot, and so no version of the oracle.
+    return readOne(first.key, { ...options, target }).then((result) => [result]);
+  }
   return options.request === undefined
     ? runPlain(operations, options, target)
     : runRemembered(operations, { ...options, request: options.request }, target);
@@ -130,7 +136,8 @@ async function readEarly(
 ): Promise<void> {
   if (indexes.length === 0) return;
   const { operations, results, target, deadlineMs } = batch;
-  const snapshot = await target.hold({ kind: "read", owner: "batch" });
+  const keys = indexes.map((index) => operations[index].key);
+  const snapshot = await target.hold({ kind: "read", owner: "batch" }, keys);
   try {
     let sizeBytes = 0;
     for (let count = 0; count < indexes.length; count += readCountAtOnce) {
@@ -154,11 +161,11 @@ async function readEarly(
 
 async function readOne(
   key: string,
-  options: { deadlineMs: number; snapshot: SnapshotHold; target: BatchTarget },
+  options: ReadOptions & { readonly target: BatchTarget },
 ): Promise<BatchOperationResult> {
-  const { deadlineMs, snapshot, target } = options;
+  const { deadlineMs, freshness, snapshot, target } = options;
   try {
-    return { kind: "read", result: await target.get(key, { deadlineMs, snapshot }) };
+    return { kind: "read", result: await target.get(key, { deadlineMs, freshness, snapshot }) };
   } catch (error) {
     return { kind: "failed", error };
   }

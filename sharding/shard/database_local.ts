@@ -26,6 +26,7 @@ import type {
   KeyHistory,
   KeyRange,
   ReadOptions,
+  ReadScope,
   RequestIdentity,
   RetentionView,
   ScanOptions,
@@ -46,7 +47,7 @@ import { holdersOf, retentionOf } from "./holders.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
 import type { Leader, OrderedCommand } from "./leader.ts";
 import { walkRange } from "./range_walk.ts";
-import type { ReadGate } from "./read_gate.ts";
+import type { GateOptions, ReadGate } from "./read_gate.ts";
 import type { Replica } from "./replica.ts";
 import type { StoreValue } from "./replica_store.ts";
 import type { ReplicaView } from "./replica_view.ts";
@@ -174,7 +175,7 @@ export class LocalDatabase implements Database {
     options: ReadOptions,
   ): Promise<{ values: readonly (StoredValue | undefined)[]; version: number }> {
     return this.#attempt(options, () =>
-      this.#look(options, (version) => {
+      this.#look({ ...options, keys }, (version) => {
         const question = { keys, at: version, sizeBytesMax: Infinity };
         return this.#config.distant?.()?.values(question, options).then((found) => ({
           values: keys.map((key) => decoded(found.get(key))),
@@ -187,7 +188,7 @@ export class LocalDatabase implements Database {
     return this.#attempt(options, async () => {
       const { limit, reverse, keysOnly, sizeBytesMax = scanSizeBytesDefault } = options;
       invariant(limit >= 1, () => `A scan has a limit from 1: ${limit}`);
-      const version = await this.#look(options, (version) => version);
+      const version = await this.#look({ ...options, range }, (version) => version);
       const distant = this.#config.distant?.();
       if (distant !== undefined) {
         return await distant.scan(range, { ...options, at: version, sizeBytesMax });
@@ -216,7 +217,7 @@ export class LocalDatabase implements Database {
 
   count(range: KeyRange, options: ReadOptions): Promise<{ count: number; version: number }> {
     return this.#attempt(options, async () => {
-      const version = await this.#look(options, (version) => version);
+      const version = await this.#look({ ...options, range }, (version) => version);
       const distant = this.#config.distant?.();
       if (distant !== undefined) {
         return { count: await distant.count(range, { ...options, at: version }), version };
@@ -244,9 +245,9 @@ export class LocalDatabase implements Database {
     return runBatch(operations, options, {
       clock: this.#clock,
       get: (key, readOptions) => this.get(key, readOptions),
-      hold: async (holder) => {
-        const version = await this.#attempt(options, () => this.#config.gate.version(options));
-        return this.hold(holder, { version });
+      hold: async (holder, keys) => {
+        const fresh = () => this.#config.gate.version({ ...options, keys });
+        return this.hold(holder, { version: await this.#attempt(options, fresh), keys });
       },
       propose: inOrderOfKeys((command, writeOptions, order) =>
         this.#propose(command, writeOptions, order)
@@ -254,7 +255,7 @@ export class LocalDatabase implements Database {
     });
   }
 
-  fresh(options: Pick<ReadOptions, "deadlineMs" | "freshness">): number | Promise<number> {
+  fresh(options: GateOptions): number | Promise<number> {
     try {
       return this.#config.gate.version(options);
     } catch (error) {
@@ -270,7 +271,7 @@ export class LocalDatabase implements Database {
     }
   }
 
-  reach(version: number, options: { readonly deadlineMs: number }): Promise<void> {
+  reach(version: number, options: GateOptions): Promise<void> {
     return this.#attempt(options, () => this.#reach(version, options));
   }
 
@@ -364,7 +365,7 @@ export class LocalDatabase implements Database {
 
   /** Reads at the version that the options ask for. Synchronous if no node has to be asked. */
   #look<Answer>(
-    options: ReadOptions,
+    options: ReadOptions & ReadScope,
     read: (version: number) => Answer | Promise<Answer>,
     key?: string,
   ): Answer | Promise<Answer> {
@@ -372,7 +373,10 @@ export class LocalDatabase implements Database {
     checkDeadline(this.#clock.monotonicMs(), options.deadlineMs);
     if (snapshot !== undefined) return read(this.#heldVersion(snapshot));
     if (at !== undefined) {
-      if (at > this.#replica.closedVersion) return this.#reach(at, options).then(() => read(at));
+      if (at > this.#replica.closedVersion) {
+        const scoped = key === undefined ? options : { ...options, keys: [key] };
+        return this.#reach(at, scoped).then(() => read(at));
+      }
       checkKept(this.abandoned, at);
       return read(at);
     }
@@ -381,7 +385,7 @@ export class LocalDatabase implements Database {
   }
 
   /** Waits until no commit can come at or below a version any more. */
-  async #reach(version: number, options: { readonly deadlineMs: number }): Promise<void> {
+  async #reach(version: number, options: GateOptions): Promise<void> {
     if (version > this.#replica.closedVersion) {
       checkDeadline(this.#clock.monotonicMs(), options.deadlineMs);
       // Clocks differ: the leader's decides whether the version is still to come.
@@ -395,7 +399,8 @@ export class LocalDatabase implements Database {
     command: Extract<Command, { kind: "transaction" }>,
     options: WriteOptions,
   ): Promise<CommandResult> {
-    const version = await this.#look(options, (version) => version);
+    const { reads } = footprint(command);
+    const version = await this.#look({ ...options, keys: reads }, (version) => version);
     const sizeBytesMax = readsSizeBytesMax;
     const distant = this.#config.distant?.();
     if (distant === undefined) {

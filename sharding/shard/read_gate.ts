@@ -35,7 +35,7 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../errors.ts";
-import type { Freshness, KeyRange } from "./database.ts";
+import type { Freshness, ReadScope } from "./database.ts";
 import { toShardError } from "./failures.ts";
 import { FreshnessKeeper } from "./freshness_keeper.ts";
 import type { VersionGiver } from "./given_versions.ts";
@@ -71,12 +71,10 @@ export interface ReadGateConfig {
 }
 
 /** Options of a read. */
-export interface GateOptions {
+export interface GateOptions extends ReadScope {
   readonly deadlineMs: number;
   /** Linearizable unless given. */
   readonly freshness?: Freshness;
-  /** Keys that will be read; all keys by default. */
-  readonly range?: KeyRange;
 }
 
 /** Counts of reads, by how their version was found. They only rise. */
@@ -154,7 +152,7 @@ export class ReadGate {
   }
 
   /** Resolves once `version` is closed here. The leader extends its log beyond it. @throws {ShardError} */
-  async reach(version: number, { deadlineMs }: { readonly deadlineMs: number }): Promise<void> {
+  async reach(version: number, { deadlineMs }: GateOptions): Promise<void> {
     const { replica, calls, oracle, successor } = this.#config;
     if (version > replica.closedVersion && oracle !== undefined) {
       await checkGiven(version, oracle, deadlineMs);

@@ -50,7 +50,7 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
   }
 
   /** Resolves once a version is closed here. @throws {ShardError} `version_to_come` if the time runs out. */
-  async reach(version: number, options: { readonly deadlineMs: number }): Promise<void> {
+  async reach(version: number, options: GateOptions): Promise<void> {
     const { gate, replica, clock } = this.#config;
     while (replica.isFollowing && replica.closedVersion < version) {
       if (clock.monotonicMs() + lookMs >= options.deadlineMs) {

@@ -278,6 +278,13 @@ export const shardBugs: readonly PlantedBug[] = [
     tests: ["tests/sharding/router/router_test.ts"],
   },
   {
+    name: "a list waits for shards that have none of its keys",
+    file: "sharding/router/merged_gate.ts",
+    find: "shardsOf({ reads: keys, range })",
+    replace: "shardsOf({ reads: keys })",
+    tests: ["tests/sharding/router/merged_gate_test.ts"],
+  },
+  {
     name: "a key is read above the commit of the transaction that holds it",
     file: "sharding/shard/read_gate.ts",
     find: "replica.locks.writtenAbove(key)",

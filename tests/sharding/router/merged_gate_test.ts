@@ -35,12 +35,21 @@ function open() {
 
 const soon = { deadlineMs: 1_000 };
 
-Deno.test("MergedGate leaves one key, and a range inside one partition key, to their shard", async () => {
+Deno.test("MergedGate leaves one key to its shard", async () => {
   const { map, gate, asked } = open();
   equal(gate.versionNow("a"), 10 * (map.shardOf("a") + 1));
   await gate.version(soon, "a");
-  await gate.version({ ...soon, range: prefixRange("{x}/") });
-  deepEqual(asked, [`version of ${map.shardOf("a")}`, `version of ${map.shardOf("{x}")}`]);
+  deepEqual(asked, [`version of ${map.shardOf("a")}`]);
+});
+
+Deno.test("MergedGate has only the shards of a read close its version", async () => {
+  const { map, gate, asked } = open();
+  const range = prefixRange("{x}/");
+  equal(await gate.version({ ...soon, range }), 41);
+  equal(await gate.version({ ...soon, keys: ["a", "{a}b"] }), 42);
+  await gate.reach(39, { ...soon, range });
+  const [x, a] = [map.shardOf("{x}"), map.shardOf("a")];
+  deepEqual(asked, [`41 in ${x}`, `42 in ${a}`, `39 in ${x}`]);
 });
 
 Deno.test("MergedGate reads several shards at one new version, which reads of a turn share", async () => {

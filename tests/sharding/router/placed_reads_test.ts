@@ -161,3 +161,30 @@ Deno.test("A list inside one partition key goes on after VACUUM has passed it in
   const page = await scheduler.until(database.scan(rest, { ...soon, limit: 5, snapshot }));
   equal(page.entries.length, 1);
 });
+
+Deno.test("A shard without a leader holds up no read of the keys of another", async () => {
+  await using cluster = await placedCluster();
+  const { node: { database }, scheduler } = cluster.member();
+  const [own] = keysIn(cluster, 0);
+  const [first, second] = [`{${own}}a`, `{${own}}b`];
+  const range = prefixRange(`{${own}}`);
+  cluster.kill("c");
+  await cluster.run(4_000);
+  await cluster.put(first, "1");
+  const at = await commit(cluster, putText(second, "2"));
+  const { soon } = cluster.member();
+  const until = scheduler.until.bind(scheduler);
+  const { values } = await until(database.getMany([first, second], soon));
+  deepEqual(values.map(textOf), ["1", "2"]);
+  equal((await until(database.count(range, soon))).count, 2);
+  for (const options of [soon, { ...soon, at }]) {
+    const { entries } = await until(database.scan(range, { ...options, limit: 5 }));
+    deepEqual(entries.map(textOf), ["1", "2"]);
+  }
+  equal((await until(database.run(transaction({ reads: [first] }), soon))).outcome, "committed");
+  for (const asked of [[first], [first, second]]) {
+    const results = await until(database.batch(asked.map((key) => ({ op: "get", key })), soon));
+    deepEqual(results.map(({ kind }) => kind), asked.map(() => "read"));
+  }
+  await rejects(until(database.count({}, soon)), { code: "no_leader" });
+});
