@@ -22,6 +22,7 @@ export { NodeLog, type NodeLogStatistics } from "./log/node_log.ts";
 export type { NodeLogOptions } from "./log/options.ts";
 export type { LogRecord } from "./log/record.ts";
 export type { NewestSegment } from "./log/segment.ts";
+export { protocolVersionMax } from "./peers/message_codec.ts";
 export { PeerCallError } from "./peers/calls.ts";
 export { PeerChannel, type PeerChannelStatistics } from "./peers/channel.ts";
 export { type ClockView, ClusterTime } from "./peers/cluster_time.ts";

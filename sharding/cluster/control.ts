@@ -26,7 +26,7 @@ import { serveAdmission } from "./admission.ts";
 import { Announcer } from "./announcer.ts";
 import { Balancer } from "./balancer.ts";
 import { serveClaims } from "./founding.ts";
-import { checkIntroduction, type MembershipGrant } from "./introduction.ts";
+import { checkIntroduction, type JoinQuestion, type MembershipGrant } from "./introduction.ts";
 import { ClusterJournal, whyLeaderless } from "./journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
 import type {
@@ -57,6 +57,7 @@ import {
   shardsOf,
 } from "./parts.ts";
 import { goneFrom, PeerBook } from "./peer_book.ts";
+import { placementSince } from "./placement_orders.ts";
 import { layoutFrom } from "./shard_layout.ts";
 import { serveRecovery } from "./shard_recovery.ts";
 import { mapOf, recoveredShards, shardIdOf, type ShardsState } from "./shards_state.ts";
@@ -360,12 +361,18 @@ export class ClusterControl implements ClusterAdmin {
   }
 
   /** Answers a node that wants to join, by the leader of the meta group. */
-  async #serveJoin(asked: MemberIntroduction): Promise<Uint8Array> {
+  async #serveJoin(asked: JoinQuestion): Promise<Uint8Array> {
     const who = checkIntroduction(asked);
     if (this.removal !== undefined) {
       throw new PeerCallError("refused", `${this.removal} itself: join through another one`);
     }
-    const { calls, metaGroup: group, clock } = this.#parts;
+    const { calls, metaGroup: group, clock, machine } = this.#parts;
+    const isPlaced = machine.state.shards?.replicaCount !== undefined;
+    // It would vote and serve nothing, and no shard could move.
+    if (isPlaced && (asked.protocolVersion ?? 0) < placementSince) {
+      const message = `${who.name} runs an older version, and shards are placed: upgrade it first`;
+      throw new PeerCallError("refused", message);
+    }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;
     const call = { kind: joinKind, group, question: who };
     // The same nonce gets the same place.

@@ -30,7 +30,12 @@
  *
  * @module
  */
-import { ConsensusError, PeerCallError, type PeerChannel } from "../../consensus/mod.ts";
+import {
+  ConsensusError,
+  PeerCallError,
+  type PeerChannel,
+  protocolVersionMax,
+} from "../../consensus/mod.ts";
 import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../shard/group_calls.ts";
 import {
@@ -46,6 +51,7 @@ import {
   type Claim,
   type ClaimAnswer,
   identityOf,
+  type JoinQuestion,
   type MembershipGrant,
   type WhoAnswer,
 } from "./introduction.ts";
@@ -256,7 +262,8 @@ async function askJoin(
 ): Promise<MembershipGrant | Error> {
   try {
     const deadlineMs = clock.monotonicMs() + askMsMax;
-    return unpackBody(await channel.ask(address, "join", packBody(who), { deadlineMs }));
+    const question: JoinQuestion = { ...who, protocolVersion: protocolVersionMax };
+    return unpackBody(await channel.ask(address, "join", packBody(question), { deadlineMs }));
   } catch (error) {
     if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
     return error;

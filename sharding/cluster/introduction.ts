@@ -16,6 +16,12 @@ export interface WhoAnswer {
   readonly clusterId: string;
 }
 
+/** The question `join`. */
+export interface JoinQuestion extends MemberIntroduction {
+  /** The newest version of the peers' protocol that its program knows. Absent in older versions. */
+  readonly protocolVersion?: number;
+}
+
 /** The claim of a founder to its place. */
 export interface Claim {
   readonly who: MemberIntroduction;
