@@ -51,27 +51,36 @@ export async function whenNewer(
     : found.value.version > after;
   if (isNewer || waitMs === 0) return { found, isNews: isNewer };
   await database.reach(found.version, { deadlineMs });
-  const range = { start: key, end: `${key}\0` };
-  return await exchange.wait(async () => {
+  const watchFrom = async (from: number) => {
     const watch = database.watch({
-      range,
-      from: found.version,
+      range: { start: key, end: `${key}\0` },
+      from,
       withPrevious: false,
       // Only changes are to wake it.
       progressMs: 2 * waitMsMax,
       owner,
     });
     try {
-      const batch = await inTime(exchange, startedAtMs + waitMs, nextChange(watch));
-      if (batch === "over") return { found, isNews: false };
-      const event = batch?.kind === "events" ? batch.events.at(-1) : undefined;
-      if (event !== undefined) return { found: event, isNews: true };
-      // The watch has ended, for example since the data was fetched anew.
-      const again = { deadlineMs: clock.monotonicMs() + timeoutMsDefault, freshness };
-      return { found: await database.get(key, again), isNews: true };
+      return await inTime(exchange, startedAtMs + waitMs, nextChange(watch));
     } finally {
       watch.close();
     }
+  };
+  const soon = () => ({ deadlineMs: clock.monotonicMs() + timeoutMsDefault });
+  return await exchange.wait(async () => {
+    let batch = await watchFrom(found.version);
+    if (batch !== "over" && batch?.kind === "reset" && batch.reason === "vacuumed") {
+      // The version of an idle shard stands still, and busy ones may have dropped it.
+      const at = await database.fresh(soon());
+      const now = await database.get(key, { ...soon(), at });
+      if (now.value?.version !== found.value?.version) return { found: now, isNews: true };
+      batch = await watchFrom(at);
+    }
+    if (batch === "over") return { found, isNews: false };
+    const event = batch?.kind === "events" ? batch.events.at(-1) : undefined;
+    if (event !== undefined) return { found: event, isNews: true };
+    // The watch has ended, for example since the data was fetched anew.
+    return { found: await database.get(key, { ...soon(), freshness }), isNews: true };
   });
 }
 

@@ -106,3 +106,24 @@ Deno.test("a read cannot wait for what comes after the future", async () => {
   await put(h, "a", "1");
   await problem(await get(h, "wait=1s&after=2036-09-21T14:13:20Z"), 400, "invalid_request");
 });
+
+Deno.test("a read that waits goes on if other shards have lost the version of its idle one", async () => {
+  const h = harness();
+  const seen = await put(h, "a", "1");
+  const watch = h.database.watch.bind(h.database);
+  h.database.watch = () => {
+    h.database.watch = watch;
+    const reset = {
+      kind: "reset",
+      reason: "vacuumed",
+      oldestVersion: 2,
+      resumeVersion: 1,
+    } as const;
+    return { version: 1, next: () => Promise.resolve(reset), close() {} };
+  };
+  const waiting = get(h, `wait=30s&after=${seen}`);
+  await settled();
+  await settled();
+  await put(h, "a", "2");
+  equal(await (await waiting).text(), "2");
+});
