@@ -190,12 +190,11 @@ async function readDeletion(
   const last = page.entries.at(-1);
   // Keys that have come in between since then go too: there must be room for them.
   const keyCountMax = 2 * rangeDeleteKeyCountMax;
-  return page.hasMore && last !== undefined
-    ? {
-      command: { ...whole, range: { start: range.start, end: `${last.key}\0` }, keyCountMax },
-      hasMore: true,
-    }
-    : { command: { ...whole, keyCountMax }, hasMore: false };
+  if (!page.hasMore || last === undefined) {
+    return { command: { ...whole, keyCountMax }, hasMore: false };
+  }
+  const part = { start: range.start, end: `${last.key}\0` };
+  return { command: { ...whole, range: part, within: range, keyCountMax }, hasMore: true };
 }
 
 function readList(exchange: Exchange, query: ValuesOf<typeof listQuery>): ListRequest {

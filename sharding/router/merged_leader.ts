@@ -23,10 +23,11 @@ export class MergedLeader {
 
   /** Runs a command. @throws {ShardError} As `Leader.run` does. */
   run(offer: Offer, options: { readonly deadlineMs: number }): Promise<CommandResult> {
-    const { touched } = offer;
+    const { touched, within } = offer;
     const { range } = touched;
     if (!hasKeys(touched)) return this.#runEverywhere(offer, options);
-    const only = range && this.#map.deletingShardOf(range);
+    const isWide = within !== undefined && this.#map.deletingShardOf(within) === undefined;
+    const only = isWide ? undefined : range && this.#map.deletingShardOf(range);
     return this.#leaders[only ?? this.#map.shardOf(firstKey(touched))].run(offer, options);
   }
 

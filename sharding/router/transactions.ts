@@ -212,10 +212,14 @@ export class Transactions implements AcrossShards {
     await Promise.all(this.#background);
   }
 
-  spans({ reads, writes, range }: Footprint): boolean {
+  spans({ reads, writes, range }: Footprint, groupId?: number): boolean {
     const map = this.#map;
     if (map.count === 1) return false;
-    if (range !== undefined) return map.deletingShardOf(range) === undefined;
+    if (range !== undefined) {
+      const [only, home] = [map.deletingShardOf(range), map.shardOf("")];
+      // A part of a range over all shards comes to the home of that range, wherever its own keys are.
+      return only === undefined || (only !== home && this.#shards[home].group.groupId === groupId);
+    }
     const keys = reads.length === 0 ? writes : writes.length === 0 ? reads : [...reads, ...writes];
     if (keys.length < 2) return false;
     const shard = map.shardOf(keys[0]);

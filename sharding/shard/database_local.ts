@@ -62,6 +62,8 @@ import {
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
+/** Version of the peers' protocol from which on a shard has a range deleted that lies in another one. */
+const withinSince = 10;
 const noBytes = new Uint8Array(0);
 const ownRead: SnapshotHolder = { kind: "read", owner: "node" };
 
@@ -353,6 +355,7 @@ export class LocalDatabase implements Database {
         return gate.version({ deadlineMs, freshness }, past.key);
       },
       isRemembered: request !== undefined,
+      within: request === undefined ? undefined : this.#withinOf(command),
       freesRoom: freesRoom(command, touched),
       own: order?.own,
       before: order?.before,
@@ -361,6 +364,12 @@ export class LocalDatabase implements Database {
       if (past !== undefined) checkKept(this.abandoned, past.version);
       return leader.run(offer, { deadlineMs });
     });
+  }
+
+  /** Returns the range of the request that a deletion is a part of, if all members can go by it. */
+  #withinOf(command: Command): KeyRange | undefined {
+    if (command.kind !== "delete_range") return undefined;
+    return this.#config.olderMember?.(withinSince) === undefined ? command.within : undefined;
   }
 
   /** Reads at the version that the options ask for. Synchronous if no node has to be asked. */

@@ -37,6 +37,7 @@ import {
 import { answerMsMax, checkDeadline, isUncertain, repairing, resharding } from "./failures.ts";
 import { type Footprint, hasKeys, probe } from "./footprint.ts";
 import type { CallKind, GroupCalls, GroupView, LeaderCallOptions } from "./group_calls.ts";
+import type { KeyRange } from "./key_codec.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import type { Replica } from "./replica.ts";
 
@@ -94,6 +95,8 @@ export interface Offer {
   readonly reach?: () => number | Promise<number>;
   /** Set if the log remembers the request. */
   readonly isRemembered: boolean;
+  /** The range that decides about the shard of a deletion, if that is not its own. */
+  readonly within?: KeyRange;
   /** Set if the command frees room: a full disk lets it pass. */
   readonly freesRoom?: boolean;
   /** Set if it is a part of what spans several shards already. */
@@ -135,8 +138,8 @@ const beginPauseMs = 20;
 
 /** Runs commands whose keys are in several shards. */
 export interface AcrossShards {
-  /** Returns whether a command has keys in other shards. */
-  spans(touched: Footprint): boolean;
+  /** Returns whether a command has keys in other shards than that of a group. */
+  spans(touched: Footprint, groupId: number): boolean;
   /** Runs such a command on the node that leads the shard of its first key. @param command Its bytes. */
   run(command: Uint8Array, options: { readonly deadlineMs: number }): Promise<CommandResult>;
 }
@@ -416,7 +419,7 @@ export class Leader {
 
   /** Runs a command that this node leads, if it has to by several shards. */
   #propose(offer: Proposal, deadlineMs: number): Promise<AppliedResult> {
-    const { across, replica } = this.#config;
+    const { across, replica, group } = this.#config;
     if (replica.isFollowing && hasKeys(offer.touched)) {
       const message = "Cannot write: the cluster follows an archive";
       return Promise.reject(new ShardError("standby", message));
@@ -426,7 +429,7 @@ export class Leader {
       return Promise.reject(resharding());
     }
     if (across === undefined) return this.#offer(offer, deadlineMs).then(unlessBlocked);
-    if (offer.isStep === true || !across.spans(offer.touched)) {
+    if (offer.isStep === true || !across.spans(offer.touched, group.groupId)) {
       return this.#offerUnlocked(offer, deadlineMs);
     }
     const out = new ByteWriter(512);

@@ -32,6 +32,11 @@ export interface DeleteRange {
   readonly kind: "delete_range";
   readonly range: KeyRange;
   readonly keyCountMax: number;
+  /**
+   * The range of the request, if `range` is a part of it and a retry may bring another part. It decides in which
+   * shard the request is remembered. Not in the log.
+   */
+  readonly within?: KeyRange;
 }
 
 export const deletion: CommandKind<Delete> = {

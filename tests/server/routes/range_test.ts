@@ -9,6 +9,8 @@ import { appConfig } from "../../../server/context.ts";
 import { unpackMessage } from "../../../server/wire/message_pack.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
+import { keysIn, placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
+import { clientOf } from "../cluster_client.ts";
 import { type Harness, harness, idleNode, lonePeers, problem, put } from "../harness.ts";
 
 async function filled(count: number, config = {}): Promise<Harness> {
@@ -370,4 +372,37 @@ Deno.test("the last possible cursor holds its range where all keys cannot be hel
   h.database.watermark = h.database.lastVersion;
   await list(h, `limit=1&prefix=long/&at=${then}`);
   deepEqual([...h.database.holds].map(({ range }) => range), [{ start: "long/", end: "long0" }]);
+});
+
+Deno.test("a repeated delete with a limit takes no further keys of other shards", async () => {
+  for (const open of [unplacedCluster, placedCluster]) {
+    await using cluster = await open();
+    const send = clientOf(cluster);
+    for (const shard of [0, 1]) {
+      const start = `{${keysIn(cluster, shard)[0]}}`;
+      for (const key of [`${start}1`, `${start}2`, "~1", "~2", "~3"]) await cluster.put(key, "1");
+      const headers = { "idempotency-key": `once ${shard}` };
+      const path = `/v1/kv?start=${start}&limit=2`;
+      const first = await send("DELETE", path, { headers });
+      equal(first.body.deleted, 2);
+      deepEqual(await send("DELETE", path, { headers }), first);
+      equal((await send("GET", `/v1/kv?start=${start}&count_only=true`)).body.count, 3);
+    }
+  }
+});
+
+Deno.test("a delete with a limit goes to the shard of its keys while a member is older", async () => {
+  await using cluster = await unplacedCluster();
+  await cluster.start([["c", cluster.kill("c")]], { isArchiving: false, protocolVersion: 9 });
+  await cluster.run(3_000);
+  const send = clientOf(cluster);
+  for (const shard of [0, 1]) {
+    const start = `{${keysIn(cluster, shard)[0]}}`;
+    for (const key of [`${start}1`, "~1"]) await cluster.put(key, "1");
+    const headers = { "idempotency-key": `once ${shard}` };
+    equal((await send("DELETE", `/v1/kv?start=${start}&limit=1`, { headers })).body.deleted, 1);
+  }
+  for (const { node } of cluster.members.values()) {
+    equal(node.statistics().shards.transactions?.committedCount, 0);
+  }
 });
