@@ -17,6 +17,7 @@
 import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
+import { olderMember } from "../backup/archiver.ts";
 import { Archives } from "../backup/archives.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "../cluster/control.ts";
@@ -280,6 +281,7 @@ function openShards(
     calls,
     clock,
     random: config.random.fork("router"),
+    olderMember: (version) => olderMember({ machine, channel: given.channel }, version)?.name,
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });

@@ -32,10 +32,10 @@ import { MergedLeader } from "./merged_leader.ts";
 import { MergedReplica } from "./merged_replica.ts";
 import { type ClosedRange, PlacedShards, type PlacedShardsConfig } from "./placed_shards.ts";
 import type { RoutedShard } from "./routed_shard.ts";
-import { Transactions } from "./transactions.ts";
+import { Transactions, type TransactionsConfig } from "./transactions.ts";
 
 /** Dependencies of a {@linkcode Router}. */
-export interface RouterConfig extends PlacedShardsConfig {
+export interface RouterConfig extends PlacedShardsConfig, Pick<TransactionsConfig, "olderMember"> {
   readonly map: ShardMap;
   /** Those of the shards, in order. */
   readonly replicas: readonly Replica[];

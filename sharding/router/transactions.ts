@@ -57,6 +57,7 @@ import type { Attempt } from "../shard/commands/across.ts";
 import {
   type CommandPart,
   cutTransaction,
+  outlastingSince,
   type PartAnswer,
   rangeDeletionPart,
 } from "../shard/commands/part.ts";
@@ -103,6 +104,8 @@ export interface TransactionsConfig {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
+  /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
+  olderMember?(version: number): string | undefined;
 }
 
 /** Counts of transactions over several shards that this node has coordinated. They only rise. */
@@ -231,7 +234,7 @@ export class Transactions implements AcrossShards {
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<CommandResult> {
     const { clock, random } = this.#config;
-    const plan = this.#plan(command);
+    let plan = this.#plan(command, { outlastsExpiry: false });
     // An attempt that waits for nobody would only be in the way of others.
     let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;
@@ -241,11 +244,17 @@ export class Transactions implements AcrossShards {
       this.#counts.givenUpCount++;
       if (result.code === "contended") contended = result;
       if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contended ?? result;
+      // Perhaps a key has expired. The first attempt goes without: to tell all expiries costs room in the log.
+      const mayOutlast = result === contended && plan.touched.range !== undefined &&
+        this.#config.olderMember?.(outlastingSince) === undefined;
+      if (mayOutlast) {
+        plan = { ...plan, parts: this.#plan(command, { outlastsExpiry: true }).parts };
+      }
       if (isOrdered || result !== contended) await clock.sleep(1 + random.below(pauseMsMax));
     }
   }
 
-  #plan(command: Uint8Array): Plan {
+  #plan(command: Uint8Array, options: { readonly outlastsExpiry: boolean }): Plan {
     const map = this.#map;
     const reader = new ByteReader(command);
     // Its keys may have been in one shard when it came, before a split.
@@ -259,7 +268,7 @@ export class Transactions implements AcrossShards {
     }
     const parts = touched.range === undefined
       ? cutTransaction(reader, (key) => map.shardOf(key))
-      : this.#rangeParts(reader.bytes(reader.remaining));
+      : this.#inAllShards(rangeDeletionPart(reader.bytes(reader.remaining), options));
     const shards = this.#shards;
     const home = map.shardOf(first);
     const here = shards[home].local;
@@ -267,8 +276,7 @@ export class Transactions implements AcrossShards {
     return { shards, home, here, parts, touched, request, firstKey: first, writer };
   }
 
-  #rangeParts(body: Uint8Array): Map<number, CommandPart> {
-    const part = rangeDeletionPart(body);
+  #inAllShards(part: CommandPart): Map<number, CommandPart> {
     return new Map(this.#shards.map((_, shard) => [shard, part]));
   }
 

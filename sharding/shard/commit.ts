@@ -117,16 +117,20 @@ export class Commit {
 
   /** Writes what an attempt has prepared, at the version at which another shard has committed it. */
   settle(
-    { attempt, writes }: {
+    { attempt, writes: all }: {
       readonly attempt: LockingAttempt;
       readonly writes: readonly LockedKey[];
     },
     version: number,
   ): void {
     invariant(version > attempt.version, () => `${version} commits ${attempt.version}, of before`);
+    const { store } = this;
+    // A range has no key that has expired since the prepare.
+    const writes = attempt.range === undefined
+      ? all
+      : all.filter(({ key }) => store.get(treeKeyOf(key), version) !== undefined);
     if (writes.length === 0) return;
     this.following = undefined;
-    const { store } = this;
     const { writer } = attempt;
     // It may lie before that of the last record.
     this.#lateChanges.discard();

@@ -16,6 +16,10 @@
  * A prepared part is locked whatever its checks say. They may have met what an earlier attempt of the same
  * request has written, and only the home shard remembers that one.
  *
+ * A commit has to come before the first value expires that a part has read. A deletion of a range may **outlast**
+ * that: its answer has the expiries of its keys as its numbers. Keys that are gone at the version of the commit
+ * are neither counted by `decide` nor deleted by `settle`.
+ *
  * @module
  */
 import { ByteReader, type ByteWriter, invariant } from "../../../storage/env/mod.ts";
@@ -114,15 +118,14 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     const keys = lockedKeys(touched, effects, commit);
     if (locks.has(attempt.name) || !locks.hasRoom(keys.length)) return blocked;
     locks.add({ ...attempt, version, writer, range: touched.range }, keys, { store, version });
-    return {
-      outcome: "prepared",
-      result: effects.result,
-      // A deletion of a range has counted the keys that it deletes.
-      validUntil: earliestExpiry(
-        touched.range === undefined ? touched.reads : effects.writes.keys(),
-        commit,
-      ),
-    };
+    const { result, writes } = effects;
+    // A deletion of a range has counted the keys that it deletes.
+    const dues = expiriesOf(touched.range === undefined ? touched.reads : writes.keys(), commit);
+    if (outlastsExpiry(part) && result.outcome === "committed" && dues.length > 0) {
+      return { outcome: "prepared", result: { ...result, numbers: dues }, validUntil: Infinity };
+    }
+    const validUntil = dues.reduce((earliest, due) => Math.min(earliest, due), Infinity);
+    return { outcome: "prepared", result, validUntil };
   },
 };
 
@@ -155,7 +158,8 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
     if (others.some(isPreparedLater)) return blocked;
     const effects = evaluatePart(part, commit);
     const keyCountMax = touched.range?.keyCountMax ?? Infinity;
-    const result = joinAnswers([...others, { result: effects.result, places }], {
+    const answers = outlastsExpiry(part) ? others.map((one) => countedAt(one, version)) : others;
+    const result = joinAnswers([...answers, { result: effects.result, places }], {
       version,
       keyCountMax,
     });
@@ -222,13 +226,25 @@ function lockedKeys(
   return [...keys.values()];
 }
 
-/** Returns the version at which the first of some values expires. */
-function earliestExpiry(keys: Iterable<string>, { store, version }: Commit): number {
-  let earliest = Infinity;
+/** Returns the versions at which some values expire. */
+function expiriesOf(keys: Iterable<string>, { store, version }: Commit): number[] {
+  const dues: number[] = [];
   for (const key of keys) {
     const found = store.get(treeKeyOf(key), version);
-    if (found === undefined) continue;
-    earliest = Math.min(earliest, valueExpiry(found.bytes, 0, found.bytes.length));
+    const due = found === undefined ? Infinity : valueExpiry(found.bytes, 0, found.bytes.length);
+    if (due !== Infinity) dues.push(due);
   }
-  return earliest;
+  return dues;
+}
+
+function outlastsExpiry(part: LoggedPart): boolean {
+  return part.kind === "delete_range" && part.outlastsExpiry === true;
+}
+
+/** Returns the answer to a deletion of a range without the keys that have expired by a version. */
+function countedAt({ result, places }: PartAnswer, version: number): PartAnswer {
+  if (result.outcome !== "committed") return { result, places };
+  const { numbers: dues = [], ...rest } = result;
+  const deletedCount = rest.deletedCount - dues.filter((due) => due <= version).length;
+  return { result: { ...rest, deletedCount }, places };
 }

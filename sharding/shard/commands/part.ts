@@ -3,7 +3,8 @@
  *
  * A transaction is cut by shard: each part has the checks, mutations and reads of its keys, in their order, as
  * bytes of a transaction of its own. The **places** say where they stood, so that the answers can be put
- * together again. A deletion of a range goes to all shards as it is.
+ * together again. A deletion of a range goes to all shards as it is. It has a second code, with which it may commit
+ * after some of its keys have expired (`across.ts`).
  *
  * ```
  * part:    u8 code of the kind | body of the kind, to the end
@@ -44,7 +45,14 @@ export interface PartAnswer {
 }
 
 /** A part read from the log. */
-export type LoggedPart = LoggedTransaction | LoggedRangeDeletion;
+export type LoggedPart =
+  | LoggedTransaction
+  | LoggedRangeDeletion & { readonly outlastsExpiry?: boolean };
+
+/** Version of the peers' protocol from which on a program knows a part that outlasts expiries. */
+export const outlastingSince = 10;
+// On disk: never renumber. No command has this code.
+const outlastingCode = 0x83;
 
 const noPlaces: PartPlaces = { checks: [], reads: [], numbers: [] };
 
@@ -111,9 +119,12 @@ export function cutTransaction(
 }
 
 /** Returns the part of a deletion of a range, the same for each shard. @param body That of the command. */
-export function rangeDeletionPart(body: Uint8Array): CommandPart {
+export function rangeDeletionPart(
+  body: Uint8Array,
+  { outlastsExpiry = false }: { readonly outlastsExpiry?: boolean } = {},
+): CommandPart {
   const out = new ByteWriter(body.length + 1);
-  out.u8(rangeDeletion.code);
+  out.u8(outlastsExpiry ? outlastingCode : rangeDeletion.code);
   out.bytes(body);
   return { bytes: out.copy(), places: noPlaces };
 }
@@ -123,6 +134,9 @@ export function decodePart(reader: ByteReader): LoggedPart {
   const code = reader.u8();
   if (code === transaction.code) return transaction.decode(reader, false);
   if (code === rangeDeletion.code) return rangeDeletion.decode(reader, false);
+  if (code === outlastingCode) {
+    return { ...rangeDeletion.decode(reader, false), outlastsExpiry: true };
+  }
   throw new MalformedBytesError(`A part has kind ${code}, which no part has`);
 }
 

@@ -12,7 +12,9 @@ import { decodeValue } from "../../../sharding/shard/value.ts";
 import { ByteWriter, SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
 import { buildEntry, identity, transaction } from "../entry_building.ts";
+import { text } from "../node/resharded_cluster.ts";
 import { CallFixture } from "../shard/call_fixture.ts";
+import { commit, eventsThrough, unplacedCluster, watchAt } from "./placed_cluster.ts";
 
 const map = new ShardMap(2, { kind: "whole" });
 const keyIn = (shard: number) =>
@@ -352,4 +354,42 @@ Deno.test("A home that has ceded tells the outcome of its own attempts, and of n
   run(home, { kind: "reshard", step: "reclaim", epoch: 2 });
   await world.fixture.clock.sleep(1_000);
   equal(world.lockCount, 0);
+});
+
+const expiringCount = 1_200;
+
+/** Opens a cluster in which a key expires every 0.4 ms, and deletes all keys meanwhile. */
+async function deleteExpiring(protocolVersion?: number) {
+  await using cluster = await unplacedCluster();
+  await cluster.start([["c", cluster.kill("c")]], { isArchiving: false, protocolVersion });
+  await cluster.run(3_000);
+  const watch = await watchAt(cluster, "a");
+  const mutations = Array.from(
+    { length: expiringCount },
+    (_, at) => ({ op: "set" as const, key: `s/${at}`, value: text("x", 50_000 + at * 400) }),
+  );
+  const parts = Map.groupBy(mutations, (_, at) => at % 4).values();
+  for (const mutations of parts) await commit(cluster, transaction({ mutations }));
+  await cluster.run(60);
+  const { node: { database }, clock, scheduler } = cluster.member();
+  const deletion = { kind: "delete_range", range: {}, keyCountMax: expiringCount } as const;
+  const options = { deadlineMs: clock.monotonicMs() + 300 };
+  const result = await scheduler.until(database.run(deletion, options));
+  await cluster.run(1_000);
+  const last = await commit(cluster, { kind: "put", key: "last", value: text("x") });
+  const events = await eventsThrough(cluster, watch, last);
+  watch.close();
+  return { result, ends: events.filter(({ kind }) => kind !== "set") };
+}
+
+Deno.test("A deletion of a range commits while its keys expire, and counts those that it has met", async () => {
+  const { result, ends } = await deleteExpiring();
+  ok(result.outcome === "committed" && result.deletedCount > 0);
+  equal(ends.filter(({ kind }) => kind === "delete").length, result.deletedCount);
+  equal(ends.length, expiringCount);
+  equal(new Set(ends.map(({ key }) => key)).size, expiringCount);
+});
+
+Deno.test("A deletion of a range outlasts no expiry while a member is older", async () => {
+  await rejects(deleteExpiring(9), { code: "contended" });
 });
