@@ -7,7 +7,7 @@
  * ```
  *
  * The watch begins at the version of the read, so nothing falls between the two. A request that waits has
- * no timer and no place of its own.
+ * no timer and no place of its own. If the watch ends without a change, the key is read again, and watched from there.
  *
  * @module
  */
@@ -43,18 +43,20 @@ export async function whenNewer(
   { after = 0, waitMs, freshness }: WaitingRead,
 ): Promise<{ readonly found: GetResult; readonly isNews: boolean }> {
   const { context: { clock, database }, deadlineMs, startedAtMs, owner } = exchange;
+  const range = { start: key, end: `${key}\0` };
   // A node that is behind catches up. A version in the future, or one that a restore has undone, is refused.
-  if (after > 0) await database.reach(after, { deadlineMs });
+  if (after > 0) await database.reach(after, { deadlineMs, range });
   const found = await database.get(key, { deadlineMs, freshness });
   const isNewer = found.value === undefined
     ? await hadValue(exchange, key, after)
     : found.value.version > after;
   if (isNewer || waitMs === 0) return { found, isNews: isNewer };
-  await database.reach(found.version, { deadlineMs });
+  await database.reach(found.version, { deadlineMs, range });
   const watchFrom = async (from: number) => {
     const watch = database.watch({
-      range: { start: key, end: `${key}\0` },
+      range,
       from,
+      isImpatient: true,
       withPrevious: false,
       // Only changes are to wake it.
       progressMs: 2 * waitMsMax,
@@ -69,12 +71,11 @@ export async function whenNewer(
   const soon = () => ({ deadlineMs: clock.monotonicMs() + timeoutMsDefault });
   return await exchange.wait(async () => {
     let batch = await watchFrom(found.version);
-    if (batch !== "over" && batch?.kind === "reset" && batch.reason === "vacuumed") {
-      // The version of an idle shard stands still, and busy ones may have dropped it.
-      const at = await database.fresh(soon());
+    while (batch !== "over" && isHeldUp(batch)) {
+      const at = await database.fresh({ ...soon(), range });
       const now = await database.get(key, { ...soon(), at });
       if (now.value?.version !== found.value?.version) return { found: now, isNews: true };
-      batch = await watchFrom(at);
+      batch = clock.monotonicMs() < startedAtMs + waitMs ? await watchFrom(at) : "over";
     }
     if (batch === "over") return { found, isNews: false };
     const event = batch?.kind === "events" ? batch.events.at(-1) : undefined;
@@ -82,6 +83,11 @@ export async function whenNewer(
     // The watch has ended, for example since the data was fetched anew.
     return { found: await database.get(key, { ...soon(), freshness }), isNews: true };
   });
+}
+
+/** Tells whether other shards have ended a watch: one is away, or busy ones have dropped the version of an idle one. */
+function isHeldUp(batch: WatchBatch | undefined): boolean {
+  return batch === undefined || (batch.kind === "reset" && batch.reason === "vacuumed");
 }
 
 async function nextChange(watch: Watch): Promise<WatchBatch | undefined> {

@@ -71,7 +71,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         const value = await readNewValue(exchange);
         const { bytes: body, contentType } = value;
         const request = identityOfWrite(exchange, { pathPrefix, key: prefix, contentType, body });
-        const now = await presentVersion(context.database, { deadlineMs });
+        const now = await presentVersion(context.database, { prefix, deadlineMs });
         // Items of one moment keep their order.
         lastDue = Math.max(lastDue + 1, now);
         const due = lastDue + delayMs * 1_000;

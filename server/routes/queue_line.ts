@@ -19,6 +19,7 @@
  */
 import {
   type Database,
+  type KeyRange,
   type Mutation,
   ShardError,
   type StoredEntry,
@@ -76,11 +77,12 @@ const ageMicrosMax = 50_000;
 /** Shortest wait for an item: the time of this node may be ahead of the leader's. */
 const dueMsMin = 5;
 
-/** Returns a version that tells the time. That of a read stands still while nobody writes. */
+/** Returns a version that tells the time in a queue. That of a read stands still while nobody writes. */
 export async function presentVersion(
   database: Database,
-  options: { readonly deadlineMs: number },
+  { prefix, deadlineMs }: { readonly prefix: string; readonly deadlineMs: number },
 ): Promise<number> {
+  const options = { deadlineMs, range: itemsOf(prefix) };
   const version = await database.fresh(options);
   if (database.versionNow - version <= ageMicrosMax) return version;
   await moveOn(database, version, options);
@@ -104,7 +106,7 @@ export async function keepItem(
   const name = parseItemName(key.slice(prefix.length));
   if (entry === undefined || name === undefined) return undefined;
   const { pausesMs } = openItem(entry).terms;
-  const until = await presentVersion(database, { deadlineMs }) + heldMicros;
+  const until = await presentVersion(database, { prefix, deadlineMs }) + heldMicros;
   const id = itemName({ ...name, due: until + (pausesMs[name.tryCount - 1] ?? 0) * 1_000 });
   const { bytes, contentType } = entry;
   const result = await database.run({
@@ -188,7 +190,8 @@ export class QueueLine {
     const { items, version, nextDue = Infinity } = look;
     const validUntil = items.length > 0 ? version + ageMicrosMax : nextDue;
     if (database.versionNow < validUntil) return look;
-    await moveOn(database, version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault });
+    const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+    await moveOn(database, version, { deadlineMs, range: itemsOf(this.#prefix) });
     return await this.#look();
   }
 
@@ -284,10 +287,12 @@ export class QueueLine {
   /** Waits until something may be due, or another worker comes. */
   async #news({ version, nextDue = Infinity }: Look): Promise<void> {
     const { clock, database } = this.#context;
-    await database.reach(version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault });
+    const range = itemsOf(this.#prefix);
+    await database.reach(version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault, range });
     const watch = database.watch({
-      range: { start: `${this.#prefix}0`, end: `${this.#prefix}1` },
+      range,
       from: version,
+      isImpatient: true,
       withPrevious: false,
       progressMs: 2 * waitMsMax,
       owner: "queue",
@@ -303,11 +308,16 @@ export class QueueLine {
   }
 }
 
+/** Returns the range of the items of a queue. Only its shards are asked. */
+function itemsOf(prefix: string): KeyRange {
+  return { start: `${prefix}0`, end: `${prefix}1` };
+}
+
 /** Has reads follow the leader's time again, if they stand still at a version. */
 async function moveOn(
   database: Database,
   version: number,
-  options: { readonly deadlineMs: number },
+  options: { readonly deadlineMs: number; readonly range: KeyRange },
 ): Promise<void> {
   try {
     await database.reach(version + 1, options);

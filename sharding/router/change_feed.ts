@@ -24,6 +24,8 @@ interface ShardChange extends AppliedChange {
   readonly shard: number;
 }
 
+type FedHub = Pick<WatchHub, "applied" | "missed" | "stalled" | "isWatched">;
+
 /** Dependencies of a {@linkcode ChangeFeed}. */
 export interface ChangeFeedConfig {
   /** All shards on this node. */
@@ -43,7 +45,7 @@ const changeSizeBytes = 128;
 /** Puts the changes of several shards in order. */
 export class ChangeFeed {
   readonly #config: ChangeFeedConfig;
-  #hub: Pick<WatchHub, "applied" | "missed" | "isWatched"> | undefined;
+  #hub: FedHub | undefined;
   #gate: Pick<ReadGate, "reach"> | undefined;
   #position: number;
   #waiting: ShardChange[] = [];
@@ -74,7 +76,7 @@ export class ChangeFeed {
 
   /** Begins to tell. @param gate Has all shards close versions. */
   start(
-    hub: Pick<WatchHub, "applied" | "missed" | "isWatched">,
+    hub: FedHub,
     gate: Pick<ReadGate, "reach">,
   ): void {
     this.#hub = hub;
@@ -165,6 +167,7 @@ export class ChangeFeed {
         await this.#gate?.reach(this.#newest, { deadlineMs: clock.monotonicMs() + closeMsMax });
       } catch {
         // A shard has no leader. The changes wait.
+        this.#hub?.stalled();
       }
       this.#tell();
       await clock.sleep(closePauseMs);

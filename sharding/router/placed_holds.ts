@@ -62,6 +62,11 @@ export class PlacedHolds implements ReplicaView {
     return closedOf(this.#config.shardsOf({}));
   }
 
+  /** Returns the closed version of the shards of a range. */
+  closedOver(range: KeyRange): number {
+    return closedOf(this.#config.shardsOf(range));
+  }
+
   get versionNow(): number {
     return this.#config.versionNow();
   }

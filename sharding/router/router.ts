@@ -18,7 +18,7 @@
  */
 import type { Random } from "../../storage/env/mod.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
-import type { RequestIdentity } from "../shard/database.ts";
+import type { KeyRange, RequestIdentity } from "../shard/database.ts";
 import type { Footprint } from "../shard/footprint.ts";
 import type { Leader } from "../shard/leader.ts";
 import { ShardMap } from "../shard/partition.ts";
@@ -97,6 +97,7 @@ export class Router {
         get closedVersion() {
           return replica.closedVersion;
         },
+        closedOver: (range) => this.#closedOver(range),
         get quietVersion() {
           return isShared() ? feed.quietVersion : undefined;
         },
@@ -190,6 +191,12 @@ export class Router {
       this.watches.missed(position + 1);
     }
     placed.neighbours.tell();
+  }
+
+  #closedOver(range: KeyRange): number {
+    if (this.#isPlaced) return this.placed.holds.closedOver(range);
+    const only = this.#map.onlyShardOf(range);
+    return (only === undefined ? this.replica : this.#replicas[only]).closedVersion;
   }
 
   /** Returns how far each shard on this node is closed. */

@@ -305,8 +305,10 @@ export interface KeyVersion {
 /** Options of a watch. */
 export interface WatchRequest {
   readonly range: KeyRange;
-  /** Begins after this version; after the newest by default. */
+  /** Begins after this version, which the shards of the range have closed; after the newest by default. */
   readonly from?: number;
+  /** Ends the watch if it may have news that wait for another shard. Its consumer then reads the keys. */
+  readonly isImpatient?: boolean;
   /** Adds the value before to each event; to an `expire` the value whose time has passed. */
   readonly withPrevious: boolean;
   /** Time between reports of progress while nothing happens, from 1; 5,000 by default. */

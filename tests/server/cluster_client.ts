@@ -3,10 +3,15 @@
  *
  * @module
  */
+import { ConsensusError } from "../../consensus/mod.ts";
 import { buildApp } from "../../server/app.ts";
 import { RequestServer } from "../../server/middleware/serve.ts";
+import { GroupCalls } from "../../sharding/shard/group_calls.ts";
 import type { ArchivedCluster } from "../sharding/backup/archive_fixture.ts";
+import { placedCluster, unplacedCluster } from "../sharding/router/placed_cluster.ts";
 import { harness } from "./harness.ts";
+
+const secondShardGroupId = 3;
 
 /** Returns a `fetch` that the node `a` answers. The caller lets the time pass. */
 export function fetchOf(cluster: ArchivedCluster): typeof fetch {
@@ -26,4 +31,27 @@ export function clientOf(cluster: ArchivedCluster) {
   };
   const send: typeof start = (...asked) => cluster.world.scheduler.until(start(...asked));
   return Object.assign(send, { start });
+}
+
+/** Runs a test with a second shard that has no leader: once placed, and once on all nodes. */
+export async function withLostShard(
+  test: (cluster: ArchivedCluster) => Promise<void>,
+): Promise<void> {
+  {
+    await using cluster = await placedCluster();
+    cluster.kill("c");
+    await cluster.run(4_000);
+    await test(cluster);
+  }
+  await using cluster = await unplacedCluster();
+  const { atLeaderOnce } = GroupCalls.prototype;
+  using stack = new DisposableStack();
+  stack.defer(() => void (GroupCalls.prototype.atLeaderOnce = atLeaderOnce));
+  // No loss of nodes takes the leader of one such shard alone.
+  GroupCalls.prototype.atLeaderOnce = function (this: GroupCalls, call, options) {
+    return call.group.groupId === secondShardGroupId
+      ? Promise.reject(new ConsensusError("not_leader", "Cannot call: nobody leads"))
+      : atLeaderOnce.call(this, call, options);
+  } as typeof atLeaderOnce;
+  await test(cluster);
 }

@@ -78,6 +78,8 @@ export interface WatchHubConfig {
   readonly replica: {
     readonly lastVersion: number;
     readonly closedVersion: number;
+    /** Returns the closed version of the shards of a range; that of all by default. */
+    closedOver?(range: KeyRange): number;
     /** Nothing has changed above the last version and up to this one; the closed version by default. */
     readonly quietVersion?: number;
     /** With the watermark as it was drawn. */
@@ -165,8 +167,10 @@ export class WatchHub {
    * @throws {ShardError} `overloaded`, `version_to_come`, `stopped`.
    */
   watch(request: WatchRequest): Watch {
-    const { lastVersion, closedVersion } = this.#config.replica;
-    const { from = closedVersion } = request;
+    const { replica } = this.#config;
+    const { lastVersion } = replica;
+    const { from = replica.closedVersion } = request;
+    const closedVersion = this.#closedOver(request.range);
     if (this.#isClosed) throw new ShardError("stopped", "Cannot watch: the node is closing");
     if (this.#watches.size >= this.#options.watchCountMax) {
       throw new ShardError("overloaded", "Cannot watch: too many watches are open");
@@ -178,7 +182,7 @@ export class WatchHub {
       );
     }
     const state = from >= lastVersion && this.#config.pulled?.() === undefined ? "live" : "lagging";
-    const startLag = closedVersion - from;
+    const startLag = Math.max(0, replica.closedVersion - from);
     const watch = new WatchQueue(this.#home, { request, from, startLag, state });
     this.#watches.add(watch);
     if (state === "live") this.#addLive(watch);
@@ -220,6 +224,16 @@ export class WatchHub {
     this.#fallBehindAll(firstVersion);
   }
 
+  /** Ends the impatient watches whose shards have got further than what can be told: another shard is away. */
+  stalled(): void {
+    const { lastVersion } = this.#config.replica;
+    for (const watch of [...this.#watches]) {
+      const { isImpatient, range } = watch.request;
+      if (isImpatient !== true) continue;
+      if (this.#closedOver(range) > Math.max(watch.version, lastVersion)) watch.close();
+    }
+  }
+
   /** Ends all watches: a raft snapshot has replaced the tree, and the commits between are not here. */
   restored(): void {
     this.#appliedVersion = this.#config.replica.lastVersion;
@@ -257,6 +271,11 @@ export class WatchHub {
     this.#sharedHold?.release();
     this.#sharedHold = undefined;
     await this.#catchUp.settled();
+  }
+
+  #closedOver(range: KeyRange): number {
+    const { replica } = this.#config;
+    return replica.closedOver?.(range) ?? replica.closedVersion;
   }
 
   #addLive(watch: WatchQueue): void {
@@ -325,10 +344,13 @@ export class WatchHub {
   /** Holds the position of a lagging watch, or resets the watch if that version is gone. */
   #protect(watch: WatchQueue): void {
     const { range, owner } = watch.request;
+    const { replica, pulled } = this.#config;
+    // A hold in the trees lies in all shards, and the watch may have begun ahead of some.
+    const versionMax = pulled?.() === undefined ? replica.closedVersion : this.#closedOver(range);
     let hold: SnapshotHold;
     try {
-      hold = this.#config.replica.hold({ kind: "watch", owner }, {
-        version: watch.version,
+      hold = replica.hold({ kind: "watch", owner }, {
+        version: Math.min(watch.version, versionMax),
         range,
         readsChanges: true,
         onEnded: () => this.#reset(watch, "released"),

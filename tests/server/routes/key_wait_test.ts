@@ -4,6 +4,8 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
+import { keysIn } from "../../sharding/router/placed_cluster.ts";
+import { clientOf, withLostShard } from "../cluster_client.ts";
 import { type Harness, harness, problem, put } from "../harness.ts";
 
 /** Lets a request get to where it waits. */
@@ -127,3 +129,17 @@ Deno.test("a read that waits goes on if other shards have lost the version of it
   await put(h, "a", "2");
   equal(await (await waiting).text(), "2");
 });
+
+Deno.test("a read that waits needs no other shard than that of its key", () =>
+  withLostShard(async (cluster) => {
+    const send = clientOf(cluster);
+    const [key, other] = keysIn(cluster, 0);
+    const path = `/v1/kv/${key}`;
+    const { versionstamp } = (await send("PUT", path, { body: "1" })).body;
+    const waiting = send.start("GET", `${path}?wait=1m&after=${versionstamp}`);
+    await cluster.run(500);
+    await cluster.put(other, "0");
+    await cluster.run(3_000);
+    await cluster.put(key, "2");
+    deepEqual(await cluster.world.scheduler.until(waiting), { status: 200, body: 2 });
+  }));

@@ -7,6 +7,8 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { buildApp } from "../../../server/app.ts";
 import { RequestServer } from "../../../server/middleware/serve.ts";
 import { hourMicros, TestNode } from "../../sharding/test_node.ts";
+import { keysIn } from "../../sharding/router/placed_cluster.ts";
+import { clientOf, withLostShard } from "../cluster_client.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { itemName, newSerial, withTerms } from "../../../server/routes/queue_item.ts";
@@ -245,3 +247,20 @@ Deno.test("no item is taken while too many answers wait to be read", async () =>
   await unread.cancel();
   equal((await take(h))?.tries, 1);
 });
+
+Deno.test("a queue in one shard needs no other", () =>
+  withLostShard(async (cluster) => {
+    const send = clientOf(cluster);
+    const path = `/v1/queue/{${keysIn(cluster, 0)[0]}}`;
+    const waiting = send.start("POST", `${path}/take?wait=20s`);
+    await cluster.run(500);
+    equal(
+      (await send("POST", path, { body: "a", headers: { "idempotency-key": "1" } })).status,
+      200,
+    );
+    const { body: item } = await cluster.world.scheduler.until(waiting);
+    equal(item?.value, "a");
+    await cluster.run(500);
+    const { body: kept } = await send("PUT", `${path}/${item.id}?for=1m`);
+    equal((await send("DELETE", `${path}/${kept.id}`)).body.deleted, true);
+  }));

@@ -4,6 +4,7 @@ import { ChangeKind } from "../../../sharding/shard/change_record.ts";
 import type { AppliedChange } from "../../../sharding/shard/commit.ts";
 import type { HubEntry } from "../../../sharding/shard/watch/hub.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { eventsThrough, keysIn, unplacedCluster } from "./placed_cluster.ts";
 
 /** Two shards, and what the watches are told. */
 function open({ isWatched = true } = {}) {
@@ -33,6 +34,7 @@ function open({ isWatched = true } = {}) {
       toldKeys.push(...changes.map(({ key }) => key));
     },
     missed: (version: number) => void missed.push(version),
+    stalled() {},
   };
   feed.start(hub, gate);
   const apply = (shard: number, version: number, sizeBytes = 1) => {
@@ -89,4 +91,19 @@ Deno.test("ChangeFeed has the watches read the trees for what came while there w
   await clock.sleep(100);
   deepEqual([missed, feed.position], [[1], 10]);
   await feed.stop();
+});
+
+Deno.test("A watch that begins ahead of other shards hears of all that follows", async () => {
+  await using cluster = await unplacedCluster();
+  const { node: { database }, soon, scheduler } = cluster.member();
+  const [key] = keysIn(cluster, 0);
+  const range = { start: key, end: `${key}\0` };
+  await cluster.put(key, "1");
+  await cluster.run(50);
+  const from = await scheduler.until(Promise.resolve(database.fresh({ ...soon, range })));
+  const watch = database.watch({ range, from, withPrevious: false, owner: "test" });
+  await cluster.run(50);
+  const version = Number((await cluster.put(key, "2")).split("@")[1]);
+  deepEqual((await eventsThrough(cluster, watch, version)).map((one) => one.version), [version]);
+  watch.close();
 });

@@ -2,8 +2,11 @@ import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { ShardError } from "../../../../sharding/errors.ts";
 import type { Watch, WatchBatch, WatchEvent } from "../../../../sharding/shard/database.ts";
 import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
+import { WatchHub } from "../../../../sharding/shard/watch/hub.ts";
 import { watchOptions, watchOptionsDefault } from "../../../../sharding/shard/watch/queue.ts";
 import { DiskError, InvariantError } from "../../../../storage/env/mod.ts";
+import { noHorizons } from "../../../../storage/mod.ts";
+import { ManualClock } from "../../../server/manual_clock.ts";
 import { type Draft, eventText, settle, told, WatchFixture } from "../../watch_fixture.ts";
 import { nodeCriteria } from "../../watch_over_node.ts";
 import { everyWatchHearsItsHistory } from "../../watch_property.ts";
@@ -434,4 +437,31 @@ Deno.test("watchOptions() lays what is given over the defaults, and refuses what
   equal(options.watchCountMax, 3);
   equal(options.queueSizeBytesMax, watchOptionsDefault.queueSizeBytesMax);
   throws(() => watchOptions({ pieceEventCountMax: 0 }), InvariantError);
+});
+
+Deno.test("a watch that is ahead of other shards and lags holds what all have closed", async () => {
+  const held: (number | undefined)[] = [];
+  const unread = (): never => {
+    throw new Error("Nobody asks for events");
+  };
+  const hub = new WatchHub({
+    store: { get: unread, entry: unread, cursor: unread },
+    replica: {
+      lastVersion: 5,
+      closedVersion: 5,
+      closedOver: () => 9,
+      horizons: noHorizons,
+      hold(_, { version } = {}) {
+        held.push(version);
+        return { id: "1", version: 5, isEnded: false, release() {} };
+      },
+    },
+    clock: new ManualClock(),
+  });
+  const request = { range: {}, withPrevious: false, owner: "test" };
+  throws(() => hub.watch({ ...request, from: 10 }), { code: "version_to_come" });
+  const watch = hub.watch({ ...request, from: 9 });
+  hub.missed(4);
+  deepEqual([held, watch.version], [[5], 9]);
+  await hub.close();
 });
