@@ -16,6 +16,9 @@ const lengthMax = 65_536;
 /** Number of calls from which a batch is chosen. To look at all for each batch would stall a long queue. */
 const frontCountMax = 1_024;
 
+/** Failures that may be those of one shard. */
+const shardCodes = /no_leader|outcome_unknown|contended/;
+
 /** A call about one key, on its way into a batch. */
 interface KeyCall {
   readonly key: string;
@@ -36,6 +39,8 @@ interface KeyCall {
  *
  * A call goes once no earlier call of its key waits or is on the way. The node keeps the order within
  * a batch.
+ *
+ * Calls that wait for a shard hold up no others: their batch gives up its place, and the keys that are settled.
  */
 export class CallQueue {
   readonly #connection: Connection;
@@ -82,7 +87,7 @@ export class CallQueue {
 
   /** True if no call waits or is on the way. */
   get isIdle(): boolean {
-    return this.#waiting.length + this.#batchCount === 0;
+    return this.#waiting.length + this.#busy.size === 0;
   }
 
   /** Sends what waits once this turn's calls are all there. */
@@ -136,24 +141,51 @@ export class CallQueue {
     });
     this.#waiting.unshift(...left);
     if (calls.length === 0) return false;
+    this.#send(calls, true);
+    return true;
+  }
+
+  /** Sends calls whose keys are busy. @param hasPlace Counts them among the batches on the way. */
+  #send(calls: readonly KeyCall[], hasPlace: boolean): void {
     const [{ path, isWrite, endsAt }] = calls;
-    const end = () => {
-      this.#batchCount--;
-      for (const { key } of calls) this.#busy.delete(key);
+    /** Keys with calls that are not settled. */
+    const held = new Set(calls.map(({ key }) => key));
+    const keepOnly = (open: readonly KeyCall[]) => {
+      for (const key of held) {
+        if (!open.some((call) => call.key === key) && held.delete(key)) this.#busy.delete(key);
+      }
       this.#plan();
     };
-    this.#batchCount++;
+    const leavePlace = () => {
+      if (hasPlace) this.#batchCount--;
+      hasPlace = false;
+      this.#plan();
+    };
+    const end = () => {
+      leavePlace();
+      keepOnly([]);
+    };
+    if (hasPlace) this.#batchCount++;
     this.#connection.send({
       path,
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
       isWrite,
       options: { endsAt },
-      read: async (answer, doubt) => settle(calls, (await answer.json()).results, doubt),
+      read: async (answer, doubt) =>
+        settle(calls, (await answer.json()).results, { doubt, keepOnly }),
+      failed: (failure) => {
+        if (!shardCodes.test(failure.problem?.code ?? "")) return;
+        leavePlace();
+        // Gets of a batch read one version, so they fail together.
+        if (isWrite || held.size < 2) return;
+        for (const key of held) this.#send(calls.filter((call) => call.key === key), false);
+        held.clear();
+        throw failure;
+      },
     }).then(end, (error) => {
-      for (const { reject } of calls) reject(error);
+      for (const { key, reject } of calls) if (held.has(key)) reject(error);
       end();
     });
-    return true;
   }
 }
 
@@ -164,8 +196,16 @@ function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
   return !isOver;
 }
 
-/** Settles the calls of a batch. @throws {AnkyloError} if some are worth another try. */
-function settle(calls: readonly KeyCall[], results: readonly Shown[], doubt: unknown): void {
+/**
+ * Settles the calls of a batch.
+ *
+ * @throws {AnkyloError} if some are worth another try. `keepOnly` is told which. The node remembers the other writes.
+ */
+function settle(
+  calls: readonly KeyCall[],
+  results: readonly Shown[],
+  { doubt, keepOnly }: { readonly doubt: unknown; keepOnly(open: readonly KeyCall[]): void },
+): void {
   let failure: AnkyloError | undefined;
   const overtaken = overtakenOf(calls, results);
   const open = calls.filter(({ isWrite, resolve, reject }, at) => {
@@ -180,7 +220,10 @@ function settle(calls: readonly KeyCall[], results: readonly Shown[], doubt: unk
   });
   if (!failure) return;
   const keyCount = new Set(calls.map(({ key }) => key)).size;
-  if (open.length === calls.length || keyCount === calls.length) throw failure;
+  if (open.length === calls.length || keyCount === calls.length) {
+    keepOnly(open);
+    throw failure;
+  }
   // Another try could bring a write behind a later one of its key.
   for (const { reject } of open) reject(doubt ?? failure);
 }

@@ -31,6 +31,8 @@ export interface RouteRequest<Answer> {
    * earlier try that may have been applied.
    */
   readonly read?: (answer: Response, doubt: unknown) => Answer | Promise<Answer>;
+  /** Hears of each try that has failed, and is worth another. It may throw to end them. */
+  readonly failed?: (failure: AnkyloError) => void;
   /**
    * Ends the tries, in place of `timeout`. Such a request goes as it is to the URLs that were given:
    * without a time limit, a session or a search for the leader.
@@ -165,6 +167,7 @@ export class Connection {
           (error.code === "invalid" && !error.problem?.code);
         if (isFinal(error)) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
+        request.failed?.(error);
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         this.#leader = undefined;

@@ -111,10 +111,9 @@ export const batchRoutes: readonly Route[] = [route({
       request,
       freshness,
     });
-    const [first] = results;
     // Then nothing has run.
-    if (first?.kind === "write" && first.result.outcome === "request_mismatch") {
-      throw refusalOf(first.result);
+    if (results.length > 0 && results.every(isMismatch)) {
+      throw refusalOf({ outcome: "request_mismatch" });
     }
     return answerResults(exchange, asked, results);
   },
@@ -172,6 +171,10 @@ function readOperation(given: unknown, where: string, sizeBytesMax: number): Bat
       refuseFields(fields, where, ["ifMatch", "ifNoneMatch"]);
       return readArithmetic({ ...fields, op }, { key, where });
   }
+}
+
+function isMismatch(result: BatchOperationResult): boolean {
+  return result.kind === "write" && result.result.outcome === "request_mismatch";
 }
 
 /** @param results One for each operation that could be read. */

@@ -9,7 +9,8 @@
  *
  * With a request identity every operation, gets included, is a command with an identity of its own,
  * made of the request's and the operation's index. The first is decided alone: if it fails, or the
- * identity is remembered with another body, no other operation runs.
+ * identity is remembered with another body, no other operation runs. The others wait for it half of
+ * the time at most: its shard may have no leader.
  *
  * @module
  */
@@ -41,6 +42,9 @@ const inFlightSizeBytesMax = 16_777_216;
 
 /** Size that a touch counts as. It writes a value again, whose size is not known here. */
 const touchSizeBytes = 262_144;
+
+/** Longest time for which the other operations wait for the first. */
+const firstMsMax = 10_000;
 
 /** Number of keys that are read before other work gets its turn, and at once: they may be on other nodes. */
 const readCountPerTurn = 256;
@@ -113,14 +117,21 @@ async function runRemembered(
     const request = requestOfOperation(options.request, index);
     return runOne(operations[index], { ...options, request }, target);
   };
-  const first = await run(0);
-  const isRefused = first.kind === "failed" ||
-    (first.kind === "write" && first.result.outcome === "request_mismatch");
+  const running = run(0);
+  if (operations.length === 1) return [await running];
+  const { clock } = target;
+  const late = Promise.withResolvers<undefined>();
+  const waitMs = Math.min(Math.max(0, options.deadlineMs - clock.monotonicMs()) / 2, firstMsMax);
+  const timer = clock.setTimer(waitMs, () => late.resolve(undefined));
+  const first = await Promise.race([running, late.promise]);
+  timer.cancel();
+  const isRefused = first?.kind === "failed" ||
+    (first?.kind === "write" && first.result.outcome === "request_mismatch");
   if (isRefused) return operations.map(() => first);
   const results: Results = new Array(operations.length);
-  results[0] = first;
   const others = operations.map((_, index) => index).slice(1);
   await runInOrder(others, operations, { results, run });
+  results[0] = await running;
   return complete(results);
 }
 

@@ -127,3 +127,28 @@ Deno.test("a write that another try has brought behind a later one of its key is
   const sets = [..."aabaa"].map((key) => db.set(key, 1).catch(({ code }: AnkyloError) => code));
   deepEqual(await Promise.all(sets), ["1", "unknown", "6", "3", "4"]);
 });
+
+Deno.test("calls for a lost shard hold up no others", async () => {
+  const noLeader = { status: 503, code: "no_leader", retryable: true };
+  let isLost = true;
+  const fetch: typeof globalThis.fetch = (_, init) => {
+    const operations: { op: string; key: string }[] = JSON.parse(String(init?.body)).operations;
+    const fails = ({ key }: { key: string }) => isLost && key.startsWith("lost");
+    const results = operations.map((one) => fails(one) ? noLeader : { status: 200, value: 1 });
+    const failsAll = operations[0].op === "get" && operations.length > 1 && operations.some(fails);
+    return Promise.resolve(
+      failsAll ? Response.json(noLeader, { status: 503 }) : Response.json({ results }),
+    );
+  };
+  await using db = connect("http://test", { fetch, ...patient });
+  const lost: Promise<unknown>[] = [];
+  // More batches than there are places, and the sound key again and again.
+  for (let round = 0; round < 5; round++) {
+    lost.push(db.add(`lost add ${round}`));
+    equal(await db.add("sound"), 1);
+    lost.push(db.get(`lost get ${round}`));
+    equal(await db.get("sound"), 1);
+  }
+  isLost = false;
+  deepEqual(await Promise.all(lost), Array(10).fill(1));
+});

@@ -9,6 +9,7 @@ import { runBatch } from "../../../sharding/shard/database_batch.ts";
 import { ShardError } from "../../../sharding/errors.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
+import { keysIn, placedCluster } from "../router/placed_cluster.ts";
 import { TestCluster } from "../test_cluster.ts";
 import { hourMicros, TestNode } from "../test_node.ts";
 
@@ -341,4 +342,20 @@ Deno.test("runBatch() has few touches wait at a time, since each writes a whole 
     propose,
   });
   equal(waitingCountMax, 64);
+});
+
+Deno.test("LocalDatabase.batch() runs the others though the shard of the first has no leader", async () => {
+  await using cluster = await placedCluster();
+  const keys = [keysIn(cluster, 1)[0], keysIn(cluster, 0)[0]];
+  cluster.kill("c");
+  await cluster.run(4_000);
+  const { node: { database }, clock, scheduler } = cluster.member();
+  const operations = keys.map((key) => ({ op: "set" as const, key, value }));
+  const send = () => {
+    const options = { deadlineMs: clock.monotonicMs() + 900, request: identity(1, 1) };
+    return scheduler.until(database.batch(operations, options));
+  };
+  const results = await send();
+  deepEqual(shown(results), ["failed", "committed"]);
+  deepEqual((await send())[1], results[1]);
 });
