@@ -87,9 +87,9 @@ export class CursorLeases {
   ): Promise<HeldCursor> {
     const { leaseId, version, range } = token;
     if (this.#endedIds.has(leaseId)) throw cursorEnded();
-    const lease = this.#leaseOf(token);
-    if (lease?.hold.version === version) return this.#extended(lease, version);
-    if (token.expiresAtMs < this.#nowMs()) throw expired();
+    const isHeld = this.#leaseOf(token)?.hold.version === version;
+    if (!isHeld && token.expiresAtMs < this.#nowMs()) throw expired();
+    // Also if it is held: the lease of all keys may be that of a list in another shard.
     await this.#reach(token, deadlineMs);
     const kept = this.#leaseOf(token);
     if (kept !== undefined) return this.#extended(kept, version);
@@ -135,13 +135,12 @@ export class CursorLeases {
     return held;
   }
 
-  /** Holds all keys; the wanted ones alone if others have lost the version, or have not closed it. */
+  /** Holds all keys; the wanted ones alone if others have lost the version. */
   #holdWidely(id: number, wanted: WantedCursor): Pick<Lease, "hold" | "range"> {
     try {
       return this.#hold(id, { ...wanted, range: allKeys });
     } catch (error) {
-      const code = error instanceof ShardError ? error.code : undefined;
-      if (code !== "version_vacuumed" && code !== "version_to_come") throw error;
+      if (!(error instanceof ShardError) || error.code !== "version_vacuumed") throw error;
       return this.#hold(id, wanted);
     }
   }
@@ -150,6 +149,8 @@ export class CursorLeases {
     const hold = this.#context.database.hold({ kind: "cursor", owner }, {
       version,
       range,
+      // Only the shards of a list have closed its version.
+      isEarly: range === allKeys,
       onEnded: () => this.#endByOperator(id),
     });
     return { hold, range };

@@ -113,7 +113,7 @@ export class PlacedHolds implements ReplicaView {
     const shards = [...new Set(ranges.flatMap((range) => this.#config.shardsOf(range)))];
     const closedVersion = closedOf(shards);
     const { version = closedVersion, readsChanges, onEnded } = options;
-    if (version > closedVersion) {
+    if (version > closedVersion && options.isEarly !== true) {
       const message = `Cannot read at version ${version}: the newest is ${closedVersion}`;
       throw new ShardError("version_to_come", message);
     }

@@ -216,6 +216,8 @@ export interface SnapshotHold {
 export interface HoldOptions extends ReadScope {
   /** The newest version by default. */
   readonly version?: number;
+  /** Set if shards need not have closed the version yet. Then each reader has to reach it for its keys. */
+  readonly isEarly?: boolean;
   /** Set if change records will be read too: the watermark decides how long those are kept. */
   readonly readsChanges?: boolean;
   /** Called once, if an operator ends the hold before it was released. */

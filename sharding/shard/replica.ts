@@ -466,7 +466,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   hold(holder: SnapshotHolder, options: HoldOptions = {}): SnapshotHold {
     const { closedVersion } = this;
     const { version = closedVersion, readsChanges, onEnded } = options;
-    if (version > closedVersion) {
+    if (version > closedVersion && options.isEarly !== true) {
       throw new ShardError(
         "version_to_come",
         `Cannot read at version ${version}: the newest is ${closedVersion}`,

@@ -1,4 +1,4 @@
-import { deepEqual, doesNotReject, equal, ok, rejects } from "node:assert/strict";
+import { deepEqual, doesNotReject, equal, ok, rejects, throws } from "node:assert/strict";
 import type { KeyRange, ScanOptions } from "../../../sharding/shard/database.ts";
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
@@ -187,4 +187,16 @@ Deno.test("A shard without a leader holds up no read of the keys of another", as
     deepEqual(results.map(({ kind }) => kind), asked.map(() => "read"));
   }
   await rejects(until(database.count({}, soon)), { code: "no_leader" });
+});
+
+Deno.test("All keys are held early at a version that only one placed shard has closed", async () => {
+  await using cluster = await placedCluster();
+  const { node: { database }, scheduler } = cluster.member();
+  cluster.kill("c");
+  await cluster.run(4_000);
+  const range = prefixRange(`{${keysIn(cluster, 0)[0]}}`);
+  const { version } = await scheduler.until(database.count(range, cluster.member().soon));
+  const holder = { kind: "cursor", owner: "test" } as const;
+  throws(() => database.hold(holder, { version }), { code: "version_to_come" });
+  database.hold(holder, { version, isEarly: true }).release();
 });
