@@ -43,7 +43,7 @@ const campaignKind = jsonKind<null, void>("campaign", { isForMembers: true });
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
 
 /** The version of the peers' protocol from which on a node knows all steps of splits and merges. */
-const reshardSince = 10;
+export const reshardSince = 10;
 
 /** Dependencies of admin commands. */
 export interface AdminContext {

@@ -18,6 +18,7 @@ import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_
 import type { ShardMap } from "../shard/partition.ts";
 import {
   type AdminContext,
+  reshardSince,
   runAdminCommand,
   serveLeadership,
   serveRoom,
@@ -57,7 +58,6 @@ import {
   shardsOf,
 } from "./parts.ts";
 import { goneFrom, PeerBook } from "./peer_book.ts";
-import { placementSince } from "./placement_orders.ts";
 import { layoutFrom } from "./shard_layout.ts";
 import { serveRecovery } from "./shard_recovery.ts";
 import { mapOf, recoveredShards, shardIdOf, type ShardsState } from "./shards_state.ts";
@@ -367,10 +367,10 @@ export class ClusterControl implements ClusterAdmin {
       throw new PeerCallError("refused", `${this.removal} itself: join through another one`);
     }
     const { calls, metaGroup: group, clock, machine } = this.#parts;
-    const isPlaced = machine.state.shards?.replicaCount !== undefined;
-    // It would vote and serve nothing, and no shard could move.
-    if (isPlaced && (asked.protocolVersion ?? 0) < placementSince) {
-      const message = `${who.name} runs an older version, and shards are placed: upgrade it first`;
+    // It would become a voter, and then serve nothing or stop at an entry that it does not know.
+    if (machine.state.shards !== undefined && (asked.protocolVersion ?? 0) < reshardSince) {
+      const message = `${who.name} runs an older version, and shards were split, merged or ` +
+        "moved: upgrade it first";
       throw new PeerCallError("refused", message);
     }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;

@@ -1,5 +1,6 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../sharding/mod.ts";
+import { packBody } from "../../../sharding/shard/group_calls.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { transaction } from "../entry_building.ts";
@@ -183,4 +184,18 @@ Deno.test("An order to cancel the moves leaves a split alone", async () => {
   await order(cluster, split);
   equal((await cluster.member().run({ kind: "cancel", only: "moves" })).isDone, false);
   await cluster.until(() => servingAt(cluster).length === 2);
+});
+
+Deno.test("A program that does not know all steps of a split cannot join after one", async () => {
+  await using cluster = await ArchivedCluster.open(names);
+  await reshard(cluster, split);
+  const { node: { peers }, scheduler, soon } = cluster.member();
+  const nonce = "d".repeat(32);
+  const who = { name: "d", role: "data", zone: "", peerAddress: "d", apiUrl: "", nonce };
+  const ask = (protocolVersion?: number) =>
+    scheduler.until(peers.ask("b", "join", packBody({ ...who, protocolVersion }), soon));
+  for (const version of [undefined, 9]) {
+    await rejects(ask(version), { code: "refused", message: /upgrade it first/ });
+  }
+  await ask(10);
 });
