@@ -376,7 +376,11 @@ function openShards(
       const sizeBytes = engine.tableSizeBytes + engine.memtableSizeBytes;
       return { sizeBytes, writesPerSecond: writes.perSecondOf(replica) };
     },
-    isScrubbed: ({ groupId }, occasion) => shardOf(groupId)?.repair.isScrubbed(occasion) === true,
+    isScrubbed: ({ groupId }, occasion) => {
+      // One at a time: each takes a part of the thread.
+      const mayBegin = !allShards().some(({ repair }) => repair.isScrubbing);
+      return shardOf(groupId)?.repair.isScrubbed(occasion, { mayBegin }) === true;
+    },
     replicaData: (groupId) => {
       const replica = holdsData ? shardOf(groupId)?.replica : undefined;
       return replica && { isWhole: replica.tenure.isWhole, lastVersion: replica.lastVersion };

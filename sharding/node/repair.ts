@@ -131,16 +131,19 @@ export class Repair {
     await Promise.all([this.#working, this.#scrubbing]);
   }
 
-  /**
-   * Tells whether all of the replica was read for an occasion, and has no damage now. The first call for an
-   * occasion begins to read.
-   */
-  isScrubbed(occasion: string): boolean {
+  /** True while all of the replica is being read. */
+  get isScrubbing(): boolean {
+    return this.#scrubbing !== undefined;
+  }
+
+  /** Tells whether all of the replica was read for an occasion, and has no damage now. If not, it may begin to. */
+  isScrubbed(occasion: string, { mayBegin }: { readonly mayBegin: boolean }): boolean {
     const { scrub, treeDamage, logger } = this.#config;
     if (this.#scrubbing !== undefined || this.#isStopped) return false;
     if (this.#scrub?.occasion === occasion) {
       return this.health.isSound && treeDamage() === undefined;
     }
+    if (!mayBegin) return false;
     const aborter = new AbortController();
     this.#scrub = { occasion, aborter };
     this.#scrubbing = scrub(aborter.signal).then(

@@ -365,3 +365,20 @@ Deno.test("Damage in the same place on every member costs the damaged keys, and 
     member.kill();
   }
 });
+
+Deno.test("Repair.isScrubbed() reads once for each occasion, when it may, and is false while there is damage", async () => {
+  const it = world();
+  const after = async (occasion: string, mayBegin: boolean) => {
+    it.repair.isScrubbed(occasion, { mayBegin });
+    await it.scheduler.run(1);
+    return it.repair.isScrubbed(occasion, { mayBegin: false });
+  };
+  deepEqual([await after("a", false), await after("a", true), await after("b", false)], [
+    false,
+    true,
+    false,
+  ]);
+  it.treeDamage = damage;
+  equal(it.repair.isScrubbed("a", { mayBegin: true }), false);
+  await it.repair.stop();
+});
