@@ -27,6 +27,7 @@
  *
  *  1. One list of founders makes at most one cluster, as long as one of its members keeps its folder.
  *  2. A node votes as a founder only with the folder with which it claimed.
+ *  3. A founder joins no cluster that has never heard its name, though that answers at a listed address.
  *
  * @module
  */
@@ -150,7 +151,7 @@ async function claimPlace(
   const coordinator = sorted[0].name === who.name
     ? new Coordinator(config, sorted.map(({ name }) => name), list)
     : undefined;
-  answerWho(config, { name: who.name, nodeId: 0, clusterId: "" });
+  answerWho(config, () => ({ name: who.name, nodeId: 0, clusterId: "" }));
   if (coordinator !== undefined) {
     config.channel.onAsk("claim", (body) => coordinator.answer(unpackBody<Claim>(body)));
   }
@@ -214,12 +215,12 @@ async function askMember(
 }
 
 /**
- * Looks for a founder that is a member already.
+ * Looks for a founder that is a member already, of a cluster that knows of this node.
  *
- * @returns Its address, and by name the reasons why others did not answer.
+ * @returns Its address, and by name the reasons why others are of no use.
  */
 async function findMember(
-  { channel, clock }: FoundingConfig,
+  { channel, clock, who }: FoundingConfig,
   others: readonly Founder[],
 ): Promise<{ member?: string; silent: ReadonlyMap<string, string> }> {
   const silent = new Map<string, string>();
@@ -227,7 +228,11 @@ async function findMember(
     try {
       const deadlineMs = clock.monotonicMs() + askMsMax;
       const body = await channel.ask(address, "who", packBody({}), { deadlineMs });
-      if (unpackBody<WhoAnswer>(body).nodeId > 0) return { member: address, silent };
+      const { nodeId, names } = unpackBody<WhoAnswer>(body);
+      if (nodeId === 0) continue;
+      if (names?.includes(who.name) !== false) return { member: address, silent };
+      const found = `${address} is in a cluster that knows no ${who.name}`;
+      silent.set(name, `${found}; to be a member there, use --join in place of --cluster`);
     } catch (error) {
       if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
       silent.set(name, error.message);
@@ -241,7 +246,7 @@ async function joinThrough(
   who: MemberIntroduction,
   addresses: readonly string[],
 ): Promise<NodeIdentity> {
-  answerWho(config, { name: who.name, nodeId: 0, clusterId: "" });
+  answerWho(config, () => ({ name: who.name, nodeId: 0, clusterId: "" }));
   const patience = new JoinPatience(config);
   for (let place = 0;; place++) {
     throwIfStopping(config);
@@ -369,8 +374,13 @@ class Coordinator {
 /** Answers the asks `who` and `claim` as a member. `control.ts` answers `join`, and `claim` by the newest table. */
 function answerAsMember(config: FoundingConfig, identity: NodeIdentity): void {
   const { nodeName: name, nodeId, clusterId } = identity;
-  answerWho(config, { name, nodeId, clusterId });
-  serveClaims(config.channel, identity, () => membersIn(config.disk, config.directory));
+  const members = () => membersIn(config.disk, config.directory);
+  answerWho(config, () => {
+    // A restored folder has one founder. Its list names those that are to follow.
+    const known = [...identity.founders, ...members(), ...config.founders ?? []];
+    return { name, nodeId, clusterId, names: known.map((node) => node.name) };
+  });
+  serveClaims(config.channel, identity, members);
 }
 
 /**
@@ -419,8 +429,8 @@ function grantOf(identity: NodeIdentity, who: MemberIntroduction): MembershipGra
   return { clusterId, nodeId, role, founders, isFounder: true, ...layoutFrom(identity) };
 }
 
-function answerWho({ channel }: FoundingConfig, answer: WhoAnswer): void {
-  channel.onAsk("who", () => Promise.resolve(packBody(answer)));
+function answerWho({ channel }: FoundingConfig, answer: () => WhoAnswer): void {
+  channel.onAsk("who", () => Promise.resolve(packBody(answer())));
 }
 
 function throwIfStopping({ closing }: FoundingConfig): void {

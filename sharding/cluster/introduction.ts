@@ -14,6 +14,8 @@ export interface WhoAnswer {
   /** 0 if it is not in a cluster. */
   readonly nodeId: NodeId;
   readonly clusterId: string;
+  /** The nodes that a member knows of: founders, members, and those of its own list. Absent in older versions. */
+  readonly names?: readonly string[];
 }
 
 /** The question `join`. */

@@ -165,8 +165,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a coordinator does not look for a cluster that is there",
     file: "sharding/cluster/founding.ts",
-    find: "if (unpackBody<WhoAnswer>(body).nodeId > 0) return { member: address, silent };",
-    replace: "void address;",
+    find: "if (nodeId === 0) continue;",
+    replace: "if (nodeId >= 0) continue;",
     tests: ["tests/sharding/cluster/founding_test.ts"],
   },
   {

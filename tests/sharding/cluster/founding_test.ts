@@ -208,6 +208,20 @@ Deno.test("A node that is neither founder nor joins is a cluster by itself", asy
   deepEqual([identity?.nodeId, identity?.isFounder, identity?.founders.length], [1, true, 1]);
 });
 
+Deno.test("Founders join no cluster that has never heard of them, at a listed address", async () => {
+  const world = new FoundingWorld(names3);
+  const lone = world.start("a", undefined, { founders: "none" });
+  world.start("b");
+  world.start("c");
+  await world.run(settledMs);
+  deepEqual([world.node("b").identity, world.node("c").identity], [undefined, undefined]);
+  // As with a restored folder that is started with the list.
+  lone.kill();
+  world.start("a", lone.disk.image.fork());
+  await world.run(settledMs);
+  checkWorld(world, "with the list");
+});
+
 const unwelcome = [
   {
     why: "under the name of a living member",
