@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { inOrder } from "./wire.ts";
 
 /** Options of {@linkcode memory}. */
 export interface MemoryOptions {
@@ -329,16 +330,6 @@ function endOf(life: string): string {
 function isIn(key: string, { prefix = "", start = "", end }: Fields): boolean {
   return key.startsWith(String(prefix)) && inOrder(String(start), key) <= 0 &&
     (end === undefined || inOrder(key, String(end)) < 0);
-}
-
-/** Compares texts by their UTF-8 bytes. */
-function inOrder(left: string, right: string): number {
-  let at = 0;
-  while (at < left.length && left[at] === right[at]) at++;
-  // Surrogates stand for characters above all others.
-  const rank = (code: number) => code >= 0xd800 && code < 0xe000 ? code + 0x2800 : code;
-  return (rank(left.charCodeAt(at)) || 0) - (rank(right.charCodeAt(at)) || 0) ||
-    left.length - right.length;
 }
 
 function remember<Kept>(kept: Map<string, Kept>, name: string, value: Kept): void {

@@ -6,7 +6,7 @@
 import type { Connection } from "./connection.ts";
 import { now } from "./time.ts";
 import type { Call, Range, Reading } from "./types.ts";
-import { pathOf, type Shown } from "./wire.ts";
+import { inOrder, pathOf, type Shown } from "./wire.ts";
 
 /** Options of a list. */
 type Listing = Reading & {
@@ -48,8 +48,12 @@ export async function* pagesOf(
   options: Listing,
 ): AsyncGenerator<RangeAnswer> {
   const { limit = Infinity, reverse, after, maxStaleness } = options;
-  const rest = after === undefined ? {} : reverse ? { end: after } : { start: `${after}\0` };
-  let query: Record<string, unknown> = { ...range, ...rest, maxStaleness, reverse };
+  let query: Record<string, unknown> = { ...range, maxStaleness, reverse };
+  if (after !== undefined) {
+    // It may come from a stranger, as the mark of a page: it narrows the range, and never widens it.
+    const [name, bound, way] = reverse ? ["end", after, -1] : ["start", `${after}\0`, 1];
+    if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;
+  }
   let left = limit;
   let size = 100;
   while (left > 0) {

@@ -64,6 +64,16 @@ export function pathOf(
   return query ? `${path}?${query}` : path;
 }
 
+/** Compares texts by their UTF-8 bytes. */
+export function inOrder(left: string, right: string): number {
+  let at = 0;
+  while (at < left.length && left[at] === right[at]) at++;
+  // Surrogates stand for characters above all others.
+  const rank = (code: number) => code >= 0xd800 && code < 0xe000 ? code + 0x2800 : code;
+  return (rank(left.charCodeAt(at)) || 0) - (rank(right.charCodeAt(at)) || 0) ||
+    left.length - right.length;
+}
+
 export function nameOf(key: Key): string {
   return (key as Partial<KeyOf<StandardSchemaV1>>).key ?? key as string;
 }

@@ -158,6 +158,11 @@ export const examples: Readonly<Record<string, (db: Client) => Promise<void>>> =
       "user/3,user/2",
     );
     equal(await keysOf(db.list({ start: "user/3", end: "user/4" }).toArray()), "user/3");
+    const middle = { start: "user/3", end: "user/4" };
+    equal(await keysOf(db.list(middle, { after: "a" }).toArray()), "user/3");
+    equal(await keysOf(db.list(middle, { after: "z", reverse: true }).toArray()), "user/3");
+    equal(await keysOf(db.list(middle, { after: "user/3" }).toArray()), "");
+    equal(await keysOf(db.list(middle, { after: "user/3", reverse: true }).toArray()), "");
     equal(await db.count(user), 4);
     equal(await db.count({}), 5);
     equal(await db.deleteAll(user), 4);
