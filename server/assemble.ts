@@ -43,7 +43,7 @@ import { ProtectionLog } from "./archive/protection_log.ts";
 import type { ArchiveSetup } from "./config/archive_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
-import type { Credentials } from "./config/credentials.ts";
+import { certificateEnds, type Credentials } from "./config/credentials.ts";
 import { appConfig, type AppContext, type ReadPolicy } from "./context.ts";
 import { allowPages } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
@@ -170,6 +170,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
   if (transport !== undefined) warnOfJoiners(credentials, logger);
   let scratch: Scratch | undefined;
+  let certificateEndTime = certificateEnds(credentials);
   const isEncrypted = config.text("archiveKeyFile") !== undefined;
   const protection = archives.length === 0
     ? undefined
@@ -195,6 +196,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
           totalBytes: diskSizeBytes(dataDirectory),
         },
         transport: transport?.statistics(),
+        certificateEndTime,
       }),
       check: (onProgress) => node.check(onProgress),
       checkVacuum: () => node.checkVacuum(),
@@ -232,9 +234,10 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     clock,
     requests,
     handle: allowPages(config.text("corsOrigin"), shortWay(app, requests)),
-    renew: ({ tokens, peerTls }) => {
-      requests.renewTokens(tokens);
-      if (peerTls !== undefined) transport?.renewTls(peerTls);
+    renew: (renewed) => {
+      requests.renewTokens(renewed.tokens);
+      if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
+      certificateEndTime = certificateEnds(renewed);
     },
     close: async () => {
       protection?.close();

@@ -15,8 +15,16 @@ export interface Certificates {
 export const hasOpenssl = await new Deno.Command("openssl", { args: ["version"] }).output()
   .then(({ success }) => success, () => false);
 
-/** Has an authority of its own sign a certificate. @param altName As openssl has it: `IP:127.0.0.1`. */
-export async function certificates(name: string, altName = "DNS:peer"): Promise<Certificates> {
+/**
+ * Has an authority of its own sign a certificate.
+ *
+ * @param altName As openssl has it: `IP:127.0.0.1`.
+ */
+export async function certificates(
+  name: string,
+  altName = "DNS:peer",
+  { dayCount = 2 } = {},
+): Promise<Certificates> {
   const folder = await Deno.makeTempDir();
   try {
     const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"];
@@ -33,7 +41,8 @@ export async function certificates(name: string, altName = "DNS:peer"): Promise<
     await openssl(
       folder,
       ...["x509", "-req", "-in", "node.csr", "-CA", "ca.pem", "-CAkey", "ca.key"],
-      ...["-CAcreateserial", "-copy_extensions", "copy", "-out", "node.pem", "-days", "2"],
+      ...["-CAcreateserial", "-copy_extensions", "copy", "-out", "node.pem"],
+      ...["-days", String(dayCount)],
     );
     const read = (file: string) => Deno.readTextFile(`${folder}/${file}`);
     return { cert: await read("node.pem"), key: await read("node.key"), ca: await read("ca.pem") };

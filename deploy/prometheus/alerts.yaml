@@ -62,6 +62,13 @@ groups:
           summary: "The clock of {{ $labels.instance }} is {{ $value }} s away from the others"
           runbook: deploy/runbooks/wrong_clock.md
 
+      - alert: AnkyloCertificateEnds
+        expr: ankylo_certificate_end_time - time() < 14 * 86400
+        labels: { severity: ticket }
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          runbook: deploy/runbooks/certificates.md#renew
+
       - alert: AnkyloDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ankylo_disk_sync_duration_seconds_bucket[5m]))) > 0.1
         for: 10m

@@ -57,8 +57,28 @@ export function readCredentials(config: ServerConfig): Credentials {
     ...readPair(config, "peerTlsCert", "peerTlsKey"),
     ca: readSecret(config, "peerTlsCa"),
   };
-  if (peerTls !== undefined) readCertificate(config, "peerTlsCa", peerTls.ca);
+  if (peerTls !== undefined) {
+    readCertificate(config, "peerTlsCa", peerTls.ca);
+    // Open connections would go on, and the node would be cut off at some later time.
+    const end = endOf(peerTls.cert);
+    if (end.getTime() < Date.now()) {
+      const found = `it has ended at ${end.toISOString()}, and no other node takes it`;
+      throw refuse(config, "peerTlsCert", found);
+    }
+  }
   return { tokens, tls, clusterSecret, peerTls };
+}
+
+/** Returns the ends of the node's certificates by their use, in seconds since 1970. */
+export function certificateEnds({ tls, peerTls }: Credentials): { api?: number; peer?: number } {
+  return {
+    api: tls && endOf(tls.cert).getTime() / 1_000,
+    peer: peerTls && endOf(peerTls.cert).getTime() / 1_000,
+  };
+}
+
+function endOf(cert: string): Date {
+  return new X509Certificate(cert).validToDate;
 }
 
 /**

@@ -18,6 +18,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   build_info: ["gauge", "Always 1; the labels name the versions of Ankylo and of Deno"],
   uptime_seconds: ["gauge", "Time since the node was opened"],
   value_size_bytes_max: ["gauge", "Largest value that the node accepts"],
+  certificate_end_time: ["gauge", "End of a certificate in use, in seconds since 1970"],
 
   http_requests: ["counter", "Answers, by operation and class of status"],
   http_request_duration_seconds: [
@@ -432,6 +433,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
  */
 export const metricLabels: Readonly<Record<string, readonly string[]>> = {
   build_info: ["version", "deno"],
+  certificate_end_time: ["use"],
   http_requests: ["operation", "class"],
   http_request_duration: ["operation"],
   process_cpu_seconds: ["mode"],

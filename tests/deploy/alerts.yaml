@@ -104,6 +104,8 @@ tests:
         values: "0+300x30"
       - series: 'ankylo_http_requests_total{instance="b",class="2xx",operation="putKey"}'
         values: "0+100x30"
+      - { series: 'ankylo_certificate_end_time{instance="a",use="api"}', values: "1000000x30" }
+      - { series: 'ankylo_certificate_end_time{instance="b",use="api"}', values: "2000000x30" }
       - { series: 'ankylo_archive_rpo_seconds{target="a"}', values: "300x30" }
       - { series: 'ankylo_archive_rpo_seconds{target="b"}', values: "60x30" }
       - { series: 'ankylo_archive_last_full_time{target="a"}', values: "-700000x30" }
@@ -118,6 +120,7 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloMemberLost",member="a"}' }
           - { value: 1, labels: '{alertname="AnkyloDataDamaged",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloClockWrong",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloCertificateEnds",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloDiskSlow",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloLeaderChangesOften",group="a"}' }
           - { value: 1, labels: '{alertname="AnkyloRequestsFail",instance="a"}' }

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
 import { type Logger, silentLogger } from "../../storage/env/mod.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
 import { type Certificates, certificates, hasOpenssl } from "../certificates.ts";
@@ -76,7 +77,8 @@ Deno.test({
   ignore: !hasOpenssl,
   fn: () =>
     withFolder(async (folder) => {
-      const [old, renewed] = [await certificates("a", local), await certificates("a", local)];
+      const old = await certificates("a", local);
+      const renewed = await certificates("a", local, { dayCount: 30 });
       const write = async ({ cert, key }: Certificates) => {
         await Deno.writeTextFile(`${folder}/cert`, cert);
         await Deno.writeTextFile(`${folder}/key`, key);
@@ -96,8 +98,16 @@ Deno.test({
         await response.body?.cancel();
         return response.status;
       };
+      const checkEnd = async ({ cert }: Certificates) => {
+        const metrics = await (await server.fetch(new Request(`${url}/metrics`))).text();
+        const end = Date.parse(new X509Certificate(cert).validTo) / 1_000;
+        deepEqual(metrics.match(/^ankylo_certificate.*/gm), [
+          `ankylo_certificate_end_time{use="api"} ${end}`,
+        ]);
+      };
       using client = Deno.createHttpClient({ caCerts: [old.ca] });
       try {
+        await checkEnd(old);
         const watch = await fetch(`${url}/v1/watch?prefix=a`, { client });
         const events = watch.body?.pipeThrough(new TextDecoderStream()).getReader();
         equal(await put(old), 200);
@@ -125,6 +135,7 @@ Deno.test({
         equal(server.url, url);
         await rejects(() => put(old));
         equal(await put(renewed), 200);
+        await checkEnd(renewed);
         let text = "";
         while (text.split("event: set").length < 5) text += (await events?.read())?.value;
         await events?.cancel();

@@ -84,3 +84,23 @@ Deno.test({
       throws(() => read("cert", "key", "text"), { message: /^Cannot use peerTlsCa=/ });
     }),
 });
+
+Deno.test({
+  name: "readCredentials() refuses a peer certificate that has ended, and takes one of the API",
+  ignore: !hasOpenssl,
+  fn: () =>
+    withFolder(async (folder) => {
+      const texts = await certificates("node", "DNS:peer", { dayCount: -1 });
+      for (const [name, text] of Object.entries(texts)) {
+        await Deno.writeTextFile(`${folder}/${name}`, text);
+      }
+      const [cert, key, ca] = ["cert", "key", "ca"].map((name) => `${folder}/${name}`);
+      const flags = { peerTlsCert: cert, peerTlsKey: key, peerTlsCa: ca };
+      throws(() => readCredentials(readConfig({ flags })), {
+        message: /^Cannot use peerTlsCert=.* it has ended at 20/,
+      });
+      // The node must go on voting.
+      const { tls } = readCredentials(readConfig({ flags: { tlsCert: cert, tlsKey: key } }));
+      equal(tls?.cert, texts.cert);
+    }),
+});

@@ -110,6 +110,7 @@ const seldom: readonly string[] = [
   "ankylo_archive_last_drill_time",
   "ankylo_archive_last_full_time",
   "ankylo_archive_rpo_seconds",
+  "ankylo_certificate_end_time",
   "ankylo_member_alive",
   "ankylo_member_lag_entries",
   "ankylo_process_garbage_collection_seconds",
