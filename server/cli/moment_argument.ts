@@ -36,7 +36,8 @@ export function readMoment(text: string, nowMs: number): AskedMoment {
   throw usageError(`Cannot read the moment ${JSON.stringify(text)}: use ${momentHelp}`);
 }
 
-function localVersion(text: string, nowMs: number): number | undefined {
+/** Returns the version of a time of this machine's zone; undefined for any other text. @throws {CliError} */
+export function localVersion(text: string, nowMs: number): number | undefined {
   const match = localPattern.exec(text);
   if (match === null) return undefined;
   const [, day = "today", hour, minute, second = "0", fraction = ""] = match;

@@ -37,7 +37,7 @@ export function addUndelete(program: Command, io: CliIo): void {
     .description("bring back the value that a key had before it was deleted, or at a version")
     .argument("<key>", "the key, as text")
     .option("--key-base64", "the key is given as base64")
-    .option("--to <version>", "the value at this versionstamp or time (RFC 3339)", moment)
+    .option("--to <version>", "the value at this versionstamp or time, such as 14:05", moment)
     .option("--ttl <duration>", "how long it is to live; for ever unless given", ttl);
   withExamples(withServer(command), [
     "undelete user/1",

@@ -5,9 +5,10 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseSize } from "../config/values.ts";
-import { parseDurationMs, parseMoment } from "../wire/times.ts";
+import { parseDurationMs, parseMoment, timeText } from "../wire/times.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
+import { localVersion } from "./moment_argument.ts";
 import type { OutputForm } from "./output.ts";
 import { ServerCalls } from "./server_calls.ts";
 
@@ -97,10 +98,14 @@ export function ttl(text: string): string {
   return /^\d{1,9}$/.test(text) ? text : duration(text);
 }
 
-/** Checks a versionstamp or an RFC 3339 time, and returns it as text. */
+/** Returns a versionstamp or a time as the API takes it. A time without an offset is of this machine's zone. */
 export function moment(text: string): string {
   if (parseMoment(text) !== undefined) return text;
-  throw new InvalidArgumentError("Use a versionstamp, or a time such as 2026-11-23T08:00:00Z");
+  const version = localVersion(text, Date.now());
+  if (version !== undefined) return timeText(version);
+  throw new InvalidArgumentError(
+    'Use a versionstamp, or a time such as 14:05, "yesterday 14:05" or 2026-11-23T08:00:00Z',
+  );
 }
 
 /** Reads a size such as `16MiB`. */
@@ -111,4 +116,4 @@ export function size(text: string): number {
 }
 
 /** Help text of `--at`. */
-export const atHelp = "read the past: the state at this versionstamp or time (RFC 3339)";
+export const atHelp = "read the past: the state at this versionstamp or time, such as 14:05";

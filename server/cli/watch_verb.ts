@@ -49,7 +49,7 @@ export function addWatch(program: Command, io: CliIo): void {
     .addOption(new Option("--prefix <prefix>", "only keys with this prefix").conflicts("key"))
     .option("--key <key>", "only this key")
     .option("--key-base64", "the prefix or key is given as base64")
-    .option("--from <version>", "start after this versionstamp or time (RFC 3339)", moment)
+    .option("--from <version>", "start after this versionstamp or time, such as 14:05", moment)
     .addOption(new Option("--initial", "show the present values first").conflicts("from"))
     .option("--prev", "with the previous value")
     .option("-n, --count <n>", "number of events after which to end", wholeNumber(1));

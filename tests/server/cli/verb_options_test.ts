@@ -27,6 +27,12 @@ Deno.test("duration(), moment() and size() take what the server takes, and nothi
   for (const text of ["-1", "1 mib", "x"]) throws(() => size(text));
 });
 
+Deno.test("moment() takes a time of this machine's zone, as `restore` does", () => {
+  equal(Date.parse(moment("2026-11-23 14:05")), new Date(2026, 10, 23, 14, 5).getTime());
+  equal(new Date(moment("yesterday 14:05")).getHours(), 14);
+  throws(() => moment("2026-02-30 14:05"), { code: "invalid_usage" });
+});
+
 Deno.test("clientOf() takes flags before the environment before the default", () => {
   const environment = { ANKYLO_URL: "http://env:1", ANKYLO_TOKEN: "env" };
   const { io } = fakeIo({ environment });
