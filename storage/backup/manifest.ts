@@ -83,6 +83,16 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
   const wanted = checksumText(name, JSON.stringify(backup) ?? "");
   if (format !== manifestFormat) throw damaged(`its format is ${String(format)}`);
   if (checksum !== wanted) throw damaged(`its checksum is ${String(checksum)}, want ${wanted}`);
-  // The checksum is right, so this module wrote it.
-  return backup as Backup;
+  // Anybody can make a checksum. One such manifest must not keep the other backups from being read.
+  if (!hasParts(backup)) throw damaged("it lacks its cluster, its rules or its tables");
+  return backup;
+}
+
+/** Tells whether a manifest has the parts that a list of backups reads. A table is checked when it is fetched. */
+function hasParts(backup: unknown): backup is Backup {
+  const { cluster, rules, tables } = Object(backup);
+  return typeof cluster?.clusterId === "string" && Array.isArray(rules) && Array.isArray(tables) &&
+    tables.every((table) =>
+      typeof table?.name === "string" && typeof table.meta?.sizeBytes === "number"
+    );
 }

@@ -60,7 +60,7 @@ export function manifestOf(
     to,
     cluster: { clusterId: "c1", shardCount: 1, partition: { kind: "tag" } },
     rules: [],
-    tables: names.map((name) => ({ name })) as unknown as Backup["tables"],
+    tables: names.map((name) => ({ name, meta: { sizeBytes: 1 } })) as unknown as Backup["tables"],
     startedAtMs: to / 1_000,
     tookMs: 7_000,
   }));

@@ -11,7 +11,10 @@ const backup = (from: number, to: number): Piece => ({ folder: "p/", from, to, j
 
 function manifestOf(piece: Piece, tableNames: readonly string[]): Uint8Array<ArrayBuffer> {
   const { from, to } = piece;
-  const tables = tableNames.map((name) => ({ name })) as unknown as Backup["tables"];
+  const tables = tableNames.map((name) => ({
+    name,
+    meta: { sizeBytes: 1 },
+  })) as unknown as Backup["tables"];
   return new Uint8Array(encodeManifest(`${pieceName(piece)}manifest.json`, {
     kind: from === 0 ? "full" : "incremental",
     from,

@@ -31,9 +31,10 @@ async function putPieces(
     if (piece.job === undefined) await store.put(name, new Uint8Array(1));
     else {
       const manifest = `${name}manifest.json`;
-      const tables = [{ name: "1.sst" }];
+      const tables = [{ name: "1.sst", meta: { sizeBytes: 1 } }];
+      const backup = { cluster: { clusterId: "c1" }, rules: [], tables } as unknown as Backup;
       await store.put(`${name}1.sst`, new Uint8Array(1));
-      await store.put(manifest, encodeManifest(manifest, { tables } as unknown as Backup));
+      await store.put(manifest, encodeManifest(manifest, backup));
       if (!unread.includes(piece)) await store.put(`${name}verified`, new Uint8Array(0));
     }
   }

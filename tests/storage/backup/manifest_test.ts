@@ -34,6 +34,14 @@ Deno.test("decodeManifest() refuses the manifest of another backup, but not a co
   throws(() => decodeManifest("past/backup/3-0-a/manifest.json", bytes), /its checksum is/);
 });
 
+Deno.test("decodeManifest() calls a manifest damaged that has its checksum and lacks a part", () => {
+  const tables = [null, [null], [{ name: "0-000001.sst" }]].map((tables) => ({ tables }));
+  for (const wrong of [{ cluster: null }, { rules: null }, ...tables]) {
+    const bytes = encodeManifest("m", { ...backup, ...wrong } as unknown as Backup);
+    throws(() => decodeManifest("m", bytes), { code: "object_damaged" });
+  }
+});
+
 Deno.test("decodeManifest() names a later format", () => {
   const later = new TextEncoder().encode('{"format":2}');
   throws(() => decodeManifest("m", later), (error) => {
