@@ -22,7 +22,7 @@ import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { prefixText } from "./key_argument.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
-import { printTable, Progress, writerText } from "./output.ts";
+import { printTable, Progress, shellWord, writerText } from "./output.ts";
 import { wholeNumber, withExamples } from "./verb_options.ts";
 
 interface FindOptions extends ArchiveOptions {
@@ -141,9 +141,4 @@ function sinceOf(text: string | undefined): number {
   const asked = readMoment(text, Date.now());
   if (asked.kind === "version") return asked.version;
   throw usageError(`Cannot search since ${text}: use a time or a versionstamp`);
-}
-
-/** Returns a text as one word of a command, in which a shell runs nothing. */
-function shellWord(text: string): string {
-  return /^[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -39,6 +39,7 @@ import {
   printPairs,
   printTable,
   Progress,
+  shellWord,
   sizeText,
 } from "./output.ts";
 import { clientOf, duration, wholeNumber, withExamples } from "./verb_options.ts";
@@ -300,10 +301,9 @@ async function printBackups(
   }
   const last = [newest, ...older].find(({ to }) => to !== null)?.to;
   if (typeof last === "string") {
-    const place = /[?&*]/.test(from) ? `'${from}'` : from;
-    const key = keyFile === undefined ? "" : ` --key-file ${keyFile}`;
+    const key = keyFile === undefined ? "" : ` --key-file ${shellWord(keyFile)}`;
     const moment = `--to "${momentText(last)}"`;
-    await io.write(`\nankylo restore --from ${place}${key} ${moment} --data-dir DIR\n`);
+    await io.write(`\nankylo restore --from ${shellWord(from)}${key} ${moment} --data-dir DIR\n`);
   }
 }
 

@@ -169,3 +169,8 @@ export function writerText(
   const names = [node, token].filter((name) => name !== undefined && name !== "").join("/");
   return label === undefined ? names : `${names} (${label})`;
 }
+
+/** Returns a text as one word of a command, in which a shell runs nothing. */
+export function shellWord(text: string): string {
+  return /^[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}

@@ -15,6 +15,15 @@ async function withArchive(test: (url: string) => Promise<void>): Promise<void> 
   }
 }
 
+Deno.test("backup list ends with a command in which a shell runs nothing else", async () => {
+  await withArchive(async (url) => {
+    const folder = `${url.slice("file://".length)}/a $(b)`;
+    await smallArchive(new DenoDisk(), folder);
+    const { stdout } = await cli(["backup", "list", "--from", `file://${folder}`]);
+    match(stdout, /\nankylo restore --from 'file:\S+\/a \$\(b\)' --to /);
+  });
+});
+
 Deno.test("backup list shows a chain as a tree, without any server", async () => {
   await withArchive(async (url) => {
     const { stdout, stderr, exitCode } = await cli(["backup", "list", "--from", url]);
