@@ -48,6 +48,7 @@ Deno.test({
       await test.step("a write during a read is shown", () => writeMeanwhile(visit));
       await test.step("a deleted key comes back", () => undelete(visit));
       await test.step("a long line can be shown whole", () => showWhole(visit));
+      await test.step("a key that ends with a slash is shown", () => showFolderKey(visit));
       await test.step("bytes can be downloaded", () => downloadBytes(visit));
     }),
 });
@@ -206,6 +207,13 @@ async function showWhole({ page, put }: Visit): Promise<void> {
   await shows(page, "a…");
   await page.getByRole("button", { name: "Show all" }).click();
   await shows(page, "a the end");
+}
+
+async function showFolderKey({ page, put }: Visit): Promise<void> {
+  await put("folder/", "the folder's own");
+  // Somebody may have typed the address: a time that is none means now.
+  await page.evaluate('location.hash = "#/keys/folder/?at=never"');
+  await shows(page, "the folder's own");
 }
 
 async function downloadBytes({ page, put }: Visit): Promise<void> {
