@@ -178,7 +178,7 @@ trial("a full disk is mended from inside", [], async (given) => {
   await sh(`mkdir ${disk} && mount -t tmpfs -o size=200m none ${disk}`);
   const { run, serve } = operator(given, { "/var/lib/ankylo": `${disk}/data`, "2GiB": "48MiB" });
   await serve(
-    "ankylo serve --data-dir /var/lib/ankylo --memtable-size 1MiB --log-segment-size 32MiB --retention 0s",
+    "ankylo serve --data-dir /var/lib/ankylo --memtable-size 1MiB --log-segment-size 32MiB",
   );
   await run("ankylo reserve make 2GiB --data-dir /var/lib/ankylo");
   await sh(`! cat /dev/zero > ${disk}/other`);
@@ -189,6 +189,7 @@ trial("a full disk is mended from inside", [], async (given) => {
   await eventually(async () => equal(await write(), 507));
   await run("ankylo reserve free --data-dir /var/lib/ankylo");
   await run("ankylo del --prefix tmp/ --yes");
+  await run("ankylo retention set tmp/ 0s");
   await run("ankylo vacuum");
   equal(await write(), 200);
   await run("ankylo vacuum --report");
