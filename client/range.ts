@@ -49,7 +49,7 @@ export async function* pagesOf(
 ): AsyncGenerator<RangeAnswer> {
   const { limit = Infinity, reverse, after, maxStaleness } = options;
   let query: Record<string, unknown> = { ...range, maxStaleness, reverse };
-  if (after !== undefined) {
+  if (typeof after === "string") {
     // It may come from a stranger, as the mark of a page: it narrows the range, and never widens it.
     const [name, bound, way] = reverse ? ["end", after, -1] : ["start", `${after}\0`, 1];
     if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;

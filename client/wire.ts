@@ -55,6 +55,9 @@ export function pathOf(
 ): string {
   // The letters of a text that was spread in place of a range.
   if (0 in fields) throw new AnkyloError("invalid", "Cannot read a range: it is like { prefix }");
+  if (Object.values(fields).some((value) => /\p{Cs}/u.test(`${value}`))) {
+    throw new AnkyloError("invalid", "Cannot use a text with half of a surrogate pair");
+  }
   const query = Object.entries({
     ...fields,
     consistency: maxStaleness && "bounded",
