@@ -91,7 +91,10 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
 /** Tells whether a manifest has the parts that a list of backups reads. A table is checked when it is fetched. */
 function hasParts(backup: unknown): backup is Backup {
   const { cluster, rules, tables } = Object(backup);
-  return typeof cluster?.clusterId === "string" && Array.isArray(rules) && Array.isArray(tables) &&
+  // A restore makes a tree for each shard, and no cluster has as many.
+  if (cluster?.shardCount > 1_024) return false;
+  return typeof cluster?.clusterId === "string" && Array.isArray(rules) &&
+    Array.isArray(tables) &&
     tables.every((table) =>
       typeof table?.name === "string" && typeof table.meta?.sizeBytes === "number"
     );

@@ -36,7 +36,8 @@ Deno.test("decodeManifest() refuses the manifest of another backup, but not a co
 
 Deno.test("decodeManifest() calls a manifest damaged that has its checksum and lacks a part", () => {
   const tables = [null, [null], [{ name: "0-000001.sst" }]].map((tables) => ({ tables }));
-  for (const wrong of [{ cluster: null }, { rules: null }, ...tables]) {
+  const cluster = { ...backup.cluster, shardCount: 100_000 };
+  for (const wrong of [{ cluster: null }, { cluster }, { rules: null }, ...tables]) {
     const bytes = encodeManifest("m", { ...backup, ...wrong } as unknown as Backup);
     throws(() => decodeManifest("m", bytes), { code: "object_damaged" });
   }
