@@ -223,3 +223,7 @@ const tones = {
 /** The tone of an event: `good`, `warning`, `critical` or `plain`. */
 export const tone = ({ kind, term }) =>
   kind === "election" && term === 1 ? "plain" : tones[kind] ?? "plain";
+
+/** A text as one word of a command, in which a shell runs nothing. */
+export const shellWord = (text) =>
+  /^[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;

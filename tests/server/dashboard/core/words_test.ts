@@ -9,6 +9,7 @@ import {
   list,
   percent,
   sentence,
+  shellWord,
   tellJob,
   tone,
 } from "../../../../server/dashboard/core/words.js";
@@ -111,5 +112,12 @@ Deno.test("tellJob() takes the time that is left from the pace so far", () => {
   deepEqual(tell({ state: "failed", reason: "No room" }).slice(1), [
     null,
     "failed 20 s ago: No room",
+  ]);
+});
+
+Deno.test("shellWord() quotes an address in which a shell would see more", () => {
+  deepEqual(["file:///backup", "s3://b?a=1&c='"].map(shellWord), [
+    "file:///backup",
+    "'s3://b?a=1&c='\\'''",
   ]);
 });
