@@ -66,7 +66,7 @@ export interface IndexQuestion {
   readonly keys?: readonly string[];
 }
 
-/** A closed version, and the entry after which nothing commits at or below it. */
+/** A version, and the entry after which none comes at or below it. It is closed but for the locks of then. */
 export interface ClosedMark {
   readonly mark: number;
   readonly index: number;
@@ -569,7 +569,10 @@ export class Leader {
     }
     if (version === 0) {
       await this.clear(keys, { deadlineMs });
-    } else if (across !== undefined && version > replica.closedVersion) {
+      // Gets read at it here. At the closed one, which locks hold back, a value that has expired may be back.
+      return { mark: replica.newestVersion, index: replica.appliedIndex };
+    }
+    if (across !== undefined && version > replica.closedVersion) {
       const { term } = group;
       await this.#catchUp(undefined, { deadlineMs });
       this.#checkTerm(term);

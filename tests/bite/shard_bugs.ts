@@ -79,6 +79,12 @@ export const shardBugs: readonly PlantedBug[] = [
   },
   {
     ...leader,
+    name: "a follower shows a value that has expired for its leader, while another key is held",
+    find: "mark: replica.newestVersion,",
+    replace: "mark: replica.closedVersion,",
+  },
+  {
+    ...leader,
     name: "a list in one shard does not wait for transactions that hold keys there",
     find: "?? replica.closedVersion < newestVersion;",
     replace: "?? false;",

@@ -392,6 +392,21 @@ Deno.test("Leader.readIndex() waits for transactions that hold keys, and tells w
   equal((await asked.answer).mark >= version, true);
 });
 
+Deno.test("Leader.readIndex() tells the version at which it reads a key, though another one is held", async () => {
+  await using given = await openAmongOthers();
+  const { driven, leader, fixture } = given;
+  given.hold("a");
+  // A list waits for the transaction. Values that expire until its version are gone for gets here.
+  const version = ++driven.clock.micros;
+  const listed = given.ask(version);
+  await turn();
+  equal(driven.replica.newestVersion, version);
+  const { mark } = await leader.readIndex({ version: 0, keys: ["b"] }, fixture.deadline());
+  given.settle(0);
+  await listed.answer;
+  equal(mark, version);
+});
+
 Deno.test("Leader.readIndex() closes a version once all is decided that was on its way", async () => {
   await using given = await openAmongOthers();
   const { promise, resolve } = Promise.withResolvers<void>();
