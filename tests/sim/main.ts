@@ -1,12 +1,14 @@
 /**
  * `deno task sim --seed N --minutes M [--trace | --lone]`: seed after seed from N on, until the time is
  * up or one fails: of a cluster, on all cores, or of a lone node. `--trace` prints all that happens in the
- * cluster of one seed.
+ * cluster of one seed. `--dense KIND` makes dense runs of a kind (`cluster/dense/`), on one core.
  *
  * @module
  */
 import { parseArgs } from "node:util";
 import process from "node:process";
+import { type DenseKind, denseKinds } from "./cluster/dense/dense_kinds.ts";
+import { simulateDense } from "./cluster/dense/simulate_dense.ts";
 import { coveredSeedCount, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { addCounts, noCounts } from "./judge.ts";
@@ -17,6 +19,7 @@ import { simulate } from "./simulate.ts";
 const { values } = parseArgs({
   options: {
     lone: { type: "boolean", default: false },
+    dense: { type: "string" },
     trace: { type: "boolean", default: false },
     seed: { type: "string", default: "1" },
     minutes: { type: "string", default: "0" },
@@ -82,7 +85,18 @@ async function runCluster(): Promise<void> {
   }
 }
 
+async function runDense(name: string): Promise<void> {
+  const kind = new Map<string, DenseKind>(Object.entries(denseKinds)).get(name);
+  if (kind === undefined) throw new Error(`Kinds are: ${Object.keys(denseKinds).join(", ")}`);
+  for (const seed of seedsFrom(Number(values.seed))) {
+    print(`Seed ${seed}`);
+    const report = await simulateDense(seed, { kind, tell: values.trace ? print : undefined });
+    printCounts([...report.outcomes, ["splits and merges", report.reshardedCount]]);
+  }
+}
+
 async function main(): Promise<void> {
+  if (values.dense !== undefined) return await runDense(values.dense);
   if (values.lone) return await runNode();
   if (!values.trace) return await runCluster();
   printTime((await simulateCluster(Number(values.seed), { tell: print })).simulatedMs);

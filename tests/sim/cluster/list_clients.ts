@@ -71,7 +71,8 @@ function drawLists(stage: ClusterStage): readonly string[] {
 const textOf = (value: StoredValue | undefined) =>
   value === undefined ? "" : decoder.decode(value.bytes);
 
-function textsOf(
+/** Returns the texts of lists by their keys. */
+export function textsOf(
   keys: readonly string[],
   values: readonly (StoredValue | undefined)[],
 ): Lists {

@@ -72,7 +72,8 @@ async function giveOrders(
   }
 }
 
-function drawJob(map: ShardMap, random: Random): AdminCommand {
+/** Draws a split or a merge. */
+export function drawJob(map: ShardMap, random: Random): AdminCommand {
   const place = random.below(map.count);
   const shard = map.idOf(place);
   if (place > 0 && (map.count >= shardCountMax || random.below(3) > 0)) {

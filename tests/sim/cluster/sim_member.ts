@@ -31,6 +31,8 @@ export interface MemberWorld {
   /** Latency of a sound disk. */
   readonly latencyMs: number;
   readonly shardCount: number;
+  /** Set if no member speaks an older protocol. */
+  readonly isUpgraded?: boolean;
   /** The archive that all members know. */
   readonly archive?: { target(): ArchiveTarget };
   readonly founders: readonly { readonly name: string; readonly address: string }[];
@@ -173,7 +175,7 @@ export class SimMember {
     // In the middle of a rolling restart some are older than others.
     const isDrawn = random.below(oldShare) === 0;
     // No archive begins beside a program that does not know archives.
-    this.isOld = isDrawn && this.world.archive === undefined;
+    this.isOld = isDrawn && this.world.archive === undefined && this.world.isUpgraded !== true;
     const protocolVersion = this.isOld ? protocolVersionMin : protocolVersionMax;
     const { whenRunning } = clock;
     const transport = network.transport(this.address, { protocolVersion, whenRunning });

@@ -40,6 +40,12 @@ export interface SimProcess {
   whenRunning(run: () => void): void;
 }
 
+/** Cuts a frame into frames, each of which leaves so much later. */
+export type Tap = (
+  frame: Uint8Array,
+  way: { readonly source: NodeId; readonly target: NodeId },
+) => readonly { readonly frame: Uint8Array; readonly lateMs: number }[];
+
 const fairWeather: Weather = { lossShare: 0, doubleShare: 0, delayMs: 0.1, spreadMs: 0.4 };
 const silenceMs = 2_500;
 const lookMs = 100;
@@ -54,6 +60,8 @@ export class SimNetwork {
   readonly cuts = new Set<string>();
   readonly weather: Weather = { ...fairWeather };
   readonly #cutSinceMs = new Map<string, number>();
+  /** Sees all frames, if set. */
+  tap: Tap | undefined;
   sentCount = 0;
   lostCount = 0;
 
@@ -192,7 +200,17 @@ export class SimTransport implements Transport {
     if (peer === undefined || this.#isClosed) return false;
     const copy = frame.slice();
     const source = this.identity.nodeId;
-    this.#network.carry(this.address, peer.address, () => peer.#arrive(source, copy, lane));
+    const network = this.#network;
+    const carry = (frame: Uint8Array) => {
+      // What is held back ends with its connection.
+      if (this.#isClosed || this.#connected.get(target) !== peer) return;
+      network.carry(this.address, peer.address, () => peer.#arrive(source, frame, lane));
+    };
+    if (network.tap === undefined) carry(copy);
+    for (const { frame, lateMs } of network.tap?.(copy, { source, target }) ?? []) {
+      if (lateMs === 0) carry(frame);
+      else network.scheduler.after(lateMs, () => carry(frame));
+    }
     return true;
   }
 

@@ -1,0 +1,151 @@
+/**
+ * One seed of a dense run: three whole nodes with four shards or five, for a second or two. Requests come in
+ * bursts on a few keys, and faults are aimed at their messages. So a mistake in the protocol of shards shows within a
+ * few seeds, for which `simulate_cluster.ts` would need thousands.
+ *
+ * Only what clients were told is judged, and that no node ends itself: `requests.ts`, `cluster_judge.ts`.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+import { SeededRandom } from "../../../../storage/env/mod.ts";
+import { PowerLossError, Scheduler } from "../../scheduler.ts";
+import { noClusterNotes } from "../cluster_clients.ts";
+import { judgeCluster } from "../cluster_judge.ts";
+import { isResharded, reshardedCountOf } from "../resharding_operator.ts";
+import { type MemberWorld, SimMember } from "../sim_member.ts";
+import { SimNetwork } from "../sim_network.ts";
+import { type TellLine, Trace } from "../trace.ts";
+import { aimedFaults, spreadLeaders } from "./aimed_faults.ts";
+import type { DenseKind } from "./dense_kinds.ts";
+import { requests } from "./requests.ts";
+import { type DenseStage, oneOf, pause } from "./stage.ts";
+import { Traffic } from "./traffic.ts";
+
+// What a process without power still had under way ends nowhere.
+globalThis.addEventListener("unhandledrejection", (event) => {
+  if (event.reason instanceof PowerLossError) event.preventDefault();
+});
+
+/** Result of one seed. */
+export interface DenseReport {
+  /** Ends of requests, by code. */
+  readonly outcomes: ReadonlyMap<string, number>;
+  /** Splits and merges that were done. */
+  readonly reshardedCount: number;
+}
+
+/** About as long as a transaction takes. */
+const burstMs = 6;
+const lookMs = 50;
+const waitMsMax = 30_000;
+
+/** Runs one seed. Rejects where anything is not as it should be. @param options.tell Takes a line for each event. */
+export async function simulateDense(
+  seed: number,
+  { kind, tell }: { readonly kind: DenseKind; readonly tell?: TellLine },
+): Promise<DenseReport> {
+  const over = new AbortController();
+  const stage = begin(seed, { kind, tell, over: over.signal });
+  const { scheduler, members, notes } = stage;
+  try {
+    await finish(stage, ready(stage).then(() => spreadLeaders(stage)).then(() => ready(stage)));
+    const endMs = scheduler.nowMs + kind.durationMs;
+    const lanes = kind.lanes.map((lane) => strike(stage, { ...lane, endMs }));
+    await finish(stage, Promise.all([ask(stage, { ...kind, endMs }), ...lanes]));
+    await finish(stage, ready(stage));
+    await judgeCluster(members, { notes, watchers: [] }, scheduler);
+    ok(notes.wrongs.length === 0, notes.wrongs[0]);
+    ok(notes.outcomes.has("answered"), "No request was answered");
+    const reshardedCount = reshardedCountOf(members[0]);
+    return { outcomes: notes.outcomes, reshardedCount };
+  } finally {
+    for (const member of members) member.kill();
+    over.abort();
+  }
+}
+
+function begin(
+  seed: number,
+  { kind, tell, over }:
+    & { readonly kind: DenseKind; readonly tell?: TellLine }
+    & Pick<MemberWorld, "over">,
+): DenseStage {
+  const random = new SeededRandom(seed);
+  const scheduler = new Scheduler();
+  const { note } = new Trace(scheduler, tell);
+  const network = new SimNetwork(scheduler, random.fork("network"));
+  const traffic = new Traffic();
+  network.tap = traffic.tap;
+  const notes = noClusterNotes();
+  const founders = ["n1", "n2", "n3"].map((name) => ({ name, address: `${name}:4513` }));
+  const world: MemberWorld = {
+    over,
+    scheduler,
+    random,
+    network,
+    founders,
+    addressOf: () => undefined,
+    common: { retentionMs: 15_000, isNarrow: false },
+    latencyMs: 0.2,
+    shardCount: 4 + random.below(2),
+    isUpgraded: true,
+    note,
+    onFatal: ({ name }, error) =>
+      notes.wrongs.push(`${name} ends itself: ${error instanceof Error ? error.stack : error}`),
+  };
+  const members = founders.map(({ name }) => new SimMember(world, { name, role: "data", rate: 1 }));
+  for (const member of members) member.start();
+  const { requestMs } = kind;
+  return { scheduler, random: random.fork("stage"), members, traffic, notes, requestMs, note };
+}
+
+/** Lets time pass until some work is done. @throws as soon as anything is wrong. */
+async function finish(stage: DenseStage, work: Promise<unknown>): Promise<void> {
+  const { scheduler, notes: { wrongs } } = stage;
+  const { promise: wrong, resolve } = Promise.withResolvers<void>();
+  const look = () => {
+    if (wrongs.length > 0) resolve();
+    else timer = scheduler.after(lookMs, look);
+  };
+  let timer = scheduler.after(lookMs, look);
+  await scheduler.until(Promise.race([work, wrong]), waitMsMax);
+  timer.cancel();
+  ok(wrongs.length === 0, wrongs[0]);
+}
+
+/** Resolves once all nodes are open, have the same shards, and each shard has a leader. */
+async function ready(stage: DenseStage): Promise<void> {
+  const { members } = stage;
+  for (;; await pause(stage, lookMs)) {
+    const shards = members.flatMap(({ node }) => node?.shardProgress() ?? []);
+    const led = new Set(shards.filter(({ isLeader }) => isLeader).map(({ groupId }) => groupId));
+    if (shards.every(({ groupId }) => led.has(groupId)) && await isResharded(members)) return;
+  }
+}
+
+/** Makes requests in bursts. Resolves once all have ended. */
+async function ask(stage: DenseStage, kind: DenseKind & { readonly endMs: number }): Promise<void> {
+  const running: Promise<void>[] = [];
+  for (; stage.scheduler.nowMs < kind.endMs; await pause(stage, kind.beatMs)) {
+    for (let count = 0; count < kind.burstCount; count++) {
+      const [id, request] = [running.length + 1, requests[oneOf(stage, kind.requests)]];
+      running.push(pause(stage, 0, burstMs).then(() => request(stage, id)));
+    }
+  }
+  await Promise.all(running);
+}
+
+/** Makes the faults of a lane. Resolves once the last is mended. */
+async function strike(
+  stage: DenseStage,
+  { faults, quietMsMax, endMs }: DenseKind["lanes"][number] & { readonly endMs: number },
+): Promise<void> {
+  for (;;) {
+    await pause(stage, 1, quietMsMax);
+    if (stage.scheduler.nowMs >= endMs) return;
+    const name = oneOf(stage, faults);
+    stage.note("nemesis", name);
+    await aimedFaults[name](stage);
+  }
+}

@@ -1,0 +1,94 @@
+/**
+ * The messages between simulated nodes, one by one: faults wait for a step of a transaction, and make single
+ * messages late. None is lost.
+ *
+ * @module
+ */
+import type { NodeId } from "../../../../consensus/mod.ts";
+import { type FrameItem, itemKinds, readFrame } from "../../../../consensus/peers/frames.ts";
+import { decodeMessage } from "../../../../consensus/peers/message_codec.ts";
+import { decodeCommand } from "../../../../sharding/shard/command.ts";
+import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
+import type { Tap } from "../sim_network.ts";
+
+/** A message between two nodes. */
+export interface Passing {
+  readonly source: NodeId;
+  readonly target: NodeId;
+  /** The kind of a raft message, of a call, or of the command that a call runs. An answer has that of its call. */
+  readonly name: string;
+  readonly form: "raft" | "call" | "answer" | "ping";
+  /** 0 if it is about no group. */
+  readonly groupId: number;
+}
+
+/** Returns by how much a message is late. */
+export type Delay = (message: Passing) => number;
+
+type Way = Pick<Passing, "source" | "target">;
+type Subject = Pick<Passing, "name" | "groupId">;
+
+/** Calls whose bodies begin with the id of a group. */
+const groupCalls: ReadonlySet<string> = new Set(["run", "read_index", "versions", "outcome"]);
+const noSubject: Subject = { name: "", groupId: 0 };
+
+/** Reads all frames of a network. */
+export class Traffic {
+  readonly #delays = new Set<Delay>();
+  /** Calls without an answer, by their nodes and numbers. */
+  readonly #open = new Map<string, Subject>();
+
+  /** Asks a function about each message, until the result is disposed. The longest delay counts. */
+  delay(delay: Delay): Disposable {
+    this.#delays.add(delay);
+    return { [Symbol.dispose]: () => void this.#delays.delete(delay) };
+  }
+
+  readonly tap: Tap = (frame, way) => {
+    const frames = new Map<number, ByteWriter>();
+    readFrame(frame, (item) => {
+      const message = this.#read(item, way);
+      let lateMs = 0;
+      for (const delay of this.#delays) lateMs = Math.max(lateMs, delay(message));
+      const out = frames.get(lateMs) ?? new ByteWriter(frame.length);
+      frames.set(lateMs, out);
+      if (out.length === 0) out.u8(item.version);
+      out.u8(item.kind);
+      out.u32(item.body.length);
+      out.bytes(item.body);
+    });
+    return [...frames].map(([lateMs, out]) => ({ frame: out.view(), lateMs }));
+  };
+
+  #read({ kind, body, version }: FrameItem, { source, target }: Way): Passing {
+    const reader = new ByteReader(body);
+    if (kind === itemKinds.ping || kind === itemKinds.pong) {
+      return { source, target, form: "ping", ...noSubject };
+    }
+    if (kind === itemKinds.raft) {
+      const groupId = reader.varint();
+      const { kind: name } = decodeMessage(reader.bytes(reader.remaining), version);
+      return { source, target, form: "raft", name, groupId };
+    }
+    const call = `${reader.u64()} ${reader.varint()}`;
+    if (kind === itemKinds.call) {
+      const subject = subjectOf(reader);
+      this.#open.set(`${source} ${target} ${call}`, subject);
+      return { source, target, form: "call", ...subject };
+    }
+    const id = `${target} ${source} ${call}`;
+    const subject = this.#open.get(id) ?? noSubject;
+    this.#open.delete(id);
+    return { source, target, form: "answer", ...subject };
+  }
+}
+
+/** Reads a call from behind its identity. */
+function subjectOf(reader: ByteReader): Subject {
+  const name = reader.latin1Prefixed();
+  if (!groupCalls.has(name)) return { name, groupId: 0 };
+  const [_leftMs, groupId] = [reader.varint(), reader.varint()];
+  if (name !== "run") return { name, groupId };
+  const bytes = reader.bytes(reader.remaining);
+  return { name: decodeCommand(bytes, 0, bytes.length).command.kind, groupId };
+}
