@@ -10,16 +10,24 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isLongRun, withShare } from "../share.ts";
 
-/** One bug, and the tests that must see it. */
-export interface PlantedBug {
-  /** The bug in words. */
-  readonly name: string;
+/** A change of one place. */
+export interface Change {
   readonly file: string;
   /** Text that stands in the file exactly once. */
   readonly find: string;
   readonly replace: string;
+}
+
+/** One bug, and the tests that must see it. */
+export interface PlantedBug extends Change {
+  /** The bug in words. */
+  readonly name: string;
+  /** Further changes, if one place is not enough. */
+  readonly more?: readonly Change[];
   /** Test files, run one after the other until a test fails. */
   readonly tests: readonly string[];
+  /** Runs only those of their tests that have this in their name. */
+  readonly filter?: string;
 }
 
 /** Outcome of one bug. */
@@ -72,34 +80,38 @@ export function testBugs(title: string, bugs: readonly PlantedBug[]): void {
 
 /** Tells whether a bug can be planted in the tree below a folder, and its tests are there. */
 export function fits(root: string, bug: PlantedBug): boolean {
-  const path = join(root, bug.file);
-  const sound = fs.existsSync(path) ? fs.readFileSync(path, "utf8") : "";
-  return sound.split(bug.find).length === 2 && bug.find !== bug.replace &&
+  const isThere = ({ file, find, replace }: Change) => {
+    const path = join(root, file);
+    const sound = fs.existsSync(path) ? fs.readFileSync(path, "utf8") : "";
+    return sound.split(find).length === 2 && find !== replace;
+  };
+  return [bug, ...bug.more ?? []].every(isThere) &&
     bug.tests.every((test) => fs.existsSync(join(root, test)));
 }
 
 async function plant(root: string, bug: PlantedBug): Promise<BiteResult> {
   if (!fits(root, bug)) return { bug, outcome: "does_not_fit", caughtBy: "", seconds: 0 };
-  const path = join(root, bug.file);
-  const sound = fs.readFileSync(path, "utf8");
-  fs.writeFileSync(path, sound.replace(bug.find, () => bug.replace));
-  const startMs = performance.now();
-  try {
-    const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-      args: ["test", "-A", "--no-check", "--fail-fast", ...bug.tests],
-      cwd: root,
-      env: { NO_COLOR: "1", ANKYLO_TEST_SECONDS: "Infinity" },
-      signal: AbortSignal.timeout(runMsMax),
-    }).output();
-    const seconds = (performance.now() - startMs) / 1_000;
-    const output = new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
-    const failed = /^(.*?) \.\.\..*FAILED/m.exec(output)?.[1];
-    // A bug that keeps the tests from being loaded proves nothing about them.
-    const outcome = success ? "missed" : output.includes("FAILED") ? "caught" : "broken";
-    return { bug, outcome, caughtBy: failed ?? output.slice(-300), seconds };
-  } finally {
-    fs.writeFileSync(path, sound);
+  using planted = new DisposableStack();
+  for (const { file, find, replace } of [bug, ...bug.more ?? []]) {
+    const path = join(root, file);
+    const before = fs.readFileSync(path, "utf8");
+    fs.writeFileSync(path, before.replace(find, () => replace));
+    planted.defer(() => fs.writeFileSync(path, before));
   }
+  const filter = bug.filter === undefined ? [] : ["--filter", bug.filter];
+  const startMs = performance.now();
+  const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
+    args: ["test", "-A", "--no-check", "--fail-fast", ...filter, ...bug.tests],
+    cwd: root,
+    env: { NO_COLOR: "1", ANKYLO_TEST_SECONDS: "Infinity" },
+    signal: AbortSignal.timeout(runMsMax),
+  }).output();
+  const seconds = (performance.now() - startMs) / 1_000;
+  const output = new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
+  const failed = /^(.*?) \.\.\..*FAILED/m.exec(output)?.[1];
+  // A bug that keeps the tests from being loaded proves nothing about them.
+  const outcome = success ? "missed" : output.includes("FAILED") ? "caught" : "broken";
+  return { bug, outcome, caughtBy: failed ?? output.slice(-300), seconds };
 }
 
 /** Returns one line of the table of outcomes. */

@@ -11,6 +11,7 @@ import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
+import { mistakeBugs } from "./mistake_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
@@ -569,5 +570,6 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...apiBugs,
   ...clientBugs,
   ...kvConnectBugs,
+  ...mistakeBugs,
   ...simulatedBugs,
 ];
