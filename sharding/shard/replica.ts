@@ -162,6 +162,8 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   #abandoned: AbandonedSpan | undefined;
   #following: Following | undefined;
   #observer: ReplicaObserver | undefined;
+  /** The rules with which all holds were last compared. */
+  #checkedRules: Horizons["rules"] | undefined;
 
   constructor(config: ReplicaConfig) {
     const { engine, versions: source, archived = nothingArchived } = config;
@@ -340,7 +342,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   /** Returns the closed version on a leader, and the oldest held version on a follower. */
   note(): number {
     if (this.isLeading) return this.closedVersion;
-    return this.#comingHold ?? this.#engine.holders().at(0)?.version ?? 0;
+    return this.#comingHold ?? this.#engine.oldestHeldVersionIn("") ?? 0;
   }
 
   noted(note: number, index?: number): void {
@@ -571,7 +573,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   #endPassedHolds(horizons: Horizons): void {
     const { rules, userVersion } = horizons;
     const oldest = this.#engine.oldestHeldVersion() ?? Infinity;
-    if (rules.length === 0 && oldest >= userVersion) return;
+    // No hold is granted below the horizon of a rule, and there may be thousands.
+    const isChecked = rules.length === 0 || rules === this.#checkedRules;
+    if (isChecked && oldest >= userVersion) return;
+    this.#checkedRules = rules;
     for (const { id, version, range, isNarrow } of this.#engine.holders()) {
       const { start, end } = range ?? treeRange({});
       // The watermark may pass a narrow hold. A retention rule of its keys must not.

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { deepEqual, equal, throws } from "node:assert/strict";
-import type { ImportCommand } from "../../../sharding/shard/command.ts";
-import type { RetentionTerm } from "../../../sharding/shard/database.ts";
+import type { ImportCommand, UpkeepCommand } from "../../../sharding/shard/command.ts";
+import type { Command, RetentionTerm } from "../../../sharding/shard/database.ts";
 import { readEntryHeader } from "../../../sharding/shard/entry_header.ts";
 import { decodeMachineState, encodeMachineState } from "../../../sharding/shard/replica.ts";
 import { nothingFollowed } from "../../../sharding/shard/following.ts";
@@ -256,6 +256,30 @@ Deno.test("Replica.hold() under a rule keeps the rule's horizon back and not the
   deepEqual(driven.replica.drawRuleHorizons(), [
     { prefix: "ka", version: driven.replica.lastVersion },
   ]);
+});
+
+Deno.test("Replica lists no holds for an entry or a note of a follower, while the rules stay", () => {
+  const leader = new DrivenReplica(new SetClock());
+  const follower = new DrivenReplica(leader.clock, undefined, { isFollower: true });
+  const run = (given: Command | UpkeepCommand) => {
+    leader.clock.micros += 1_000;
+    const payload = leader.seal(given);
+    leader.apply(payload);
+    follower.apply(payload);
+  };
+  run({ kind: "retention", prefix: "a", rule: none });
+  run(put);
+  const held = follower.replica.hold(holder, { range: underA });
+  const holders = follower.engine.holders.bind(follower.engine);
+  let listCount = 0;
+  follower.engine.holders = () => {
+    listCount++;
+    return holders();
+  };
+  for (let count = 0; count < 3; count++) run(put);
+  deepEqual([follower.replica.note(), held.isEnded, listCount], [held.version, false, 0]);
+  run({ kind: "advance", horizons: leader.replica.drawRuleHorizons() });
+  deepEqual([follower.replica.note(), held.isEnded], [0, true]);
 });
 
 Deno.test("Replica.hold() refuses what lies ahead, and holds the closed version if not told", () => {
