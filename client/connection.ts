@@ -167,10 +167,11 @@ export class Connection {
           (error.code === "invalid" && !error.problem?.code);
         if (isFinal(error)) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
-        request.failed?.(error);
         // Several requests may have failed at the same node.
         if (url === this.#nextUrl) this.#failureCount++;
         this.#leader = undefined;
+        // What it sends goes to the next node.
+        request.failed?.(error);
         // The holder of a lock must hear of the failure when its lease ends, not later.
         await pauseBefore(tryCount, endsAt - now());
         if (now() >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;

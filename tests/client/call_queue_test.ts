@@ -152,3 +152,24 @@ Deno.test("calls for a lost shard hold up no others", async () => {
   isLost = false;
   deepEqual(await Promise.all(lost), Array(10).fill(1));
 });
+
+Deno.test("gets that go on key by key leave the node that has failed them", async () => {
+  const asked: string[] = [];
+  const fetch: typeof globalThis.fetch = (url, init) => {
+    const { host, pathname } = new URL(String(url));
+    if (pathname === "/v1/batch") asked.push(host);
+    if (host === "cut-off" || pathname !== "/v1/batch") {
+      return Promise.resolve(
+        Response.json({ code: "no_leader", retryable: true }, { status: 503 }),
+      );
+    }
+    const results = JSON.parse(String(init?.body)).operations.map(() => ({
+      status: 200,
+      value: 1,
+    }));
+    return Promise.resolve(Response.json({ results }));
+  };
+  await using db = connect(["http://cut-off", "http://sound"], { fetch, ...patient });
+  deepEqual(await Promise.all([db.get("a"), db.get("b")]), [1, 1]);
+  deepEqual(asked, ["cut-off", "sound", "sound"]);
+});
