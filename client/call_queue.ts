@@ -219,8 +219,8 @@ function settle(
     return true;
   });
   if (!failure) return;
-  const keyCount = new Set(calls.map(({ key }) => key)).size;
-  if (open.length === calls.length || keyCount === calls.length) {
+  const openKeys = new Set(open.map(({ key }) => key));
+  if (open.length === calls.filter(({ key }) => openKeys.has(key)).length) {
     keepOnly(open);
     throw failure;
   }

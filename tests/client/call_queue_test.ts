@@ -114,7 +114,7 @@ Deno.test("a write of a batch that may have been applied is never called unavail
     const fetch = () => Promise.resolve(Response.json({ results: tries.shift() }));
     using _ = steppedTime();
     await using db = connect("http://test", { fetch });
-    const adds = ["a", "b", "b"].map((key) => db.add(key).catch(({ code }: AnkyloError) => code));
+    const adds = ["b", "b", "b"].map((key) => db.add(key).catch(({ code }: AnkyloError) => code));
     deepEqual(await Promise.all(adds), [1, "unknown", "unknown"]);
   }
 });
@@ -172,4 +172,13 @@ Deno.test("gets that go on key by key leave the node that has failed them", asyn
   await using db = connect(["http://cut-off", "http://sound"], { fetch, ...patient });
   deepEqual(await Promise.all([db.get("a"), db.get("b")]), [1, 1]);
   deepEqual(asked, ["cut-off", "sound", "sound"]);
+});
+
+Deno.test("a write outlasts an election though another key is twice in its batch", async () => {
+  const done = { status: 200, value: 1, versionstamp: "1".repeat(20) };
+  const firsts = [{ status: 503, code: "no_leader", retryable: true }];
+  const fetch = () =>
+    Promise.resolve(Response.json({ results: [firsts.pop() ?? done, done, done] }));
+  await using db = connect("http://test", { fetch, ...patient });
+  deepEqual(await Promise.all([db.add("a"), db.add("hot"), db.add("hot")]), [1, 1, 1]);
 });
