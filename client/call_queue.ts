@@ -10,6 +10,8 @@ import { jsonOf, nameOf, type Operation, type Shown } from "./wire.ts";
 
 export const batchPath = "/v1/batch";
 const inFlightCountMax = 4;
+/** Requests that may be open before those that wait for a shard keep their places. */
+const openCountMax = 128;
 /** Bounds of a batch. */
 const callCountMax = 64;
 const lengthMax = 65_536;
@@ -48,6 +50,8 @@ export class CallQueue {
   /** Keys on the way. */
   readonly #busy = new Set<string>();
   #batchCount = 0;
+  /** Requests on the way, with a place or without. */
+  #openCount = 0;
   #isPlanned = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -162,10 +166,12 @@ export class CallQueue {
       this.#plan();
     };
     const end = () => {
+      this.#openCount--;
       leavePlace();
       keepOnly([]);
     };
     if (hasPlace) this.#batchCount++;
+    this.#openCount++;
     this.#connection.send({
       path,
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
@@ -175,6 +181,8 @@ export class CallQueue {
         settle(calls, (await answer.json()).results, { doubt, keepOnly }),
       failed: (failure) => {
         if (!shardCodes.test(failure.problem?.code ?? "")) return;
+        // Without any leader, each call would come to have a connection of its own.
+        if (this.#openCount + (isWrite ? 0 : held.size) > openCountMax) return;
         leavePlace();
         // Gets of a batch read one version, so they fail together.
         if (isWrite || held.size < 2) return;

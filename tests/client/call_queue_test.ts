@@ -182,3 +182,22 @@ Deno.test("a write outlasts an election though another key is twice in its batch
   await using db = connect("http://test", { fetch, ...patient });
   deepEqual(await Promise.all([db.add("a"), db.add("hot"), db.add("hot")]), [1, 1, 1]);
 });
+
+Deno.test("calls that wait for a leader do not open requests without end", async () => {
+  const asked = new Set<string>();
+  let isLed = false;
+  const fetch: typeof globalThis.fetch = (_url, init) => {
+    const body = String(init?.body);
+    if (isLed) {
+      const results = JSON.parse(body).operations.map(() => ({ status: 200, value: 1 }));
+      return Promise.resolve(Response.json({ results }));
+    }
+    // Until a batch comes a second time.
+    isLed = asked.has(body) && JSON.parse(body).operations.length > 1;
+    asked.add(body);
+    return Promise.resolve(Response.json({ code: "no_leader", retryable: true }, { status: 503 }));
+  };
+  await using db = connect("http://test", { fetch, timeout: "20s" });
+  const values = await Promise.all(Array.from({ length: 1_000 }, (_, at) => db.get(`k${at}`)));
+  deepEqual([new Set(values), asked.size < 140], [new Set([1]), true]);
+});
