@@ -146,7 +146,7 @@ export async function beginMoves(
 
 /** Names a member that is away or runs a program before a version of the peers' protocol; undefined if none does. */
 export function whyUnknown(
-  { machine, channel, identity }: ClusterParts,
+  { machine, channel, identity }: Pick<ClusterParts, "machine" | "channel" | "identity">,
   version: number,
 ): string | undefined {
   // One that is away may be older too, and would stop at the first entry that it does not know.

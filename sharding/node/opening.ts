@@ -17,10 +17,10 @@
 import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
-import { olderMember } from "../backup/archiver.ts";
 import { Archives } from "../backup/archives.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "../cluster/control.ts";
+import { whyUnknown } from "../cluster/placement_orders.ts";
 import { type Founder, foundOrJoin, hintsOf } from "../cluster/founding.ts";
 import type { MemberIntroduction } from "../cluster/member.ts";
 import {
@@ -281,7 +281,7 @@ function openShards(
     calls,
     clock,
     random: config.random.fork("router"),
-    olderMember: (version) => olderMember({ machine, channel: given.channel }, version)?.name,
+    whyUnknown: (version) => whyUnknown({ machine, channel: given.channel, identity }, version),
     logger,
     watchOptions: { ...options.watch, watchCountMax, watchLagMsMax },
   });

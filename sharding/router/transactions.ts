@@ -104,8 +104,8 @@ export interface TransactionsConfig {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
-  olderMember?(version: number): string | undefined;
+  /** Names a member that may not know a version of the peers' protocol; undefined if there is none. */
+  whyUnknown?(version: number): string | undefined;
 }
 
 /** Counts of transactions over several shards that this node has coordinated. They only rise. */
@@ -246,7 +246,7 @@ export class Transactions implements AcrossShards {
       if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contended ?? result;
       // Perhaps a key has expired. The first attempt goes without: to tell all expiries costs room in the log.
       const mayOutlast = result === contended && plan.touched.range !== undefined &&
-        this.#config.olderMember?.(outlastingSince) === undefined;
+        this.#config.whyUnknown?.(outlastingSince) === undefined;
       if (mayOutlast) {
         plan = { ...plan, parts: this.#plan(command, { outlastsExpiry: true }).parts };
       }
