@@ -7,10 +7,11 @@
  *
  * Numbers are varints, booleans one byte. Version 4 added the marks of heartbeats and of their
  * answers: messages to and from a node of version 3 have none. Versions 5 to 8 changed no message:
- * whoever speaks them knows the archives in the log of the meta group, since 6 the mutations that
- * `sharding/shard/commands/mutation.ts` calls newer, since 7 splits and merges, since 8 restores
- * that renew times to live, since 9 shards that only some nodes hold, and since 10 deletions of ranges
- * that outlast expiries. Versions before 3 are refused: their calls have no identity.
+ * whoever speaks them knows the archives in the log of the meta group, since 6 more mutations
+ * (`sharding/shard/commands/mutation.ts`), since 7 splits and merges, since 8 restores
+ * that renew times to live, since 9 shards that only some nodes hold, and since 10 splits that resume
+ * and deletions of ranges that outlast expiries. Versions before 3 are refused: their calls have no
+ * identity.
  *
  * @module
  */
