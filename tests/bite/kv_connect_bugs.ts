@@ -21,7 +21,8 @@ export const kvConnectBugs: readonly PlantedBug[] = [
     name: "a commit of Deno KV has another name each time a node tries it",
     file,
     find: "database.run(command, { deadlineMs, writer, request })",
-    replace: "database.run(command, { deadlineMs, writer, request: nameOf(exchange, request.id) })",
+    replace:
+      "database.run(command, { deadlineMs, writer, request: { ...request, id: crypto.getRandomValues(new Uint8Array(identitySizeBytes)) } })",
     tests,
   },
   {

@@ -215,6 +215,7 @@ trial("certificates are made and renewed", ["openssl"], async (given) => {
     run("openssl s_client -connect 10.0.0.1:4512 </dev/null | openssl x509 -noout -enddate");
   const before = await end();
   await run(sign.replace("365", "400"));
+  await run("openssl verify -purpose sslclient -CAfile ca.pem node1.pem");
   node.signal("SIGHUP");
   await eventually(async () => notEqual(await end(), before));
 });
