@@ -75,7 +75,7 @@ export class Resharder {
   #reclaiming: Promise<void> | undefined;
   #looking: Promise<void> | undefined;
   #lastFailure = "the worker was replaced";
-  /** The targets with which this node went on last, and how far they were then. */
+  /** The targets with which this node went on last, and how far they were then. It does not try there twice. */
   #resumedAt = "";
 
   constructor(config: ResharderConfig) {
@@ -162,17 +162,17 @@ export class Resharder {
     this.#attempt = { epoch, aborter };
     const { revision, job } = known;
     const before = this.#opened(job);
-    const at = JSON.stringify(
+    const progress = JSON.stringify(
       before?.map(({ groupId, replica }) => [groupId, replica.tenure.place]),
     );
-    // Before the claim, which has the worker before let its own go.
-    using held = before && at !== this.#resumedAt
+    // The last worker releases its holds when it hears of the claim.
+    using held = before && progress !== this.#resumedAt
       ? holdToResume({ sources, targets: before })
       : undefined;
     const resumes = held !== undefined;
     const claim = { step: "claim", epoch: known.epoch, founders, revision, resumes } as const;
     if (!await this.#propose(claim)) return;
-    this.#resumedAt = at;
+    this.#resumedAt = progress;
     await pause(job.attemptCount * againMs, { clock, signal });
     const targets = await this.#openTargets(epoch, signal);
     const targetOf = (key: string) => {
