@@ -45,7 +45,7 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
   const before = [...stage.members()];
   const snapshot = hold(node);
   if (snapshot === undefined) return;
-  const { installedCount } = node.statistics().group;
+  const { installedCount } = member;
   // The holders of placed shards refuse the read, and the hold knows nothing of it.
   let isRefused = false;
   const isEnded = () => snapshot.isEnded || isRefused;
@@ -63,7 +63,7 @@ async function holdOne(stage: ClusterStage, member: SimMember): Promise<void> {
   if (member.node === node) {
     const lagMs = heldMs - (snapshot.version - wallStartMicros) / 1_000;
     // A raft snapshot takes the place of the whole tree. Of a node with the old protocol nobody hears.
-    const mayEnd = lagMs > lagMsMax || node.statistics().group.installedCount > installedCount ||
+    const mayEnd = lagMs > lagMsMax || member.installedCount > installedCount ||
       [...before, ...stage.members()].some(({ isOld, wasOldAtMs }) => isOld || wasOldAtMs > heldMs);
     if (isEnded() && isTold && !mayEnd && notes.isTimeKept) {
       const ageMs = scheduler.nowMs - heldMs;

@@ -85,6 +85,8 @@ export class SimMember {
   port = 4_513;
   /** Number of starts. */
   startCount = 0;
+  /** Raft snapshots that it has installed. The count of its node falls when a shard goes. */
+  installedCount = 0;
   /** Time of its last start. */
   startedAtMs = 0;
   /** Set while it speaks the oldest version of the peers' protocol. */
@@ -256,7 +258,10 @@ export class SimMember {
       address: this.#isWiped && this.world.addressOf(founder.name) || founder.address,
     }));
     const logger: Logger = {
-      log: (_level, event, fields) => this.world.note(name, event, fields),
+      log: (_level, event, fields) => {
+        if (event === "raft_snapshot_installed") this.installedCount++;
+        this.world.note(name, event, fields);
+      },
     };
     const onFatal = (error: unknown) => {
       if (this.#process !== process) return;
