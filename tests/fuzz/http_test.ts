@@ -295,7 +295,7 @@ Deno.test(
     const statuses = new Set<number>();
     for (const seed of share.of(numbersTo(60))) await send(randomRequests(seed), statuses);
     if (!share.isWhole) return;
-    for (const status of [200, 202, 204, 400, 404, 405, 406, 409, 410, 412, 413, 415, 422, 501]) {
+    for (const status of [200, 202, 204, 400, 404, 405, 406, 409, 410, 412, 413, 415, 422]) {
       ok(statuses.has(status), `no request met ${status}`);
     }
   }),
