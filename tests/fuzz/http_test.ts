@@ -67,6 +67,7 @@ const targets: readonly [string, string][] = [
   ["POST", "/v1/batch"],
   ["GET", "/v1/status"],
   ["GET", "/v1/admin/jobs/1"],
+  ["GET", "/v1/admin/links"],
   ["GET", "/livez"],
   ["GET", "/replica?max_lag=2s"],
   ["GET", "/v1/watch?prefix=a&prev=1&from=00065bfeda25e0000000"],
@@ -295,7 +296,7 @@ Deno.test(
     const statuses = new Set<number>();
     for (const seed of share.of(numbersTo(60))) await send(randomRequests(seed), statuses);
     if (!share.isWhole) return;
-    for (const status of [200, 202, 204, 400, 404, 405, 406, 409, 410, 412, 413, 415, 422]) {
+    for (const status of [200, 202, 204, 400, 404, 405, 406, 409, 410, 412, 413, 415, 422, 501]) {
       ok(statuses.has(status), `no request met ${status}`);
     }
   }),
