@@ -17,8 +17,9 @@ import {
   sumAccounts,
   useRegister,
 } from "./chaos_clients.ts";
-import { judgeChaos } from "./chaos_judge.ts";
+import { judgeChaos, whenProtected } from "./chaos_judge.ts";
 import { appendToLists, makeRing, readOwnWrite, useRing, watchLists } from "./chaos_lists.ts";
+import { takeMoments } from "./chaos_moments.ts";
 import { drawFaults, memtableSizeBytes, type Nemesis, strike } from "./chaos_nemesis.ts";
 import { type ChaosReport, type Span, windowsOf } from "./chaos_report.ts";
 import { until } from "./cluster_life.ts";
@@ -34,6 +35,8 @@ export interface ChaosOptions
   readonly pauseMs?: number;
   readonly durationMs: number;
   readonly hasArchive?: boolean;
+  /** Moments that are restored in the end, if there is an archive; none by default. */
+  readonly momentCount?: number;
   /** Nodes that hold each of several shards; 3 by default. */
   readonly replicaCount?: number;
   /** Leaves out the faults whose names do not match. */
@@ -55,6 +58,7 @@ const probeMs = 100;
 export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
   const { seed, directory, nodeCount, shardCount = 1, hasArchive = false, replicaCount = 3 } =
     options;
+  const momentCount = hasArchive ? options.momentCount ?? 0 : 0;
   const cluster = await ClusterProcesses.start({
     ...options,
     hasShim: true,
@@ -76,6 +80,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
   try {
     let from = "";
     await until("the first write", async () => (from = await makeRing(stage) ?? "") !== "");
+    // A fault may put off the first backup until the run is over, and no moment could be restored.
+    if (momentCount > 0) await whenProtected(cluster.active[0]);
     watch = watchLists(stage, { from, signal: watching.signal });
     const startMs = performance.now();
     const nowMs = () => Math.round(performance.now() - startMs);
@@ -89,6 +95,9 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     try {
       // However slow the machine is, the faults find every kind of work under way.
       await until("the clients to begin", () => Promise.resolve(hasBegun(notes)));
+      if (momentCount > 0) {
+        clients.push(takeMoments(stage, { count: momentCount, durationMs: options.durationMs }));
+      }
       for (step of drawFaults(nemesis, options.only)) {
         const span = { fault: step, startMs: nowMs() };
         await strike(nemesis, step).finally(() => faults.push({ ...span, endMs: nowMs() }));
@@ -101,7 +110,10 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     stage.isOver = true;
     const durationMs = nowMs();
     await Promise.all(clients);
-    const verdicts = await judgeChaos({ cluster, notes, hasArchive });
+    const verdicts = await judgeChaos({
+      ...{ cluster, notes, hasArchive, momentCount, directory },
+      random: random.fork("moments"),
+    });
     const hasFailed = verdicts.some(({ failure }) => failure !== null);
     return {
       ...{ seed, nodeCount, shardCount, durationMs, faults, verdicts },

@@ -46,7 +46,15 @@ export type Subject =
   | "lists"
   | "watch"
   | "copies"
-  | "archive";
+  | "archive"
+  | "moments";
+
+/** The whole cluster at one version, as a client saw it. */
+export interface Moment {
+  readonly versionstamp: string;
+  /** Each entry of the list as a line of JSON. */
+  readonly text: string;
+}
 
 /** Notes of all clients. */
 export interface ChaosNotes {
@@ -67,6 +75,7 @@ export interface ChaosNotes {
   readonly appends: AppendEvent[];
   /** Commits to the lists, as the watch has told them. */
   readonly watched: { version: number; lists: Record<string, string> }[];
+  readonly moments: Moment[];
 }
 
 /** State that all clients share. */
@@ -101,6 +110,7 @@ export function noNotes(): ChaosNotes {
     looks: { accounts: 0, ring: 0, sessions: 0 },
     appends: [],
     watched: [],
+    moments: [],
   };
 }
 

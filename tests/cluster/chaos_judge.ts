@@ -4,11 +4,14 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
+import type { BackupsView } from "../../server/archive/backups_view.ts";
+import type { Random } from "../../storage/env/mod.ts";
 import { runCommand } from "../command_process.ts";
 import { type Lists, whyNotSerializable } from "../sim/shards/list_append.ts";
 import { whyNotWatched } from "../sim/shards/watch_order.ts";
 import { type ChaosNotes, counterKey, setPrefix, type Subject } from "./chaos_clients.ts";
 import { listPrefix, type Page, versionOf } from "./chaos_lists.ts";
+import { checkRestore, drawMoments } from "./chaos_moments.ts";
 import type { Verdict } from "./chaos_report.ts";
 import { until } from "./cluster_life.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
@@ -20,6 +23,10 @@ interface Run {
   readonly cluster: ClusterProcesses;
   readonly notes: ChaosNotes;
   readonly hasArchive: boolean;
+  /** Moments to restore. */
+  readonly momentCount: number;
+  readonly directory: string;
+  readonly random: Random;
 }
 
 /** A rule, and its check: that throws, or returns how many things it has judged. */
@@ -42,6 +49,7 @@ const rules: Readonly<Record<Subject, Rule>> = {
   watch: ["a watch tells whole transactions, in order, without a gap", judgeWatch],
   copies: ["all nodes have the same keys, values and versions", judgeCopies],
   archive: ["the archive is sound, and restores what the cluster has", judgeArchive],
+  moments: ["a moment comes back from the archive as a client saw it", judgeMoments],
 };
 
 /** Returns a verdict for each rule. */
@@ -49,6 +57,7 @@ export async function judgeChaos(run: Run): Promise<Verdict[]> {
   const verdicts: Verdict[] = [];
   for (const [subject, [rule, check]] of Object.entries(rules)) {
     if (subject === "archive" && !run.hasArchive) continue;
+    if (subject === "moments" && run.momentCount === 0) continue;
     const failures = [];
     let count = 0;
     try {
@@ -136,14 +145,36 @@ async function judgeCopies({ cluster }: Run): Promise<number> {
 
 async function judgeArchive({ cluster }: Run): Promise<number> {
   const [node] = cluster.running;
+  await whenProtected(node);
+  for (const verb of ["verify", "drill"]) await runBackup(node, verb);
+  return 1;
+}
+
+async function judgeMoments(run: Run): Promise<number> {
+  const { cluster, notes: { moments }, momentCount: count, directory, random } = run;
+  // Asked through a node, the archive first gets all that there is until now.
+  const view: BackupsView = JSON.parse(
+    await runBackup(cluster.running[0], "list", "--output=json"),
+  );
+  const drawn = drawMoments(moments, { pasts: [view, ...view.older], count, random });
+  ok(drawn.length > 0, `The archive has none of the ${moments.length} moments that were seen`);
+  for (const moment of drawn) {
+    await checkRestore(moment, { from: view.target, dataDir: `${directory}/restored` });
+  }
+  return drawn.length;
+}
+
+/** Resolves once the archive has a full backup and gets the log. */
+export async function whenProtected(node: NodeProcess): Promise<void> {
   // After a start of all nodes, the archiver looks for over a minute whether another cluster writes there.
   await until("the archive to protect the cluster", async () => {
     const { archives } = await (await node.ask("/v1/overview")).json();
     return archives[0]?.protected === true;
   }, { waitMsMax: 240_000, pollMs: 1_000 });
-  const server = ["--url", node.url, "--token", node.setting.token ?? ""];
-  for (const verb of ["verify", "drill"]) await runCommand("backup", verb, ...server);
-  return 1;
+}
+
+function runBackup(node: NodeProcess, ...args: readonly string[]): Promise<string> {
+  return runCommand("backup", ...args, "--url", node.url, "--token", node.setting.token ?? "");
 }
 
 /** Returns all lists that anybody has tried to append to, and the version of the last change. */

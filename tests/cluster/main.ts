@@ -32,6 +32,7 @@ const program = new Command("deno task chaos")
       .choices(["loopback", "netns", "docker"]).default("loopback"),
   )
   .option("--only <pattern>", "only the faults whose names match", (text) => new RegExp(text))
+  .option("--moments <n>", "moments that each run restores from its archive", wholeNumber(0), 3)
   .option("--no-archive", "without an archive and backups")
   .option("--report <path>", "path of the report, without .json and .html", ".tmp/chaos");
 
@@ -69,6 +70,7 @@ async function main(): Promise<number> {
       clientCount: options.clients,
       pauseMs: options.pause,
       hasArchive: options.archive,
+      momentCount: options.moments,
       only: options.only,
       durationMs: Math.min(runMs, leftMs),
       onProgress(step, requestCount) {
