@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { findProgram } from "./programs.ts";
 
 /** PEM texts. */
 export interface Certificates {
@@ -12,8 +13,7 @@ export interface Certificates {
 }
 
 /** True where openssl is there to make them. */
-export const hasOpenssl = await new Deno.Command("openssl", { args: ["version"] }).output()
-  .then(({ success }) => success, () => false);
+export const hasOpenssl = findProgram("openssl") !== undefined;
 
 /**
  * Has an authority of its own sign a certificate.

@@ -12,6 +12,7 @@ import { buildProgram } from "../../server/cli/program.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
+import { findProgram } from "../programs.ts";
 import { brokenLinks } from "../tidy/document_rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
@@ -21,8 +22,7 @@ const files = new Map(
 const yamlFiles = [...files].filter(([path]) => path.endsWith(".yaml"));
 
 /** True where Prometheus is installed. */
-const hasPromtool = await new Deno.Command("promtool", { args: ["--version"] }).output()
-  .then(({ success }) => success, () => false);
+const hasPromtool = findProgram("promtool") !== undefined;
 
 /** Variables that no field has: those of the verbs, and one that `ankylo serve` reads first. */
 const otherVariables = ["ANKYLO_CONFIG", "ANKYLO_TLS_CA", "ANKYLO_TOKEN", "ANKYLO_URL"];
