@@ -61,7 +61,10 @@ async function expire(measurement: Measurement): Promise<void> {
   const dueMs = Date.now() + fillMs + 2 * warmUpMs + loadMs + fillMarginMs;
   const expiresAtMs = Math.ceil(dueMs / 1_000) * 1_000;
   await node.fill({ ...expiring, expiresAtMs });
+  // Both loads have a reader beside them: its gets take the server's time too.
+  const early = new ExpiredReader(node, { expiresAtMs, keyCount });
   const before = await load(measurement);
+  await early.stop();
   const spareMs = expiresAtMs - warmUpMs - Date.now();
   if (spareMs < 0) throw new Error(`Cannot compare: the fill took ${-spareMs} ms too long`);
   const found = await node.count(firstExpiring, keyCount);
