@@ -247,17 +247,10 @@ interface EventShape {
   readonly isCommitEnd: boolean;
 }
 
-/** Bytes of events that were made already, one slot for each shape. */
-const made = new WeakMap<WatchEvent, (Uint8Array<ArrayBuffer> | undefined)[]>();
-
 /** Returns the bytes of an event. All watches share them: not to be modified. */
 export function eventBytes(event: WatchEvent, shape: EventShape): Uint8Array<ArrayBuffer> {
   const slot = (shape.isExact ? 4 : 0) + (shape.withPrevious ? 2 : 0) + (shape.isCommitEnd ? 1 : 0);
-  let slots = made.get(event);
-  if (slots === undefined) {
-    slots = new Array(8);
-    made.set(event, slots);
-  }
+  const slots = event.shown ??= new Array(8);
   return slots[slot] ??= encoder.encode(eventText(event, shape));
 }
 

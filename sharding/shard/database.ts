@@ -358,4 +358,6 @@ export interface WatchEvent {
   readonly value: StoredValue | undefined;
   /** Value before, if the watch asked for it and there was one. */
   readonly previous: StoredValue | undefined;
+  /** Free for the server: all watches of a key share the event, and so what was made of it. */
+  shown?: (Uint8Array<ArrayBuffer> | undefined)[];
 }

@@ -111,9 +111,12 @@ export function encodeHead(out: ByteWriter, head: EnvelopeHead): void {
   if (code === codeExplicit) out.bytesPrefixed(new TextEncoder().encode(contentType));
 }
 
+/** Kept for all calls: the first view of a new small array takes as long as the rest of a put's encoding. */
+const headOut = new ByteWriter();
+
 /** Appends an envelope after its length. The bytes are copied. */
 export function encodeSizedValue(out: ByteWriter, bytes: Uint8Array, head: EnvelopeHead): void {
-  const headOut = new ByteWriter(16);
+  headOut.clear();
   encodeHead(headOut, head);
   out.varint(headOut.length + bytes.length);
   out.bytes(headOut.view());

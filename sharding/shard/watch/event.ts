@@ -60,8 +60,8 @@ export class ChangeEvents {
   of({ withPrevious }: { readonly withPrevious: boolean }): SharedEvent | undefined {
     if (!this.#hasHappened()) return undefined;
     return withPrevious
-      ? this.#full ??= readEvent(this.#change, { ...this.#source, withPrevious })
-      : this.#plain ??= readEvent(this.#change, { ...this.#source, withPrevious });
+      ? this.#full ??= readEvent(this.#change, this.#source, withPrevious)
+      : this.#plain ??= readEvent(this.#change, this.#source, withPrevious);
   }
 
   #hasHappened(): boolean {
@@ -72,12 +72,9 @@ export class ChangeEvents {
 }
 
 /** Copies the values: an event may wait long, and a view would keep whole buffers of the tree alive. */
-function readEvent(
-  change: Change,
-  source: EventSource & { readonly withPrevious: boolean },
-): SharedEvent {
+function readEvent(change: Change, source: EventSource, withPrevious: boolean): SharedEvent {
   const { key, kind } = change;
-  const { version, withPrevious } = source;
+  const { version } = source;
   const treeKey = userTreeKey(key);
   let value: StoredValue | undefined;
   let sizeBytes = eventSizeBytes + key.length;
@@ -90,7 +87,16 @@ function readEvent(
     previous = previousValue(treeKey, kind, source);
     sizeBytes += previous?.bytes.length ?? 0;
   }
-  return { kind: kinds[kind], key, version, value, previous, sizeBytes, queuedCount: 0 };
+  return {
+    kind: kinds[kind],
+    key,
+    version,
+    value,
+    previous,
+    sizeBytes,
+    queuedCount: 0,
+    shown: undefined,
+  };
 }
 
 /** Returns a copy of the value that a change has written. */

@@ -286,7 +286,8 @@ export class WatchHub {
   #queueChange(change: AppliedChange): void {
     this.#live.find(change.key, this.#found);
     if (this.#found.length === 0) return;
-    const events = new ChangeEvents(change, { ...change, store: this.#config.store });
+    const { version, envelope } = change;
+    const events = new ChangeEvents(change, { store: this.#config.store, version, envelope });
     for (const watchers of this.#found) {
       for (const watch of watchers) {
         // A watch may begin between the last entry and an expiry before this one.
