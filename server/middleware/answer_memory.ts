@@ -4,7 +4,8 @@
  * The host keeps a body until the client has read it, so clients that request much and read nothing
  * would fill the memory. A large body is therefore handed to the host in pieces, counted until the
  * last one, and cut off when the client stops reading. Small bodies are left to the host: there is at
- * most one for each connection or HTTP/2 stream.
+ * most one for each connection or HTTP/2 stream. Those that need no token share their bytes
+ * (`shared_body.ts`).
  *
  * @module
  */

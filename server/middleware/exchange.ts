@@ -44,6 +44,7 @@ import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
 import type { BodyLimits, BodyReader } from "./body.ts";
 import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
+import type { SharedBody } from "./shared_body.ts";
 import type { Shares } from "./shares.ts";
 import type { Timeouts } from "./timeouts.ts";
 
@@ -328,6 +329,11 @@ export class Exchange {
     return this.#completed(response);
   }
 
+  /** Returns an answer with status 200 whose body takes no memory of its own. */
+  answerShared(body: SharedBody): Response {
+    return this.#completed(body.answer({ isHead: this.isHead, takesGzip: this.#takesGzip() }));
+  }
+
   /** Returns an answer without a body. */
   answerEmpty(status: number): Response {
     return this.#completed(new Response(null, { status }));
@@ -367,11 +373,15 @@ export class Exchange {
     return response;
   }
 
-  /** Returns an answer in gzip; undefined if the client takes none. */
-  #answerCompressed(init: ResponseInit, body: string | Uint8Array): Response | undefined {
+  #takesGzip(): boolean {
     // A node that passes requests on counts the bytes of their answers.
     const isPassed = this.header("ankylo-forwarded") !== null;
-    if (isPassed || !takesGzip(this.header("accept-encoding"))) return undefined;
+    return !isPassed && takesGzip(this.header("accept-encoding"));
+  }
+
+  /** Returns an answer in gzip; undefined if the client takes none. */
+  #answerCompressed(init: ResponseInit, body: string | Uint8Array): Response | undefined {
+    if (!this.#takesGzip()) return undefined;
     const bytes = typeof body === "string" ? encoder.encode(body) : body;
     const gzip = new GzipPieces();
     const response = this.#completed(

@@ -10,6 +10,7 @@ import { type DashboardFile, dashboardFiles } from "../dashboard/files.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
+import { SharedBody } from "../middleware/shared_body.ts";
 import { answerPage, homePage } from "../openapi/page.ts";
 
 const pathPrefix = "/dashboard/";
@@ -17,6 +18,9 @@ const pathPrefix = "/dashboard/";
 const contentSecurityPolicy =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
   "base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/** Bodies of the files that were asked for. */
+const bodies = new Map<DashboardFile, SharedBody>();
 
 /** Routes of the dashboard. */
 export const dashboardRoutes: readonly Route[] = [
@@ -76,9 +80,17 @@ function answerFile(exchange: Exchange, file: DashboardFile, status: 200 | 401):
   const isKnown = status === 200 && exchange.header("if-none-match") === file.etag;
   const response = isKnown
     ? exchange.answerEmpty(304)
+    : status === 200
+    ? exchange.answerShared(bodyOf(file))
     : exchange.answer(status, file.type, file.text);
   response.headers.append("etag", file.etag);
   response.headers.append("cache-control", "no-cache");
   response.headers.append("x-content-type-options", "nosniff");
   return response;
+}
+
+function bodyOf(file: DashboardFile): SharedBody {
+  let body = bodies.get(file);
+  if (body === undefined) bodies.set(file, body = new SharedBody(file.type, file.text));
+  return body;
 }

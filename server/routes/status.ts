@@ -14,6 +14,7 @@ import type { AppContext, NodeView } from "../context.ts";
 import { archiverOf } from "../forwarding/archivers.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import type { RequestServer } from "../middleware/serve.ts";
+import { SharedBody } from "../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../telemetry/metrics.ts";
 import { ProcessSampler } from "../telemetry/process_sampler.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
@@ -21,6 +22,8 @@ import { productVersion } from "../version.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */
 const viewMsMax = 500;
+/** Time for which strangers get the same metrics: answers that they do not read stay in memory. */
+const sharedMs = 1_000;
 
 /** Routes that show the node. */
 export function statusRoutes(server: RequestServer): readonly Route[] {
@@ -30,6 +33,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
   const sampler = new ProcessSampler(clock);
   if (closing.aborted) sampler.close();
   else closing.addEventListener("abort", () => sampler.close(), { once: true });
+  let shared: { readonly madeAtMs: number; readonly body: Promise<SharedBody> } | undefined;
   return [
     route({
       method: "GET",
@@ -100,24 +104,37 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
       isAboutNode: true,
       forms: ["text"],
       async handle(exchange) {
-        const { node, config } = exchange.context;
-        const statistics = node.statistics();
-        const text = metricsText({
-          ...statistics,
-          ...treeStatistics(statistics),
-          ...await clusterStatistics(exchange.context),
-          buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
-          valueSizeBytesMax: config.valueSizeBytesMax,
-          standby: { lagMs: standbyLag(node)?.lagMs },
-          http: server.statistics(),
-          forwarding: server.proxy.counts,
-          archive: archiveStatistics(node.archives),
-          process: sampler.statistics(),
-        });
-        return exchange.answer(200, metricsContentType, text);
+        const { tokens, isMetricsOpen } = exchange.context.config;
+        if (tokens.length === 0 || !isMetricsOpen) {
+          return exchange.answer(200, metricsContentType, await readMetrics(server, sampler));
+        }
+        const nowMs = clock.monotonicMs();
+        if (shared === undefined || nowMs - shared.madeAtMs >= sharedMs) {
+          const body = readMetrics(server, sampler)
+            .then((text) => new SharedBody(metricsContentType, text));
+          shared = { madeAtMs: nowMs, body };
+        }
+        return exchange.answerShared(await shared.body);
       },
     }),
   ];
+}
+
+async function readMetrics(server: RequestServer, sampler: ProcessSampler): Promise<string> {
+  const { node, config } = server.context;
+  const statistics = node.statistics();
+  return metricsText({
+    ...statistics,
+    ...treeStatistics(statistics),
+    ...await clusterStatistics(server.context),
+    buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
+    valueSizeBytesMax: config.valueSizeBytesMax,
+    standby: { lagMs: standbyLag(node)?.lagMs },
+    http: server.statistics(),
+    forwarding: server.proxy.counts,
+    archive: archiveStatistics(node.archives),
+    process: sampler.statistics(),
+  });
 }
 
 /** Returns the archive that the cluster follows, and the lag behind the present; null if it follows none. */

@@ -1,0 +1,108 @@
+import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
+import { SharedBody } from "../../../server/middleware/shared_body.ts";
+import { spawnServe, withFolder } from "../cli/serve_process.ts";
+import { harness, idleNode } from "../harness.ts";
+
+const streamCount = 200;
+const FrameType = { headers: 1, settings: 4 } as const;
+const bytesOf = (text: string) => [...new TextEncoder().encode(text)];
+
+function frame(
+  type: number,
+  [flags, streamId]: readonly [number, number],
+  body: number[],
+): number[] {
+  return [0, 0, body.length, type, flags, 0, 0, streamId >> 8, streamId & 255, ...body];
+}
+
+/** Asks for a path on all streams of a new HTTP/2 connection, with a window of 0. Resolves once all answers have begun. */
+async function askAndReadNothing(url: string, path: string): Promise<Deno.Conn> {
+  const { hostname, port } = new URL(url);
+  const connection = await Deno.connect({ hostname, port: Number(port) });
+  // RFC 7541: GET and http from the static table, then path and authority as literals.
+  const head = [
+    0x82,
+    0x86,
+    4,
+    path.length,
+    ...bytesOf(path),
+    1,
+    hostname.length,
+    ...bytesOf(hostname),
+  ];
+  const sent = [
+    ...bytesOf("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
+    ...frame(FrameType.settings, [0, 0], [0, 4, 0, 0, 0, 0]),
+  ];
+  for (let count = 0; count < streamCount; count++) {
+    sent.push(...frame(FrameType.headers, [5, 2 * count + 1], head));
+  }
+  await connection.writable.getWriter().write(Uint8Array.from(sent));
+  const got: number[] = [];
+  let begunCount = 0;
+  for await (const piece of connection.readable.values({ preventCancel: true })) {
+    for (const byte of piece) {
+      got.push(byte);
+      if (got.length < 9 || got.length < 9 + (got[1] << 8 | got[2])) continue;
+      // 0x88 is status 200.
+      if (got[3] === FrameType.headers) equal(got[9], 0x88, `answer ${begunCount++}`);
+      got.length = 0;
+    }
+    if (begunCount === streamCount) break;
+  }
+  return connection;
+}
+
+Deno.test("SharedBody keeps the answers that strangers do not read out of the memory", async () => {
+  await withFolder(async (folder) => {
+    await Deno.writeTextFile(`${folder}/tokens`, "secret\n");
+    const serve = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`]);
+    const residentBytes = () =>
+      1_024 *
+      Number(/VmRSS:\s*(\d+)/.exec(Deno.readTextFileSync(`/proc/${serve.child.pid}/status`))?.[1]);
+    await using ended = new AsyncDisposableStack();
+    ended.defer(async () => {
+      serve.child.kill("SIGKILL");
+      await serve.finish();
+    });
+    for (const [path, connectionCount] of [["/dashboard/app.js", 5], ["/metrics", 10]] as const) {
+      const { length } = await (await fetch(serve.url + path)).bytes();
+      ended.use(await askAndReadNothing(serve.url, path));
+      const before = residentBytes();
+      for (let count = 0; count < connectionCount; count++) {
+        ended.use(await askAndReadNothing(serve.url, path));
+      }
+      const eachBytes = (residentBytes() - before) / connectionCount / streamCount;
+      ok(eachBytes < length / 2, `${path} has ${length} bytes, and an answer holds ${eachBytes}`);
+    }
+  });
+});
+
+Deno.test("SharedBody.answer() gives each answer the whole text, and headers of its own", async () => {
+  const text = "ä".repeat(1_000);
+  const body = new SharedBody("text/plain", text);
+  const first = body.answer({ isHead: false, takesGzip: false });
+  first.headers.append("etag", '"1"');
+  equal(await first.text(), text);
+  const second = body.answer({ isHead: false, takesGzip: false });
+  deepEqual([...second.headers], [["content-type", "text/plain"]]);
+  equal(await second.text(), text);
+  const packed = body.answer({ isHead: false, takesGzip: true });
+  equal(packed.headers.get("content-encoding"), "gzip");
+  equal(await new Response(packed.body?.pipeThrough(new DecompressionStream("gzip"))).text(), text);
+  equal(body.answer({ isHead: true, takesGzip: true }).body, null);
+});
+
+Deno.test("metrics that are open on a node with tokens are made once a second at most", async () => {
+  let readCount = 0;
+  const node = idleNode({ statistics: () => ({ disk: { readCount: ++readCount } }) });
+  const h = harness({ tokens: [{ name: "a", token: "a" }], isMetricsOpen: true }, node);
+  const read = async () =>
+    /^ankylo_disk_reads_total \d+$/m.exec(await (await h.send("GET", "/metrics")).text())?.[0];
+  const [first, second] = await Promise.all([read(), read()]);
+  equal(second, first);
+  h.clock.advance(999);
+  equal(await read(), first);
+  h.clock.advance(1);
+  notEqual(await read(), first);
+});
