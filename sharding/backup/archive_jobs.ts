@@ -6,6 +6,9 @@
  * The archive is surveyed after each job, and each hour. If no way leads to the end of its log, the store has lost
  * something: then the cluster is not protected, and a full backup is due.
  *
+ * A full backup behind a gap keeps a pause of two minutes from the last one. Each doubles that pause, up to an hour,
+ * until two hours pass without one.
+ *
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
@@ -29,13 +32,14 @@ import { timeOf } from "./archive_event.ts";
 import type { ArchiveWork } from "./archive_work.ts";
 import { drill, type DrillReport, lastDrill } from "./drill.ts";
 import { backUpFull, type BackupOutcome, sleepUnless } from "./full_backup.ts";
-import { type BackupSchedule, dueJobs, type JobKind, jobKinds } from "./schedule.ts";
+import { type BackupSchedule, dueJobs, gapPauseMsMin, type JobKind, jobKinds } from "./schedule.ts";
 
 const lookMs = 60_000;
 const failedLookMs = 5_000;
 const retryMsMax = 3_600_000;
 /** In a store that damages all, one full backup would follow the other. */
 const fullRestMs = 1_800_000;
+const gapPauseMsMax = 3_600_000;
 /** Others may change the archive too. */
 const surveyMsMax = 3_600_000;
 /** Time for which a listing may be old. */
@@ -86,7 +90,13 @@ export class ArchiveJobs {
   #isExpireDue = true;
   /** The log behind the last full backup was found damaged. */
   #isLogDamaged = false;
+  /** At the last look for a job there was a full backup, and none led to now. */
+  #isBehindGap = false;
   #break: Break | undefined;
+  /** End of the last full backup, on the monotonic clock. */
+  #fullEndMs = -Infinity;
+  /** The last full backup behind a gap, and the pause before the next one. */
+  #gap = { filledAtMs: -Infinity, pauseMs: gapPauseMsMin };
   #gathered = { atMs: 0, shippedBytes: 0 };
 
   constructor(work: ArchiveWork, schedule: BackupSchedule) {
@@ -178,18 +188,32 @@ export class ArchiveJobs {
     const nowMs = this.#nowMs;
     const { backups, lastDrill } = await this.#look(nowMs);
     if (this.#gathered.atMs === 0) this.#gathered = { atMs: nowMs, shippedBytes };
+    const isProtected = !this.#isLogDamaged && this.#break?.isSure !== true &&
+      await this.#work.isProtected();
+    const usable = backups.filter((backup) => this.#isUsable(backup));
     const due = dueJobs(this.#schedule, {
       nowMs,
-      isProtected: !this.#isLogDamaged && this.#break?.isSure !== true &&
-        await this.#work.isProtected(),
-      backups: backups.filter((backup) => this.#isUsable(backup))
+      isProtected,
+      backups: usable
         .map(({ kind, piece, isVerified }) => ({ kind, atMs: piece.to / 1_000, isVerified })),
       isExpireDue: this.#isExpireDue,
       gatheredAtMs: this.#gathered.atMs,
       ungatheredBytes: shippedBytes - this.#gathered.shippedBytes,
       drilledAtMs: lastDrill && lastDrill.version / 1_000,
     });
-    return due.find((kind) => (this.#resting.get(kind) ?? 0) <= clock.monotonicMs());
+    this.#isBehindGap = !isProtected && usable.some(({ kind }) => kind === "full");
+    return due.find((kind) =>
+      kind === "full" && this.#isBehindGap && !this.#failing.has(kind)
+        ? clock.monotonicMs() - this.#fullEndMs >= this.#gapPauseMs
+        : (this.#resting.get(kind) ?? 0) <= clock.monotonicMs()
+    );
+  }
+
+  /** Time from a full backup to the next one behind a gap. */
+  get #gapPauseMs(): number {
+    const { filledAtMs, pauseMs } = this.#gap;
+    const isCalm = this.#work.clock.monotonicMs() - filledAtMs >= 2 * gapPauseMsMax;
+    return isCalm ? gapPauseMsMin : pauseMs;
   }
 
   /** Returns a survey of the archive: a new one after each job, each hour, and behind a break. @throws {ArchiveError} */
@@ -323,7 +347,10 @@ export class ArchiveJobs {
 
   async #backUpFull(onProgress: (progress: JobProgress) => void): Promise<BackupOutcome> {
     const { bytesPerSecond } = this.#schedule;
+    const pauseMs = Math.min(2 * this.#gapPauseMs, gapPauseMsMax);
     const made = await backUpFull(this.#work, { bytesPerSecond, onProgress });
+    this.#fullEndMs = this.#work.clock.monotonicMs();
+    if (this.#isBehindGap) this.#gap = { filledAtMs: this.#fullEndMs, pauseMs };
     this.#isLogDamaged = false;
     this.#break = undefined;
     // So that the status tells of it at once.

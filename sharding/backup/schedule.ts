@@ -3,7 +3,7 @@
  *
  * | job                                  | due                                                                  |
  * | ------------------------------------ | -------------------------------------------------------------------- |
- * | full backup                          | while none leads to now: at once, then once an hour; by its schedule |
+ * | full backup                          | while none leads to now, see `archive_jobs.ts`; by its schedule      |
  * | reading back                         | once for each backup                                                 |
  * | `expire`                             | after that                                                           |
  * | incremental and differential backups | by their schedules; a larger backup takes the place of a smaller one |
@@ -62,6 +62,9 @@ export interface ScheduleFacts {
   readonly drilledAtMs: number | undefined;
 }
 
+/** Least time from a full backup to one behind a gap. An old listing may hide the first for a minute. */
+export const gapPauseMsMin = 120_000;
+
 const hourMs = 3_600_000;
 const gatheredBytesMax = 32 * 1_048_576;
 
@@ -75,7 +78,7 @@ export function dueJobs(schedule: BackupSchedule, facts: ScheduleFacts): JobKind
   const isDue = (next: NextTime | undefined, lastMs: number) =>
     (next?.(lastMs) ?? Infinity) <= nowMs;
   const due: JobKind[] = [];
-  if (!facts.isProtected && nowMs - fullAtMs >= hourMs) due.push("full");
+  if (!facts.isProtected && nowMs - fullAtMs >= gapPauseMsMin) due.push("full");
   if (backups.some(({ isVerified }) => !isVerified)) due.push("verify");
   if (facts.isExpireDue) due.push("expire");
   const scheduled = backupKinds.findLast((kind, place) =>

@@ -97,6 +97,30 @@ Deno.test("ArchiveJobs tries a job again later if it has failed, and tells of it
   deepEqual(driven.told, ["backup_failed: the full backup: Cannot write: no such bucket"]);
 });
 
+Deno.test("ArchiveJobs makes a full backup soon behind a gap, and ever later while gaps repeat", async () => {
+  await using driven = await DrivenArchive.open();
+  driven.write("a");
+  await using jobs = follow(driven, byHand);
+  const { clock } = driven;
+  const fullCount = () => jobs.figures.jobs.full.successCount;
+  /** Returns the minutes, of virtual time, from a gap to the next full backup. */
+  const gap = async () => {
+    const [before, startedMs] = [fullCount(), clock.monotonicMs()];
+    driven.isProtected = false;
+    await until(driven, () => fullCount() > before);
+    return Math.floor((clock.monotonicMs() - startedMs) / 60_000);
+  };
+  await until(driven, () => fullCount() === 1);
+  const minutes = [];
+  while (minutes.length < 7) minutes.push(await gap());
+  deepEqual(minutes, [2, 4, 8, 16, 32, 60, 60]);
+  driven.isProtected = true;
+  const calmMs = clock.monotonicMs() + 2 * hourMs;
+  await until(driven, () => clock.monotonicMs() >= calmMs);
+  ok(await gap() <= 1);
+  equal(await gap(), 4);
+});
+
 Deno.test("ArchiveJobs makes a full backup where an incremental one is not possible", async () => {
   await using driven = await DrivenArchive.open();
   driven.write("a");
@@ -232,6 +256,8 @@ Deno.test("a node finds that its store has lost a piece of the log, says so, and
   }
   const lost = (await scheduler.until(store.pieces(cluster.state().past))).slice(-2)[0];
   await scheduler.until(store.delete(pieceName(lost)));
+  const held = Promise.withResolvers<void>();
+  store.beforePut = (name) => name.includes("/backup/") ? held.promise : Promise.resolve();
   // After each job it looks at the archive, as it does each hour.
   await scheduler.until(node.archives.run(target, "drill"));
   await cluster.until(() => !cluster.figures().isProtected, 300_000);
@@ -239,7 +265,7 @@ Deno.test("a node finds that its store has lost a piece of the log, says so, and
   await cluster.run(1_000);
   const events = node.cluster.events({ limit: 100 });
   equal(events.filter(({ reason }) => /has lost a part/.test(reason)).length, 1);
-  await scheduler.until(node.archives.run(target, "full"));
+  held.resolve();
   await cluster.run(180_000);
   equal(cluster.figures().isProtected, true);
 });

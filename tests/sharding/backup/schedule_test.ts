@@ -40,9 +40,9 @@ Deno.test("dueJobs() begins with a full backup, and with nothing else", () => {
   deepEqual(due(dayMs, { backups: [] }, { ...schedule, full: undefined }), ["full"]);
 });
 
-Deno.test("dueJobs() asks for a full backup behind a gap, once an hour", () => {
-  deepEqual(due(full.atMs + hourMs - 1, { isProtected: false }), []);
-  deepEqual(due(full.atMs + hourMs, { isProtected: false }), ["full"]);
+Deno.test("dueJobs() asks for a full backup behind a gap, two minutes after the last one", () => {
+  deepEqual(due(full.atMs + 119_999, { isProtected: false }), []);
+  deepEqual(due(full.atMs + 120_000, { isProtected: false }), ["full"]);
 });
 
 Deno.test("dueJobs() runs once what was due while all nodes were down", () => {
