@@ -19,7 +19,7 @@ import { assemble, type Assembly, type HostParts } from "./assemble.ts";
 import { readArchives } from "./config/archive_settings.ts";
 import { readClusterSetup } from "./config/cluster_settings.ts";
 import type { ServerConfig } from "./config/config.ts";
-import { type Credentials, readCredentials } from "./config/credentials.ts";
+import { type Credentials, readCredentials, renewCredentials } from "./config/credentials.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import { problemBody } from "./errors.ts";
 import { splitUrl } from "./wire/url.ts";
@@ -56,7 +56,7 @@ export interface Server {
   start(): Promise<void>;
   /**
    * Reads tokens and certificates anew. New requests and connections use them, and open connections go on.
-   * The log says what has changed, or why nothing has. Never rejects.
+   * The log says what has changed, and why a part has not. Never rejects.
    */
   reload(): Promise<void>;
   /** Finishes the requests in work and closes the node. Does nothing on a node that does not run. */
@@ -136,27 +136,40 @@ class NodeServer implements Server {
       return;
     }
     const { clock, logger, requests, renew } = this.#assembly;
-    try {
-      const now = readCredentials(this.#options.config);
-      const isChanged = (name: keyof Credentials) =>
-        JSON.stringify(before[name]) !== JSON.stringify(now[name]);
-      if (now.tls !== undefined && isChanged("tls")) {
-        requests.bodies.listenerClosedAtMs = Infinity;
-        await this.#listener?.renew(now.tls)
-          .finally(() => requests.bodies.listenerClosedAtMs = clock.monotonicMs());
-      }
-      renew(now);
-      // All members would need it at the same moment.
-      this.#credentials = { ...now, clusterSecret: before.clusterSecret };
-      logger.log("info", "reloaded", {
-        tokens: isChanged("tokens"),
-        tls: isChanged("tls"),
-        peerTls: isChanged("peerTls"),
+    const failures: unknown[] = [];
+    let now = renewCredentials(this.#options.config, before, (error) => failures.push(error));
+    const isChanged = (name: keyof Credentials) =>
+      JSON.stringify(before[name]) !== JSON.stringify(now[name]);
+    if (now.tls !== undefined && isChanged("tls")) {
+      requests.bodies.listenerClosedAtMs = Infinity;
+      await this.#listener?.renew(now.tls).catch((error) => {
+        failures.push(error);
+        now = { ...now, tls: before.tls };
       });
-      if (!isChanged("clusterSecret")) return;
+      requests.bodies.listenerClosedAtMs = clock.monotonicMs();
+    }
+    try {
+      renew(now);
+    } catch (error) {
+      failures.push(error);
+      now = { ...now, peerTls: before.peerTls };
+      renew(now);
+    }
+    // All members would need it at the same moment.
+    this.#credentials = { ...now, clusterSecret: before.clusterSecret };
+    const changed = {
+      tokens: isChanged("tokens"),
+      tls: isChanged("tls"),
+      peerTls: isChanged("peerTls"),
+    };
+    if (failures.length === 0 || Object.values(changed).includes(true)) {
+      logger.log("info", "reloaded", changed);
+    }
+    if (isChanged("clusterSecret")) {
       const reason = "a new cluster secret counts after a restart";
       logger.log("warn", "cluster_secret_kept", { reason });
-    } catch (error) {
+    }
+    for (const error of failures) {
       const reason = error instanceof Error ? error.message : String(error);
       logger.log("error", "reload_failed", { reason });
     }

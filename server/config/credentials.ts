@@ -34,6 +34,42 @@ const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
  * @throws {ConfigError} for a file that cannot be read or used.
  */
 export function readCredentials(config: ServerConfig): Credentials {
+  return {
+    tokens: readTokens(config),
+    clusterSecret: readClusterSecret(config),
+    tls: readTls(config),
+    peerTls: readPeerTls(config),
+  };
+}
+
+/**
+ * Reads all files with secrets again. A part that cannot be used stays as it was, and holds up no other: a token
+ * has to be taken back at once, whatever is wrong with a certificate.
+ *
+ * @param onFailure Called for each part that stays.
+ */
+export function renewCredentials(
+  config: ServerConfig,
+  before: Credentials,
+  onFailure: (error: unknown) => void,
+): Credentials {
+  const renewed = <Name extends keyof Credentials>(name: Name, read: () => Credentials[Name]) => {
+    try {
+      return read();
+    } catch (error) {
+      onFailure(error);
+      return before[name];
+    }
+  };
+  return {
+    tokens: renewed("tokens", () => readTokens(config)),
+    clusterSecret: renewed("clusterSecret", () => readClusterSecret(config)),
+    tls: renewed("tls", () => readTls(config)),
+    peerTls: renewed("peerTls", () => renewPeerTls(config, before.peerTls)),
+  };
+}
+
+function readTokens(config: ServerConfig): AccessToken[] {
   const tokens: AccessToken[] = [];
   const token = config.text("accessToken");
   if (token !== undefined) tokens.push({ name: "token", token });
@@ -41,32 +77,66 @@ export function readCredentials(config: ServerConfig): Credentials {
   if (tokenPath !== undefined) {
     tokens.push(...parseTokens(readSecret(config, "accessTokenFile"), tokenPath));
   }
-  let clusterSecret = "";
-  if (config.text("clusterSecretFile") !== undefined) {
-    clusterSecret = readSecret(config, "clusterSecretFile").trim();
-    if (clusterSecret.length < secretLengthMin) {
-      const found = `it has ${clusterSecret.length} characters, and a secret has ` +
-        `${secretLengthMin} or more; make one with: openssl rand -hex 32`;
-      throw refuse(config, "clusterSecretFile", found);
-    }
+  return tokens;
+}
+
+function readClusterSecret(config: ServerConfig): string {
+  if (config.text("clusterSecretFile") === undefined) return "";
+  const secret = readSecret(config, "clusterSecretFile").trim();
+  if (secret.length >= secretLengthMin) return secret;
+  const found = `it has ${secret.length} characters, and a secret has ` +
+    `${secretLengthMin} or more; make one with: openssl rand -hex 32`;
+  throw refuse(config, "clusterSecretFile", found);
+}
+
+function readTls(config: ServerConfig): Credentials["tls"] {
+  return config.text("tlsCert") === undefined ? undefined : readPair(config, "tlsCert", "tlsKey");
+}
+
+function readPeerTls(config: ServerConfig): Credentials["peerTls"] {
+  if (config.text("peerTlsCert") === undefined) return undefined;
+  const pair = readPair(config, "peerTlsCert", "peerTlsKey");
+  const ca = readSecret(config, "peerTlsCa");
+  readCertificate(config, "peerTlsCa", ca);
+  // Open connections would go on, and the node would be cut off at some later time.
+  const end = endOf(pair.cert);
+  if (end.getTime() < Date.now()) {
+    const found = `it has ended at ${end.toISOString()}, and no other node takes it`;
+    throw refuse(config, "peerTlsCert", found);
   }
-  const tls = config.text("tlsCert") === undefined
-    ? undefined
-    : readPair(config, "tlsCert", "tlsKey");
-  const peerTls = config.text("peerTlsCert") === undefined ? undefined : {
-    ...readPair(config, "peerTlsCert", "peerTlsKey"),
-    ca: readSecret(config, "peerTlsCa"),
-  };
-  if (peerTls !== undefined) {
-    readCertificate(config, "peerTlsCa", peerTls.ca);
-    // Open connections would go on, and the node would be cut off at some later time.
-    const end = endOf(peerTls.cert);
-    if (end.getTime() < Date.now()) {
-      const found = `it has ended at ${end.toISOString()}, and no other node takes it`;
-      throw refuse(config, "peerTlsCert", found);
-    }
+  return { ...pair, ca };
+}
+
+/** Reads a peer certificate that the other nodes take. They trust the authorities of before, or the new ones by now. */
+function renewPeerTls(
+  config: ServerConfig,
+  before: Credentials["peerTls"],
+): Credentials["peerTls"] {
+  const now = readPeerTls(config);
+  if (now === undefined || before === undefined) return now;
+  if (now.cert === before.cert && now.ca === before.ca) return now;
+  if (isIssued(now.cert, before.ca) && isIssued(now.cert, now.ca)) return now;
+  const found = "other nodes would refuse it: its authority must be in peerTlsCa now, and at the " +
+    "reload before; add a new authority on all nodes first";
+  throw refuse(config, "peerTlsCert", found);
+}
+
+/** Tells whether a certificate comes from one of some authorities, also by way of those behind it in its text. */
+function isIssued(cert: string, ca: string): boolean {
+  const authorities = certificatesIn(ca);
+  const [own, ...others] = certificatesIn(cert);
+  const chain = new Set([own]);
+  // The loop also meets those that it adds.
+  for (const link of chain) {
+    if (authorities.some((authority) => link.checkIssued(authority))) return true;
+    for (const other of others) if (link.checkIssued(other)) chain.add(other);
   }
-  return { tokens, tls, clusterSecret, peerTls };
+  return false;
+}
+
+function certificatesIn(text: string): X509Certificate[] {
+  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
+  return blocks.map((block) => new X509Certificate(block));
 }
 
 /** Returns the ends of the node's certificates by their use, in seconds since 1970. */

@@ -73,6 +73,67 @@ Deno.test("Server.reload() takes other tokens, and keeps the old ones if the fil
 });
 
 Deno.test({
+  name:
+    "Server.reload() takes tokens whatever the peer certificate, and none that peers would refuse",
+  ignore: !hasOpenssl,
+  fn: () =>
+    withFolder(async (folder) => {
+      const [old, other, ended] = await Promise.all(
+        [2, 2, -1].map((dayCount) => certificates("a", local, { dayCount })),
+      );
+      const replaceFiles = (texts: Certificates & { readonly tokens: string }) => {
+        for (const [name, text] of Object.entries(texts)) {
+          Deno.writeTextFileSync(`${folder}/${name}`, text);
+        }
+      };
+      replaceFiles({ ...old, tokens: "first" });
+      const lines: string[] = [];
+      const logger: Logger = {
+        log: (_level, event, fields) => {
+          if (event.startsWith("reload")) {
+            lines.push(`${event} ${fields?.reason ?? fields?.peerTls}`);
+          }
+        },
+      };
+      const flags = {
+        ...smallNode,
+        dataDir: `${folder}/data`,
+        listen: "127.0.0.1:0",
+        accessTokenFile: `${folder}/tokens`,
+        peerTlsCert: `${folder}/cert`,
+        peerTlsKey: `${folder}/key`,
+        peerTlsCa: `${folder}/ca`,
+      };
+      const server = createServer({ config: readConfig({ flags }), parts: { logger } });
+      await server.start();
+      const ca = old.ca + other.ca;
+      const rounds = [
+        [ended, /^reloaded false,reload_failed .* has ended/],
+        [{ ...other, ca: old.ca }, /^reloaded false,reload_failed .* would refuse/],
+        [other, /^reloaded false,reload_failed .* would refuse/],
+        [{ ...old, ca }, /^reloaded true$/],
+        [{ ...old, ca: other.ca }, /^reloaded false,reload_failed .* would refuse/],
+        [{ ...other, ca }, /^reloaded true$/],
+        [other, /^reloaded true$/],
+      ] as const;
+      try {
+        for (const [round, [texts, logged]] of rounds.entries()) {
+          replaceFiles({ ...texts, tokens: `token${round}` });
+          await server.reload();
+          match(lines.splice(0).join(), logged);
+          const headers = { authorization: `Bearer token${round}` };
+          equal(
+            (await server.fetch(new Request(`${server.url}/v1/kv/a`, { headers }))).status,
+            404,
+          );
+        }
+      } finally {
+        await server.stop();
+      }
+    }),
+});
+
+Deno.test({
   name: "Server.reload() shows a renewed certificate, and open watches go on",
   ignore: !hasOpenssl,
   fn: () =>
