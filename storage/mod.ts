@@ -133,3 +133,4 @@ export { type Compression, type TreeOptions, treeOptions, treeOptionsDefault } f
 export type { ContentEntry, ContentRequest } from "./range_content.ts";
 export { readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";
+export { EngineCounters } from "./tree.ts";

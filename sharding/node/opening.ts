@@ -236,6 +236,7 @@ export async function openParts(
     get shards() {
       return shards.serving;
     },
+    formerShards: shards.former,
     damagedSetCount: damagedSetCount(config),
   };
 }

@@ -36,6 +36,7 @@ import {
   type ShardsState,
   stepOf,
 } from "../cluster/shards_state.ts";
+import { FormerShards } from "./former_shards.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** Dependencies of a {@linkcode ShardSet}. */
@@ -73,6 +74,8 @@ const againMs = 500;
 
 /** The open shards of a node. */
 export class ShardSet {
+  /** The counters of shards that have served here. */
+  readonly former: FormerShards = new FormerShards();
   readonly #config: ShardSetConfig;
   readonly #stopping = new AbortController();
   #serving: readonly ShardParts[] = [];
@@ -181,7 +184,9 @@ export class ShardSet {
     const { clock } = this.#config;
     const open = [...this.#serving, ...this.#coming];
     for (const shard of this.#serving) {
-      if (!next.includes(shard)) this.#leaving.set(shard, clock.monotonicMs() + leavingMs);
+      if (next.includes(shard)) continue;
+      this.#leaving.set(shard, clock.monotonicMs() + leavingMs);
+      this.former.add(shard);
     }
     for (const shard of open) shard.replica.isServing = next.includes(shard);
     this.#serving = next;

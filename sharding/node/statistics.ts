@@ -23,6 +23,7 @@ import type { NodeIdentity } from "../cluster/identity.ts";
 import type { GateCounts } from "../shard/read_gate.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
 import { sumOf } from "./figures.ts";
+import { type FormerShards, noGroupCounts, plus } from "./former_shards.ts";
 import type { RepairStatistics } from "./repair.ts";
 import type { Oracle } from "../cluster/oracle.ts";
 import type { Router } from "../router/router.ts";
@@ -103,7 +104,7 @@ export interface NodeStatistics {
   readonly commands?: Readonly<ApplyCounts>;
   readonly memory: MemoryStatistics;
   readonly log: NodeLogStatistics;
-  /** The groups of the shards, or the meta group on a router and a node without any. */
+  /** The groups of the shards, or the meta group on a router. A node without shards has the meta group's gauges. */
   readonly group: RaftGroupStatistics;
   /** All groups together. */
   readonly host: GroupHostStatistics;
@@ -146,6 +147,7 @@ export interface StatisticsSources {
   readonly startedMs: number;
   /** In order. At least one, unless shards are placed. */
   readonly shards: readonly ShardParts[];
+  readonly formerShards: Pick<FormerShards, "counts">;
   readonly metaGroup: Pick<ShardParts["group"], "statistics">;
   /** False on a witness and a router. */
   readonly holdsData: boolean;
@@ -175,6 +177,7 @@ const noWork = {
 export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
   const { identity, clock, startedMs, shards, log, memory, blockCache } = sources;
   const isEmpty = shards.length === 0;
+  const former = sources.formerShards.counts;
   const treeFigures = shards.map(({ engine }) => engine.statistics());
   return {
     clusterId: identity.clusterId,
@@ -187,7 +190,9 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
     ),
     watch: sources.router.watches.statistics(),
     shards: shardStatistics(sources),
-    commands: isEmpty ? undefined : { ...sumOf(shards.map(({ replica }) => replica.counts)) },
+    commands: isEmpty
+      ? undefined
+      : plus({ ...sumOf(shards.map(({ replica }) => replica.counts)) }, former?.commands),
     memory: {
       memtableBytes: memory.usedBytes,
       memtableBytesMax: memory.capacityBytes,
@@ -196,17 +201,20 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       blockCacheBytesMax: blockCache.capacityBytes,
     },
     log: log.statistics(),
-    group: isEmpty
-      ? sources.metaGroup.statistics()
-      : sumOf(shards.map(({ group }) => group.statistics())),
+    group: plus(
+      isEmpty
+        ? { ...sources.metaGroup.statistics(), ...noGroupCounts }
+        : sumOf(shards.map(({ group }) => group.statistics())),
+      former?.group,
+    ),
     host: sources.host.statistics(),
-    cluster: clusterStatistics(sources),
+    cluster: plus(clusterStatistics(sources), former?.cluster),
     damage: {
-      ...sumOf([noRepairs, ...shards.map(({ repair }) => repair.counts)]),
+      ...plus(sumOf([noRepairs, ...shards.map(({ repair }) => repair.counts)]), former?.damage),
       keptCount: sources.damagedSetCount,
     },
     tree: isEmpty ? undefined : {
-      ...sumOf(treeFigures.map((figures) => ({ ...figures, holders: [] }))),
+      ...plus(sumOf(treeFigures.map((figures) => ({ ...figures, holders: [] }))), former?.tree),
       holders: treeFigures.flatMap(({ holders }) => holders)
         .sort((left, right) => left.version - right.version),
     },
