@@ -25,12 +25,12 @@ import type {
 import { expiryTreeKey, parseExpiryKey } from "../../sharding/shard/expiry_index.ts";
 import { encodeHead, TombstoneCause, valueExpiry } from "../../sharding/shard/value.ts";
 import { WatchHub } from "../../sharding/shard/watch/hub.ts";
-import { isInRange } from "../../sharding/shard/watch/key_index.ts";
 import type { WatchOptions } from "../../sharding/shard/watch/queue.ts";
 import { ByteWriter } from "../../storage/env/mod.ts";
 import { EntryKind, type Horizons } from "../../storage/mod.ts";
 import { noHorizons } from "../../storage/mvcc/retention.ts";
 import { ManualClock } from "../server/manual_clock.ts";
+import { isInRange } from "./shard/watch/in_range.ts";
 
 /**
  * One change: a text puts it, with a ttl for so many versions; null deletes the key; `expire` records

@@ -2,20 +2,16 @@
  * Finds the watches of a key.
  *
  * Most watches cover one key or one prefix. A hash table finds those, with one table for each length
- * of a prefix. Watches of other ranges are compared one by one, each distinct range once.
+ * of a prefix. Watches of other ranges are in a tree (`range_tree.ts`).
  *
  * @module
  */
 import type { KeyRange } from "../database.ts";
 import { prefixRange } from "../key_codec.ts";
+import { RangeTree } from "./range_tree.ts";
 
 /** Watches of the same keys. Never empty. */
 export type Watchers<Watcher> = Set<Watcher>;
-
-interface RangeWatchers<Watcher> {
-  readonly range: KeyRange;
-  readonly watchers: Watchers<Watcher>;
-}
 
 interface PrefixTable<Watcher> {
   readonly length: number;
@@ -26,7 +22,7 @@ interface PrefixTable<Watcher> {
 export class WatchIndex<Watcher> {
   readonly #byKey = new Map<string, Watchers<Watcher>>();
   readonly #prefixTables: PrefixTable<Watcher>[] = [];
-  readonly #byRange = new Map<string, RangeWatchers<Watcher>>();
+  readonly #byRange = new RangeTree<Watchers<Watcher>>();
   #size = 0;
 
   /** Watches in the index. */
@@ -39,10 +35,9 @@ export class WatchIndex<Watcher> {
     this.#size++;
     const shape = shapeOf(range);
     if (shape.kind === "range") {
-      const name = rangeName(range);
-      const known = this.#byRange.get(name);
-      if (known === undefined) this.#byRange.set(name, { range, watchers: new Set([watcher]) });
-      else known.watchers.add(watcher);
+      const known = this.#byRange.get(range);
+      if (known === undefined) this.#byRange.add(range, new Set([watcher]));
+      else known.add(watcher);
       return;
     }
     const table = shape.kind === "key" ? this.#byKey : this.#prefixTable(shape.text.length);
@@ -55,10 +50,9 @@ export class WatchIndex<Watcher> {
   delete(range: KeyRange, watcher: Watcher): void {
     const shape = shapeOf(range);
     if (shape.kind === "range") {
-      const name = rangeName(range);
-      const known = this.#byRange.get(name);
-      if (known?.watchers.delete(watcher)) this.#size--;
-      if (known?.watchers.size === 0) this.#byRange.delete(name);
+      const known = this.#byRange.get(range);
+      if (known?.delete(watcher)) this.#size--;
+      if (known?.size === 0) this.#byRange.delete(range);
       return;
     }
     const { text } = shape;
@@ -82,9 +76,7 @@ export class WatchIndex<Watcher> {
       const found = byPrefix.get(length === key.length ? key : key.slice(0, length));
       if (found !== undefined) into.push(found);
     }
-    for (const { range, watchers } of this.#byRange.values()) {
-      if (isInRange(key, range)) into.push(watchers);
-    }
+    this.#byRange.find(key, into);
   }
 
   #prefixTable(length: number): Map<string, Watchers<Watcher>> {
@@ -97,11 +89,6 @@ export class WatchIndex<Watcher> {
   }
 }
 
-/** Tells whether a key lies in a range. */
-export function isInRange(key: string, { start, end }: KeyRange): boolean {
-  return (start === undefined || key >= start) && (end === undefined || key < end);
-}
-
 type Shape = { readonly kind: "key" | "prefix"; readonly text: string } | {
   readonly kind: "range";
 };
@@ -109,8 +96,4 @@ type Shape = { readonly kind: "key" | "prefix"; readonly text: string } | {
 function shapeOf({ start = "", end }: KeyRange): Shape {
   if (end === `${start}\0`) return { kind: "key", text: start };
   return prefixRange(start).end === end ? { kind: "prefix", text: start } : { kind: "range" };
-}
-
-function rangeName({ start = "", end }: KeyRange): string {
-  return `${start.length} ${start}${end === undefined ? "" : `<${end}`}`;
 }

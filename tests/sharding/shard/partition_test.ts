@@ -7,7 +7,7 @@ import {
   type PartitionRule,
   ShardMap,
 } from "../../../sharding/shard/partition.ts";
-import { isInRange } from "../../../sharding/shard/watch/key_index.ts";
+import { isInRange } from "./watch/in_range.ts";
 
 const tag: PartitionRule = { kind: "tag" };
 
