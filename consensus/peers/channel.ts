@@ -190,6 +190,11 @@ export class PeerChannel {
     return this.#connected.has(nodeId);
   }
 
+  /** The newest version of the protocol that this node speaks. An older one keeps the way back to an older program. */
+  get ownProtocol(): number {
+    return this.#transport.protocolVersionMax ?? protocolVersionMax;
+  }
+
   /** Returns the version of the protocol that a node speaks with this one; the oldest if it is not connected. */
   protocolOf(nodeId: NodeId): number {
     return this.#transport.protocolOf(nodeId);

@@ -46,6 +46,8 @@ export interface TransportIdentity {
 
 /** Connections to other nodes. */
 export interface Transport {
+  /** Set if this node keeps to an older version of the protocol than its program knows. */
+  readonly protocolVersionMax?: number;
   /** Begins to take connections and frames. Called once. */
   start(handler: TransportHandler): Promise<void>;
   /** Sets the identity of this node, once it is known. Earlier connections are closed. */

@@ -97,6 +97,10 @@ export class TcpTransport implements Transport {
     });
   }
 
+  get protocolVersionMax(): number | undefined {
+    return this.#options.protocolVersionMax;
+  }
+
   /** Its address, with the chosen port. @throws {TypeError} before `start`. */
   get address(): string {
     if (this.#listener === undefined) throw new TypeError("Cannot tell the address: not started");

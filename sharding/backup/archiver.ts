@@ -65,7 +65,7 @@ export interface ArchivingNode {
   readonly logger: Logger;
   readonly machine: MetaMachine;
   readonly metaGroup: AdminGroup;
-  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf">;
+  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
   readonly calls: GroupCalls;
   readonly control: Pick<ClusterControl, "propose">;
   readonly gate: Pick<ReadGate, "reach"> & {
@@ -167,16 +167,20 @@ export async function isArchiving(
 /**
  * Returns a member whose program is older than a version of the peers' protocol: it would stop at what this one
  * writes. By default that is the version that knows archives. Undefined if there is none.
+ * This node counts too, if it keeps to an older version.
  */
 export function olderMember(
-  { machine, channel }: {
+  { machine, channel, identity }: {
+    readonly identity: Pick<NodeIdentity, "nodeId">;
     readonly machine: Pick<MetaMachine, "state">;
-    readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf">;
+    readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
   },
   version = protocolVersion,
 ): Member | undefined {
   return machine.state.members.find(({ nodeId }) =>
-    channel.isConnected(nodeId) && channel.protocolOf(nodeId) < version
+    nodeId === identity.nodeId
+      ? channel.ownProtocol < version
+      : channel.isConnected(nodeId) && channel.protocolOf(nodeId) < version
   );
 }
 

@@ -19,6 +19,7 @@ import {
 } from "../../storage/mod.ts";
 import type { ClusterControl } from "../cluster/control.ts";
 import type { AdminOutcome } from "../cluster/member.ts";
+import type { NodeIdentity } from "../cluster/identity.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { type FollowRequest, isStandby, type StandbyChange } from "../cluster/standby_state.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
@@ -60,7 +61,8 @@ export interface StandbyConfig {
   readonly replica: ReplicaView;
   readonly oracle: VersionGiver | undefined;
   readonly calls: GroupCalls;
-  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf">;
+  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
+  readonly identity: Pick<NodeIdentity, "nodeId">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly disk: Disk;

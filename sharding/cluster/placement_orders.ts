@@ -149,6 +149,10 @@ export function whyUnknown(
   { machine, channel, identity }: Pick<ClusterParts, "machine" | "channel" | "identity">,
   version: number,
 ): string | undefined {
+  // A lone node has nobody else who would hold it to that.
+  if (channel.ownProtocol < version) {
+    return `${identity.nodeName} runs with an older --peer-protocol`;
+  }
   // One that is away may be older too, and would stop at the first entry that it does not know.
   const unknown = machine.state.members.find(({ nodeId, isExpected }) =>
     !isExpected && nodeId !== identity.nodeId && channel.protocolOf(nodeId) < version

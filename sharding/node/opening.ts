@@ -201,6 +201,7 @@ export async function openParts(
     machine,
     control,
     channel,
+    identity,
     // A cluster that follows an archive has its first shards.
     shards: shards.serving,
     map: control.shardMap,

@@ -14,7 +14,7 @@ import { nodeOptions } from "../../server/assemble.ts";
 import { formatValue } from "../../server/config/config.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
-import { smallNode } from "./cli/harness.ts";
+import { smallNode, withNode } from "./cli/harness.ts";
 import { withFolder } from "./cli/serve_process.ts";
 
 Deno.test("assemble() opens the node over the disk it is given, and a failed sync is fatal", async () => {
@@ -81,6 +81,14 @@ Deno.test("assemble() warns of a peer port that lets anybody past the access tok
       equal(events.includes("peer_port_open"), isWarned);
     }
   });
+});
+
+Deno.test("assemble() keeps a lone node to its --peer-protocol, as a cluster would", async () => {
+  await withNode(async (run) => {
+    const refused = await run(["split", "1"]);
+    match(refused.stderr, /runs with an older --peer-protocol/);
+    equal(refused.exitCode, 1);
+  }, { peerProtocol: "9" });
 });
 
 const historyNames = [

@@ -145,6 +145,8 @@ export class FakeChannel {
   >();
   readonly askHandlers = new Map<string, (body: Uint8Array) => Promise<Uint8Array>>();
 
+  readonly ownProtocol = protocolVersionMax;
+
   isConnected(nodeId: NodeId): boolean {
     return this.connected.has(nodeId);
   }
