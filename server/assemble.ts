@@ -92,9 +92,25 @@ function warnOfReaders(dataDirectory: string, logger: Logger): void {
   });
 }
 
-/** Warns if the API needs a token and the peer port needs nothing. That is allowed on loopback only. */
-function warnOfJoiners({ tokens, clusterSecret, peerTls }: Credentials, logger: Logger): void {
-  if (tokens.length === 0 || clusterSecret !== "" || peerTls !== undefined) return;
+/** Tells whether the API needs a token and the peer port needs nothing. That is allowed on loopback only. */
+function isPeerPortOpen({ tokens, clusterSecret, peerTls }: Credentials): boolean {
+  return tokens.length > 0 && clusterSecret === "" && peerTls === undefined;
+}
+
+/** Returns why a lone node takes no members: one would get all data without a token. Undefined if it was told of peers. */
+function whyStaysAlone({ credentials, setup, config }: AssembleOptions): string | undefined {
+  const hasPeers = setup.founders !== undefined || setup.join !== undefined;
+  if (hasPeers || !isPeerPortOpen(credentials)) return undefined;
+  return `${
+    config.word("name")
+  } has access tokens and no cluster secret, so it takes no members: ` +
+    "start both nodes with --cluster-secret-file";
+}
+
+/** Warns if anybody can join past the tokens. */
+function warnOfJoiners(options: AssembleOptions, { cluster }: Node, logger: Logger): void {
+  if (!isPeerPortOpen(options.credentials)) return;
+  if (whyStaysAlone(options) !== undefined && cluster.members().length <= 1) return;
   logger.log("warn", "peer_port_open", {
     reason: "any user of this machine can join as a member, and needs no access token then",
     advice: "give all members --cluster-secret-file",
@@ -168,7 +184,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     throw new Error(`Cannot open ${dataDirectory} alone: ${leaderless}`);
   }
   if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
-  if (transport !== undefined) warnOfJoiners(credentials, logger);
+  if (transport !== undefined) warnOfJoiners(options, node, logger);
   let scratch: Scratch | undefined;
   let certificateEndTime = certificateEnds(credentials);
   const isEncrypted = config.text("archiveKeyFile") !== undefined;
@@ -298,6 +314,7 @@ function clusterConfig(options: AssembleOptions, transport: TcpTransport): NodeC
     transport,
     founders,
     join,
+    whyStaysAlone: whyStaysAlone(options),
     closing,
     onWaiting,
     introduction: () => ({

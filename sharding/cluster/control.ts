@@ -366,7 +366,9 @@ export class ClusterControl implements ClusterAdmin {
     if (this.removal !== undefined) {
       throw new PeerCallError("refused", `${this.removal} itself: join through another one`);
     }
-    const { calls, metaGroup: group, clock, machine } = this.#parts;
+    const { calls, metaGroup: group, clock, machine, whyStaysAlone } = this.#parts;
+    const isAlone = machine.state.members.filter(({ isExpected }) => !isExpected).length <= 1;
+    if (isAlone && whyStaysAlone !== undefined) throw new PeerCallError("refused", whyStaysAlone);
     // It would become a voter, and then serve nothing or stop at an entry that it does not know.
     if (machine.state.shards !== undefined && (asked.protocolVersion ?? 0) < reshardSince) {
       const message = `${who.name} runs an older version, and shards were split, merged or ` +

@@ -83,6 +83,8 @@ export interface ClusterParts {
   readonly replicaCount?: number;
   /** Addresses of possible members, as the node was started: for finding each other only. */
   readonly hints: readonly string[];
+  /** Set if nobody may join while this node is the only member: the reason. */
+  readonly whyStaysAlone?: string;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;
 }

@@ -72,6 +72,8 @@ export interface NodeClusterConfig {
   readonly founders?: readonly Founder[];
   /** Set to join a cluster: the peer address of a member. */
   readonly join?: string;
+  /** Set if nobody may join while this node is the only member: the reason, for the node that asks. */
+  readonly whyStaysAlone?: string;
   /** Aborted when the node must stop before it is open. */
   readonly closing?: AbortSignal;
   /** Called now and then with the reason why a new node waits. */
@@ -391,6 +393,7 @@ function openShards(
       await shardOf(groupId)?.repair.isSoundAt(other) === true,
     replicaCount: config.replicaCount,
     hints: hintsOf(config.cluster ?? {}),
+    whyStaysAlone: config.cluster?.whyStaysAlone,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

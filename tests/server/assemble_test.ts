@@ -4,6 +4,7 @@ import {
   type Disk,
   DiskError,
   type DiskFile,
+  type Logger,
   silentLogger,
 } from "../../storage/env/mod.ts";
 import { raftGroupOptionsDefault } from "../../consensus/group/options.ts";
@@ -14,6 +15,8 @@ import { nodeOptions } from "../../server/assemble.ts";
 import { formatValue } from "../../server/config/config.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
+import { until } from "../cluster/cluster_life.ts";
+import { freePorts } from "../free_ports.ts";
 import { smallNode, withNode } from "./cli/harness.ts";
 import { withFolder } from "./cli/serve_process.ts";
 
@@ -67,10 +70,13 @@ Deno.test("assemble() warns of a peer port that lets anybody past the access tok
   await withFolder(async (folder) => {
     const [accessToken, clusterSecretFile] = ["token", `${folder}/secret`];
     Deno.writeTextFileSync(clusterSecretFile, "s".repeat(32));
-    const cases = [[{}, false], [{ accessToken }, true], [
-      { accessToken, clusterSecretFile },
-      false,
-    ]] as const;
+    const join = "127.0.0.1:9";
+    const cases = [
+      [{}, false],
+      [{ accessToken }, false],
+      [{ accessToken, join }, true],
+      [{ accessToken, join, clusterSecretFile }, false],
+    ] as const;
     for (const [given, isWarned] of cases) {
       const events: string[] = [];
       const logger = { log: (_level: string, event: string) => void events.push(event) };
@@ -80,6 +86,44 @@ Deno.test("assemble() warns of a peer port that lets anybody past the access tok
       await server.stop();
       equal(events.includes("peer_port_open"), isWarned);
     }
+  });
+});
+
+Deno.test("assemble() lets nobody join a lone node that has tokens and no secret, but a cluster", async () => {
+  await withFolder(async (folder) => {
+    await using stack = new AsyncDisposableStack();
+    const peerListen = `127.0.0.1:${freePorts(1)[0]}`;
+    const reasons: string[] = [];
+    const logger: Logger = {
+      log: (_level, event, fields) => void reasons.push(`${event} ${fields?.reason}`),
+    };
+    const node = (name: string, given: object) => {
+      const flags = {
+        name,
+        dataDir: `${folder}/${name}`,
+        listen: "127.0.0.1:0",
+        ...smallNode,
+        handOver: "0s",
+        ...given,
+      };
+      const server = createServer({ config: readConfig({ flags }), parts: { logger } });
+      stack.defer(() => server.stop());
+      return server;
+    };
+    const guarded = node("a", { peerListen, accessToken: "token" });
+    await guarded.start();
+    const stranger = node("x", { join: peerListen });
+    const joining = stranger.start().then(() => reasons.push("joined"), () => {});
+    const answer = () => reasons.find((reason) => /^join(ed|_refused)/.test(reason));
+    await until("an answer to the stranger", () => Promise.resolve(answer() !== undefined));
+    match(answer() ?? "", /^join_refused .*--cluster-secret-file/);
+    await Promise.all([stranger.stop(), joining, guarded.stop()]);
+    const open = node("a", { peerListen });
+    await open.start();
+    await node("b", { join: peerListen, role: "router" }).start();
+    await open.stop();
+    await node("a", { peerListen, accessToken: "token" }).start();
+    await node("c", { join: peerListen, role: "router" }).start();
   });
 });
 
