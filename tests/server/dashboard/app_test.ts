@@ -49,6 +49,7 @@ Deno.test({
       await test.step("a deleted key comes back", () => undelete(visit));
       await test.step("a long line can be shown whole", () => showWhole(visit));
       await test.step("a key that ends with a slash is shown", () => showFolderKey(visit));
+      await test.step("the keys . and .. are shown", () => showDotKeys(visit));
       await test.step("bytes can be downloaded", () => downloadBytes(visit));
     }),
 });
@@ -214,6 +215,20 @@ async function showFolderKey({ page, put }: Visit): Promise<void> {
   // Somebody may have typed the address: a time that is none means now.
   await page.evaluate('location.hash = "#/keys/folder/?at=never"');
   await shows(page, "the folder's own");
+}
+
+async function showDotKeys({ page }: Visit): Promise<void> {
+  const mutations = [".", "..", ".a"].map((key) => ({ op: "set", key, value: `<${key}>` }));
+  const written = await fetch(new URL("/v1/txn", page.url()), {
+    method: "POST",
+    headers: { authorization: `Bearer ${token}`, "content-type": "application/json", ...patience },
+    body: JSON.stringify({ mutations }),
+  });
+  equal(written.status, 200, await written.text());
+  for (const key of [".", ".."]) {
+    await openKey(page, key);
+    await shows(page, `<${key}>`);
+  }
 }
 
 async function downloadBytes({ page, put }: Visit): Promise<void> {
