@@ -234,6 +234,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       bodySizeBytesInFlightMax: config.number("bodyMemoryMax"),
       streamCountMax: config.number("streamsMax"),
       watchCountMax: config.number("watchesMax"),
+      queryEntryCountMax: config.number("queryEntriesMax"),
       streamIdleMs: config.number("streamIdle"),
       cursorCountMax: config.number("cursorsMax"),
       slowRequestMs: config.number("slowRequest"),

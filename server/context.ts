@@ -99,6 +99,10 @@ const configDefault = {
   bodySizeBytesInFlightMax: 256 * mebibyte,
   /** Large answers in memory at once: sixteen of the largest pages. */
   answerSizeBytesInFlightMax: 256 * mebibyte,
+  /** Results of queries under way in memory at once. */
+  querySizeBytesInFlightMax: 256 * mebibyte,
+  /** Entries that a page, a count or the groups of a query may examine. */
+  queryEntryCountMax: 1_000_000,
   /** NDJSON streams open at once. */
   streamCountMax: 256,
   /** Watches open at once. */

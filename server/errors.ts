@@ -22,6 +22,7 @@ export interface ProblemKind {
 export const problemKinds = {
   invalid_request: { status: 400, title: "The request is not valid" },
   key_too_large: { status: 400, title: "The key is too long" },
+  query_too_large: { status: 400, title: "The query is too large" },
   unauthorized: { status: 401, title: "An access token is needed" },
   forbidden: { status: 403, title: "This is not allowed" },
   key_not_found: { status: 404, title: "There is no such key" },

@@ -73,6 +73,8 @@ export type {
   KeyRange,
   KeyVersion,
   NewValue,
+  QueryOptions,
+  QueryResult,
   RequestIdentity,
   RetentionRuleView,
   RetentionTerm,
@@ -88,6 +90,18 @@ export type {
 export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
 export { prefixRange } from "./shard/key_codec.ts";
+export { bytesOfText, utf8Text, type ValueForm, valueForm } from "./shard/query/fields.ts";
+export {
+  parseCondition,
+  parseField,
+  parseOrder,
+  parseSelection,
+  type Query,
+  QuerySyntaxError,
+} from "./shard/query/language.ts";
+export { restOf } from "./shard/query/run.ts";
+export { groupCountMax } from "./shard/query/step.ts";
+export { jsonDepthMax, jsonOfV8, v8OfJson } from "./shard/query/v8_values.ts";
 export { rulePrefixSizeBytesMax } from "./shard/retention_rules.ts";
 export { type CallEffect, retry } from "./shard/retry.ts";
 export {

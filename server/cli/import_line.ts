@@ -15,8 +15,8 @@
  */
 import { durationText, parseDurationMs, parseTime } from "../wire/times.ts";
 import { RequestError } from "../errors.ts";
-import { checkJson, valueForm } from "../wire/entries.ts";
-import { v8OfJson } from "../wire/v8_values.ts";
+import { v8OfJson, valueForm } from "../../sharding/mod.ts";
+import { checkJson } from "../wire/entries.ts";
 
 /** A line that was not imported. */
 export interface LineFailure {

@@ -44,15 +44,16 @@ export function keyPath(key: Uint8Array, route = "/v1/kv/"): string {
   return `${route}${isFolded ? encoded.replaceAll("/", "%2F") : encoded}`;
 }
 
-/** Returns the text of a query, without undefined parameters. */
+/** Returns the text of a query, without undefined parameters. A list repeats its parameter. */
 export function queryOf(
-  parameters: Readonly<Record<string, Uint8Array | string | undefined>>,
+  parameters: Readonly<Record<string, Uint8Array | string | string[] | undefined>>,
 ): string {
   const parts: string[] = [];
   for (const [name, value] of Object.entries(parameters)) {
     if (value === undefined) continue;
-    const bytes = typeof value === "string" ? encoder.encode(value) : value;
-    parts.push(`${name}=${percentEncode(bytes)}`);
+    for (const one of Array.isArray(value) ? value : [value]) {
+      parts.push(`${name}=${percentEncode(typeof one === "string" ? encoder.encode(one) : one)}`);
+    }
   }
   return parts.length === 0 ? "" : `?${parts.join("&")}`;
 }

@@ -1,5 +1,5 @@
 /**
- * `ankylo list`: lists the keys of a range with their values.
+ * `ankylo list`: lists the keys of a range with their values. `ankylo explain`: tells what such a list costs.
  *
  * @module
  */
@@ -27,6 +27,11 @@ interface ListOptions extends ServerVerbOptions {
   readonly keysOnly?: boolean;
   readonly count?: boolean;
   readonly all?: boolean;
+  readonly where?: string[];
+  readonly order?: string;
+  readonly select?: string;
+  readonly group?: string;
+  readonly index?: string;
 }
 
 interface ListedEntry {
@@ -39,12 +44,31 @@ interface ListedEntry {
   readonly expiresAt?: string | null;
 }
 
+type Shown = Pick<ListedEntry, "value" | "valueBase64">;
+
 const encoder = new TextEncoder();
 
 export function addList(program: Command, io: CliIo): void {
-  const command = program
-    .command("list")
-    .description("list keys in byte order")
+  const list = withListOptions(program.command("list"))
+    .description("list keys in byte order; all, or those that meet conditions")
+    .option("-a, --all", "all keys from one snapshot, an entry a line; one object with -o json");
+  withExamples(withServer(list), [
+    "list city/AT/ --limit 10",
+    "list --start a --end m --keys-only",
+    "list city/ --count",
+    "list city/ --all > cities.ndjson",
+    "list city/ --count --at 2026-11-23T08:00:00Z",
+    "list city/ --where country=AT --where 'lat>=47' --order=-lat --select name,lat",
+    "list city/ --group country",
+  ]).action((prefix: string | undefined, options: ListOptions) => runList(io, prefix, options));
+  const explain = withListOptions(program.command("explain"))
+    .description("run a list, and tell how it was served");
+  withExamples(withServer(explain), ["explain city/ --where country=AT --order=-lat"])
+    .action((prefix: string | undefined, options: ListOptions) => runExplain(io, prefix, options));
+}
+
+function withListOptions(command: Command): Command {
+  return command
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", "prefix, start and end are given as base64")
     .option("--start <key>", "first key")
@@ -53,18 +77,42 @@ export function addList(program: Command, io: CliIo): void {
     .option("-l, --limit <n>", "number of keys at most, up to 10,000 (default 100)", wholeNumber(1))
     .option("-r, --reverse", "in falling order")
     .option("-k, --keys-only", "without values")
-    .option("-c, --count", "print only the number of keys")
-    .option("-a, --all", "all keys from one snapshot, an entry a line; one object with -o json");
-  withExamples(withServer(command), [
-    "list city/AT/ --limit 10",
-    "list --start a --end m --keys-only",
-    "list city/ --count",
-    "list city/ --all > cities.ndjson",
-    "list city/ --count --at 2026-11-23T08:00:00Z",
-  ]);
-  command.action((prefix: string | undefined, options: ListOptions) =>
-    runList(io, prefix, options)
-  );
+    .option("-c, --count", "only the number of keys")
+    .option(
+      "-w, --where <condition>",
+      "such as country=AT, 'lat>=47', name^=Wi, country:AT,DE, email or '!email'; all must hold",
+      (condition: string, before: string[] = []) => [...before, condition],
+    )
+    .option("--order <fields>", "by up to 4 fields, such as -lat,name; - is falling")
+    .option("--select <fields>", "only these fields of each value, such as name,address.city")
+    .option("--group <field>", "only the number of keys for each value of this field")
+    .option("--index <name>", "none: read the whole range, which is the only way there is");
+}
+
+/** Returns the path of a list. */
+function pathOf(prefix: string | undefined, options: ListOptions, explain?: "true"): string {
+  const { at, limit, where, order, select, group, index } = options;
+  const bytes = (text: string | undefined) =>
+    text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
+  const flag = (isSet: boolean | undefined) => isSet === true ? "true" : undefined;
+  const shape = options.count === true ? { count_only: "true" } : {
+    limit: limit === undefined ? undefined : String(limit),
+    reverse: flag(options.reverse),
+    keys_only: flag(options.keysOnly),
+  };
+  const range = { prefix: bytes(prefix), start: bytes(options.start), end: bytes(options.end), at };
+  return `/v1/kv${queryOf({ ...range, ...shape, where, order, select, group, index, explain })}`;
+}
+
+async function runExplain(
+  io: CliIo,
+  prefix: string | undefined,
+  options: ListOptions,
+): Promise<void> {
+  const answer = await clientOf(io, options).json(pathOf(prefix, options, "true"));
+  if (options.output === "json") return await printJson(io, answer);
+  const names = ["plan", "examined", "matched", "advice"].filter((name) => answer[name] !== null);
+  await printTable(io, names, [names.map((name) => String(answer[name]))]);
 }
 
 async function runList(
@@ -73,32 +121,22 @@ async function runList(
   options: ListOptions,
 ): Promise<void> {
   const client = clientOf(io, options);
-  const bytes = (text: string | undefined) =>
-    text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
-  const range = {
-    prefix: bytes(prefix),
-    start: bytes(options.start),
-    end: bytes(options.end),
-    at: options.at,
-  };
-  if (options.count === true) {
-    const answer = await client.json(`/v1/kv${queryOf({ ...range, count_only: "true" })}`);
+  const path = pathOf(prefix, options);
+  if (options.count === true || options.group !== undefined) {
+    const answer = await client.json(path);
     if (options.output === "json") return await printJson(io, answer);
-    return await io.write(`${answer.count}\n`);
+    if (options.group === undefined) return await io.write(`${answer.count}\n`);
+    const groups = answer.groups as (Shown & { readonly count: number })[];
+    const rows = groups.map((group) => [shownGroup(group), String(group.count)]);
+    return await printTable(io, ["value", "count"], rows);
   }
-  const query = queryOf({
-    ...range,
-    limit: options.limit === undefined ? undefined : String(options.limit),
-    reverse: options.reverse === true ? "true" : undefined,
-    keys_only: options.keysOnly === true ? "true" : undefined,
-  });
   if (options.all === true) {
-    const lines = client.lines(`/v1/kv${query}`);
+    const lines = client.lines(path);
     if (options.output === "json") return await printPage(io, lines);
     for await (const line of lines) await io.write(encoder.encode(line + "\n"));
     return;
   }
-  const page = await client.json(`/v1/kv${query}`);
+  const page = await client.json(path);
   if (options.output === "json") return await printJson(io, page);
   const entries = page.entries as ListedEntry[];
   const columns = columnsOf(entries, options.keysOnly === true);
@@ -107,7 +145,8 @@ async function runList(
     columns.map(([name]) => name),
     entries.map((entry) => columns.map(([, cell]) => cell(entry))),
   );
-  if (page.cursor !== null) io.writeError("there are more keys: use --limit, --start or --all\n");
+  const ways = options.order === undefined ? "--limit, --start or --all" : "--limit or --all";
+  if (page.cursor !== null) io.writeError(`there are more keys: use ${ways}\n`);
 }
 
 /** Prints all entries as one page, in the form of a page of the API. */
@@ -135,7 +174,12 @@ function columnsOf(entries: readonly ListedEntry[], isKeysOnly: boolean): readon
   return columns;
 }
 
-function shownValue(entry: ListedEntry): string {
+/** Shows text in quotes: `"1"` and `1` are two groups. */
+function shownGroup(group: Shown): string {
+  return group.value === undefined ? shownValue(group) : shorten(JSON.stringify(group.value), 60);
+}
+
+function shownValue(entry: Shown): string {
   if (entry.valueBase64 !== undefined) return shorten(`base64:${entry.valueBase64}`, 60);
   return shorten(
     typeof entry.value === "string" ? entry.value : JSON.stringify(entry.value ?? ""),

@@ -201,7 +201,6 @@ function codeOf(error: unknown): string {
 /** Verbs of later features, with their descriptions. */
 export const laterVerbs: Readonly<Record<string, string>> = {
   analyze: "gather statistics",
-  explain: "tell how a read would be served",
   stats: "show statistics",
 };
 

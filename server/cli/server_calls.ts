@@ -174,7 +174,8 @@ export class ServerCalls {
       if (accepted.includes(status)) return await read(Response.json(problem, { status }));
       // The answer of a proxy has nothing but its status.
       const detail = problem.detail ?? problem.title ?? `The server answers ${status}`;
-      throw new CliError(problem.code || `http_${status}`, oneLine(String(detail)), {
+      const advice = problem.code === "query_too_large" ? `. ${problem.advice}` : "";
+      throw new CliError(problem.code || `http_${status}`, oneLine(`${detail}${advice}`), {
         cause: problem,
       });
     }

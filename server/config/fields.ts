@@ -503,6 +503,14 @@ const serviceFields: readonly ConfigField[] = [
     bounds: [1, 1_000_000],
   },
   {
+    name: "queryEntriesMax",
+    kind: "integer",
+    shape: "N",
+    description: "entries that a page, a count or the groups of a query may examine; more get 400",
+    default: 1_000_000,
+    bounds: [1, 1_000_000_000],
+  },
+  {
     name: "watchesMax",
     kind: "integer",
     shape: "N",

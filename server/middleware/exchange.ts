@@ -55,6 +55,8 @@ export interface ExchangeHost {
   readonly answers: AnswerMemory;
   readonly streams: Shares;
   readonly watches: Shares;
+  /** Bytes for the results of queries under way. */
+  readonly queries: Shares;
   readonly hotKeys: HotKeys;
   /** Reads and writes that were answered, each operation of a batch for itself. */
   readonly dataCounts: { readCount: number; writeCount: number };
@@ -78,6 +80,8 @@ type AnswerBody = string | Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array> 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;
 const sessionHeader = textField("the Ankylo-Session of an earlier answer", parseVersionstamp);
 const timeoutHeader = time(1, timeoutMsMax);
+/** Only a longer query looks for its client: the runtime makes a signal when it is first asked for. */
+const longQueryMs = 500;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -272,6 +276,43 @@ export class Exchange {
     const shares = this.#host[kind];
     shares.take(tokenName, count);
     return () => shares.give(tokenName, count);
+  }
+
+  /**
+   * Counts the memory of a query until `end` is called.
+   *
+   * `need` names all that it needs now. That throws a {@linkcode RequestError} if there is no room, and once nobody
+   * waits for the answer any more.
+   */
+  queryMemory(): { readonly need: (sizeBytes: number) => void; end(): void } {
+    const { tokenName, request, startedAtMs, context: { clock, closing } } = this;
+    const { queries } = this.#host;
+    let takenBytes = 0;
+    let isEnded = false;
+    const giveBack = () => {
+      queries.give(tokenName, takenBytes);
+      takenBytes = 0;
+    };
+    return {
+      need(sizeBytes) {
+        giveBack();
+        const isLong = clock.monotonicMs() - startedAtMs > longQueryMs;
+        if (isEnded || (isLong && request.signal.aborted)) {
+          throw new RequestError("request_timeout", "Cannot go on with the query: the client left");
+        }
+        if (closing.aborted) {
+          throw new RequestError("stopping", "Cannot go on with the query: the server is stopping");
+        }
+        if (!queries.hasRoom(tokenName, sizeBytes)) {
+          throw new RequestError("overloaded", "Cannot go on with the query: too many are in work");
+        }
+        queries.take(tokenName, takenBytes = sizeBytes);
+      },
+      end() {
+        isEnded = true;
+        giveBack();
+      },
+    };
   }
 
   /** Keeps the place of a request whose work goes on after its answer began, until the returned function is called. */

@@ -36,6 +36,7 @@ export class RequestServer implements ExchangeHost {
   readonly answers: AnswerMemory;
   readonly streams: Shares;
   readonly watches: Shares;
+  readonly queries: Shares;
   readonly hotKeys = new HotKeys();
   readonly dataCounts = { readCount: 0, writeCount: 0 };
   /** Places for requests in work. */
@@ -61,6 +62,7 @@ export class RequestServer implements ExchangeHost {
     this.#places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
     this.watches = share(config.watchCountMax);
+    this.queries = share(config.querySizeBytesInFlightMax);
     this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax));
     const answerMemory = share(config.answerSizeBytesInFlightMax);
     this.answers = new AnswerMemory(context, this.timeouts, answerMemory);
@@ -169,6 +171,7 @@ export class RequestServer implements ExchangeHost {
       requestsInWork: this.#inWorkCount,
       bodySizeBytesInFlight: bodies.sizeBytesInFlight,
       answerSizeBytesInFlight: answers.sizeBytesInFlight,
+      querySizeBytesInFlight: this.queries.used,
       cursorsHeld: timeouts.countOf("cursor"),
       streamsOpen: timeouts.countOf("stream"),
       watchesOpen: timeouts.countOf("watch"),

@@ -3,12 +3,13 @@
  *
  * @module
  */
-import type {
-  Condition,
-  GetResult,
-  NewValue,
-  RequestIdentity,
-  StoredValue,
+import {
+  type Condition,
+  type GetResult,
+  type NewValue,
+  type RequestIdentity,
+  type StoredValue,
+  utf8Text,
 } from "../../sharding/mod.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -22,7 +23,7 @@ import {
 import { contentType as typeField, parseType } from "../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../wire/etags.ts";
 import { moment, ruleBroken, ttl, unreadable } from "../wire/fields.ts";
-import { checkKey, keyDetails, utf8Text } from "../wire/keys.ts";
+import { checkKey, keyDetails } from "../wire/keys.ts";
 import { freshnessQuery, waitQuery } from "../wire/parameters.ts";
 import { deleted, written } from "../wire/schemas.ts";
 import { timeText, versionstampText } from "../wire/times.ts";

@@ -1,6 +1,6 @@
 /**
  * `/v1/kv`: lists of a range, in pages that all see one version or as a stream; counts; and the delete
- * of a whole range.
+ * of a whole range. Lists with a query have more in `query.ts`.
  *
  * Most lists are one page. A version is held only once there is a second one.
  *
@@ -9,6 +9,7 @@
 import {
   type Command,
   type KeyRange,
+  restOf,
   type ScanResult,
   ShardError,
   type SnapshotHold,
@@ -24,7 +25,12 @@ import {
   writeProblems,
 } from "../middleware/route.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
-import { type CursorToken, decodeCursor, encodeCursor } from "../wire/cursor_token.ts";
+import {
+  type CursorToken,
+  decodeCursor,
+  encodeCursor,
+  type QueryText,
+} from "../wire/cursor_token.ts";
 import { entryJson, entryObject } from "../wire/entries.ts";
 import { flag, integerText, moment, text, unreadable, type ValuesOf } from "../wire/fields.ts";
 import { escapedBytes, keyDetails, prefixDetails } from "../wire/keys.ts";
@@ -54,6 +60,18 @@ import { versionstampText } from "../wire/times.ts";
 import { identityOf, runCommand } from "./commands.ts";
 import { readFolders } from "./folders.ts";
 import { cursorEnded, CursorLeases } from "./cursor_leases.ts";
+import {
+  answerCounts,
+  answerExplanation,
+  explanationSchema,
+  groupsSchema,
+  parseQuery,
+  queryPage,
+  queryParameters,
+  QueryPieces,
+  type QueryRequest,
+  queryTextOf,
+} from "./query.ts";
 import { type ListRequest, openStream } from "./range_stream.ts";
 
 const listQuery = {
@@ -67,7 +85,22 @@ const listQuery = {
   count_only: flag,
   delimiter: text,
   at: moment,
+  ...queryParameters,
 };
+
+type ListQuery = ValuesOf<typeof listQuery>;
+
+/** A list in pages, perhaps with a query. */
+type PageRequest = ListRequest & Partial<QueryRequest> & { readonly text?: QueryText };
+
+/** Parameters of queries, and those that they do not go with. */
+const clashes: readonly (readonly [keyof ListQuery, readonly (keyof ListQuery)[]])[] = [
+  ["where", ["delimiter"]],
+  ["order", ["delimiter", "reverse"]],
+  ["select", ["delimiter", "keys_only"]],
+  ["group", ["delimiter", "order", "select", "limit", "cursor", "reverse", "count_only"]],
+  ["explain", ["delimiter", "cursor"]],
+];
 
 const page = objectSchema("Page", {
   entries: listSchema(entry),
@@ -93,24 +126,46 @@ export function rangeRoutes(context: AppContext, timeouts: Timeouts): readonly R
       method: "GET",
       path: "/v1/kv",
       operation: "listKeys",
-      summary: "Lists a range of keys, page by page, as folders or as a stream, or counts them",
+      summary:
+        "Lists or queries a range of keys, page by page, as folders or as a stream, or counts them",
       query: listQuery,
       forms: [...jsonOrMsgpack, "ndjson"],
-      answer: { title: "List", anyOf: [page, folders, count] },
+      answer: { title: "List", anyOf: [page, folders, count, groupsSchema, explanationSchema] },
       line: entry,
-      problems: [...readProblems, "key_too_large", "cursor_expired", "version_vacuumed"],
+      problems: [
+        ...readProblems,
+        "key_too_large",
+        "query_too_large",
+        "cursor_expired",
+        "version_vacuumed",
+        "upgrading",
+      ],
       async handle(exchange, query) {
-        const { cursor, count_only } = query;
+        const { cursor, count_only, group, explain } = query;
         const request = readList(exchange, query);
         if (query.delimiter !== undefined) return await answerFolders(exchange, query, request);
+        if (hasQuery(request) && (explain || group !== undefined)) {
+          if (exchange.form === "ndjson") {
+            throw unreadable({ parameter: explain ? "explain" : "group" }, "it is no stream");
+          }
+          exchange.admitAnswer();
+          if (!explain) return await answerCounts(exchange, request);
+          return await answerExplanation(exchange, request, count_only || group !== undefined);
+        }
         if (count_only || exchange.form === "ndjson") {
           if (cursor !== undefined) {
             throw unreadable({ parameter: "cursor" }, "counts and streams have no pages");
           }
-          if (!count_only) return await openStream(exchange, timeouts, request);
+          if (!count_only) {
+            const piecesAt = hasQuery(request)
+              ? (hold: SnapshotHold) => new QueryPieces(exchange, request, hold)
+              : undefined;
+            return await openStream(exchange, timeouts, { ...request, piecesAt });
+          }
           if (exchange.form === "ndjson") {
             throw unreadable({ parameter: "count_only" }, "a count is no stream");
           }
+          if (hasQuery(request)) return await answerCounts(exchange, request);
           return await answerCount(exchange, request);
         }
         exchange.admitAnswer();
@@ -197,9 +252,14 @@ async function readDeletion(
   return { command: { ...whole, range: part, within: range, keyCountMax }, hasMore: true };
 }
 
-function readList(exchange: Exchange, query: ValuesOf<typeof listQuery>): ListRequest {
+function readList(exchange: Exchange, query: ListQuery): PageRequest {
   const { reverse = false, keys_only = false, exact = false, limit, at } = query;
+  const text = queryTextOf(query);
+  const isQuery = text !== undefined || query.group !== undefined || query.explain === true;
+  if (isQuery) refuseClashes(query);
   return {
+    text,
+    query: isQuery ? parseQuery(query) : undefined,
     range: readRange(query),
     isReverse: reverse,
     isKeysOnly: keys_only,
@@ -210,9 +270,21 @@ function readList(exchange: Exchange, query: ValuesOf<typeof listQuery>): ListRe
   };
 }
 
+function refuseClashes(query: ListQuery): void {
+  const isGiven = (name: keyof ListQuery) => query[name] !== undefined && query[name] !== false;
+  for (const [parameter, others] of clashes) {
+    const other = isGiven(parameter) ? others.find(isGiven) : undefined;
+    if (other !== undefined) throw unreadable({ parameter }, `it does not go with ${other}`);
+  }
+}
+
+function hasQuery(request: PageRequest): request is PageRequest & QueryRequest {
+  return request.query !== undefined;
+}
+
 /** Checks a cursor. It may come alone; what comes with it must be what it was made for. */
 function readToken(
-  query: ValuesOf<typeof listQuery>,
+  query: ListQuery,
   { range, at }: ListRequest,
   decoded: CursorToken,
 ): CursorToken {
@@ -223,14 +295,18 @@ function readToken(
   const isSame = (!hasRange(query) ||
     (range.start === token.range.start && range.end === token.range.end)) &&
     (query.reverse ?? token.isReverse) === token.isReverse &&
-    (query.keys_only ?? token.isKeysOnly) === token.isKeysOnly;
+    (query.keys_only ?? token.isKeysOnly) === token.isKeysOnly &&
+    (["where", "order", "select"] as const).every((name) =>
+      query[name] === undefined ||
+      JSON.stringify(query[name]) === JSON.stringify(token.query?.[name])
+    );
   if (isSame) return token;
   throw unreadable({ parameter: "cursor" }, "it was made for another list");
 }
 
 async function answerFolders(
   exchange: Exchange,
-  query: ValuesOf<typeof listQuery>,
+  query: ListQuery,
   { range, limit = pageEntryCountDefault, at, freshness }: ListRequest,
 ): Promise<Response> {
   const { prefix = "", delimiter = "", cursor, reverse, count_only } = query;
@@ -267,7 +343,7 @@ async function answerCount(exchange: Exchange, request: ListRequest): Promise<Re
 async function answerPage(
   exchange: Exchange,
   leases: CursorLeases,
-  asked: { readonly request: ListRequest; readonly token: CursorToken | undefined },
+  asked: { readonly request: PageRequest; readonly token: CursorToken | undefined },
 ): Promise<Response> {
   const { owner, deadlineMs } = exchange;
   const { token } = asked;
@@ -301,6 +377,8 @@ async function answerPage(
     leaseId: lease.leaseId,
     lastKey: last.key,
     limit: request.limit,
+    query: request.text &&
+      { ...request.text, resultCount: (token?.query?.resultCount ?? 0) + page.entries.length },
   }, restoredAt(exchange));
   return answerEntries(exchange, request, { page, cursor });
 }
@@ -310,10 +388,14 @@ function restoredAt({ context: { database } }: Exchange): number {
   return database.abandoned?.before ?? 0;
 }
 
-function nextPage({ isExact, limit }: ListRequest, token: CursorToken): ListRequest {
-  const { range: { start, end }, isReverse, isKeysOnly, lastKey } = token;
+function nextPage({ isExact, limit }: ListRequest, token: CursorToken): PageRequest {
+  const { range, isReverse, isKeysOnly, lastKey, query: text } = token;
+  const isOrdered = text?.order !== undefined;
   return {
-    range: orderedRange(isReverse ? { start, end: lastKey } : { start: `${lastKey}\0`, end }),
+    range: isOrdered ? range : orderedRange(restOf(range, { last: lastKey, isReverse })),
+    text,
+    query: text && parseQuery(text),
+    before: isOrdered ? { key: lastKey, count: text.resultCount } : undefined,
     isReverse,
     isKeysOnly,
     isExact,
@@ -325,21 +407,23 @@ function nextPage({ isExact, limit }: ListRequest, token: CursorToken): ListRequ
 
 async function scan(
   exchange: Exchange,
-  request: ListRequest,
+  request: PageRequest,
   snapshot: SnapshotHold | undefined,
 ): Promise<ScanResult> {
   const { range, limit = pageEntryCountDefault, isReverse, isKeysOnly, at, freshness } = request;
   const { deadlineMs } = exchange;
   try {
-    const page = await exchange.context.database.scan(range, {
-      deadlineMs,
-      limit,
-      reverse: isReverse,
-      keysOnly: isKeysOnly,
-      snapshot,
-      at,
-      freshness,
-    });
+    const page = hasQuery(request)
+      ? await queryPage(exchange, request, snapshot)
+      : await exchange.context.database.scan(range, {
+        deadlineMs,
+        limit,
+        reverse: isReverse,
+        keysOnly: isKeysOnly,
+        snapshot,
+        at,
+        freshness,
+      });
     exchange.sawVersion(page.version, range);
     return page;
   } catch (error) {

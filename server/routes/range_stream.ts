@@ -33,20 +33,35 @@ export interface ListRequest {
   readonly freshness: Freshness | undefined;
 }
 
-const pieceEntryCountMax = 1_000;
-const pieceSizeBytesMax = 262_144;
+/** The entries of a stream, piece by piece. */
+export interface Pieces {
+  /** Set once all entries were returned. */
+  readonly isOver: boolean;
+  /** Called before the answer begins: its failure is the answer. */
+  begin?(): Promise<void>;
+  /** Returns the next entries, perhaps none. */
+  next(): Promise<readonly StoredEntry[]>;
+  /** Called once, however the stream ends. */
+  end?(): void;
+}
+
+/** Most entries of a piece. */
+export const pieceEntryCountMax = 1_000;
+/** Most bytes of a piece, though it has room for one entry. */
+export const pieceSizeBytesMax = 262_144;
 const encoder = new TextEncoder();
 
 /**
  * Answers with a stream.
  *
+ * @param request With `piecesAt` if it is not for all entries of its range.
  * @throws {RequestError} `overloaded`.
  * @throws {ShardError} `version_vacuumed`, `version_to_come`.
  */
 export async function openStream(
   exchange: Exchange,
   timeouts: Timeouts,
-  request: ListRequest,
+  request: ListRequest & { piecesAt?(hold: SnapshotHold): Pieces },
 ): Promise<Response> {
   const { context, deadlineMs, owner } = exchange;
   const { database } = context;
@@ -54,10 +69,11 @@ export async function openStream(
   if (at !== undefined) await database.reach(at, { deadlineMs, range });
   const version = at ?? await database.fresh({ deadlineMs, freshness, range });
   exchange.admitStream("streams");
+  let stream: RangeStream | undefined = undefined;
   const hold = database.hold({ kind: "stream", owner }, {
     version,
     range,
-    onEnded: () => stream.fail("version_vacuumed", "an operator has released its version"),
+    onEnded: () => stream?.fail("version_vacuumed", "an operator has released its version"),
   });
   exchange.sawVersion(hold.version, range);
   const [type] = mediaTypes.ndjson;
@@ -65,14 +81,26 @@ export async function openStream(
     hold.release();
     return exchange.answer(200, type, null);
   }
-  const onEnd = exchange.countStream("streams");
-  const stream = new RangeStream(context, timeouts, { hold, request, onEnd });
+  const pieces: Pieces = request.piecesAt?.(hold) ?? new RangePieces(context, hold, request);
+  const uncount = exchange.countStream("streams");
+  const onEnd = () => {
+    hold.release();
+    pieces.end?.();
+    uncount();
+  };
+  try {
+    if (pieces.begin !== undefined) await pieces.begin();
+  } catch (error) {
+    onEnd();
+    throw error;
+  }
+  stream = new RangeStream(context, timeouts, { pieces, request, onEnd });
   timeouts.add(stream);
   return exchange.answer(200, type, new ReadableStream(stream, { highWaterMark: 1 }));
 }
 
 /** The entries of a range at one version, piece by piece. */
-export class RangePieces {
+export class RangePieces implements Pieces {
   /** Set once all entries were returned. */
   isOver = false;
   readonly #context: AppContext;
@@ -123,10 +151,9 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   endsAtMs: number;
   readonly #context: AppContext;
   readonly #timeouts: Timeouts;
-  readonly #hold: SnapshotHold;
   readonly #onEnd: () => void;
   readonly #request: ListRequest;
-  readonly #pieces: RangePieces;
+  readonly #pieces: Pieces;
   #controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
   /** Reason for an early end. */
   #problem: ProblemBody | undefined;
@@ -135,8 +162,8 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   constructor(
     context: AppContext,
     timeouts: Timeouts,
-    { hold, request, onEnd }: {
-      readonly hold: SnapshotHold;
+    { pieces, request, onEnd }: {
+      readonly pieces: Pieces;
       readonly request: ListRequest;
       /** Called once, however the stream ends. */
       onEnd(): void;
@@ -144,10 +171,9 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   ) {
     this.#context = context;
     this.#timeouts = timeouts;
-    this.#hold = hold;
     this.#onEnd = onEnd;
     this.#request = request;
-    this.#pieces = new RangePieces(context, hold, request);
+    this.#pieces = pieces;
     this.endsAtMs = context.clock.monotonicMs() + context.config.streamIdleMs;
   }
 
@@ -171,7 +197,13 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     const { clock, config, logger } = this.#context;
     this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
     try {
-      const entries = await this.#pieces.next();
+      let entries = await this.#pieces.next();
+      // Nobody pulls again before something was written.
+      while (entries.length === 0 && !this.#pieces.isOver && !this.#isEnded) {
+        this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
+        await clock.yield();
+        entries = await this.#pieces.next();
+      }
       if (this.#isEnded) return;
       let lines = "";
       for (const entry of entries) lines += entryJson(entry.key, entry, this.#request) + "\n";
@@ -204,7 +236,6 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     if (this.#isEnded) return false;
     this.#isEnded = true;
     this.#timeouts.remove(this);
-    this.#hold.release();
     this.#onEnd();
     return true;
   }

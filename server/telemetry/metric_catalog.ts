@@ -28,6 +28,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   http_requests_in_work: ["gauge", "Requests being answered"],
   http_body_size_bytes_in_flight: ["gauge", "Request bodies in memory"],
   http_answer_size_bytes_in_flight: ["gauge", "Large answers that clients have not read yet"],
+  http_query_size_bytes_in_flight: ["gauge", "Memory that queries under way count with"],
   http_cursors_held: ["gauge", "List cursors that keep a version readable"],
   http_streams_open: ["gauge", "Open NDJSON streams"],
   http_watches_open: ["gauge", "Open watches over HTTP"],

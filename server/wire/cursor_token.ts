@@ -4,7 +4,8 @@
  *
  * ```
  * u8 format | u8 flags | u64 version | u64 expiry (ms since 1970) | u64 lease
- * start | end | last key, each after its length | [varint limit] | u32 checksum of everything before
+ * start | end | last key, each after its length | [varint limit] | [query] | u32 checksum of everything before
+ * query   varint results so far | order | select | varint number of conditions | each of them
  * ```
  *
  * in base64url. A token is no secret and grants nothing: its content is checked like that of a new
@@ -17,7 +18,19 @@ import { crc32 } from "node:zlib";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
 import type { KeyRange } from "../../sharding/mod.ts";
 import { RequestError } from "../errors.ts";
-import { boundSizeBytesMax, keySizeBytesMax, pageEntryCountMax } from "./limits.ts";
+import {
+  boundSizeBytesMax,
+  conditionCountMax,
+  keySizeBytesMax,
+  pageEntryCountMax,
+} from "./limits.ts";
+
+/** A query as the client wrote it, one character a byte. */
+export interface QueryText {
+  readonly where: readonly string[];
+  readonly order: string | undefined;
+  readonly select: string | undefined;
+}
 
 /** Content of a cursor. */
 export interface CursorToken {
@@ -35,6 +48,8 @@ export interface CursorToken {
   readonly lastKey: string;
   /** Entries of a page, if the client has named a number. */
   readonly limit?: number;
+  /** The query of the list, and the number of its results so far. An older node refuses such a token. */
+  readonly query?: QueryText & { readonly resultCount: number };
 }
 
 const format = 1;
@@ -43,17 +58,18 @@ const flagKeysOnly = 2;
 const flagStart = 4;
 const flagEnd = 8;
 const flagLimit = 16;
-const tokenLengthMax = 12_288;
+const flagQuery = 32;
+const tokenLengthMax = 20_480;
 
 /** Returns a cursor as a token. @param restoredAt The first version of a cluster that was restored, else 0. */
 export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
-  const { range: { start, end }, limit } = cursor;
+  const { range: { start, end }, limit, query } = cursor;
   const out = new ByteWriter();
   out.u8(format);
   out.u8(
     (cursor.isReverse ? flagReverse : 0) | (cursor.isKeysOnly ? flagKeysOnly : 0) |
       (start === undefined ? 0 : flagStart) | (end === undefined ? 0 : flagEnd) |
-      (limit === undefined ? 0 : flagLimit),
+      (limit === undefined ? 0 : flagLimit) | (query === undefined ? 0 : flagQuery),
   );
   out.u64(cursor.version);
   out.u64(cursor.expiresAtMs);
@@ -62,6 +78,13 @@ export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
   out.latin1Prefixed(end ?? "");
   out.latin1Prefixed(cursor.lastKey);
   if (limit !== undefined) out.varint(limit);
+  if (query !== undefined) {
+    out.varint(query.resultCount);
+    out.latin1Prefixed(query.order ?? "");
+    out.latin1Prefixed(query.select ?? "");
+    out.varint(query.where.length);
+    for (const condition of query.where) out.latin1Prefixed(condition);
+  }
   out.u32(crc32(out.view(), restoredAt >>> 0));
   return out.view().toBase64({ alphabet: "base64url", omitPadding: true });
 }
@@ -86,6 +109,7 @@ export function decodeCursor(text: string, restoredAt = 0): CursorToken {
     const end = reader.latin1Prefixed();
     const lastKey = reader.latin1Prefixed();
     const limit = (flags & flagLimit) === 0 ? undefined : reader.varint();
+    const query = (flags & flagQuery) === 0 ? undefined : readQuery(reader);
     const covered = bytes.subarray(0, reader.position);
     const checksum = reader.u32();
     if (checksum !== crc32(covered, restoredAt >>> 0)) {
@@ -107,11 +131,22 @@ export function decodeCursor(text: string, restoredAt = 0): CursorToken {
       leaseId,
       lastKey,
       ...(limit === undefined ? {} : { limit }),
+      ...(query === undefined ? {} : { query }),
     };
   } catch (error) {
     if (error instanceof MalformedBytesError) throw malformed();
     throw error;
   }
+}
+
+function readQuery(reader: ByteReader): CursorToken["query"] {
+  const resultCount = reader.varint();
+  const order = reader.latin1Prefixed() || undefined;
+  const select = reader.latin1Prefixed() || undefined;
+  const length = reader.varint();
+  if (length > conditionCountMax) throw malformed();
+  const where = Array.from({ length }, () => reader.latin1Prefixed());
+  return { where, order, select, resultCount };
 }
 
 function tokenBytes(text: string): Uint8Array {

@@ -2,7 +2,7 @@
  * Values and entries between the wire and the database.
  *
  * In a body a value is `value`: JSON if its type is `application/json`, and text if its type is
- * text in UTF-8. A value of Deno KV is JSON too, if JSON can express it (v8_values.ts).
+ * text in UTF-8. A value of Deno KV is JSON too, if JSON can express it.
  * Any other value is `valueBase64` in JSON and raw bytes in MessagePack. So are stored
  * bytes that are not what their type promises: nothing is lost.
  *
@@ -11,14 +11,22 @@
  *
  * @module
  */
-import { contentTypeV8, type NewValue, type StoredValue } from "../../sharding/mod.ts";
+import {
+  jsonDepthMax,
+  jsonOfV8,
+  type NewValue,
+  type StoredValue,
+  utf8Text,
+  v8OfJson,
+  type ValueForm,
+  valueForm,
+} from "../../sharding/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
-import { keyText, utf8Text } from "./keys.ts";
-import { contentTypeLengthMax, jsonDepthMax } from "./limits.ts";
+import { keyText } from "./keys.ts";
+import { contentTypeLengthMax } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
-import { jsonOfV8, v8OfJson } from "./v8_values.ts";
 
 const typePattern = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+\/[!#$%&'*+.^_`|~0-9A-Za-z-]+( *;.*)?$/;
 const printable = /^[\t\x20-\x7e]*$/;
@@ -131,31 +139,6 @@ function parsedJson(text: string): unknown {
   } catch {
     return undefined;
   }
-}
-
-/** Form of a value in a body. */
-export type ValueForm = "json" | "text" | "v8" | "bytes";
-
-let formTypeKept = "";
-let formKept: ValueForm = "bytes";
-
-/** Returns the form that values of a media type have in a body. */
-export function valueForm(contentType: string): ValueForm {
-  // Deno gets bytes for any other spelling.
-  if (contentType === contentTypeV8) return "v8";
-  if (contentType !== formTypeKept) {
-    formKept = formOfType(contentType.toLowerCase());
-    formTypeKept = contentType;
-  }
-  return formKept;
-}
-
-function formOfType(contentType: string): ValueForm {
-  const essence = contentType.split(";", 1)[0].trim();
-  if (essence === "application/json") return "json";
-  if (!essence.startsWith("text/")) return "bytes";
-  const charset = /;\s*charset\s*=\s*"?([^";\s]+)/.exec(contentType)?.[1] ?? "utf-8";
-  return ["utf-8", "utf8", "us-ascii"].includes(charset) ? "text" : "bytes";
 }
 
 let typeChecked = "";

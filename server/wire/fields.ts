@@ -28,6 +28,8 @@ export interface Field<Value = unknown> {
   /** Limit that the rule names, as a number for programs. */
   readonly limit?: number;
   readonly isRequired?: true;
+  /** Set for a parameter that may come several times. `parse` gets the list of all. */
+  readonly isRepeated?: true;
   /** Returns the value; `undefined` if it breaks the rule. */
   parse(given: unknown): Value | undefined;
 }
@@ -110,8 +112,10 @@ export function readQuery<Shape extends Fields>(shape: Shape, query: string): Va
     const name = percentDecode(mark < 0 ? part : part.slice(0, mark), "the name of a parameter");
     const place = { parameter: name };
     if (!Object.hasOwn(shape, name)) throw unreadable(place, "there is no such parameter");
-    if (Object.hasOwn(values, name)) throw unreadable(place, "it is given twice");
-    const value = shape[name].parse(mark < 0 ? "" : percentDecode(part.slice(mark + 1), name));
+    const { isRepeated } = shape[name];
+    if (!isRepeated && Object.hasOwn(values, name)) throw unreadable(place, "it is given twice");
+    const given = mark < 0 ? "" : percentDecode(part.slice(mark + 1), name);
+    const value = shape[name].parse(isRepeated ? [values[name] ?? [], given].flat() : given);
     if (value === undefined) throw ruleBroken(place, shape[name]);
     values[name] = value;
   }
@@ -270,4 +274,10 @@ export function list(items: JsonSchema, countMax: number): Field<readonly unknow
     limit: countMax,
     parse: (given) => Array.isArray(given) && given.length <= countMax ? given : undefined,
   };
+}
+
+/** Returns a field for a parameter that may come several times. @param what Its texts, in the plural. */
+export function repeatedText(what: string, countMax: number): Field<readonly string[]> {
+  const texts = list({ type: "string" }, countMax) as Field<readonly string[]>;
+  return { ...texts, rule: `at most ${countMax} ${what}`, isRepeated: true };
 }

@@ -6,25 +6,13 @@
  *
  * @module
  */
+import { bytesOfText, utf8Text } from "../../sharding/mod.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
 import { base64, type Field, unreadable, type ValuesOf } from "./fields.ts";
 import { keySizeBytesMax } from "./limits.ts";
 
 const ascii = /^[^\u0080-\uffff]*$/;
-const encoder = new TextEncoder();
-const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
-/** Returns the text of UTF-8 bytes; `undefined` for any others. */
-export function utf8Text(bytes: Uint8Array): string | undefined {
-  const text = latin1Decode(bytes, 0, bytes.length);
-  if (ascii.test(text)) return text;
-  try {
-    return decoder.decode(bytes);
-  } catch {
-    return undefined;
-  }
-}
 
 /** Returns a key as text; `undefined` if its bytes are not UTF-8. */
 export function keyText(key: string): string | undefined {
@@ -60,13 +48,6 @@ export function checkKey(key: string): string {
     `Cannot use a key of ${key.length} bytes: the limit is ${keySizeBytesMax}`,
     { limit: keySizeBytesMax },
   );
-}
-
-/** Returns the UTF-8 bytes of a text. */
-export function bytesOfText(text: string): string {
-  if (ascii.test(text)) return text;
-  const bytes = encoder.encode(text);
-  return latin1Decode(bytes, 0, bytes.length);
 }
 
 /** Bytes given as text or, in MessagePack, as they are. */

@@ -14,8 +14,6 @@ export const keySizeBytesMax = 2_048;
 export const boundSizeBytesMax = 2_049;
 /** Longest media type, in characters. */
 export const contentTypeLengthMax = 255;
-/** Deepest nesting of JSON. */
-export const jsonDepthMax = 64;
 /** Largest body of an order, which carries no value, in bytes. */
 export const orderSizeBytesMax = 65_536;
 
@@ -23,6 +21,14 @@ export const orderSizeBytesMax = 65_536;
 export const pageEntryCountDefault = 100;
 /** Most entries of a page. */
 export const pageEntryCountMax = 10_000;
+/** Most bytes of a page of a query, or of the values of its groups. */
+export const pageSizeBytesMax = 16 * mebibyte;
+/** Most conditions of a query. */
+export const conditionCountMax = 16;
+/** Most bytes of the conditions and fields of a query together. Its cursors contain them. */
+export const querySizeBytesMax = 8_192;
+/** Most results of a query with an order, on all its pages. */
+export const orderedCountMax = 10_000;
 /** Time for which a cursor holds its version after its last page. */
 export const cursorLeaseMs = 60_000;
 /** Most keys that one range delete removes. */

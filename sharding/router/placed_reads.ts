@@ -6,24 +6,32 @@
  * | one key, its history   | one holder, which also chooses the version: one hop at most                 |
  * | several keys, a count  | a holder of each shard at once                                              |
  * | a page of a list       | the same, for a share of the page each; more of a shard whose keys run out  |
+ * | a query                | the same, step by step: each holder tries the conditions on its own entries |
  *
  * If one holder fails, or the shards change, the read begins again at the same version.
  *
  * @module
  */
+import { PeerCallError } from "../../consensus/mod.ts";
+import type { Clock } from "../../storage/env/mod.ts";
+import { ShardError } from "../errors.ts";
 import type {
   GetResult,
   HistoryOptions,
   KeyHistory,
   KeyRange,
+  QueryResult,
   ReadOptions,
   ScanOptions,
   ScanResult,
   StoredEntry,
 } from "../shard/database.ts";
 import type { DistantReads, ValuesQuestion } from "../shard/database_local.ts";
+import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import { treeKeyOf } from "../shard/key_codec.ts";
+import { runQuery, StepQueue, type VersionedQuery } from "../shard/query/run.ts";
+import type { QueryStep, StepResult } from "../shard/query/step.ts";
 import type { StoreValue } from "../shard/replica_store.ts";
 import type { HolderKind } from "./holder_calls.ts";
 import { type PlacedShard, reachHere } from "./placed_shard.ts";
@@ -31,6 +39,7 @@ import { type PlacedShard, reachHere } from "./placed_shard.ts";
 /** Dependencies of {@linkcode PlacedReads}. */
 export interface PlacedReadsConfig {
   readonly calls: Pick<GroupCalls, "retry">;
+  readonly clock: Clock;
   shardOf(key: string): PlacedShard;
   /** Returns the shards that may have keys of a range. */
   shardsOf(range: KeyRange): readonly PlacedShard[];
@@ -112,10 +121,25 @@ interface Lane {
 
 /** {@linkcode DistantReads} over placed shards. */
 export class PlacedReads implements DistantReads {
+  /** The call for a step of a query. The steps on all shards of this node share one queue. */
+  readonly queryKind: HolderKind<QueryStep, StepResult>;
   readonly #config: PlacedReadsConfig;
 
   constructor(config: PlacedReadsConfig) {
     this.#config = config;
+    const steps = new StepQueue(config.clock);
+    this.queryKind = {
+      name: "query",
+      async answer(step, { shard, deadlineMs }) {
+        // Not in its turn: a shard without a leader would keep the others waiting.
+        await shard.reads.reach(step.at, { deadlineMs });
+        return await steps.run(deadlineMs, () => {
+          // It may have left this node meanwhile.
+          if (!shard.replica.isServing) throw resharding();
+          return shard.reads.queryStep(step, { deadlineMs });
+        });
+      },
+    };
   }
 
   get(key: string, { at, freshness, deadlineMs }: ReadOptions): Promise<GetResult> {
@@ -173,6 +197,17 @@ export class PlacedReads implements DistantReads {
     return this.#retry(options, () => this.#page(range, options));
   }
 
+  query(range: KeyRange, options: VersionedQuery): Promise<QueryResult> {
+    const { deadlineMs } = options;
+    const { clock } = this.#config;
+    return this.#retry(options, () => {
+      const lanes = this.#config.shardsOf(range).map((shard) => (step: QueryStep) =>
+        shard.ask(this.queryKind, step, { deadlineMs }).catch(refuseOlderHolder)
+      );
+      return runQuery(range, options, { lanes, clock });
+    });
+  }
+
   async #page(
     range: KeyRange,
     options: ScanOptions & AtVersion & { readonly sizeBytesMax: number },
@@ -219,6 +254,14 @@ export class PlacedReads implements DistantReads {
   ): Promise<Answer> {
     return this.#config.calls.retry(attempt, { deadlineMs, effect: "read" });
   }
+}
+
+/** An older program does not know the call. So it cannot answer without the conditions. */
+function refuseOlderHolder(error: unknown): never {
+  if (!(error instanceof PeerCallError) || error.code !== "not_implemented") throw error;
+  const message = "Cannot run the query: a node that holds a shard runs an older version; " +
+    "upgrade it first";
+  throw new ShardError("upgrading", message);
 }
 
 /** Returns the lane whose next key comes first; undefined if all are at their ends. */

@@ -72,9 +72,6 @@ export class PlacedShards {
     const shardsOf = (range: KeyRange) => this.#shardsOf(range);
     this.#config = config;
     this.holders = new HolderCalls({ ...config, shardOf: (groupId) => this.#readable(groupId) });
-    for (const kind of [...readKinds, versionKind, reachKind, changesKind]) {
-      this.holders.serve<never, unknown>(kind);
-    }
     this.neighbours = new Neighbours({
       ...config,
       report: () => this.#report(),
@@ -94,6 +91,9 @@ export class PlacedShards {
     this.holds = new PlacedHolds({ ...config, shardsOf, versionNow });
     const shardOf = (key: string) => this.#shards[this.#map?.shardOf(key) ?? 0];
     this.reads = new PlacedReads({ ...config, shardOf, shardsOf });
+    for (const kind of [...readKinds, this.reads.queryKind, versionKind, reachKind, changesKind]) {
+      this.holders.serve<never, unknown>(kind);
+    }
     this.changes = new PulledChanges({
       ...config,
       shardsOf,

@@ -5,7 +5,7 @@
  */
 import type { Membership } from "../../consensus/mod.ts";
 import type { Engine } from "../../storage/mod.ts";
-import type { Database } from "../shard/database.ts";
+import type { LocalDatabase } from "../shard/database_local.ts";
 import type { Leader } from "../shard/leader.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
@@ -23,7 +23,10 @@ export interface RoutedShard extends TransactionShard {
     readonly isChanging: boolean;
   };
   /** The reads of this shard alone. They fail with `no_leader` once it does not serve here any more. */
-  readonly reads: Pick<Database, "get" | "getNow" | "scan" | "count" | "history" | "reach">;
+  readonly reads: Pick<
+    LocalDatabase,
+    "get" | "getNow" | "scan" | "count" | "queryStep" | "history" | "reach"
+  >;
   /** Tells whether a key is one of this shard. */
   has(key: string): boolean;
 }

@@ -15,6 +15,8 @@ import type { CommandResult } from "./command_result.ts";
 import type { Condition } from "./commands/kind.ts";
 import type { Mutation } from "./commands/mutation.ts";
 import type { KeyRange } from "./key_codec.ts";
+import type { FieldValue } from "./query/fields.ts";
+import type { Query } from "./query/language.ts";
 import type { RequestIdentity } from "./request_memory.ts";
 import type { RetentionTerm } from "./retention_rules.ts";
 import type { NewValue, StoredValue } from "./value.ts";
@@ -57,6 +59,8 @@ export interface Database {
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult>;
   /** Counts the keys of a range. */
   count(range: KeyRange, options: ReadOptions): Promise<{ count: number; version: number }>;
+  /** Reads, counts or groups the entries of a range that meet conditions. It lets other requests run in between. */
+  query(range: KeyRange, options: QueryOptions): Promise<QueryResult>;
   /** Runs one command. Resolves once it is durable and applied. */
   run(command: Command, options: WriteOptions): Promise<CommandResult>;
   /** Runs operations independently of each other, except that those on one key keep their order. */
@@ -172,6 +176,37 @@ export interface ScanResult {
   /** Set if there are more entries after the last one. */
   readonly hasMore: boolean;
   readonly version: number;
+}
+
+/** Options of a query. */
+export interface QueryOptions extends ReadOptions {
+  readonly query: Query;
+  /** Most entries to return; 0 only counts. */
+  readonly limit: number;
+  /** Most bytes of entries, though always one, or of the values of groups. */
+  readonly sizeBytesMax: number;
+  /** Reads from the end of the range to its start. Not with an order. */
+  readonly reverse?: boolean;
+  /** Leaves `bytes` empty. */
+  readonly keysOnly?: boolean;
+  /** With an order: only entries behind this one match. */
+  readonly afterKey?: string;
+  /** The query stops once it has examined more entries. */
+  readonly examinedCountMax: number;
+  /** Hears of the memory that the query needs now. It may throw to end the query. */
+  onStep?(sizeBytes: number): void;
+}
+
+/** The answer to a query. */
+export interface QueryResult extends ScanResult {
+  /** In the order of their values. */
+  readonly groups: readonly { readonly value: FieldValue; readonly count: number }[];
+  readonly examinedCount: number;
+  readonly matchedCount: number;
+  /** The bound that has stopped it; undefined if the answer is whole. */
+  readonly stoppedBy: "examined" | "groups" | undefined;
+  /** If it was stopped, in the order of keys: the entries are all matches up to this key, or to the end. */
+  readonly reached: string | undefined;
 }
 
 /** A value with its key. */

@@ -25,6 +25,8 @@ import type {
   HoldOptions,
   KeyHistory,
   KeyRange,
+  QueryOptions,
+  QueryResult,
   ReadOptions,
   ReadScope,
   RequestIdentity,
@@ -40,12 +42,16 @@ import type {
   WriteOptions,
 } from "./database.ts";
 import { runBatch } from "./database_batch.ts";
-import { checkDeadline, toShardError } from "./failures.ts";
+import { checkDeadline, resharding, toShardError } from "./failures.ts";
 import { firstKey, type Footprint, probe } from "./footprint.ts";
 import { readHistory } from "./history.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
 import type { Leader, OrderedCommand } from "./leader.ts";
+import { documentOf, valueForm } from "./query/fields.ts";
+import { type Rank, rankOf } from "./query/ranking.ts";
+import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
+import { type QueryStep, type StepResult, walkStep } from "./query/step.ts";
 import { walkRange } from "./range_walk.ts";
 import type { GateOptions, ReadGate } from "./read_gate.ts";
 import type { Replica } from "./replica.ts";
@@ -91,6 +97,7 @@ export interface DistantReads extends Pick<Database, "get" | "getNow" | "history
     range: KeyRange,
     options: { readonly at: number; readonly deadlineMs: number },
   ): Promise<number>;
+  query(range: KeyRange, options: VersionedQuery): Promise<QueryResult>;
 }
 
 /** Dependencies of {@linkcode LocalDatabase}. */
@@ -127,12 +134,14 @@ export class LocalDatabase implements Database {
   readonly #config: LocalDatabaseConfig;
   readonly #clock: Clock;
   readonly #writers: WriterTexts;
+  readonly #steps: StepQueue;
 
   constructor(config: LocalDatabaseConfig) {
     this.#replica = config.replica;
     this.#config = config;
     this.#clock = config.clock;
     this.#writers = new WriterTexts(config.nodeName);
+    this.#steps = new StepQueue(config.clock);
   }
 
   get abandoned(): AbandonedSpan | undefined {
@@ -231,6 +240,35 @@ export class LocalDatabase implements Database {
       });
       return { count, version };
     });
+  }
+
+  query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
+    return this.#attempt(options, async () => {
+      const { deadlineMs, snapshot } = options;
+      const at = await this.#look({ ...options, range }, (version) => version);
+      const held = snapshot ? undefined : this.#replica.hold(ownRead, { version: at, range });
+      try {
+        const asked = { ...options, at, after: await this.#rankAfter(options, at) };
+        const lane = (step: QueryStep) =>
+          this.#steps.run(deadlineMs, () => this.#walkStep(step, deadlineMs));
+        const distant = () => this.#config.distant?.()?.query(range, asked);
+        return await (distant() ??
+          // The shards may have been placed between two steps.
+          runQuery(range, asked, { lanes: [lane], clock: this.#clock })
+            .catch((error) => distant() ?? Promise.reject(error)));
+      } finally {
+        held?.release();
+      }
+    });
+  }
+
+  /** Takes a step of a query that another node runs. */
+  queryStep(step: QueryStep, { deadlineMs }: { readonly deadlineMs: number }): Promise<StepResult> {
+    const options = { at: step.at, range: step.range, deadlineMs };
+    return this.#attempt(
+      options,
+      () => this.#look(options, () => this.#walkStep(step, deadlineMs)),
+    );
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
@@ -467,6 +505,23 @@ export class LocalDatabase implements Database {
       if (code === "version_to_come" || code === "disk_full") return found;
       throw error;
     }
+  }
+
+  /** Returns the place of the entry behind which a query goes on. Its values may be too long for a cursor. */
+  async #rankAfter(
+    { query, afterKey, deadlineMs }: QueryOptions,
+    at: number,
+  ): Promise<Rank | undefined> {
+    if (afterKey === undefined) return undefined;
+    const { value } = await this.get(afterKey, { at, deadlineMs });
+    const document = value && documentOf(value.bytes, valueForm(value.contentType));
+    return rankOf(query.order, afterKey, document);
+  }
+
+  #walkStep(step: QueryStep, deadlineMs: number): Promise<StepResult> {
+    if (this.#config.distant?.() !== undefined) throw resharding();
+    const { range, at: version, isReverse: reverse } = step;
+    return walkStep(this.#walk(range, { version, deadlineMs, reverse }), step);
   }
 
   #heldVersion(snapshot: SnapshotHold): number {

@@ -25,6 +25,8 @@ export interface WalkOptions {
   readonly reverse?: boolean;
   /** Time on the monotonic clock at which the walk fails. */
   readonly deadlineMs: number;
+  /** Tells whether the last visits took so long that the walk should look at the clock early. */
+  isLookDue?(): boolean;
   /** Takes a hold at `version`. Called at most once, before the first yield. */
   hold(): SnapshotHold;
 }
@@ -38,7 +40,7 @@ export async function walkRange(
   options: WalkOptions,
   visit: (cursor: StoreCursor) => boolean,
 ): Promise<void> {
-  const { store, clock, range, version, reverse, deadlineMs } = options;
+  const { store, clock, range, version, reverse, deadlineMs, isLookDue } = options;
   checkDeadline(clock.monotonicMs(), deadlineMs);
   if (range.start >= range.end) return;
   const { start, end } = range;
@@ -55,7 +57,7 @@ export async function walkRange(
         cursor.next();
         stepCount++;
       }
-      if (!cursor.isPaused && stepCount % stepsPerLook !== 0) continue;
+      if (!cursor.isPaused && stepCount % stepsPerLook !== 0 && isLookDue?.() !== true) continue;
       const isDue = clock.monotonicMs() - sliceStartMs >= sliceMsMax;
       if (!isDue && !buggify("walk_interrupted")) continue;
       held ??= options.hold();

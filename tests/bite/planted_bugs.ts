@@ -14,6 +14,7 @@ import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
+import { queryBugs } from "./query_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
@@ -568,6 +569,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...standbyBugs,
   ...accessBugs,
   ...apiBugs,
+  ...queryBugs,
   ...clientBugs,
   ...kvConnectBugs,
   ...mistakeBugs,

@@ -5,6 +5,7 @@
  */
 import { ConsensusError } from "../../consensus/mod.ts";
 import { buildApp } from "../../server/app.ts";
+import type { AppContext } from "../../server/context.ts";
 import { RequestServer } from "../../server/middleware/serve.ts";
 import { GroupCalls } from "../../sharding/shard/group_calls.ts";
 import type { ArchivedCluster } from "../sharding/backup/archive_fixture.ts";
@@ -14,16 +15,16 @@ import { harness } from "./harness.ts";
 const secondShardGroupId = 3;
 
 /** Returns a `fetch` that the node `a` answers. The caller lets the time pass. */
-export function fetchOf(cluster: ArchivedCluster): typeof fetch {
+export function fetchOf(cluster: ArchivedCluster, given: Partial<AppContext> = {}): typeof fetch {
   const { node: { database }, clock } = cluster.member();
-  const server = new RequestServer({ ...harness().server.context, database, clock });
+  const server = new RequestServer({ ...harness().server.context, database, clock, ...given });
   const app = buildApp(server.context, server);
   return async (input, init) => await app.fetch(new Request(input, init));
 }
 
 /** Returns a function that asks the node `a`, and lets time pass until the answer is there. */
-export function clientOf(cluster: ArchivedCluster) {
-  const fetch = fetchOf(cluster);
+export function clientOf(cluster: ArchivedCluster, given: Partial<AppContext> = {}) {
+  const fetch = fetchOf(cluster, given);
   const start = async (method: string, path: string, init?: RequestInit) => {
     const answer = await fetch(`http://127.0.0.1${path}`, { ...init, method });
     const text = await answer.text();

@@ -17,6 +17,8 @@ import {
   type Holder,
   type KeyHistory,
   type KeyRange,
+  type QueryOptions,
+  type QueryResult,
   type RetentionView,
   type ScanResult,
   ShardError,
@@ -36,7 +38,11 @@ import type {
   WatchRequest,
   WriteOptions,
 } from "../../sharding/shard/database.ts";
+import { documentOf, valueForm } from "../../sharding/shard/query/fields.ts";
+import { rankOf } from "../../sharding/shard/query/ranking.ts";
+import { runQuery } from "../../sharding/shard/query/run.ts";
 import type { Clock } from "../../storage/env/mod.ts";
+import { laneOver, stillClock } from "../sharding/shard/query/lanes.ts";
 import { listHolders, type MemoryHold } from "./memory_holders.ts";
 import { draftOf, holds, mutate, numberOf } from "./memory_mutations.ts";
 import { type Change, type Draft, MemoryVersions } from "./memory_versions.ts";
@@ -148,6 +154,25 @@ export class MemoryDatabase implements Database {
       const version = this.#readVersion(options);
       this.#versions.checkRange(range, version);
       return { count: this.#liveIn(range, version).length, version };
+    });
+  }
+
+  /** Runs the real steps, on the entries in memory. */
+  async query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
+    const all = await this.scan(range, {
+      ...options,
+      limit: Infinity,
+      sizeBytesMax: Infinity,
+      keysOnly: false,
+      reverse: false,
+    });
+    const last = all.entries.find(({ key }) => key === options.afterKey);
+    const after = last &&
+      rankOf(options.query.order, last.key, documentOf(last.bytes, valueForm(last.contentType)));
+    const lanes = [laneOver(all.entries)];
+    return await runQuery(range, { ...options, at: all.version, after }, {
+      lanes,
+      clock: stillClock,
     });
   }
 

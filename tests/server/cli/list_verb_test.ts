@@ -41,3 +41,25 @@ Deno.test("list shows when values expire, where one does", async () => {
     match((await run(["list", "--keys-only"])).stdout, /│ key │ versionstamp │ expires /);
   });
 });
+
+Deno.test("list and explain take conditions, an order, fields and groups", async () => {
+  await withNode(async (run, { url }) => {
+    const places = [["AT", 48.2], ["AT", 46.6], ["DE", 52.5], ["AT", 47.1]] as const;
+    const operations = places.map(([country, lat], at) => (
+      { op: "set", key: `city/${at}`, value: { country, lat } }
+    ));
+    const headers = { "content-type": "application/json" };
+    const body = JSON.stringify({ operations });
+    await (await fetch(`${url}/v1/batch`, { method: "POST", headers, body })).text();
+    const query = ["city/", "--where", "country=AT", "--where", "lat>=47"];
+    const { stdout } = await run(["list", ...query, "--order=lat", "--select", "lat", "--all"]);
+    const values = stdout.trim().split("\n").map((line) => JSON.parse(line).value);
+    deepEqual(values, [{ lat: 47.1 }, { lat: 48.2 }]);
+    equal((await run(["list", ...query, "--count"])).stdout, "2\n");
+    match((await run(["list", "--group", "country"])).stdout, /"AT" +│ 3 .*"DE" +│ 1 /s);
+    match((await run(["explain", ...query, "--order", "-lat"])).stdout, /scan and sort │ 4 +│ 2 /);
+    match((await run(["list", "--index", "lat"])).stderr, /^ankylo: invalid_request: .*index/);
+    await run(["put", "one more", "1"]);
+    match((await run(["list", "--where", "a"])).stderr, /query_too_large: .* 4 entries. Narrow/);
+  }, { queryEntriesMax: "4" });
+});

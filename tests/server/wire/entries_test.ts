@@ -3,12 +3,12 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import fc from "fast-check";
+import { valueForm } from "../../../sharding/mod.ts";
 import {
   contentJson,
   contentObject,
   entryJson,
   entryObject,
-  valueForm,
 } from "../../../server/wire/entries.ts";
 
 const bytes = fc.uint8Array({ maxLength: 20 });

@@ -3,8 +3,8 @@
  */
 import { deepEqual, equal, throws } from "node:assert/strict";
 import fc from "fast-check";
+import { bytesOfText } from "../../../sharding/mod.ts";
 import {
-  bytesOfText,
   checkKey,
   keyDetails,
   keyText,

@@ -3,8 +3,25 @@ import type { KeyRange, ScanOptions } from "../../../sharding/shard/database.ts"
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { putText, transaction } from "../entry_building.ts";
-import { all, keys, run, servingAt, setAll, text, textsAt } from "../node/resharded_cluster.ts";
-import { commit, keysIn, placedCluster, textOf, unplacedCluster } from "./placed_cluster.ts";
+import {
+  all,
+  keys,
+  reshard,
+  run,
+  servingAt,
+  setAll,
+  text,
+  textsAt,
+} from "../node/resharded_cluster.ts";
+import {
+  commit,
+  keysIn,
+  moveTo,
+  place,
+  placedCluster,
+  textOf,
+  unplacedCluster,
+} from "./placed_cluster.ts";
 
 Deno.test("PlacedReads gives a node without shards keys, counts and histories, now and in the past", async () => {
   await using cluster = await placedCluster();
@@ -199,4 +216,42 @@ Deno.test("All keys are held early at a version that only one placed shard has c
   const holder = { kind: "cursor", owner: "test" } as const;
   throws(() => database.hold(holder, { version }), { code: "version_to_come" });
   database.hold(holder, { version, isEarly: true }).release();
+});
+
+Deno.test("a query goes on at its version while its shards are split, placed or moved", async () => {
+  await using cluster = await unplacedCluster({ retentionMs: 1_000 });
+  const { node: { database }, clock, scheduler } = cluster.member();
+  const changes = [
+    () => reshard(cluster, { kind: "split", shard: 1 }),
+    () => place(cluster, []),
+    async () => {
+      for (const shard of servingAt(cluster, "b")) await moveTo(cluster, shard, "c");
+    },
+  ];
+  for (const change of changes) {
+    const version = await setAll(cluster, "old");
+    const [paused, changed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const { yield: turn } = clock;
+    const onStep = () => {
+      if (clock.yield !== turn || isPaused) return;
+      // The next turn is that between two steps.
+      clock.yield = () => {
+        [clock.yield, isPaused] = [turn, true];
+        paused.resolve();
+        return changed.promise;
+      };
+    };
+    let isPaused = false;
+    const found = database.query({}, {
+      ...{ query: { where: [], order: [], group: 2 }, limit: 0, onStep },
+      ...{ sizeBytesMax: 60, examinedCountMax: 100, deadlineMs: clock.monotonicMs() + 300_000 },
+    });
+    await scheduler.until(paused.promise);
+    await commit(cluster, { kind: "delete", key: keys[keys.length - 1] });
+    await change();
+    await cluster.run(7_000);
+    changed.resolve();
+    const { groups, version: at } = await scheduler.until(found);
+    deepEqual([groups, at >= version], [[{ value: null, count: keys.length }], true]);
+  }
 });

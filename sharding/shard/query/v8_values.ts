@@ -21,8 +21,10 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
-import { jsonDepthMax } from "./limits.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
+
+/** Deepest nesting of JSON. */
+export const jsonDepthMax = 64;
 
 const formStart = 0xff;
 /** Versions of the form that agree on the tags above. */

@@ -1,9 +1,8 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { deserialize, serialize } from "node:v8";
 import fc from "fast-check";
-import { jsonDepthMax } from "../../../server/wire/limits.ts";
-import { jsonOfV8, v8OfJson } from "../../../server/wire/v8_values.ts";
-import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { jsonDepthMax, jsonOfV8, v8OfJson } from "../../../../sharding/shard/query/v8_values.ts";
+import { latin1Bytes } from "../../../../storage/env/mod.ts";
 
 /** Values as `JSON.parse` makes them. */
 const values = fc.jsonValue({ maxDepth: 4, stringUnit: "binary" })

@@ -1,0 +1,109 @@
+/**
+ * Conditions, tried on entries.
+ *
+ * To parse a value costs several times as much as to walk past it. So a filter first looks at the bytes of JSON: at
+ * what stands behind each occurrence of a field's name. Most values that do not match are known by that.
+ *
+ * Invariant: the look at the bytes never rejects a value that matches.
+ *
+ * Source: Palkar et al., "Filter Before You Parse" (VLDB 2018).
+ *
+ * @module
+ */
+import { bytesOfText, type Document, type FieldValue, finite, valuesOf } from "./fields.ts";
+import type { FieldCondition } from "./language.ts";
+
+type Test = (value: FieldValue) => boolean;
+
+/** A colon, and the start of the value behind it: text without its quotes, or anything else. */
+const valuePattern = /\s*:\s*(?:"([^"]*)"|([-+.\w]*))/y;
+
+/** The conditions of a query. */
+export class Filter {
+  readonly #ofKey: (FieldCondition & { readonly test: Test })[] = [];
+  readonly #ofValue: (FieldCondition & { readonly test: Test })[] = [];
+  /**
+   * Names with their closing quote. Behind one occurrence of each, a value has to pass a test. The opening quote is left
+   * out: a search would stop at every text.
+   */
+  readonly #needed: { readonly name: string; readonly test: Test }[] = [];
+
+  constructor(conditions: readonly FieldCondition[]) {
+    for (const condition of conditions) {
+      const { field, isNegated } = condition;
+      const test = testOf(condition);
+      (typeof field === "number" ? this.#ofKey : this.#ofValue).push({ ...condition, test });
+      if (typeof field === "number" || isNegated) continue;
+      this.#needed.push({ name: `${bytesOfText(field[field.length - 1])}"`, test });
+    }
+  }
+
+  /** True if a condition is about the value. */
+  get needsValue(): boolean {
+    return this.#ofValue.length > 0;
+  }
+
+  /** Tells whether the conditions on the key hold. */
+  takesKey(key: string): boolean {
+    for (const { field, test, isNegated } of this.#ofKey) {
+      if (valuesOf(field, key, undefined).some(test) === isNegated) return false;
+    }
+    return true;
+  }
+
+  /** Tells whether the conditions on the value hold. */
+  takesValue(document: Document | undefined): boolean {
+    for (const { field, test, isNegated } of this.#ofValue) {
+      if (valuesOf(field, "", document).some(test) === isNegated) return false;
+    }
+    return true;
+  }
+
+  /** Returns false for JSON that cannot match. @param bytes One character a byte. */
+  mayTakeJson(bytes: string): boolean {
+    for (const { name, test } of this.#needed) {
+      // An escape can spell any name and any text.
+      if (!mayPass(bytes, name, test)) return bytes.includes("\\");
+    }
+    return true;
+  }
+}
+
+function testOf({ operator, operands }: FieldCondition): Test {
+  const [operand] = operands;
+  const type = typeof operand;
+  switch (operator) {
+    case "there":
+      return () => true;
+    case "=": {
+      const wanted = new Set<FieldValue>(operands);
+      return wanted.size === 1 ? (value) => value === operand : (value) => wanted.has(value);
+    }
+    case "^=":
+      return (value) => typeof value === "string" && value.startsWith(operand as string);
+    case "<":
+      return (value) => value !== null && typeof value === type && value < operand;
+    case "<=":
+      return (value) => value !== null && typeof value === type && value <= operand;
+    case ">":
+      return (value) => value !== null && typeof value === type && value > operand;
+    case ">=":
+      return (value) => value !== null && typeof value === type && value >= operand;
+  }
+}
+
+/** Tells whether JSON without escapes has a name with a value that may pass a test, at any depth. */
+function mayPass(bytes: string, name: string, test: Test): boolean {
+  for (let at = bytes.indexOf(name); at >= 0; at = bytes.indexOf(name, at + 1)) {
+    valuePattern.lastIndex = at + name.length;
+    const found = valuePattern.exec(bytes);
+    if (found === null) continue;
+    const word = found[2];
+    // An array or an object.
+    if (word === "") return true;
+    if (word === "null") continue;
+    const value = found[1] ?? (word === "true" || (word !== "false" && finite(Number(word))));
+    if (test(value)) return true;
+  }
+  return false;
+}

@@ -1,0 +1,142 @@
+/**
+ * The language of queries: fields, values and conditions, read from text.
+ *
+ * ```
+ * field       name{.name} | /number          a name is plain, or a JSON string
+ * condition   field | !field | field:value{,value} | field (= != < <= > >= ^=) value
+ * value       a JSON number, true, false or a JSON string; all else is text as it stands
+ * ```
+ *
+ * A condition is cut at its first operator, and all the rest is its value. So no value can add a condition.
+ * The results are plain data: they travel to the holders of shards.
+ *
+ * @module
+ */
+import { bytesOfText, type FieldPath, finite, type Scalar } from "./fields.ts";
+
+/** A test of one field. It holds if one of the field's values passes. */
+export interface FieldCondition {
+  readonly field: FieldPath;
+  /** `=` takes any of its operands, `there` has none, and all others have one. */
+  readonly operator: "there" | "=" | "<" | "<=" | ">" | ">=" | "^=";
+  readonly operands: readonly Scalar[];
+  /** Set if it holds wherever the test does not. */
+  readonly isNegated: boolean;
+}
+
+/** A field of an order. */
+export interface OrderField {
+  readonly field: FieldPath;
+  readonly isFalling: boolean;
+}
+
+/** A question about the entries of a range. */
+export interface Query {
+  /** All must hold. */
+  readonly where: readonly FieldCondition[];
+  /** Empty for the order of keys. */
+  readonly order: readonly OrderField[];
+  /** Paths of the fields to show; whole values if left out. */
+  readonly select?: readonly (readonly string[])[];
+  /** Counts the matches by the values of this field. */
+  readonly group?: FieldPath;
+}
+
+/** Text that is not of the language. The message is the reason. */
+export class QuerySyntaxError extends Error {
+  override readonly name = "QuerySyntaxError";
+}
+
+const orderFieldCountMax = 4;
+const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
+const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
+const field = String.raw`/[1-9]\d{0,3}|${name}(?:\.${name})*`;
+const namePattern = new RegExp(name, "g");
+const conditionPattern = new RegExp(`^(!?)(${field})(?:(!=|<=|>=|\\^=|[=<>:])(.*))?$`, "s");
+const listedFieldPattern = new RegExp(`(-?)(${field})(?:,(?!$)|$)`, "gy");
+const listedValuePattern = new RegExp(`(${quoted}|[^,]*),`, "gy");
+const numberPattern = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
+
+/** Reads a condition, such as `lat>=47`. @throws {QuerySyntaxError} */
+export function parseCondition(text: string): FieldCondition {
+  const [, not, path, sign, rest] = conditionPattern.exec(text) ?? [];
+  if (path === undefined || (not !== "" && sign !== undefined)) {
+    throw new QuerySyntaxError(
+      `${shown(text)} is none of a=1, a!=1, a<1, a<=1, a>1, a>=1, a^=text, a:1,2, a and !a; ` +
+        "an odd name goes in quotes",
+    );
+  }
+  const field = pathOf(path);
+  if (sign === undefined) return { field, operator: "there", operands: [], isNegated: not !== "" };
+  const texts = sign === ":"
+    ? [...`${rest},`.matchAll(listedValuePattern)].map(([, one]) => one)
+    : [rest];
+  // A number could never be met there.
+  const isText = sign === "^=" || typeof field === "number";
+  return {
+    field,
+    operator: sign === ":" || sign === "!=" ? "=" : sign as FieldCondition["operator"],
+    operands: texts.map((one) => operandOf(one, isText)),
+    isNegated: sign === "!=",
+  };
+}
+
+/** Reads an order, such as `-lat,name`. @throws {QuerySyntaxError} */
+export function parseOrder(text: string): OrderField[] {
+  const order = fieldsIn(text);
+  if (order.length <= orderFieldCountMax) return order;
+  throw new QuerySyntaxError(`it has more than ${orderFieldCountMax} fields`);
+}
+
+/** Reads the fields to show, such as `name,address.city`. @throws {QuerySyntaxError} */
+export function parseSelection(text: string): (readonly string[])[] {
+  return fieldsIn(text).map(({ field, isFalling }) => {
+    if (!isFalling && typeof field !== "number") return field;
+    throw new QuerySyntaxError("it takes fields of the value, without a sign");
+  });
+}
+
+/** Reads one field. @throws {QuerySyntaxError} */
+export function parseField(text: string): FieldPath {
+  const [{ field, isFalling }, ...others] = fieldsIn(text);
+  if (!isFalling && others.length === 0) return field;
+  throw new QuerySyntaxError("it takes one field, without a sign");
+}
+
+function fieldsIn(text: string): OrderField[] {
+  const found = [...text.matchAll(listedFieldPattern)];
+  if (text === "" || found.map(([whole]) => whole).join("") !== text) {
+    throw new QuerySyntaxError(
+      `${shown(text)} is no list of fields such as name,address.city; an odd name goes in quotes`,
+    );
+  }
+  return found.map(([, sign, path]) => ({ field: pathOf(path), isFalling: sign === "-" }));
+}
+
+function pathOf(text: string): FieldPath {
+  if (text[0] === "/") return Number(text.slice(1));
+  return [...text.matchAll(namePattern)].map(([one]) => {
+    const name = one[0] === '"' ? unquoted(one) : one;
+    if (name?.isWellFormed() === true) return name;
+    throw new QuerySyntaxError(`the name ${shown(one)} is no JSON string`);
+  });
+}
+
+function operandOf(text: string, isText: boolean): Scalar {
+  if (!isText && numberPattern.test(text)) return finite(Number(text));
+  if (!isText && (text === "true" || text === "false")) return text === "true";
+  return bytesOfText(unquoted(text) ?? text);
+}
+
+/** Returns the text of a JSON string; undefined for anything else. */
+function unquoted(text: string): string | undefined {
+  try {
+    return text.startsWith('"') && text.endsWith('"') ? JSON.parse(text) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function shown(text: string): string {
+  return `'${text.slice(0, 100).toWellFormed()}'`;
+}

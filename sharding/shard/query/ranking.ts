@@ -1,0 +1,115 @@
+/**
+ * The order of the results of a query, and the first of them in bounded memory.
+ *
+ * @module
+ */
+import type { StoredEntry } from "../database.ts";
+import { compareValues, type Document, type FieldValue, valuesOf } from "./fields.ts";
+import type { OrderField } from "./language.ts";
+
+/** The place of an entry in an order. */
+export interface Rank {
+  readonly key: string;
+  /** One for each field of the order; null where the entry has none that compares. */
+  readonly values: readonly FieldValue[];
+}
+
+/** An entry with its place. */
+export interface Ranked extends Rank {
+  readonly entry: StoredEntry;
+}
+
+/** An order of entries. */
+export interface Ordering {
+  readonly order: readonly OrderField[];
+  /** Lets the keys fall. */
+  readonly isReverse: boolean;
+}
+
+/** Memory that an entry or a group takes beside its bytes, about. */
+export const itemSizeBytes = 256;
+
+/** Returns the place of an entry. Of several values in a field, the one counts that comes first. */
+export function rankOf(
+  order: readonly OrderField[],
+  key: string,
+  document: Document | undefined,
+): Rank {
+  const values = order.map(({ field, isFalling }) => {
+    let first: FieldValue = null;
+    for (const value of valuesOf(field, key, document)) {
+      if (compareIn(isFalling, value, first) < 0) first = value;
+    }
+    return first;
+  });
+  return { key, values };
+}
+
+/** Compares places: by the fields, then by key. */
+export function compareRanks({ order, isReverse }: Ordering, left: Rank, right: Rank): number {
+  for (let place = 0; place < order.length; place++) {
+    const sign = compareIn(order[place].isFalling, left.values[place], right.values[place]);
+    if (sign !== 0) return sign;
+  }
+  return compareIn(isReverse, left.key, right.key);
+}
+
+/** Entries without a value come last, in both directions. */
+function compareIn(isFalling: boolean, left: FieldValue, right: FieldValue): number {
+  const sign = compareValues(left, right);
+  return isFalling && left !== null && right !== null ? -sign : sign;
+}
+
+/**
+ * The first entries of an order.
+ *
+ * Invariant: it has every entry that it was given and that comes before `bar`.
+ */
+export class Ranking {
+  /** The first entry that had no room. */
+  bar: Rank | undefined;
+  /** In order after `trim`. */
+  readonly kept: Ranked[] = [];
+  /** Bytes of the kept entries at the last `trim`. */
+  sizeBytes = 0;
+  readonly #ordering: Ordering;
+  readonly #limit: number;
+  readonly #sizeBytesMax: number;
+
+  /** @param bounds The first entry is kept however large it is. */
+  constructor(
+    ordering: Ordering,
+    bounds: { readonly limit: number; readonly sizeBytesMax: number },
+  ) {
+    this.#ordering = ordering;
+    this.#limit = bounds.limit;
+    this.#sizeBytesMax = bounds.sizeBytesMax;
+  }
+
+  /** Tells whether an entry may be among the first. */
+  takes(rank: Rank): boolean {
+    return this.bar === undefined || compareRanks(this.#ordering, rank, this.bar) < 0;
+  }
+
+  /** Adds an entry that it takes. */
+  add(ranked: Ranked): void {
+    if (this.kept.push(ranked) > 2 * this.#limit) this.trim();
+  }
+
+  /** Sorts the entries, and drops those that have no room. */
+  trim(): void {
+    const { kept } = this;
+    kept.sort((left, right) => compareRanks(this.#ordering, left, right));
+    this.sizeBytes = 0;
+    for (const [place, { key, values, entry }] of kept.entries()) {
+      let sizeBytes = this.sizeBytes + key.length + entry.bytes.length;
+      for (const value of values) if (typeof value === "string") sizeBytes += value.length;
+      if (place === this.#limit || (place > 0 && sizeBytes > this.#sizeBytesMax)) {
+        this.bar = { key, values };
+        kept.length = place;
+        return;
+      }
+      this.sizeBytes = sizeBytes;
+    }
+  }
+}

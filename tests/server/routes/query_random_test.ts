@@ -1,0 +1,171 @@
+/**
+ * Random queries over HTTP on real nodes in virtual time, beside a naive filter. All cases are 20,100 queries.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { versionstampText } from "../../../server/wire/times.ts";
+import type { Database, Mutation } from "../../../sharding/mod.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import { transaction } from "../../sharding/entry_building.ts";
+import { commit, placedCluster } from "../../sharding/router/placed_cluster.ts";
+import { numbersTo, withShare } from "../../share.ts";
+import { fetchOf } from "../cluster_client.ts";
+import { Drawer, groupsOf, matchesOf, type Seen, selected } from "./naive_query.ts";
+
+const queryCount = 50;
+
+interface Write extends Seen {
+  readonly version: number;
+  /** The version from which on it is gone; its own for a delete. */
+  readonly end: number;
+}
+
+async function lone(shardCount: number): Promise<ArchivedCluster> {
+  const cluster = ArchivedCluster.closed(["a"], { shardCount, memtableSizeBytesMax: 16_384 });
+  await cluster.start([["a", undefined]], { isArchiving: false });
+  return cluster;
+}
+
+const layouts = {
+  "one shard": () => lone(1),
+  "4 shards": () => lone(4),
+  "placed shards": placedCluster,
+};
+for (const [place, [layout, open]] of Object.entries(layouts).entries()) {
+  Deno.test(
+    `queries equal a naive filter on ${layout}`,
+    withShare(1, async (share) => {
+      for (const seed of share.of(numbersTo(134))) {
+        await using cluster = await open();
+        const run = new Run(cluster, new Drawer(new SeededRandom(1_000 * place + seed)));
+        for (let count = 0; count < 6; count++) await run.write(20);
+        for (let count = 0; count < queryCount; count++) await run.ask();
+      }
+    }),
+  );
+}
+
+/** A cluster, and all that was written to it. */
+class Run {
+  readonly #cluster: ArchivedCluster;
+  readonly #draw: Drawer;
+  readonly #fetch: typeof fetch;
+  readonly #writes: Write[] = [];
+  /** If set, steps and pages end after so many bytes. */
+  #sizeBytesMax: number | undefined;
+
+  constructor(cluster: ArchivedCluster, draw: Drawer) {
+    this.#cluster = cluster;
+    this.#draw = draw;
+    const { database } = cluster.member().node;
+    const query = database.query.bind(database);
+    database.query = ((range, options) => {
+      const sizeBytesMax = this.#sizeBytesMax ?? options.sizeBytesMax;
+      return query(range, { ...options, sizeBytesMax });
+    }) satisfies Database["query"];
+    this.#fetch = fetchOf(cluster);
+  }
+
+  async write(count: number): Promise<void> {
+    const draw = this.#draw;
+    const changes = draw.some(count, count, () => ({
+      key: draw.key(),
+      value: draw.random.below(8) === 0 ? undefined : draw.written(),
+      ttlMicros: draw.random.below(5) === 0 ? 1_000 * (1 + draw.random.below(300)) : undefined,
+    }));
+    const mutations = changes.map(({ key: text, value, ttlMicros }): Mutation => {
+      const key = Buffer.from(text).toString("latin1");
+      return value ? { op: "set", key, value: { ...value, ttlMicros } } : { op: "delete", key };
+    });
+    const version = await commit(this.#cluster, transaction({ mutations }));
+    for (const { key, value, ttlMicros = Infinity } of changes) {
+      const end = version + (value ? ttlMicros : 0);
+      this.#writes.push({ key, object: value?.object, version, end });
+    }
+    await this.#cluster.run(draw.random.below(30));
+  }
+
+  /** Asks one query, in one of the ways that there are. */
+  async ask(): Promise<void> {
+    const draw = this.#draw;
+    const way = draw.pick(["pages", "pages", "pages", "stream", "count", "groups"]);
+    const { where, ...shape } = draw.asked();
+    const asked = way === "groups" ? { where, order: [], group: draw.path() } : { where, ...shape };
+    const prefix = draw.pick(["", "", "k/", "k/a"]);
+    const at = draw.pick([undefined, undefined, draw.pick(this.#writes).version]);
+    const isReverse = way !== "groups" && asked.order.length === 0 && draw.pick([true, false]);
+    const select = "select" in asked ? asked.select : undefined;
+    const isKeysOnly = select === undefined && draw.random.below(4) === 0;
+    const limit = way === "groups" ? undefined : draw.pick([undefined, 3, 7, 20, 20]);
+    const consistency = at ? undefined : draw.pick([undefined, "bounded", "eventual"]);
+    this.#sizeBytesMax = draw.pick([undefined, 1_000 + draw.random.below(1_000)]);
+    const query = [
+      ...draw.parameters(asked),
+      ...Object.entries({
+        ...{ prefix, limit, consistency, reverse: isReverse, keys_only: isKeysOnly },
+        ...{ at: at && versionstampText(at), count_only: way === "count" },
+        index: draw.pick([undefined, "none"]),
+      }).filter(([, value]) => value !== undefined),
+    ].map(([name, value]) => `${name}=${encodeURIComponent(`${value}`)}`).join("&");
+    const matchesAt = (version: number) => {
+      const last = new Map(
+        this.#writes.filter((write) => write.version <= version).map((write) => [write.key, write]),
+      );
+      const live = [...last.values()].filter(({ key, end }) =>
+        end > version && key.startsWith(prefix)
+      );
+      const matches = matchesOf(live, asked);
+      return isReverse ? matches.reverse() : matches;
+    };
+    const check = (entries: Record<string, unknown>[], matches: readonly Write[]) => {
+      const stamps = matches.map(({ key, version }) => [key, versionstampText(version)]);
+      deepEqual(entries.map(({ key, versionstamp }) => [key, versionstamp]), stamps, query);
+      for (const [place, { object }] of matches.entries()) {
+        const value = isKeysOnly ? undefined : select ? selected(object, select) ?? {} : object;
+        if (value || isKeysOnly) deepEqual(entries[place].value, value, query);
+      }
+    };
+    if (way === "stream") {
+      const { text, version } = await this.#get(query, "application/x-ndjson");
+      const lines = text.split("\n").slice(0, -1).map((line) => JSON.parse(line));
+      return check(lines, matchesAt(at ?? version).slice(0, limit));
+    }
+    let page = JSON.parse((await this.#get(query)).text);
+    const { versionstamp } = page;
+    if (at !== undefined) equal(versionstamp, versionstampText(at));
+    const matches = matchesAt(versionOf(versionstamp));
+    if (way === "count") return equal(page.count, matches.length, query);
+    if (asked.group !== undefined) {
+      return deepEqual(page.groups, groupsOf(matches, asked.group), query);
+    }
+    const entries = [...page.entries];
+    while (page.cursor !== null) {
+      if (this.#sizeBytesMax === undefined) equal(page.entries.length, limit ?? 100, query);
+      ok(entries.length < matches.length, query);
+      if (draw.random.below(8) === 0) await this.write(4);
+      const again = draw.pick(["", `&${query}`]);
+      page = JSON.parse((await this.#get(`cursor=${page.cursor}${again}`)).text);
+      equal(page.versionstamp, versionstamp, query);
+      entries.push(...page.entries);
+    }
+    check(entries, matches);
+  }
+
+  #get(query: string, accept = "application/json"): Promise<{ text: string; version: number }> {
+    const headers = { accept, "ankylo-session": "0".repeat(20) };
+    const get = async () => {
+      const answer = await this.#fetch(`http://127.0.0.1/v1/kv?${query}`, { headers });
+      const text = await answer.text();
+      equal(answer.status, 200, `${query}: ${text}`);
+      return { text, version: versionOf(answer.headers.get("ankylo-session") ?? "") };
+    };
+    return this.#cluster.world.scheduler.until(get());
+  }
+}
+
+function versionOf(versionstamp: string): number {
+  return parseInt(versionstamp.slice(0, 16), 16);
+}

@@ -1,0 +1,20 @@
+import { equal } from "node:assert/strict";
+import { Filter } from "../../../../sharding/shard/query/filter.ts";
+import { parseCondition } from "../../../../sharding/shard/query/language.ts";
+
+Deno.test("Filter.mayTakeJson() rejects by the bytes only what cannot match", () => {
+  const cases = [
+    ["a=x", '{"a":"y","b":"x"}', false],
+    ["a>=47", '{"a":46.9}', false],
+    ["a", '{"a":null,"b":"a"}', false],
+    ["a=true", '{"a":false}', false],
+    ["a>=47", '{"a"\n: 4.7E+1}', true],
+    ["a=x", '{"b":{"a":1},"a":"x"}', true],
+    ["a=x", '{"\\u0061":"x"}', true],
+    ["a=x", '{"a":["y","x"]}', true],
+    ["a!=x", "{}", true],
+  ] as const;
+  for (const [condition, json, may] of cases) {
+    equal(new Filter([parseCondition(condition)]).mayTakeJson(json), may, `${condition} ${json}`);
+  }
+});
