@@ -2,7 +2,7 @@
  * A `fetch` that answers as a node does, from memory, for tests of programs.
  *
  * It knows the routes that the client uses: lists, counts and deletes of ranges, batches, transactions
- * and watches. Each `memory()` is a database of its own.
+ * and watches, but no queries. Each `memory()` is a database of its own.
  *
  * @module
  */
@@ -121,6 +121,11 @@ class MemoryStore {
   }
 
   #list(query: Fields): Fields {
+    const parameter = ["where", "order", "select", "group"].find((name) => name in query);
+    if (parameter !== undefined) {
+      const detail = `Cannot answer ${parameter} from memory: test queries with openServer()`;
+      throw new RefusalError(400, "invalid_request", detail, { parameter });
+    }
     const versionstamp = this.#version;
     const rest = this.#rests.get(String(query.cursor));
     if (query.cursor !== undefined && rest === undefined) {

@@ -18,10 +18,10 @@ import { batchPath, CallQueue } from "./call_queue.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { holdLock } from "./lock.ts";
-import { ask, pagesOf } from "./range.ts";
+import { ask, pagesOf, queryOf, type Selecting } from "./range.ts";
 import { pauseBefore } from "./time.ts";
 import { changesOver, transact } from "./transaction.ts";
-import type { Client, ConnectOptions, Keys, StandardSchemaV1 } from "./types.ts";
+import type { Client, ConnectOptions, Entry, Keys, Range, StandardSchemaV1 } from "./types.ts";
 import { follow, mirrorOf } from "./watch.ts";
 import { entryOf, pathOf } from "./wire.ts";
 
@@ -32,18 +32,22 @@ export type {
   Call,
   Change,
   Client,
+  Condition,
   ConnectOptions,
   Duration,
   Entries,
   Entry,
+  Filtering,
   HeldLock,
   Input,
   Key,
   KeyOf,
   Keys,
+  Listing,
   Mirror,
   Range,
   Reading,
+  Scalar,
   SchemaResult,
   StandardSchemaV1,
   Transaction,
@@ -89,11 +93,14 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     },
     touch: async (key, ttl, options = {}) =>
       !!(await queue.add({ op: "touch", key, ttl }, options)).touched,
-    list(range, options = {}) {
+    list(range: Range, options: Selecting = {}) {
+      const named = options.select ? {} : range;
       const pages = pagesOf(connection, range, options);
       const entries = async function* () {
         for await (const page of pages) {
-          for (const found of page.entries) if (found.key) yield await entryOf(range, found);
+          for (const found of page.entries) {
+            if (found.key) yield await entryOf(named, found) as Entry<never>;
+          }
         }
       }();
       const toArray = async () => {
@@ -104,10 +111,13 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       return Object.assign(entries, { toArray });
     },
     count: (range, options = {}) =>
-      connection.during(async () => {
-        const { maxStaleness } = options;
-        return (await ask(connection, { ...range, maxStaleness, count_only: true }, options)).count;
-      }),
+      connection.during(async () =>
+        (await ask(connection, { ...queryOf(range, options), count_only: true }, options)).count
+      ),
+    group: (range, group, options = {}) =>
+      connection.during(async () =>
+        (await ask(connection, { ...queryOf(range, options), group }, options)).groups
+      ),
     deleteAll: (range, options = {}) =>
       connection.during(async () => {
         for (let count = 0;;) {

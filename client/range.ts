@@ -4,16 +4,13 @@
  * @module
  */
 import type { Connection } from "./connection.ts";
+import { AnkyloError } from "./errors.ts";
 import { now } from "./time.ts";
-import type { Call, Range, Reading } from "./types.ts";
+import type { Call, Filtering, Listing, Range, Scalar } from "./types.ts";
 import { inOrder, pathOf, type Shown } from "./wire.ts";
 
-/** Options of a list. */
-type Listing = Reading & {
-  readonly limit?: number;
-  readonly reverse?: boolean;
-  readonly after?: string;
-};
+/** Options of a list, perhaps of some fields. */
+export type Selecting = Listing & { readonly select?: readonly string[] };
 
 /** An answer about a range: of a list, a count or a delete. */
 interface RangeAnswer {
@@ -21,6 +18,7 @@ interface RangeAnswer {
   readonly cursor: string | null;
   readonly versionstamp: string;
   readonly count: number;
+  readonly groups: { readonly value: Scalar | null; readonly count: number }[];
   readonly deleted: number;
   /** Set if a delete has left some. */
   readonly more: boolean;
@@ -41,15 +39,36 @@ export function ask(
   });
 }
 
+/** Returns the query for the entries of a range that meet conditions. Values go as JSON, so they stay values. */
+export function queryOf(range: Range, { maxStaleness, where }: Filtering): Record<string, unknown> {
+  const conditions = where?.map(([field, operator, value]) => {
+    if (!operator) return field;
+    const values = operator === ":" ? [value].flat() : [value];
+    const isScalar = (one: unknown) =>
+      /^(string|boolean)$/.test(typeof one) || Number.isFinite(one);
+    if (values.length > 0 && values.every(isScalar)) {
+      return field + operator + values.map((one) => JSON.stringify(one));
+    }
+    throw new AnkyloError("invalid", `Cannot compare ${field} with ${JSON.stringify(value)}`);
+  });
+  return { ...range, maxStaleness, where: conditions };
+}
+
 /** Lists a range page by page. All pages show one version. */
 export async function* pagesOf(
   connection: Connection,
   range: Range,
-  options: Listing,
+  options: Selecting,
 ): AsyncGenerator<RangeAnswer> {
-  const { limit = Infinity, reverse, after, maxStaleness } = options;
-  let query: Record<string, unknown> = { ...range, maxStaleness, reverse };
+  const { limit = Infinity, reverse, after, order, select } = options;
+  let query: Record<string, unknown> = {
+    ...queryOf(range, options),
+    reverse,
+    order: order?.join(),
+    select: select?.join(),
+  };
   if (typeof after === "string") {
+    if (order) throw new AnkyloError("invalid", "Cannot use after with an order");
     // It may come from a stranger, as the mark of a page: it narrows the range, and never widens it.
     const [name, bound, way] = reverse ? ["end", after, -1] : ["start", `${after}\0`, 1];
     if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;

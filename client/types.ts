@@ -70,6 +70,31 @@ export interface Reading extends Call {
   readonly maxStaleness?: Duration;
 }
 
+/** A value that a field can be compared with. */
+export type Scalar = string | number | boolean;
+
+/** A condition on a field, such as `["address.city", "=", "Wien"]`. `["email"]` is there, `["!email"]` is not. */
+export type Condition =
+  | readonly [field: string]
+  | readonly [field: string, operator: "=" | "!=" | "<" | "<=" | ">" | ">=" | "^=", value: Scalar]
+  | readonly [field: string, operator: ":", values: readonly Scalar[]];
+
+/** Options of a read of a range. */
+export interface Filtering extends Reading {
+  /** All must hold. */
+  readonly where?: readonly Condition[];
+}
+
+/** Options of a list. */
+export interface Listing extends Filtering {
+  readonly limit?: number;
+  readonly reverse?: boolean;
+  /** The last key of the page before. Not with `order`. */
+  readonly after?: string;
+  /** Up to four fields, such as `["-lat", "name"]`; `-` is falling. */
+  readonly order?: readonly string[];
+}
+
 /** A stored value. */
 export interface Entry<Stored = unknown> {
   readonly key: string;
@@ -147,16 +172,20 @@ export interface Client extends AsyncDisposable {
   ): Promise<number>;
   /** Gives a value another time to live. Tells whether there was one. */
   touch(key: Key, ttl: Duration, options?: Call): Promise<boolean>;
-  /** Lists a range as it is at one moment. `after` is the last key of the page before. */
-  list<R extends Range>(
-    range: R,
-    options?: Reading & {
-      readonly limit?: number;
-      readonly reverse?: boolean;
-      readonly after?: string;
-    },
-  ): Entries<Value<R>>;
-  count(range: Range, options?: Reading): Promise<number>;
+  /** Lists some fields of each value. No schema checks them. */
+  list(
+    range: Range,
+    options: Listing & { readonly select: readonly string[] },
+  ): Entries<Record<string, unknown>>;
+  /** Lists a range as it is at one moment. */
+  list<R extends Range>(range: R, options?: Listing): Entries<Value<R>>;
+  count(range: Range, options?: Filtering): Promise<number>;
+  /** Counts the entries for each value of a field; null stands for those without one. */
+  group(
+    range: Range,
+    field: string,
+    options?: Filtering,
+  ): Promise<{ readonly value: Scalar | null; readonly count: number }[]>;
   /** Returns the number of keys that were deleted. */
   deleteAll(range: Range, options?: Call): Promise<number>;
   /** Tells of every change after the version `from`; left out, from now on. */

@@ -63,7 +63,11 @@ export function pathOf(
     consistency: maxStaleness && "bounded",
     max_staleness: maxStaleness,
   }).filter(([, value]) => value !== undefined)
-    .map(([name, value]) => `${name}=${encodeURIComponent(`${value}`)}`).join("&");
+    .flatMap(([name, value]) =>
+      (name === "where" ? value as string[] : [value]).map((one) =>
+        `${name}=${encodeURIComponent(`${one}`)}`
+      )
+    ).join("&");
   return query ? `${path}?${query}` : path;
 }
 

@@ -36,7 +36,6 @@ const tree = readTree(new URL("../../", import.meta.url));
  * and are tested through it as a client meets them.
  */
 const twinReasons: ReadonlyMap<string, string> = new Map([
-  ["client/range.ts", "tests/client/mod_test.ts"],
   ["server/kv_connect/message_body.ts", "tests/server/kv_connect/routes_test.ts"],
   ["server/middleware/exchange.ts", "tests/server/app_test.ts"],
   ["server/middleware/serve.ts", "tests/server/app_test.ts"],

@@ -1,0 +1,35 @@
+import { deepEqual, equal, rejects } from "node:assert/strict";
+import { z } from "zod";
+import { memory } from "../../client/memory.ts";
+import { type Condition, connect, keys } from "../../client/mod.ts";
+import { harness } from "../server/harness.ts";
+
+const city = keys("city/", z.object({ zip: z.string(), lat: z.number() }));
+
+Deno.test("list(), count() and group() take conditions whose values stay values", async () => {
+  const { app } = harness();
+  const fetch = async (url: string | URL | Request, init?: RequestInit) =>
+    await app.fetch(new Request(url, init));
+  await using db = connect("http://127.0.0.1", { fetch });
+  const zips = ["1", "=1", 'a,"b"&limit=1'];
+  await Promise.all(
+    Array.from({ length: 150 }, (_, lat) => db.set(city(`${lat}`), { zip: zips[lat % 3], lat })),
+  );
+  const where: Condition[] = [["zip", ":", zips], ["lat", ">=", 30], ["!name"]];
+  const all = await db.list(city, { where, order: ["-lat"] }).toArray();
+  deepEqual([all.length, all[0].value.lat, all.at(-1)?.value.lat], [120, 149, 30]);
+  const [first] = await db.list(city, { select: ["lat"], limit: 1 }).toArray();
+  deepEqual(first.value, { lat: 0 });
+  for (const zip of zips) equal(await db.count(city, { where: [["zip", "=", zip]] }), 50);
+  deepEqual(await db.group(city, "zip", { where }), zips.map((value) => ({ value, count: 40 })));
+  for (const value of [undefined, null, NaN, {}, ["1"]]) {
+    await rejects(db.count(city, { where: [["zip", "=", value as string]] }), { code: "invalid" });
+  }
+  await rejects(db.count(city, { where: [["zip", ":", []]] }), { code: "invalid" });
+  await rejects(db.list(city, { order: ["lat"], after: "city/1" }).toArray(), { code: "invalid" });
+});
+
+Deno.test("memory() refuses a query, and does not answer without its conditions", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  await rejects(db.count(city, { where: [["zip"]] }), /where from memory/);
+});
