@@ -82,6 +82,9 @@ export const goals: readonly Goal[] = [
   atLeast("puts/s beside log shipping", "puts beside log shipping: rate", undisturbed, 0.95),
   atLeast("puts/s during a full backup", "puts beside a full backup: rate", undisturbed, 0.9),
   atMost("put p99 during a full backup", "puts beside a full backup: p99", undisturbed, 1.5),
+  ...["text", "numbers"].map((what) =>
+    atMost(`filter on ${what}, no index`, `filter on ${what} over all places`, "SQLite", 1.5)
+  ),
   atMost("space over live bytes after VACUUM", "space after VACUUM", undefined, 1.3),
   ...[64, 256].flatMap((count) => {
     const rate = `three nodes, puts, ${count} connections: rate`;

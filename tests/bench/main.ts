@@ -2,8 +2,8 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER]`.
  *
- * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, cluster, shards, split, move, oracle, failover, groups
- * and backup, separated by commas.
+ * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, cluster, shards, split, move, oracle,
+ * failover, groups and backup, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `tests/bench/results/`. Peers that are not installed are left out.
@@ -23,6 +23,7 @@ import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runMovePart } from "./move_part.ts";
 import { runOraclePart } from "./oracle_part.ts";
+import { runQueriesPart } from "./queries_part.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
 import { runShardsPart } from "./shards_part.ts";
@@ -43,6 +44,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     space: runSpacePart,
     expiry: runExpiryPart,
     watch: runWatchPart,
+    queries: runQueriesPart,
     cluster: runClusterPart,
     shards: runShardsPart,
     split: runSplitPart,
