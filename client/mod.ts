@@ -23,7 +23,7 @@ import { pauseBefore } from "./time.ts";
 import { changesOver, transact } from "./transaction.ts";
 import type { Client, ConnectOptions, Entry, Keys, Range, StandardSchemaV1 } from "./types.ts";
 import { follow, mirrorOf } from "./watch.ts";
-import { entryOf, pathOf } from "./wire.ts";
+import { entryOf, pathOf, refuseWhere } from "./wire.ts";
 
 export { Connection, type RouteRequest, type Timed } from "./connection.ts";
 export { AnkyloError, type ErrorCode, type Problem } from "./errors.ts";
@@ -120,6 +120,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       ),
     deleteAll: (range, options = {}) =>
       connection.during(async () => {
+        refuseWhere(range, options);
         for (let count = 0;;) {
           const query = { ...range, limit: 10_000 };
           const { deleted, more } = await ask(connection, query, options, "DELETE");

@@ -7,7 +7,7 @@ import type { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { now } from "./time.ts";
 import type { Call, Filtering, Listing, Range, Scalar } from "./types.ts";
-import { inOrder, pathOf, type Shown } from "./wire.ts";
+import { inOrder, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** Options of a list, perhaps of some fields. */
 export type Selecting = Listing & { readonly select?: readonly string[] };
@@ -41,6 +41,7 @@ export function ask(
 
 /** Returns the query for the entries of a range that meet conditions. Values go as JSON, so they stay values. */
 export function queryOf(range: Range, { maxStaleness, where }: Filtering): Record<string, unknown> {
+  refuseWhere(range);
   const conditions = where?.map(([field, operator, value]) => {
     if (!operator) return field;
     const values = operator === ":" ? [value].flat() : [value];

@@ -7,7 +7,7 @@ import type { Connection } from "./connection.ts";
 import { errorOf, isFinal } from "./errors.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Mirror, Range, Value } from "./types.ts";
-import { entryOf, pathOf, type Shown } from "./wire.ts";
+import { entryOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** An event of a watch. */
 interface WatchEvent extends Shown {
@@ -31,6 +31,7 @@ export async function* follow(
   options: Call,
   from: string | null | undefined,
 ): AsyncGenerator<News> {
+  refuseWhere(range, options);
   const ending = alarm(Infinity, connection.closing.signal, options.signal);
   const { signal } = ending;
   let version = from;

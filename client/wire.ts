@@ -71,6 +71,13 @@ export function pathOf(
   return query ? `${path}?${query}` : path;
 }
 
+/** Refuses conditions in a range or in options that take none: the call would reach more keys than were meant. */
+export function refuseWhere(...given: readonly object[]): void {
+  if (given.some((one) => (one as { where?: unknown })?.where !== undefined)) {
+    throw new AnkyloError("invalid", "Cannot use where: it is an option of list, count and group");
+  }
+}
+
 /** Compares texts by their UTF-8 bytes. */
 export function inOrder(left: string, right: string): number {
   let at = 0;

@@ -33,3 +33,22 @@ Deno.test("memory() refuses a query, and does not answer without its conditions"
   await using db = connect("http://test", { fetch: memory() });
   await rejects(db.count(city, { where: [["zip"]] }), /where from memory/);
 });
+
+Deno.test("a condition is refused where it would not count, and nothing is deleted", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  await db.set("city/1", 1);
+  const where: Condition[] = [["zip"]];
+  const range = { prefix: "city/", where };
+  const options = { where } as object;
+  const first = (changes: AsyncIterable<unknown>) => changes[Symbol.asyncIterator]().next();
+  const calls = [
+    () => db.deleteAll(city, options),
+    () => db.deleteAll(range),
+    () => db.count(range),
+    () => db.list(range).toArray(),
+    () => db.mirror(city, options),
+    () => first(db.watch(city, options)),
+  ];
+  for (const call of calls) await rejects(call, { code: "invalid", message: /where/ });
+  equal(await db.count(city), 1);
+});
