@@ -34,6 +34,8 @@ export interface Document {
 const ascii = /^[^\u0080-\uffff]*$/;
 const objectStart = /^\s*\{/;
 const encoder = new TextEncoder();
+/** Room for the UTF-8 of a short text: to make an array takes far longer than to fill it. */
+const shortBytes = new Uint8Array(3_072);
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** Returns the text of UTF-8 bytes; `undefined` for any others. */
@@ -50,6 +52,9 @@ export function utf8Text(bytes: Uint8Array): string | undefined {
 /** Returns the UTF-8 bytes of a text, one character a byte. */
 export function bytesOfText(text: string): string {
   if (ascii.test(text)) return text;
+  if (3 * text.length <= shortBytes.length) {
+    return latin1Decode(shortBytes, 0, encoder.encodeInto(text, shortBytes).written);
+  }
   const bytes = encoder.encode(text);
   return latin1Decode(bytes, 0, bytes.length);
 }

@@ -10,18 +10,31 @@
  *
  * @module
  */
-import { bytesOfText, type Document, type FieldValue, finite, valuesOf } from "./fields.ts";
+import {
+  bytesOfText,
+  type Document,
+  type FieldPath,
+  type FieldValue,
+  finite,
+  valuesOf,
+} from "./fields.ts";
 import type { FieldCondition } from "./language.ts";
 
 type Test = (value: FieldValue) => boolean;
+
+/** The conditions on one field. Its values are gathered once for all: a long array takes long. */
+interface FieldTests {
+  readonly field: FieldPath;
+  readonly tests: { readonly test: Test; readonly isNegated: boolean }[];
+}
 
 /** A colon, and the start of the value behind it: text without its quotes, or anything else. */
 const valuePattern = /\s*:\s*(?:"([^"]*)"|([-+.\w]*))/y;
 
 /** The conditions of a query. */
 export class Filter {
-  readonly #ofKey: (FieldCondition & { readonly test: Test })[] = [];
-  readonly #ofValue: (FieldCondition & { readonly test: Test })[] = [];
+  readonly #ofKey: FieldTests[] = [];
+  readonly #ofValue: FieldTests[] = [];
   /**
    * Names with their closing quote. Behind one occurrence of each, a value has to pass a test. The opening quote is left
    * out: a search would stop at every text.
@@ -32,7 +45,10 @@ export class Filter {
     for (const condition of conditions) {
       const { field, isNegated } = condition;
       const test = testOf(condition);
-      (typeof field === "number" ? this.#ofKey : this.#ofValue).push({ ...condition, test });
+      const all = typeof field === "number" ? this.#ofKey : this.#ofValue;
+      const same = all.find((other) => JSON.stringify(other.field) === JSON.stringify(field));
+      if (same === undefined) all.push({ field, tests: [{ test, isNegated }] });
+      else same.tests.push({ test, isNegated });
       if (typeof field === "number" || isNegated) continue;
       this.#needed.push({ name: `${bytesOfText(field[field.length - 1])}"`, test });
     }
@@ -45,18 +61,12 @@ export class Filter {
 
   /** Tells whether the conditions on the key hold. */
   takesKey(key: string): boolean {
-    for (const { field, test, isNegated } of this.#ofKey) {
-      if (valuesOf(field, key, undefined).some(test) === isNegated) return false;
-    }
-    return true;
+    return allHold(this.#ofKey, key, undefined);
   }
 
   /** Tells whether the conditions on the value hold. */
   takesValue(document: Document | undefined): boolean {
-    for (const { field, test, isNegated } of this.#ofValue) {
-      if (valuesOf(field, "", document).some(test) === isNegated) return false;
-    }
-    return true;
+    return allHold(this.#ofValue, "", document);
   }
 
   /** Returns false for JSON that cannot match. @param bytes One character a byte. */
@@ -67,6 +77,14 @@ export class Filter {
     }
     return true;
   }
+}
+
+function allHold(all: readonly FieldTests[], key: string, document: Document | undefined): boolean {
+  for (const { field, tests } of all) {
+    const values = valuesOf(field, key, document);
+    for (const { test, isNegated } of tests) if (values.some(test) === isNegated) return false;
+  }
+  return true;
 }
 
 function testOf({ operator, operands }: FieldCondition): Test {

@@ -1,5 +1,10 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { compareValues, documentOf, valuesOf } from "../../../../sharding/shard/query/fields.ts";
+import {
+  bytesOfText,
+  compareValues,
+  documentOf,
+  valuesOf,
+} from "../../../../sharding/shard/query/fields.ts";
 
 function valuesIn(json: string, ...field: string[]) {
   return valuesOf(field, "", documentOf(new TextEncoder().encode(json), "json"));
@@ -26,4 +31,11 @@ Deno.test("compareValues() has one order for all values", () => {
       equal(compareValues(left, right), Math.sign(at - to));
     }
   }
+});
+
+Deno.test("bytesOfText() gives all bytes of short and of long texts", () => {
+  for (const count of [1, 1_024, 1_025]) {
+    equal(bytesOfText("€".repeat(count)), "\xe2\x82\xac".repeat(count));
+  }
+  equal(bytesOfText("\ud800"), "\xef\xbf\xbd");
 });

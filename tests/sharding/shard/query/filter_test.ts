@@ -18,3 +18,18 @@ Deno.test("Filter.mayTakeJson() rejects by the bytes only what cannot match", ()
     equal(new Filter([parseCondition(condition)]).mayTakeJson(json), may, `${condition} ${json}`);
   }
 });
+
+Deno.test("Filter.takesValue() reads a field once, however many conditions it has", () => {
+  let readCount = 0;
+  const object = {
+    get a() {
+      readCount++;
+      return [1, 5];
+    },
+  };
+  const takes = (...conditions: string[]) =>
+    new Filter(conditions.map(parseCondition)).takesValue({ json: "", object });
+  equal(takes("a>4", "!b", "a<2", '"a"!=3'), true);
+  equal(readCount, 1);
+  equal(takes("a>4", "a!=1"), false);
+});
