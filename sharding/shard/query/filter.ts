@@ -50,7 +50,9 @@ export class Filter {
       if (same === undefined) all.push({ field, tests: [{ test, isNegated }] });
       else same.tests.push({ test, isNegated });
       if (typeof field === "number" || isNegated) continue;
-      this.#needed.push({ name: `${bytesOfText(field[field.length - 1])}"`, test });
+      const name = bytesOfText(field[field.length - 1]);
+      // The occurrences of a name with quotes can overlap: the search would take the product of both lengths.
+      if (!name.includes('"')) this.#needed.push({ name: `${name}"`, test });
     }
   }
 

@@ -33,3 +33,8 @@ Deno.test("Filter.takesValue() reads a field once, however many conditions it ha
   equal(readCount, 1);
   equal(takes("a>4", "a!=1"), false);
 });
+
+Deno.test("Filter.mayTakeJson() does not search for a name with a quote", () => {
+  const filter = new Filter([parseCondition(String.raw`"\",\"\",\""=1`)]);
+  equal(filter.mayTakeJson('{"a":["","","",""]}'), true);
+});
