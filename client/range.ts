@@ -61,11 +61,12 @@ export async function* pagesOf(
   range: Range,
   options: Selecting,
 ): AsyncGenerator<RangeAnswer> {
-  const { limit = Infinity, reverse, after, order, select } = options;
+  const { limit = Infinity, reverse, after, select } = options;
+  const order = options.order?.length ? options.order.join() : undefined;
   let query: Record<string, unknown> = {
     ...queryOf(range, options),
     reverse,
-    order: order?.join(),
+    order,
     select: select?.join(),
   };
   if (typeof after === "string") {

@@ -18,6 +18,7 @@ Deno.test("list(), count() and group() take conditions whose values stay values"
   const where: Condition[] = [["zip", ":", zips], ["lat", ">=", 30], ["!name"]];
   const all = await db.list(city, { where, order: ["-lat"] }).toArray();
   deepEqual([all.length, all[0].value.lat, all.at(-1)?.value.lat], [120, 149, 30]);
+  equal((await db.list(city, { order: [], after: "city/98" }).toArray()).length, 1);
   const [first] = await db.list(city, { select: ["lat"], limit: 1 }).toArray();
   deepEqual(first.value, { lat: 0 });
   for (const zip of zips) equal(await db.count(city, { where: [["zip", "=", zip]] }), 50);
