@@ -18,5 +18,7 @@ Deno.test("an installed ankylo has the permissions of the task", () => {
   const flagsOf = (text: string) => text.match(/--(allow|v8)-\S+/g);
   const script = Deno.readTextFileSync(new URL("../../deploy/npm/ankylo", import.meta.url));
   deepEqual(flagsOf(script), flagsOf(project.tasks.ankylo));
+  // It runs without deno.json.
+  equal(script.includes("--unstable-no-legacy-abort"), true);
   deepEqual(flagsOf(project.tasks.install), flagsOf(project.tasks.ankylo));
 });

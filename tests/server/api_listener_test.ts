@@ -95,3 +95,15 @@ Deno.test({
     });
   },
 });
+
+Deno.test("the signal of a request that was answered stays quiet, and so does the runtime", async () => {
+  let signal: AbortSignal | undefined;
+  const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, (request) => {
+    signal = request.signal;
+    return new Response("done");
+  });
+  await (await fetch(`http://127.0.0.1:${server.addr.port}`)).text();
+  await server.shutdown();
+  // Else the runtime prints a notice that is no line of the log.
+  equal(signal?.aborted, false);
+});
