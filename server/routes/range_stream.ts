@@ -10,7 +10,13 @@
  *
  * @module
  */
-import type { Freshness, KeyRange, SnapshotHold, StoredEntry } from "../../sharding/mod.ts";
+import {
+  type Freshness,
+  type KeyRange,
+  restOf,
+  type SnapshotHold,
+  type StoredEntry,
+} from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { type ProblemBody, problemBody, problemOf } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -137,10 +143,7 @@ export class RangePieces implements Pieces {
     const last = entries.at(-1);
     this.#leftCount -= entries.length;
     this.isOver = !hasMore || last === undefined || this.#leftCount === 0;
-    if (last !== undefined) {
-      const { start, end } = this.#rest;
-      this.#rest = isReverse ? { start, end: last.key } : { start: `${last.key}\0`, end };
-    }
+    this.#rest = restOf(this.#rest, { last: last?.key, isReverse });
     return entries;
   }
 }
