@@ -28,7 +28,8 @@ export interface PeerListener {
   readonly address: string;
   /** Uses other certificates for new connections. */
   renew(tls: PeerTls): void;
-  close(): void;
+  /** Takes no more connections. Resolves once the port is free. */
+  close(): Promise<void>;
 }
 
 /** Options of {@linkcode listenStreams}. */
@@ -119,9 +120,14 @@ function listenTcp(
       }
     }
   };
-  accept().catch(() => listener.close());
+  const accepting = accept().catch(() => listener.close());
+  const close = () => {
+    listener.close();
+    // The runtime keeps the socket until the waiting `accept` has ended.
+    return accepting;
+  };
   const { hostname: host, port: chosen } = listener.addr;
-  return { address: joined(host, chosen), renew: () => {}, close: () => listener.close() };
+  return { address: joined(host, chosen), renew: () => {}, close };
 }
 
 const acceptPauseMs = 10;
@@ -316,6 +322,7 @@ async function listenTls(
     trial?.destroy();
     server.close();
     for (const socket of raw) socket.destroy();
+    return Promise.resolve();
   };
   const renew = (renewed: PeerTls) => server.setSecureContext({ ...renewed });
   return { address: joined(target.hostname, port), renew, close };

@@ -209,7 +209,7 @@ export class TcpTransport implements Transport {
     if (this.#isClosed) return;
     this.#isClosed = true;
     clearInterval(this.#keepAlive);
-    this.#listener?.close();
+    const unbound = this.#listener?.close();
     const open = [...this.#peers.values()].flatMap(({ connections }) => [...connections.values()]);
     const drained = Promise.all(open.map((connection) => connection.drained()));
     await Promise.race([drained, this.#nap(drainMsMax)]);
@@ -225,6 +225,7 @@ export class TcpTransport implements Transport {
     // An ask may never be answered.
     await Promise.race([Promise.all(this.#works), this.#nap(drainMsMax)]);
     for (const wake of [...this.#naps]) wake();
+    await unbound;
   }
 
   #forget(stranger: PeerConnection): void {

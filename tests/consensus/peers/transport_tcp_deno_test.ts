@@ -7,6 +7,7 @@ import { protocolVersionMax } from "../../../consensus/peers/message_codec.ts";
 import { splitAddress } from "../../../consensus/peers/stream_deno.ts";
 import { RefusalNotes, TcpTransport } from "../../../consensus/peers/transport_tcp_deno.ts";
 import { type Logger, silentLogger } from "../../../storage/env/mod.ts";
+import { certificates, hasOpenssl } from "../../certificates.ts";
 import { Relay, type RelayCuts } from "../../cluster/relay.ts";
 import { bytes, isError, RecordingHandler, transportSuite } from "../../suites/transport_suite.ts";
 import { clusterId, drained, introduce, secret, strange, tcpNode, until } from "../tcp_fixture.ts";
@@ -43,6 +44,15 @@ Deno.test("TcpTransport.start() says where the port is taken", async () => {
     isError("refused", /Cannot listen for peers on 127\.0\.0\.1:\d+: the port is in use/),
   );
   await a.transport.close();
+});
+
+Deno.test("TcpTransport.close() has given back its port when it resolves", async () => {
+  for (const tls of hasOpenssl ? [undefined, await certificates("peer")] : [undefined]) {
+    const { transport } = await tcpNode(1, { tls });
+    const address = splitAddress(transport.address);
+    await transport.close();
+    Deno.listen(address).close();
+  }
 });
 
 Deno.test("TcpTransport finds a node again that was started anew", async () => {
