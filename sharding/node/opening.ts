@@ -47,6 +47,7 @@ import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { checkReturn } from "../cluster/returning_node.ts";
 import { layoutFrom, layoutText, type ShardLayout } from "../cluster/shard_layout.ts";
 import { type NodeOptions, nodeOptions } from "./options.ts";
+import { FormerShards } from "./former_shards.ts";
 import { Resharder } from "./resharder.ts";
 import { openShard, type ShardGroup, type ShardParts } from "./shard.ts";
 import { ShardSet } from "./shard_set.ts";
@@ -135,8 +136,10 @@ export async function openParts(
   const { machine, metaGroup } = groups;
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
+  const formerShards = new FormerShards();
   const { router, control, shards, placed } = openShards(config, {
     ...held,
+    formerShards,
     calls,
     holdsData,
     options,
@@ -239,7 +242,7 @@ export async function openParts(
     get shards() {
       return shards.serving;
     },
-    formerShards: shards.former,
+    formerShards,
     damagedSetCount: damagedSetCount(config),
   };
 }
@@ -248,6 +251,7 @@ export async function openParts(
 function openShards(
   config: NodeConfig,
   given: Held & Setting & {
+    readonly formerShards: FormerShards;
     readonly calls: GroupCalls;
     readonly holdsData: boolean;
     /** Takes work that ends only with the groups and the channel. */
@@ -329,6 +333,7 @@ function openShards(
       return shard;
     },
     route: (next) => router.use(mapOf(next.map(({ record }) => record), identity), next),
+    onLeave: (shard) => given.formerShards.add(shard),
     remove: async (shard) => {
       const { groupId, group } = shard;
       control.forget(group);

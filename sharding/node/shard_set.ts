@@ -36,7 +36,6 @@ import {
   type ShardsState,
   stepOf,
 } from "../cluster/shards_state.ts";
-import { FormerShards } from "./former_shards.ts";
 import type { ShardParts } from "./shard.ts";
 
 /** Dependencies of a {@linkcode ShardSet}. */
@@ -63,6 +62,8 @@ export interface ShardSetConfig {
     /** Has all requests go to placed shards, of which some are here. */
     route(all: readonly ShardRecord[], serving: readonly ShardParts[]): void;
   };
+  /** Called at the moment at which a shard serves no longer. */
+  onLeave?(shard: ShardParts): void;
   /** Closes a shard, and removes its log and its files. May be called again after a failure. */
   remove(shard: ShardParts): Promise<void>;
   onFatal(error: unknown): void;
@@ -74,8 +75,6 @@ const againMs = 500;
 
 /** The open shards of a node. */
 export class ShardSet {
-  /** The counters of shards that have served here. */
-  readonly former: FormerShards = new FormerShards();
   readonly #config: ShardSetConfig;
   readonly #stopping = new AbortController();
   #serving: readonly ShardParts[] = [];
@@ -186,7 +185,7 @@ export class ShardSet {
     for (const shard of this.#serving) {
       if (next.includes(shard)) continue;
       this.#leaving.set(shard, clock.monotonicMs() + leavingMs);
-      this.former.add(shard);
+      this.#config.onLeave?.(shard);
     }
     for (const shard of open) shard.replica.isServing = next.includes(shard);
     this.#serving = next;
