@@ -5,7 +5,7 @@
  * @module
  */
 import { invariant } from "./env/mod.ts";
-import { StorageError, withWanted } from "./errors.ts";
+import { isCorruption, StorageError, withWanted } from "./errors.ts";
 import type { Memtable } from "./lsm/memtable.ts";
 import { SstableWriter } from "./lsm/sstable_writer.ts";
 import type { TableMeta } from "./lsm/table_footer.ts";
@@ -36,7 +36,14 @@ export async function flushOnce(tree: Tree): Promise<boolean> {
     await files.install({ applied });
   } else {
     const meta = await writeTable(tree, frozen.memtable);
-    await files.install({ applied, added: [{ level: 0, meta }] });
+    try {
+      await files.install({ applied, added: [{ level: 0, meta }] });
+    } catch (error) {
+      if (!isCorruption(error)) throw error;
+      // No data is damaged: the memtable has all, and the next attempt writes another file.
+      const message = `Cannot read back a new table: ${error.message}`;
+      throw new StorageError("io", message, { cause: error });
+    }
     counters.flushCount++;
     counters.flushedBytes += meta.sizeBytes;
   }

@@ -228,6 +228,13 @@ export const nodeBugs: readonly PlantedBug[] = [
     tests: ["tests/storage/flush_job_test.ts"],
   },
   {
+    name: "a new table that does not read back halts all flushes",
+    file: "storage/flush_job.ts",
+    find: "if (!isCorruption(error)) throw error;",
+    replace: "if (error !== undefined) throw error;",
+    tests: ["tests/storage/flush_job_test.ts"],
+  },
+  {
     name: "all replicas flush in the same moment",
     file: "sharding/node/stores.ts",
     find: "    setFlushes(group.membership);\n",

@@ -173,3 +173,22 @@ Deno.test("flushOnce() reports a failed sync as such", async () => {
   await rejects(flushOnce(set.tree), { code: "sync_failed" });
   await set.files.finish();
 });
+
+Deno.test("flushOnce() writes a table again that was damaged before its install", async () => {
+  const { tree, files, disk, apply } = await setUp();
+  apply(1, ["ka"]);
+  const syncDirectory = disk.syncDirectory.bind(disk);
+  disk.syncDirectory = (path) => {
+    disk.syncDirectory = syncDirectory;
+    const file = disk.open(files.pathOf(1), "modify");
+    file.writeSync(new Uint8Array(file.sizeBytes()), 0);
+    file.close();
+    return syncDirectory(path);
+  };
+  // A lane halts at `corruption`, and tries again after `io`.
+  await rejects(flushOnce(tree), { code: "io", message: /read back/ });
+  equal(await flushOnce(tree), true);
+  deepEqual(files.current.metas(0).map(({ largestKey }) => largestKey), ["ka"]);
+  await files.finish();
+  equal(tablesOn(disk), 1);
+});
