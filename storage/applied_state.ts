@@ -9,11 +9,13 @@
  *           form 0, by time: retention in microseconds varint
  *           form 1, counts:  versions varint, counted from varint
  *           form 2, retired: nothing
+ *           a catalog counts as one more rule, the last: no prefix | form 3 | 0 | see catalog.ts
  * machine:  length varint, bytes
  * ```
  *
  * @module
  */
+import { decodeCatalog, encodeCatalog } from "./catalog.ts";
 import type { ByteReader, ByteWriter } from "./env/mod.ts";
 import { invariant, MalformedBytesError, UnknownFormatError } from "./env/mod.ts";
 import type { Horizons, RetentionRule } from "./key_space.ts";
@@ -48,6 +50,7 @@ export const machineSizeBytesMax = 65_536;
 const formTimed = 0;
 const formCounting = 1;
 const formRetired = 2;
+const formCatalog = 3;
 
 export function encodeAppliedState(state: AppliedState, out: ByteWriter): void {
   invariant(
@@ -68,7 +71,8 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
   out.varint(horizons.expiryVersion);
   out.varint(horizons.changeVersion);
   out.varint(horizons.requestVersion);
-  out.varint(horizons.rules.length);
+  const { catalog } = horizons;
+  out.varint(horizons.rules.length + (catalog === undefined ? 0 : 1));
   for (const rule of horizons.rules) {
     out.latin1Prefixed(rule.prefix);
     if (rule.isRetired) {
@@ -86,6 +90,12 @@ export function encodeHorizons(horizons: Horizons, out: ByteWriter): void {
       out.varint(rule.countedFrom ?? rule.version);
     }
   }
+  if (catalog === undefined) return;
+  // So an older program says that it does not know the form.
+  out.latin1Prefixed("");
+  out.u8(formCatalog);
+  out.varint(0);
+  encodeCatalog(catalog, out);
 }
 
 /** Reads a state. The result shares no memory with the source. @throws {MalformedBytesError} */
@@ -108,22 +118,26 @@ export function decodeHorizons(reader: ByteReader): Horizons {
   const changeVersion = reader.varint();
   const requestVersion = reader.varint();
   const rules: RetentionRule[] = [];
+  const horizons = { userVersion, expiryVersion, rules, changeVersion, requestVersion };
   // A rule takes several bytes, so a wrong count ends where the bytes do.
   for (let count = reader.varint(); count > 0; count--) {
-    const rule = decodeRule(reader);
+    const head = { prefix: reader.latin1Prefixed(), form: reader.u8(), version: reader.varint() };
+    const isCatalog = count === 1 && head.form === formCatalog && head.prefix === "";
+    if (isCatalog) return { ...horizons, catalog: decodeCatalog(reader) };
+    const rule = decodeRule(reader, head);
     const isOrdered = rules.length === 0 || rules[rules.length - 1].prefix < rule.prefix;
     if (!isOrdered || rule.prefix[0] !== userSpace) {
       throw new MalformedBytesError(`A rule is out of place: ${JSON.stringify(rule.prefix)}`);
     }
     rules.push(rule);
   }
-  return { userVersion, expiryVersion, rules, changeVersion, requestVersion };
+  return horizons;
 }
 
-function decodeRule(reader: ByteReader): RetentionRule {
-  const prefix = reader.latin1Prefixed();
-  const form = reader.u8();
-  const version = reader.varint();
+function decodeRule(
+  reader: ByteReader,
+  { prefix, form, version }: { prefix: string; form: number; version: number },
+): RetentionRule {
   const nothing = {
     prefix,
     retentionMicros: undefined,

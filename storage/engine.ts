@@ -31,7 +31,7 @@ import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts"
 import { invariant } from "./env/mod.ts";
 import { isSyncFailure, type StorageError } from "./errors.ts";
 import { flushOnce } from "./flush_job.ts";
-import type { Horizons } from "./key_space.ts";
+import { type Horizons, indexSpace } from "./key_space.ts";
 import { type Lifecycle, repeated } from "./lifecycle.ts";
 import { MergeCursor } from "./lsm/merge_cursor.ts";
 import { SstableCursor } from "./lsm/sstable_cursor.ts";
@@ -296,7 +296,8 @@ export class Engine {
    */
   cursor(range: VisibleRange): VisibleCursor {
     this.#lifecycle.check();
-    this.#checkRange(range.version, range);
+    // Entries of an index have the horizons of their keys. Their reader holds those.
+    if (range.start[0] !== indexSpace) this.#checkRange(range.version, range);
     const { inner, release } = this.#openCursor(range);
     try {
       return new VisibleCursor(inner, {

@@ -4,6 +4,7 @@
  * ```
  * "c" + version (8 bytes, big-endian)                      a change record
  * "e" + version (8 bytes, big-endian) + user key           a key whose value expires
+ * "i" + version (8 bytes, big-endian) + values + 0 + key   an entry of a declared index; the values have no 0
  * "k" + user key                                           the value of a client's key
  * "l" + attempt (16 bytes) + user key                      what a transaction over several trees holds
  * "r" + key length (2 bytes, big-endian) + first key + id  a remembered request
@@ -14,6 +15,7 @@
  * | space | entries that VACUUM may drop |
  * | --- | --- |
  * | user | of those at or below the key's horizon all but the newest; that one too if it is a tombstone or has expired at the horizon, and no deeper file may hold the key |
+ * | index | as of its user key, but no rule keeps a number of them |
  * | lock | all but the newest; that one too if it is a tombstone and no deeper file may hold the key |
  * | user, under a rule that counts | the same, but the rule's number of newest entries always stays |
  * | change, request | all at or below the horizon of their space |
@@ -23,6 +25,7 @@
  *
  * @module
  */
+import type { Catalog } from "./catalog.ts";
 
 /** The tag of what a piece of an archive's log says of itself. Never in a tree. */
 export const archiveSpace = "a";
@@ -30,6 +33,8 @@ export const archiveSpace = "a";
 export const changeSpace = "c";
 /** The tag of the index of expiries. */
 export const expirySpace = "e";
+/** The tag of the entries of declared indexes. */
+export const indexSpace = "i";
 /** The tag of user keys. */
 export const userSpace = "k";
 /** The tag of locks. */
@@ -68,6 +73,22 @@ export interface Horizons {
   readonly rules: readonly RetentionRule[];
   readonly changeVersion: number;
   readonly requestVersion: number;
+  /** Left out until something is declared. */
+  readonly catalog?: Catalog;
+}
+
+const versionSizeBytes = 8;
+
+/** Returns the start of all entries of the index that was declared at a version. */
+export function indexPrefix(version: number): string {
+  const bytes = new Uint8Array(versionSizeBytes);
+  new DataView(bytes.buffer).setBigUint64(0, BigInt(version));
+  return indexSpace + String.fromCharCode(...bytes);
+}
+
+/** Returns the user key that an entry of an index is for. */
+export function indexedKeyOf(entryKey: string): string {
+  return entryKey.slice(entryKey.indexOf("\0", indexSpace.length + versionSizeBytes) + 1);
 }
 
 /** Returns the tree key of a user key. */

@@ -93,6 +93,15 @@ export { type CompactionExecutor, InlineCompactionExecutor } from "./compaction/
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";
 export type { VacuumOutcome, VacuumProgress } from "./compaction/vacuum.ts";
 export type { VacuumFigures, VacuumReport } from "./compaction/vacuum_report.ts";
+export {
+  type Catalog,
+  type DeclaredIndex,
+  decodePartitionUnit,
+  type Drop,
+  emptyCatalog,
+  type Partitioning,
+  partitionUnits,
+} from "./catalog.ts";
 export { EntryKind, versionMax } from "./cursor.ts";
 export { Engine } from "./engine.ts";
 export type { EngineSnapshot } from "./engine_snapshot.ts";
@@ -102,6 +111,9 @@ export {
   changeSpace,
   expirySpace,
   type Horizons,
+  indexedKeyOf,
+  indexPrefix,
+  indexSpace,
   keySizeBytesMax,
   lockSpace,
   requestSpace,
@@ -114,6 +126,7 @@ export {
 export { BlockCache } from "./lsm/block_cache.ts";
 export { MemoryBudget } from "./memory_budget.ts";
 export {
+  endOfPrefix,
   horizonOf,
   horizonOver,
   largestHorizon,

@@ -9,9 +9,9 @@
  * answers: messages to and from a node of version 3 have none. Versions 5 to 8 changed no message:
  * whoever speaks them knows the archives in the log of the meta group, since 6 more mutations
  * (`sharding/shard/commands/mutation.ts`), since 7 splits and merges, since 8 restores
- * that renew times to live, since 9 shards that only some nodes hold, and since 10 splits that resume
- * and deletions of ranges that outlast expiries. Versions before 3 are refused: their calls have no
- * identity.
+ * that renew times to live, since 9 shards that only some nodes hold, since 10 splits that resume
+ * and deletions of ranges that outlast expiries, and since 11 indexes and partitions. Versions before 3
+ * are refused: their calls have no identity.
  *
  * @module
  */
@@ -23,7 +23,7 @@ import type { Entry, EntryKind } from "../raft/types.ts";
 /** Oldest version of the peers' protocol that this release speaks. */
 export const protocolVersionMin = 3;
 /** Newest version of the peers' protocol that this release speaks. */
-export const protocolVersionMax = 10;
+export const protocolVersionMax = 11;
 
 const notesSince = 4;
 

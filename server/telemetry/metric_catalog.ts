@@ -289,6 +289,8 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "Transactions over several shards decided in the shard of their first key",
   ],
   commands_settle: ["counter", "Prepared parts settled: written, or given up"],
+  commands_declare: ["counter", "Changes of indexes and partitions applied"],
+  commands_build: ["counter", "Steps of builds of indexes"],
   commands_reshard: ["counter", "Steps of splits and merges of shards"],
   commands_import: ["counter", "Pieces of an archive taken by a cluster that follows it"],
   commands_conflict: ["counter", "Commands refused by their condition or check"],

@@ -42,6 +42,10 @@ export interface NodeOptions {
   readonly compareEveryMs: number;
   /** Pause after each slice of 2 ms of a comparison. */
   readonly comparePauseMs: number;
+  /** Most keys of a step in the build of an index. */
+  readonly buildKeyCount: number;
+  /** Pause after each such step while clients write. */
+  readonly buildPauseMs: number;
   /** Time that a closing node waits for another node to take its leaderships. */
   readonly handOverMs: number;
 }
@@ -64,6 +68,8 @@ export const nodeOptionsDefault: NodeOptions = {
   snapshots: {},
   compareEveryMs: 3_600_000,
   comparePauseMs: 18,
+  buildKeyCount: 256,
+  buildPauseMs: 20,
   handOverMs: 2_000,
 };
 
@@ -83,6 +89,8 @@ export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   within("memoryBudgetBytes", options.memoryBudgetBytes, [1, 2 ** 50]);
   within("compareEveryMs", options.compareEveryMs, [0, 2 ** 31 - 1]);
   within("comparePauseMs", options.comparePauseMs, [0, 60_000]);
+  within("buildKeyCount", options.buildKeyCount, [1, 65_536]);
+  within("buildPauseMs", options.buildPauseMs, [0, 60_000]);
   within("handOverMs", options.handOverMs, [0, 600_000]);
   within("blockCacheBytes", options.blockCacheBytes, [0, 2 ** 50]);
   return options;

@@ -16,6 +16,7 @@ import { LocalDatabase } from "../shard/database_local.ts";
 import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
+import { IndexBuilder } from "../shard/index/builder.ts";
 import { type AcrossShards, Leader } from "../shard/leader.ts";
 import { hashOfKey, type PartitionRule } from "../shard/partition.ts";
 import { ReadGate } from "../shard/read_gate.ts";
@@ -157,7 +158,7 @@ function openReads(
 
 function openUpkeep(
   { engine, replica, group, gate, repair }: ShardGroup & Pick<ShardParts, "gate" | "repair">,
-  { watches, clock, logger, options, oracle, opened, onFilled }: ShardConfig,
+  { watches, clock, logger, options, oracle, opened, onFilled, shardCount }: ShardConfig,
 ): Upkeep {
   const upkeep = new Upkeep({
     replica,
@@ -178,12 +179,21 @@ function openUpkeep(
       ),
   });
   opened.defer(() => upkeep.stop());
+  const builder = new IndexBuilder({
+    ...{ replica, group, clock, logger },
+    stepKeyCount: options.buildKeyCount,
+    // All shards together take as much of the thread as one.
+    pauseMs: options.buildPauseMs * shardCount,
+    met: (error) => repair.met(error),
+  });
+  opened.defer(() => builder.stop());
   replica.observe({
     get wantsChanges() {
       return watches.isWatched;
     },
     applied: (entry) => {
       if (entry.earliestDue < Infinity) upkeep.written(entry.earliestDue);
+      builder.wake();
       watches.applied(entry);
       if (!replica.isServing && replica.tenure.isWhole) onFilled();
     },
@@ -195,9 +205,11 @@ function openUpkeep(
     damaged: (error) => repair.met(error),
   });
   upkeep.start();
+  builder.wake();
   opened.defer(group.observe({
     roleChanged: ({ isLeader }) => {
       if (isLeader) upkeep.led();
+      builder.wake();
     },
   }));
   return upkeep;

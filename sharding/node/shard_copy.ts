@@ -2,7 +2,7 @@
  * Copies the sources of a split or a merge into its targets, while clients go on.
  *
  * 1. **Rounds.** Each copies the entries of the trees up to a closed version, above that of the round before: all
- *    versions of keys, the index of expiries, remembered requests and change records.
+ *    versions of keys and their entries in indexes, the index of expiries, remembered requests and change records.
  * 2. **Cede**, once a round is small. From here on clients wait.
  * 3. A last round, and **complete**.
  *
@@ -25,6 +25,8 @@ import {
   expirySpace,
   horizonOf,
   type Horizons,
+  indexedKeyOf,
+  indexSpace,
   lockSpace,
   requestSpace,
   type RetentionRule,
@@ -35,6 +37,7 @@ import { ShardError } from "../errors.ts";
 import { ChangeRecordBuilder, decodeChangeRecord } from "../shard/change_record.ts";
 import { encodeCommand, footprint } from "../shard/command.ts";
 import type { Reshard } from "../shard/commands/reshard.ts";
+import { joinedCatalog } from "../shard/declarations.ts";
 import { parseExpiryKey } from "../shard/expiry_index.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { userKeyOf } from "../shard/key_codec.ts";
@@ -273,6 +276,7 @@ class ShardCopy implements Disposable {
     // None is held at the end, and targets begin without any.
     if (space === lockSpace) return [];
     if (space === changeSpace) return targets.length === 1 ? [[0, entry]] : cut(entry, targetOf);
+    if (space === indexSpace) return [[targetOf(indexedKeyOf(treeKey)), entry]];
     const key = space === expirySpace
       ? parseExpiryKey(treeKey).key
       : space === requestSpace
@@ -509,7 +513,9 @@ export function joinedHorizons(all: readonly Horizons[]): Horizons {
     const version = largest((horizons) => horizonOf(horizons, prefix));
     rules.set(prefix, { ...rule, version, countedFrom });
   }
+  const catalog = joinedCatalog(all.map(({ catalog }) => catalog));
   return {
+    ...(catalog && { catalog }),
     userVersion: largest(({ userVersion }) => userVersion),
     expiryVersion: largest(({ expiryVersion }) => expiryVersion),
     changeVersion: largest(({ changeVersion }) => changeVersion),

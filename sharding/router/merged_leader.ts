@@ -26,7 +26,8 @@ export class MergedLeader {
     const { touched, within } = offer;
     const { range } = touched;
     if (!hasKeys(touched)) return this.#runEverywhere(offer, options);
-    const isWide = within !== undefined && this.#map.deletingShardOf(within) === undefined;
+    const isWide = touched.isDeclaration === true ||
+      (within !== undefined && this.#map.deletingShardOf(within) === undefined);
     const only = isWide ? undefined : range && this.#map.deletingShardOf(range);
     return this.#leaders[only ?? this.#map.shardOf(firstKey(touched))].run(offer, options);
   }

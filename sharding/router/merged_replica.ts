@@ -10,6 +10,7 @@ import type { Horizons, RetentionRule, SnapshotHolder as TreeHolder } from "../.
 import { ShardError } from "../errors.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/database.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
+import { joinedCatalog } from "../shard/declarations.ts";
 import type { ArchivePosition } from "../shard/horizon_drawing.ts";
 import type { ShardMap } from "../shard/partition.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
@@ -177,7 +178,9 @@ export class MergedReplica implements ReplicaView {
 /** Returns the horizons of several shards as those of one: the largest of each. */
 export function mergedHorizons(all: readonly Horizons[]): Horizons {
   const largest = (numberOf: (horizons: Horizons) => number) => Math.max(...all.map(numberOf));
+  const catalog = joinedCatalog(all.map(({ catalog }) => catalog));
   return {
+    ...(catalog && { catalog }),
     userVersion: largest(({ userVersion }) => userVersion),
     expiryVersion: largest(({ expiryVersion }) => expiryVersion),
     changeVersion: largest(({ changeVersion }) => changeVersion),

@@ -14,6 +14,7 @@
  */
 import { PeerCallError } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
+import { type Catalog, emptyCatalog } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import type {
   GetResult,
@@ -27,6 +28,7 @@ import type {
   StoredEntry,
 } from "../shard/database.ts";
 import type { DistantReads, ValuesQuestion } from "../shard/database_local.ts";
+import { joinedCatalog } from "../shard/declarations.ts";
 import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import { treeKeyOf } from "../shard/key_codec.ts";
@@ -72,6 +74,14 @@ const countKind: HolderKind<{ readonly range: KeyRange; readonly at: number }, n
     (await shard.reads.count(range, { at, deadlineMs })).count,
 };
 
+const catalogKind: HolderKind<{ readonly at: number }, Catalog> = {
+  name: "catalog",
+  async answer({ at }, { shard, deadlineMs }) {
+    await reachHere(shard, at, { deadlineMs });
+    return shard.replica.catalog;
+  },
+};
+
 const noBytes = new Uint8Array(0);
 
 const valuesKind: HolderKind<ValuesQuestion, readonly (StoreValue | undefined)[]> = {
@@ -105,6 +115,7 @@ export const readKinds: readonly HolderKind<never, unknown>[] = [
   scanKind,
   countKind,
   valuesKind,
+  catalogKind,
 ];
 
 /** Each shard is asked for so much more than its share of a page: then few are asked again. */
@@ -208,6 +219,15 @@ export class PlacedReads implements DistantReads {
     });
   }
 
+  catalog({ at, deadlineMs }: AtVersion): Promise<Catalog> {
+    return this.#retry({ deadlineMs }, async () => {
+      const asked = this.#config.shardsOf({}).map((shard) =>
+        shard.ask(catalogKind, { at }, { deadlineMs }).catch(refuseOlderHolder)
+      );
+      return joinedCatalog(await Promise.all(asked)) ?? emptyCatalog;
+    });
+  }
+
   async #page(
     range: KeyRange,
     options: ScanOptions & AtVersion & { readonly sizeBytesMax: number },
@@ -259,7 +279,7 @@ export class PlacedReads implements DistantReads {
 /** An older program does not know the call. So it cannot answer without the conditions. */
 function refuseOlderHolder(error: unknown): never {
   if (!(error instanceof PeerCallError) || error.code !== "not_implemented") throw error;
-  const message = "Cannot run the query: a node that holds a shard runs an older version; " +
+  const message = "Cannot answer: a node that holds a shard runs an older version; " +
     "upgrade it first";
   throw new ShardError("upgrading", message);
 }

@@ -57,6 +57,7 @@ import type { Attempt } from "../shard/commands/across.ts";
 import {
   type CommandPart,
   cutTransaction,
+  declarationPart,
   outlastingSince,
   type PartAnswer,
   rangeDeletionPart,
@@ -80,7 +81,7 @@ import { commitOf, identitySizeBytes, requestTreeKey } from "../shard/request_me
 /** A shard, as transactions use it. */
 export interface TransactionShard {
   readonly leader: Pick<Leader, "runStep" | "decide">;
-  readonly replica: Pick<Replica, "locks" | "store" | "newestVersion" | "tenure">;
+  readonly replica: Pick<Replica, "locks" | "store" | "newestVersion" | "catalog" | "tenure">;
   readonly group: GroupView & {
     readonly term: number;
     confirmByQuorum(options: { readonly deadlineMs: number }): Promise<void>;
@@ -215,9 +216,10 @@ export class Transactions implements AcrossShards {
     await Promise.all(this.#background);
   }
 
-  spans({ reads, writes, range }: Footprint, groupId?: number): boolean {
+  spans({ reads, writes, range, isDeclaration }: Footprint, groupId?: number): boolean {
     const map = this.#map;
     if (map.count === 1) return false;
+    if (isDeclaration === true) return true;
     if (range !== undefined) {
       const [only, home] = [map.deletingShardOf(range), map.shardOf("")];
       // A part of a range over all shards comes to the home of that range, wherever its own keys are.
@@ -268,7 +270,12 @@ export class Transactions implements AcrossShards {
     }
     const parts = touched.range === undefined
       ? cutTransaction(reader, (key) => map.shardOf(key))
-      : this.#inAllShards(rangeDeletionPart(reader.bytes(reader.remaining), options));
+      : this.#inAllShards(
+        (touched.isDeclaration ? declarationPart : rangeDeletionPart)(
+          reader.bytes(reader.remaining),
+          options,
+        ),
+      );
     const shards = this.#shards;
     const home = map.shardOf(first);
     const here = shards[home].local;
@@ -533,7 +540,8 @@ function offerOf(
     encode: (out: ByteWriter) =>
       encodeCommand(out, command, { request, writer, valueSizeBytesMax: 0 }),
     touched,
-    probe: ({ store, newestVersion }) => probe(touched, { request, store, version: newestVersion }),
+    probe: ({ store, newestVersion, catalog }) =>
+      probe(touched, { request, store, version: newestVersion, catalog }),
     isRemembered: false,
     freesRoom: freesRoom(command, touched),
     isStep: true,

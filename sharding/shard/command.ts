@@ -23,6 +23,8 @@ import {
 } from "../../storage/env/mod.ts";
 import type { AppliedResult, CommandResult } from "./command_result.ts";
 import { decide, prepare, settle } from "./commands/across.ts";
+import { type Build, build } from "./commands/build.ts";
+import { declare } from "./commands/declare.ts";
 import { deletion, rangeDeletion } from "./commands/delete.ts";
 import { importing } from "./commands/import.ts";
 import type { CommandContext, CommandKind } from "./commands/kind.ts";
@@ -44,6 +46,7 @@ const clientKinds = {
   transaction,
   revert,
   retention,
+  declare,
 };
 
 const kinds = {
@@ -55,6 +58,7 @@ const kinds = {
   settle,
   import: importing,
   reshard,
+  build,
 };
 
 type Asked<Kinds> = { [Name in keyof Kinds]: AskedOf<Kinds[Name]> }[keyof Kinds];
@@ -140,7 +144,7 @@ export function applyCommand(command: DecodedCommand["command"], commit: Commit)
 /** Appends the bytes of a command. Everything is copied. */
 export function encodeCommand(
   out: ByteWriter,
-  command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard,
+  command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build,
   context: CommandContext,
 ): void {
   const kind = kindOf(command);

@@ -4,16 +4,24 @@
  * ```
  * set    ─▶ "k" key: envelope    + "e" due, key: nothing     if the value expires
  * remove ─▶ "k" key: tombstone
- * both   ─▶ the entry's change record
+ * both   ─▶ the entry's change record, and the key's entries in indexes
  * ```
  *
  * @module
  */
 import { invariant } from "../../storage/env/mod.ts";
-import { EntryKind, type Horizons, noHorizons } from "../../storage/mod.ts";
+import {
+  type Catalog,
+  emptyCatalog,
+  EntryKind,
+  type Horizons,
+  noHorizons,
+} from "../../storage/mod.ts";
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import { type Change, ChangeKind, ChangeRecordBuilder } from "./change_record.ts";
 import { type CommandResult, noReads } from "./command_result.ts";
+import { type Declaration, withDeclaration } from "./declarations.ts";
+import { indexWrite } from "./index/maintenance.ts";
 import type { Following } from "./following.ts";
 import type { LockedKey, LockingAttempt, Locks } from "./locks.ts";
 import { LockKind } from "./locks.ts";
@@ -70,6 +78,22 @@ export class Commit {
     });
   }
 
+  /** That of the replica, as commands change it. */
+  get catalog(): Catalog {
+    return this.horizons.catalog ?? emptyCatalog;
+  }
+
+  set catalog(catalog: Catalog) {
+    if (catalog !== this.catalog) this.horizons = { ...this.horizons, catalog };
+  }
+
+  /** Changes the catalog, at the version of this commit or of one in another shard. */
+  declare(declaration: Declaration, version: number): void {
+    // An import would write no entries.
+    this.following = undefined;
+    this.catalog = withDeclaration(this.catalog, declaration, version);
+  }
+
   /** Returns the value of a key before the commit. */
   get(key: string): StoreValue | undefined {
     return this.store.get(treeKeyOf(key), this.version);
@@ -90,6 +114,7 @@ export class Commit {
   /** Gives a key a value: an envelope as it is to stand in the tree. */
   set(key: string, envelope: Uint8Array): void {
     const { store, version } = this;
+    this.#index(key, envelope, version);
     store.write(treeKeyOf(key), version, EntryKind.value, envelope, 0, envelope.length);
     this.#changes.add(key, ChangeKind.set);
     this.observed?.push({ key, kind: ChangeKind.set, version, envelope });
@@ -124,6 +149,7 @@ export class Commit {
     version: number,
   ): void {
     invariant(version > attempt.version, () => `${version} commits ${attempt.version}, of before`);
+    if (attempt.declaration !== undefined) return this.declare(attempt.declaration, version);
     const { store } = this;
     // A range has no key that has expired since the prepare.
     const writes = attempt.range === undefined
@@ -144,6 +170,7 @@ export class Commit {
       const treeKey = treeKeyOf(key);
       if (kind === LockKind.delete) {
         const tombstone = encodeTombstone(TombstoneCause.deleted, writer);
+        this.#index(key, undefined, version);
         store.writeLate(treeKey, version, EntryKind.tombstone, tombstone, 0, tombstone.length);
         this.#lateChanges.add(key, ChangeKind.delete);
         this.observed?.push({ key, kind: ChangeKind.delete, version, envelope: undefined });
@@ -152,6 +179,7 @@ export class Commit {
       const settled = kind === LockKind.setForTime
         ? withLaterExpiry(envelope, version - attempt.version)
         : envelope;
+      this.#index(key, settled, version);
       store.writeLate(treeKey, version, EntryKind.value, settled, 0, settled.length);
       this.#lateChanges.add(key, ChangeKind.set);
       this.observed?.push({ key, kind: ChangeKind.set, version, envelope: settled });
@@ -190,11 +218,19 @@ export class Commit {
     return tombstone;
   }
 
+  /** Changes the entries of a key that is about to be written. */
+  #index(key: string, envelope: Uint8Array | undefined, version: number): void {
+    const { catalog } = this.horizons;
+    if (catalog === undefined) return;
+    this.catalog = indexWrite(this.store, catalog, { key, envelope, version });
+  }
+
   #bury(treeKey: string): void {
     const { store, version } = this;
     const tombstone = this.#deleted();
-    store.write(treeKey, version, EntryKind.tombstone, tombstone, 0, tombstone.length);
     const key = userKeyOf(treeKey);
+    this.#index(key, undefined, version);
+    store.write(treeKey, version, EntryKind.tombstone, tombstone, 0, tombstone.length);
     this.#changes.add(key, ChangeKind.delete);
     this.observed?.push({ key, kind: ChangeKind.delete, version, envelope: undefined });
   }

@@ -9,6 +9,7 @@
  *
  * @module
  */
+import type { Catalog } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import type { Command } from "./command.ts";
 import type { CommandResult } from "./command_result.ts";
@@ -61,6 +62,8 @@ export interface Database {
   count(range: KeyRange, options: ReadOptions): Promise<{ count: number; version: number }>;
   /** Reads, counts or groups the entries of a range that meet conditions. It lets other requests run in between. */
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult>;
+  /** Returns the catalog of all shards as one. It has every declaration that such a read would see. */
+  catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog>;
   /** Runs one command. Resolves once it is durable and applied. */
   run(command: Command, options: WriteOptions): Promise<CommandResult>;
   /** Runs operations independently of each other, except that those on one key keep their order. */

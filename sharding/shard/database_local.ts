@@ -7,6 +7,7 @@
  * @module
  */
 import { type ByteWriter, type Clock, invariant } from "../../storage/env/mod.ts";
+import { type Catalog, emptyCatalog } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./command.ts";
 import { protocolFor } from "./commands/mutation.ts";
@@ -42,19 +43,19 @@ import type {
   WriteOptions,
 } from "./database.ts";
 import { runBatch } from "./database_batch.ts";
+import { catalogSince } from "./declarations.ts";
 import { checkDeadline, resharding, toShardError } from "./failures.ts";
 import { firstKey, type Footprint, probe } from "./footprint.ts";
 import { readHistory } from "./history.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
-import type { Leader, OrderedCommand } from "./leader.ts";
+import type { Leader, OrderedCommand, ProbedReplica } from "./leader.ts";
 import { documentOf, valueForm } from "./query/fields.ts";
 import { type Rank, rankOf } from "./query/ranking.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
 import { type QueryStep, type StepResult, walkStep } from "./query/step.ts";
 import { walkRange } from "./range_walk.ts";
 import type { GateOptions, ReadGate } from "./read_gate.ts";
-import type { Replica } from "./replica.ts";
 import type { StoreValue } from "./replica_store.ts";
 import type { ReplicaView } from "./replica_view.ts";
 import {
@@ -98,6 +99,7 @@ export interface DistantReads extends Pick<Database, "get" | "getNow" | "history
     options: { readonly at: number; readonly deadlineMs: number },
   ): Promise<number>;
   query(range: KeyRange, options: VersionedQuery): Promise<QueryResult>;
+  catalog(options: { readonly at: number; readonly deadlineMs: number }): Promise<Catalog>;
 }
 
 /** Dependencies of {@linkcode LocalDatabase}. */
@@ -262,6 +264,19 @@ export class LocalDatabase implements Database {
     });
   }
 
+  catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog> {
+    return this.#attempt(
+      options,
+      () =>
+        this.#look(
+          options,
+          (at) =>
+            this.#config.distant?.()?.catalog({ at, deadlineMs: options.deadlineMs }) ??
+              this.#replica.horizons.catalog ?? emptyCatalog,
+        ),
+    );
+  }
+
   /** Takes a step of a query that another node runs. */
   queryStep(step: QueryStep, { deadlineMs }: { readonly deadlineMs: number }): Promise<StepResult> {
     const options = { at: step.at, range: step.range, deadlineMs };
@@ -369,7 +384,7 @@ export class LocalDatabase implements Database {
     const { valueSizeBytesMax, leader, gate } = this.#config;
     const refusal = refusalOf(command, valueSizeBytesMax);
     if (refusal !== undefined) return Promise.resolve(refusal);
-    const protocol = command.kind === "transaction" ? protocolFor(command.mutations) : 0;
+    const protocol = protocolOf(command);
     const older = protocol > 0 ? this.#config.olderMember?.(protocol) : undefined;
     if (older !== undefined) {
       const message = `Cannot write: ${older} runs an older version that does not know this ` +
@@ -386,8 +401,8 @@ export class LocalDatabase implements Database {
     const offer = {
       encode,
       touched,
-      probe: ({ store, newestVersion }: Pick<Replica, "store" | "newestVersion">) =>
-        probe(touched, { request, store, version: newestVersion }),
+      probe: ({ store, newestVersion, catalog }: ProbedReplica) =>
+        probe(touched, { request, store, version: newestVersion, catalog }),
       reach: past === undefined ? undefined : () => {
         const freshness = { kind: "linearizable", sessionVersion: past.version } as const;
         return gate.version({ deadlineMs, freshness }, past.key);
@@ -587,6 +602,12 @@ export class LocalDatabase implements Database {
     }
     throw toShardError(error);
   }
+}
+
+/** Returns the version of the peers' protocol that all members need for a command; 0 for any. */
+function protocolOf(command: Command): number {
+  if (command.kind === "declare") return catalogSince;
+  return command.kind === "transaction" ? protocolFor(command.mutations) : 0;
 }
 
 function decoded(found: StoreValue | undefined): StoredValue | undefined {

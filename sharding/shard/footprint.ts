@@ -6,8 +6,9 @@
  *
  * @module
  */
-import { EntryKind, versionMax } from "../../storage/mod.ts";
+import { type Catalog, emptyCatalog, EntryKind, versionMax } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
+import { isIndexed } from "./index/maintenance.ts";
 import { type KeyRange, treeKeyOf, treeRange } from "./key_codec.ts";
 import type { ReadStore } from "./replica_store.ts";
 import { type RequestIdentity, requestTreeKey } from "./request_memory.ts";
@@ -21,6 +22,8 @@ export interface Footprint {
   readonly writes: readonly string[];
   /** Range of keys that are read, and removed unless there are more than `keyCountMax`. */
   readonly range?: KeyRange & { readonly keyCountMax: number };
+  /** Set if the command changes the catalog for the range: it goes to all shards, and reads no key. */
+  readonly isDeclaration?: true;
   /** Old value that is read: the one that `key` had at `version`. */
   readonly past?: { readonly key: string; readonly version: number };
 }
@@ -58,16 +61,21 @@ export function probe(
     readonly store: ReadStore;
     /** Newest version: nothing will commit at or below it any more. */
     readonly version: number;
+    /** A key under an index is read before it is written. */
+    readonly catalog?: Catalog;
   },
 ): void {
-  const { request, store, version } = options;
-  const { reads, range, past } = footprint;
+  const { request, store, version, catalog = emptyCatalog } = options;
+  const { range, past, isDeclaration } = footprint;
+  const reads = catalog.indexes.length === 0
+    ? footprint.reads
+    : [...footprint.reads, ...footprint.writes.filter((key) => isIndexed(catalog, treeKeyOf(key)))];
   if (request !== undefined) store.get(requestTreeKey(firstKey(footprint), request), version);
   for (const key of reads) {
     const found = store.get(treeKeyOf(key), version);
     if (found !== undefined) valueBodyStart(found.bytes, 0, found.bytes.length);
   }
-  if (range !== undefined) probeRange(range, store, version);
+  if (range !== undefined && isDeclaration !== true) probeRange(range, store, version);
   if (past !== undefined) probePast(past, store, version);
 }
 

@@ -83,6 +83,9 @@ export interface OrderedCommand {
   isElsewhere: boolean;
 }
 
+/** A replica, as a command reads ahead in it. */
+export type ProbedReplica = Pick<Replica, "store" | "newestVersion" | "catalog">;
+
 /** A command to be run. */
 export interface Offer {
   /** Appends the bytes of the command. May be called again. */
@@ -90,7 +93,7 @@ export interface Offer {
   /** Keys that the command reads and writes. */
   readonly touched: Footprint;
   /** Reads ahead what the command will read, if this node leads. */
-  probe(replica: Pick<Replica, "store" | "newestVersion">): void;
+  probe(replica: ProbedReplica): void;
   /** Waits until this node knows as much as the leader, if that matters to the probe. */
   readonly reach?: () => number | Promise<number>;
   /** Set if the log remembers the request. */
@@ -402,9 +405,9 @@ export class Leader {
     const touched = footprint(command);
     const isAhead = touched.past !== undefined && touched.past.version > replica.newestVersion;
     if (isAhead && !group.holdsLease()) await group.confirmRead({ deadlineMs });
-    const { store, newestVersion } = replica;
+    const { store, newestVersion, catalog } = replica;
     try {
-      probe(touched, { request, store, version: newestVersion });
+      probe(touched, { request, store, version: newestVersion, catalog });
     } catch (error) {
       // This node gives up the lead, and the next leader may have the data that is damaged here.
       throw met(error) ? repairing(error) : error;

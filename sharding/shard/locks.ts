@@ -9,6 +9,7 @@
  * tree key: "l" | attempt, 16 bytes                    the attempt: who, where and when
  * value:    u64 version of the prepare | 16 bytes request id | varint length, first key
  *           | varint length, writer | u8 0 no range, 1 a range, 2 one without an end | 1, 2: varint length, start | 1: varint length, end
+ *           | [declaration, to the end]
  * tree key: "l" | attempt, 16 bytes | user key         a key that it holds
  * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live | 1, 3: value envelope
  * ```
@@ -30,6 +31,7 @@ import {
   UnknownFormatError,
 } from "../../storage/env/mod.ts";
 import { EntryKind, lockSpace, StorageError, versionMax } from "../../storage/mod.ts";
+import { type Declaration, decodeDeclaration, encodeDeclaration } from "./declarations.ts";
 import type { Footprint } from "./footprint.ts";
 import { type KeyRange, withoutStamp } from "./key_codec.ts";
 import type { ReadStore, ReplicaStore } from "./replica_store.ts";
@@ -52,6 +54,8 @@ export interface LockingAttempt {
   readonly writer: string;
   /** Keys that nobody may add meanwhile. */
   readonly range?: KeyRange;
+  /** The change of the catalog that it commits. It counts as a write of all keys of its range. */
+  readonly declaration?: Declaration;
 }
 
 /** A key that an attempt holds. */
@@ -85,6 +89,8 @@ export class Locks {
   readonly #attempts = new Map<string, Held>();
   /** Attempts that hold each key. */
   readonly #holders = new Map<string, Held[]>();
+  /** Attempts that change the catalog. */
+  readonly #declaring = new Set<Held>();
   /** Callers that wait for an attempt to end. */
   #waiting: (() => void)[] = [];
   /** The tree could not be read. */
@@ -136,6 +142,7 @@ export class Locks {
 
   #load(store: Pick<ReadStore, "cursor">): void {
     this.#attempts.clear();
+    this.#declaring.clear();
     this.#holders.clear();
     this.#isUnread = true;
     const cursor = store.cursor({ start: lockSpace, end: spaceEnd, version: versionMax });
@@ -147,7 +154,7 @@ export class Locks {
         const held = this.#attempts.get(name);
         if (key === "") {
           const attempt = decodeAttempt(name, new ByteReader(source, valueStart, valueEnd));
-          this.#attempts.set(name, { ...attempt, keys: new Map(), hasWrites: false });
+          this.#begin(attempt);
         } else if (held === undefined) {
           throw new MalformedBytesError("A key is locked by an attempt that is not known");
         } else {
@@ -187,7 +194,7 @@ export class Locks {
   /** Returns the version above which an attempt may write a key; `Infinity` if none is known to. */
   writtenAbove(key: string): number {
     const writer = this.#holders.get(key)?.find((held) => held.keys.get(key) !== LockKind.read);
-    return writer?.version ?? Infinity;
+    return (writer ?? this.#declarerOf(key, ""))?.version ?? Infinity;
   }
 
   /** Resolves once an attempt has ended, or `tell` was called. */
@@ -209,8 +216,7 @@ export class Locks {
     invariant(!this.#attempts.has(attempt.name), "An attempt prepares a shard once");
     // The id may be a part of the entry, whose bytes are not to be kept.
     const requestId = attempt.requestId.slice();
-    const held: Held = { ...attempt, requestId, keys: new Map(), hasWrites: false };
-    this.#attempts.set(attempt.name, held);
+    const held = this.#begin({ ...attempt, requestId });
     const out = new ByteWriter(256);
     encodeAttempt(out, attempt);
     const write = (treeKey: string) =>
@@ -252,6 +258,7 @@ export class Locks {
     const held = this.#attempts.get(name);
     if (held === undefined) return;
     this.#attempts.delete(name);
+    this.#declaring.delete(held);
     for (const key of ["", ...held.keys.keys()]) {
       store.write(lockSpace + name + key, version, EntryKind.tombstone, noBytes, 0, 0);
     }
@@ -266,7 +273,23 @@ export class Locks {
   #isWritten(key: string, name: string): boolean {
     const holders = this.#holders.get(key);
     return holders?.some((held) => held.name !== name && held.keys.get(key) !== LockKind.read) ===
-        true || this.#isStamped(key, name);
+        true || this.#isStamped(key, name) || this.#declarerOf(key, name) !== undefined;
+  }
+
+  /** Returns the attempt, other than the named one, that changes the catalog for a key. */
+  #declarerOf(key: string, name: string): Held | undefined {
+    for (const held of this.#declaring) {
+      if (held.name !== name && isInside(key, held.range ?? {})) return held;
+    }
+    return undefined;
+  }
+
+  #begin(attempt: LockingAttempt): Held {
+    const hasWrites = attempt.declaration !== undefined;
+    const held: Held = { ...attempt, keys: new Map(), hasWrites };
+    this.#attempts.set(attempt.name, held);
+    if (hasWrites) this.#declaring.add(held);
+    return held;
   }
 
   /**
@@ -327,6 +350,7 @@ function encodeAttempt(out: ByteWriter, attempt: LockingAttempt): void {
   if (range === undefined) return;
   out.latin1Prefixed(range.start ?? "");
   if (range.end !== undefined) out.latin1Prefixed(range.end);
+  if (attempt.declaration !== undefined) encodeDeclaration(out, attempt.declaration);
 }
 
 function decodeAttempt(name: string, reader: ByteReader): LockingAttempt {
@@ -342,6 +366,7 @@ function decodeAttempt(name: string, reader: ByteReader): LockingAttempt {
     start: reader.latin1Prefixed(),
     end: form === 1 ? reader.latin1Prefixed() : undefined,
   };
+  const declared = reader.remaining > 0 && { declaration: decodeDeclaration(reader) };
   reader.expectEnd();
-  return { name, version, requestId, firstKey, writer, range };
+  return { name, version, requestId, firstKey, writer, range, ...declared };
 }

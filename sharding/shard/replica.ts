@@ -36,6 +36,8 @@ import type {
 import { ByteReader, ByteWriter, invariant, UnknownFormatError } from "../../storage/env/mod.ts";
 import {
   type AppliedState,
+  type Catalog,
+  emptyCatalog,
   type Engine,
   horizonOver,
   type Horizons,
@@ -278,6 +280,11 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   /** The horizons, drawn and perhaps not applied yet. */
   get horizons(): Horizons {
     return this.#drawing.horizons;
+  }
+
+  /** The indexes, partitions and drops, as applied. */
+  get catalog(): Catalog {
+    return this.#engine.applied.horizons.catalog ?? emptyCatalog;
   }
 
   /** True while this replica draws versions. */
@@ -595,12 +602,12 @@ function horizonsAfter(
   // A decision is needed until all shards have settled it. Among several, that is what the window tells.
   const requestVersion = Math.min(requestHorizon(lastVersion), windowEnd);
   return withoutSpentRules({
+    ...horizons,
     userVersion: watermark,
     changeVersion: watermark,
     requestVersion: Math.max(horizons.requestVersion, requestVersion),
     // Watches find expiries in the index as far back as they find changes.
     expiryVersion: Math.max(horizons.expiryVersion, watermark),
-    rules: horizons.rules,
   });
 }
 

@@ -7,7 +7,7 @@
  *
  * A user key has a horizon and a number n of versions to keep: that of its retention rule, or 1. Its entries
  * come newest first. The newest entry at or below the horizon is its **base**. A lock is read at the newest
- * version only: all its entries are below its horizon.
+ * version only: all its entries are below its horizon. An entry of an index has the horizon of its user key, and n is 1.
  *
  *  - An entry after the base is dropped if n newer entries are kept.
  *  - The base itself is dropped only if it is a tombstone, all entries after it are dropped
@@ -29,7 +29,16 @@
  */
 import { EntryKind, versionMax } from "../cursor.ts";
 import type { Horizons } from "../key_space.ts";
-import { changeSpace, expirySpace, lockSpace, requestSpace, userSpace } from "../key_space.ts";
+import {
+  changeSpace,
+  expirySpace,
+  indexedKeyOf,
+  indexSpace,
+  lockSpace,
+  requestSpace,
+  userSpace,
+  userTreeKey,
+} from "../key_space.ts";
 import { dueOf } from "./expiry.ts";
 import { ruleOf } from "./retention.ts";
 
@@ -67,6 +76,7 @@ export class Collector {
   drops(key: string, version: number, kind: EntryKind, expiry: number): boolean {
     switch (key[0]) {
       case userSpace:
+      case indexSpace:
       case lockSpace:
         return this.#dropsUser(key, version, kind === EntryKind.tombstone ? version : expiry);
       case changeSpace:
@@ -95,11 +105,13 @@ export class Collector {
   }
 
   #begin(key: string): void {
-    const rule = ruleOf(this.#horizons, key);
+    const isEntry = key[0] === indexSpace;
+    const hasOwner = isEntry && this.#horizons.rules.length > 0;
+    const rule = ruleOf(this.#horizons, hasOwner ? userTreeKey(indexedKeyOf(key)) : key);
     this.#key = key;
     this.#horizon = rule?.version ?? this.#horizons.userVersion;
     if (key[0] === lockSpace) this.#horizon = versionMax;
-    this.#keptCount = Math.max(1, rule?.versionCount ?? 1);
+    this.#keptCount = isEntry ? 1 : Math.max(1, rule?.versionCount ?? 1);
     this.#newerCount = 0;
     this.#hasBase = false;
   }

@@ -1,5 +1,6 @@
 /**
- * The expiry of values. A value of a user key may name a version from which on it has expired.
+ * The expiry of values. A value of a user key may name a version from which on it has expired. So do its entries
+ * in declared indexes.
  *
  * The version of a read decides, never a clock: so all replicas agree at any time. From its expiry on
  * a value is to readers what a tombstone is, and VACUUM drops it like one. So nothing has to be
@@ -13,10 +14,11 @@
  */
 import { EntryKind } from "../cursor.ts";
 import { getU64 } from "../env/mod.ts";
-import { expirySpace, userSpace } from "../key_space.ts";
+import { expirySpace, indexSpace, userSpace } from "../key_space.ts";
 
 const versionSizeBytes = 8;
 const userSpaceCode = userSpace.charCodeAt(0);
+const indexSpaceCode = indexSpace.charCodeAt(0);
 
 /**
  * Returns the version at which an entry expires; `Infinity` for one that stays and for a tombstone.
@@ -34,7 +36,10 @@ export function expiryOf(
   if (valueEnd - valueStart <= versionSizeBytes || (source[valueStart] & expiryFlag) === 0) {
     return Infinity;
   }
-  return key.charCodeAt(0) === userSpaceCode ? getU64(source, valueStart + 1) : Infinity;
+  const space = key.charCodeAt(0);
+  return space === userSpaceCode || space === indexSpaceCode
+    ? getU64(source, valueStart + 1)
+    : Infinity;
 }
 
 /** Returns the version in a key of the index of expiries; `Infinity` for a short key. */

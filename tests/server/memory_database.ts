@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { type Catalog, emptyCatalog } from "../../storage/mod.ts";
 import {
   type AbandonedSpan,
   type BatchOperation,
@@ -337,6 +338,10 @@ export class MemoryDatabase implements Database {
     return result;
   }
 
+  catalog(): Promise<Catalog> {
+    return Promise.resolve(emptyCatalog);
+  }
+
   #apply(command: Command, options: WriteOptions): CommandResult {
     const version = this.#nextVersion();
     const writer = { node: "node1", token: options.writer ?? "", label: options.label };
@@ -345,6 +350,8 @@ export class MemoryDatabase implements Database {
       return { outcome: "committed", version, reads: [], deletedCount };
     };
     switch (command.kind) {
+      case "declare":
+        throw new Error("This model has no catalog");
       case "put":
       case "delete":
       case "revert": {

@@ -79,6 +79,8 @@ export class CommandModel {
 
   #run(command: Command | UpkeepCommand, version: number): CommandResult {
     switch (command.kind) {
+      case "declare":
+        throw new Error("This model has no catalog");
       case "put":
       case "delete":
       case "revert": {

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { Build } from "../../sharding/shard/commands/build.ts";
 import type { Reshard } from "../../sharding/shard/commands/reshard.ts";
 import {
   encodeCommand,
@@ -30,7 +31,9 @@ export const draftValueSizeBytesMax = 100;
 /** Returns an entry's payload: the header, then each command behind its length. */
 export function buildEntry(
   header: Partial<EntryHeader> & Pick<EntryHeader, "base">,
-  drafts: readonly DraftCommand<Command | UpkeepCommand | StepCommand | ImportCommand | Reshard>[],
+  drafts: readonly DraftCommand<
+    Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build
+  >[],
 ): Uint8Array {
   const out = new ByteWriter();
   out.reserve(entryHeaderSizeBytes);
@@ -62,4 +65,15 @@ export function identity(id: number, fingerprint: number) {
     id: new Uint8Array(16).fill(id),
     fingerprint: new Uint8Array(16).fill(fingerprint),
   };
+}
+
+/** Returns the command that puts JSON. */
+export function putJson(key: string, json: unknown, ttlMicros?: number): Command {
+  const bytes = new TextEncoder().encode(JSON.stringify(json));
+  return { kind: "put", key, value: { bytes, contentType: "application/json", ttlMicros } };
+}
+
+/** Returns the command that declares an index. */
+export function createIndex(prefix: string, fields: string, isUnique = false): Command {
+  return { kind: "declare", declaration: { action: "create_index", prefix, fields, isUnique } };
 }

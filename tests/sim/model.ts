@@ -145,6 +145,8 @@ export class Model {
 
   #evaluate(command: Command, version: number): CommandResult {
     switch (command.kind) {
+      case "declare":
+        throw new Error("This model has no catalog");
       case "put":
         return this.#conditional(command, version, () => {
           this.#set(command.key, textOf(command.value.bytes), {

@@ -117,7 +117,11 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     const effects = evaluatePart(part, commit);
     const keys = lockedKeys(touched, effects, commit);
     if (locks.has(attempt.name) || !locks.hasRoom(keys.length)) return blocked;
-    locks.add({ ...attempt, version, writer, range: touched.range }, keys, { store, version });
+    const declared = part.kind === "declare" && { declaration: part.declaration };
+    const locking = { ...attempt, version, writer, range: touched.range, ...declared };
+    locks.add(locking, keys, { store, version });
+    // Home answers for all shards. Others may not have settled the declarations before this one.
+    if (declared) return { outcome: "prepared", result: commit.committed(), validUntil: Infinity };
     const { result, writes } = effects;
     // A deletion of a range has counted the keys that it deletes.
     const dues = expiriesOf(touched.range === undefined ? touched.reads : writes.keys(), commit);
@@ -167,6 +171,7 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
       // The other shards have change records of this version. It must not lie inside one with other commits.
       commit.cutRecord();
       commit.write(effects.writes);
+      if (part.kind === "declare") commit.declare(part.declaration, version);
       commit.cutRecord();
     }
     return { outcome: "decided", isOwn: true, result };

@@ -3,7 +3,7 @@
  *
  * A transaction is cut by shard: each part has the checks, mutations and reads of its keys, in their order, as
  * bytes of a transaction of its own. The **places** say where they stood, so that the answers can be put
- * together again. A deletion of a range goes to all shards as it is. It has a second code, with which it may commit
+ * together again. A declaration and a deletion of a range go to all shards as they are. The deletion has a second code, with which it may commit
  * after some of its keys have expired (`across.ts`).
  *
  * ```
@@ -20,6 +20,7 @@ import type { Commit } from "../commit.ts";
 import type { Footprint } from "../footprint.ts";
 import { decodeUserKey } from "../key_codec.ts";
 import type { StoredValue } from "../value.ts";
+import { type Declare, declare } from "./declare.ts";
 import { type LoggedRangeDeletion, rangeDeletion } from "./delete.ts";
 import type { Effects } from "./kind.ts";
 import { decodeMutation, hasNumber, type Mutation } from "./mutation.ts";
@@ -47,6 +48,7 @@ export interface PartAnswer {
 /** A part read from the log. */
 export type LoggedPart =
   | LoggedTransaction
+  | Declare
   | LoggedRangeDeletion & { readonly outlastsExpiry?: boolean };
 
 /** Version of the peers' protocol from which on a program knows a part that outlasts expiries. */
@@ -129,11 +131,17 @@ export function rangeDeletionPart(
   return { bytes: out.copy(), places: noPlaces };
 }
 
+/** Returns the part of a declaration, the same for each shard. @param body That of the command. */
+export function declarationPart(body: Uint8Array): CommandPart {
+  return { bytes: Uint8Array.of(declare.code, ...body), places: noPlaces };
+}
+
 /** Reads a part, which ends where `reader` does. @throws {MalformedBytesError} */
 export function decodePart(reader: ByteReader): LoggedPart {
   const code = reader.u8();
   if (code === transaction.code) return transaction.decode(reader, false);
   if (code === rangeDeletion.code) return rangeDeletion.decode(reader, false);
+  if (code === declare.code) return declare.decode(reader, false);
   if (code === outlastingCode) {
     return { ...rangeDeletion.decode(reader, false), outlastsExpiry: true };
   }
@@ -142,11 +150,13 @@ export function decodePart(reader: ByteReader): LoggedPart {
 
 /** Returns the keys of a part. */
 export function partFootprint(part: LoggedPart): Footprint {
+  if (part.kind === "declare") return declare.footprint(part);
   return part.kind === "transaction" ? transaction.footprint(part) : rangeDeletion.footprint(part);
 }
 
 /** Evaluates a part without writing anything. */
 export function evaluatePart(part: LoggedPart, commit: Commit): Effects {
+  if (part.kind === "declare") return declare.evaluate(part, commit);
   return part.kind === "transaction"
     ? transaction.evaluate(part, commit)
     : rangeDeletion.evaluate(part, commit);

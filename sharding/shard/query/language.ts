@@ -12,7 +12,8 @@
  *
  * @module
  */
-import { bytesOfText, type FieldPath, finite, type Scalar } from "./fields.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
+import { bytesOfText, type FieldPath, finite, type Scalar, utf8Text } from "./fields.ts";
 
 /** A test of one field. It holds if one of the field's values passes. */
 export interface FieldCondition {
@@ -48,9 +49,12 @@ export class QuerySyntaxError extends Error {
 }
 
 const orderFieldCountMax = 4;
+const indexFieldCountMax = 4;
+const indexFieldsSizeBytesMax = 512;
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
 const field = String.raw`/[1-9]\d{0,3}|${name}(?:\.${name})*`;
+const plainNamePattern = /^[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*$/;
 const namePattern = new RegExp(name, "g");
 const conditionPattern = new RegExp(`^(!?)(${field})(?:(!=|<=|>=|\\^=|[=<>:])(.*))?$`, "s");
 const listedFieldPattern = new RegExp(`(-?)(${field})(?:,(?!$)|$)`, "gy");
@@ -101,6 +105,34 @@ export function parseField(text: string): FieldPath {
   const [{ field, isFalling }, ...others] = fieldsIn(text);
   if (!isFalling && others.length === 0) return field;
   throw new QuerySyntaxError("it takes one field, without a sign");
+}
+
+/** Reads the fields of an index. @param bytes UTF-8, one character a byte. @throws {QuerySyntaxError} */
+export function parseIndexFields(bytes: string): FieldPath[] {
+  const text = utf8Text(latin1Bytes(bytes));
+  if (text === undefined || bytes.length > indexFieldsSizeBytesMax) {
+    throw new QuerySyntaxError(`fields are up to ${indexFieldsSizeBytesMax} bytes of UTF-8`);
+  }
+  const listed = fieldsIn(text);
+  const fields = listed.map(({ field }) => field);
+  const isEachOnce = new Set(fields.map(fieldText)).size === fields.length;
+  if (fields.length > indexFieldCountMax || !isEachOnce || listed.some((one) => one.isFalling)) {
+    throw new QuerySyntaxError(
+      `an index has 1 to ${indexFieldCountMax} different fields, without a sign`,
+    );
+  }
+  return fields;
+}
+
+/** Returns the one spelling by which an index names its fields: UTF-8, one character a byte. */
+export function indexFieldsText(fields: readonly FieldPath[]): string {
+  return bytesOfText(fields.map(fieldText).join(","));
+}
+
+/** Returns the shortest text of a field. */
+export function fieldText(field: FieldPath): string {
+  if (typeof field === "number") return `/${field}`;
+  return field.map((name) => plainNamePattern.test(name) ? name : JSON.stringify(name)).join(".");
 }
 
 function fieldsIn(text: string): OrderField[] {

@@ -1,0 +1,87 @@
+/**
+ * The command `build`: gives the next keys their entries in an index. The leader proposes it (`index/builder.ts`).
+ *
+ * ```
+ * varint version of the index | varint most keys | varint most bytes
+ * | position, start and end: varint length, tree key each
+ * ```
+ *
+ * It reads the keys when it is applied. So it sees what the writes before it have left, and the writes behind it
+ * find its entries. It stops before a locked key: that may still be written below the version of this step, and
+ * then the entry of the old value would stay.
+ *
+ * @module
+ */
+import { endOfPrefix } from "../../../storage/mod.ts";
+import { noKeys } from "../footprint.ts";
+import { indexValue, withIndex } from "../index/maintenance.ts";
+import { userKeyOf } from "../key_codec.ts";
+import type { CommandKind } from "./kind.ts";
+
+/** A step of a build. */
+export interface Build {
+  readonly kind: "build";
+  readonly indexVersion: number;
+  /** The step does nothing unless the index is at this position. */
+  readonly position: string;
+  /** The leader has found no key from `position` up to this one. Those that came since have their entries. */
+  readonly start: string;
+  /** The tree key before which the step ends, at the latest. */
+  readonly end: string;
+  readonly keyCountMax: number;
+  readonly sizeBytesMax: number;
+}
+
+export const build: CommandKind<Build> = {
+  code: 15,
+
+  encode(out, { indexVersion, keyCountMax, sizeBytesMax, position, start, end }) {
+    for (const number of [indexVersion, keyCountMax, sizeBytesMax]) out.varint(number);
+    for (const treeKey of [position, start, end]) out.latin1Prefixed(treeKey);
+  },
+
+  decode(reader) {
+    const step = {
+      indexVersion: reader.varint(),
+      keyCountMax: reader.varint(),
+      sizeBytesMax: reader.varint(),
+      position: reader.latin1Prefixed(),
+      start: reader.latin1Prefixed(),
+      end: reader.latin1Prefixed(),
+    };
+    reader.expectEnd();
+    return { kind: "build", ...step };
+  },
+
+  footprint: () => ({ reads: noKeys, writes: noKeys }),
+
+  apply(step, commit) {
+    const { store, version, locks, catalog } = commit;
+    const index = catalog.indexes.find((one) => one.version === step.indexVersion);
+    if (index?.wholeVersion !== 0 || index.position !== step.position) return commit.committed();
+    let { arrayFields } = index;
+    let position = step.end;
+    let sizeBytes = 0;
+    const cursor = store.cursor({ start: step.start, end: step.end, version });
+    try {
+      for (let count = 0; cursor.isValid; count++, cursor.next()) {
+        const key = userKeyOf(cursor.key);
+        const isFull = count >= step.keyCountMax || sizeBytes >= step.sizeBytesMax;
+        if (isFull || locks.isWritten(key)) {
+          position = cursor.key;
+          break;
+        }
+        const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
+        sizeBytes += envelope.length;
+        arrayFields |= indexValue(store, index, { key, envelope, version });
+      }
+    } finally {
+      cursor.close();
+    }
+    const progress = position < endOfPrefix(index.prefix)
+      ? { position }
+      : { position: "", wholeVersion: version };
+    commit.catalog = withIndex(catalog, { ...index, arrayFields, ...progress });
+    return commit.committed();
+  },
+};

@@ -1,0 +1,95 @@
+/**
+ * The command `declare`: changes the catalog. Its body is a declaration (`declarations.ts`).
+ *
+ * Among several shards it is a transaction over all of them, which locks the keys under its prefix. The shard of no
+ * key decides about every declaration, so it alone looks at limits.
+ *
+ * @module
+ */
+import {
+  type Declaration,
+  declaredCountMax,
+  decodeDeclaration,
+  encodeDeclaration,
+  withDeclaration,
+} from "../declarations.ts";
+import type { Commit } from "../commit.ts";
+import { noKeys } from "../footprint.ts";
+import { prefixRange } from "../key_codec.ts";
+import { parseIndexFields, QuerySyntaxError } from "../query/language.ts";
+import { rulePrefixSizeBytesMax } from "../retention_rules.ts";
+import { type CommandKind, durationMicrosMax, type Effects, isAmount } from "./kind.ts";
+
+/** Changes the catalog. `deletedCount` is 1 if it has changed, and 0 if it was so already. */
+export interface Declare {
+  readonly kind: "declare";
+  readonly declaration: Declaration;
+}
+
+const noWrites: Effects["writes"] = new Map();
+
+export const declare: CommandKind<Declare> & {
+  /** Returns the answer, without changing anything. */
+  evaluate(command: Declare, commit: Commit): Effects;
+} = {
+  code: 14,
+  freesRoom: true,
+
+  refusal({ declaration }) {
+    const reason = whyInvalid(declaration);
+    return reason === undefined
+      ? undefined
+      : { outcome: "invalid", key: declaration.prefix, reason: `Cannot declare it: ${reason}` };
+  },
+
+  encode: (out, { declaration }) => encodeDeclaration(out, declaration),
+
+  decode(reader) {
+    const declaration = decodeDeclaration(reader);
+    reader.expectEnd();
+    return { kind: "declare", declaration };
+  },
+
+  footprint: ({ declaration }) => ({
+    reads: noKeys,
+    writes: noKeys,
+    range: { ...prefixRange(declaration.prefix), keyCountMax: 1 },
+    isDeclaration: true,
+  }),
+
+  evaluate({ declaration }, commit) {
+    const { catalog } = commit;
+    const changed = withDeclaration(catalog, declaration, commit.version);
+    const isTooMany =
+      Math.max(changed.indexes.length, changed.partitionings.length) > declaredCountMax;
+    const result = isTooMany
+      ? { outcome: "too_many_rules", limit: declaredCountMax } as const
+      : commit.committed(changed === catalog ? 0 : 1);
+    return { result, writes: noWrites };
+  },
+
+  apply(command, commit) {
+    const { result } = declare.evaluate(command, commit);
+    if (result.outcome === "committed") commit.declare(command.declaration, commit.version);
+    return result;
+  },
+};
+
+function whyInvalid(declaration: Declaration): string | undefined {
+  if (declaration.action !== "drop" && declaration.prefix.length > rulePrefixSizeBytesMax) {
+    return `a prefix has up to ${rulePrefixSizeBytesMax} bytes`;
+  }
+  if (declaration.action === "set_partitions") {
+    return isAmount(declaration.keepMicros, 0, durationMicrosMax)
+      ? undefined
+      : "the time to keep is out of bounds";
+  }
+  if (declaration.action !== "create_index") return undefined;
+  try {
+    const { length } = parseIndexFields(declaration.fields);
+    return declaration.isUnique && length > 1 ? "a unique index has one field" : undefined;
+  } catch (error) {
+    if (error instanceof QuerySyntaxError) return error.message;
+    throw error;
+  }
+}

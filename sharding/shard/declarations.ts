@@ -1,0 +1,176 @@
+/**
+ * Declarations: the changes of a catalog (`storage/catalog.ts`) that operators order. All functions are pure.
+ *
+ * ```
+ * u8 action | varint length, prefix of tree keys
+ * 0 create_index:     varint length, fields | u8 1 if unique
+ * 1 drop_index:       varint length, fields
+ * 2 set_partitions:   u8 unit | varint time to keep in microseconds, or 0
+ * 3 unset_partitions, 4 drop: nothing
+ * ```
+ *
+ * A declaration is one commit over all shards, which locks its prefix (`commands/declare.ts`). So at each closed
+ * version all shards have the same catalog, but for the progress of builds. On disk: never renumber.
+ *
+ * @module
+ */
+import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../storage/env/mod.ts";
+import {
+  type Catalog,
+  type DeclaredIndex,
+  decodePartitionUnit,
+  type Drop,
+  emptyCatalog,
+  indexPrefix,
+  type Partitioning,
+  partitionUnits,
+} from "../../storage/mod.ts";
+import { decodeTreePrefix, treeKeyOf, userKeyOf } from "./key_codec.ts";
+
+/** A change of the catalog, for the user keys under a prefix. */
+export type Declaration =
+  & { readonly prefix: string }
+  & (
+    /** The fields are a text of `indexFieldsText`. */
+    | { readonly action: "create_index"; readonly fields: string; readonly isUnique: boolean }
+    | { readonly action: "drop_index"; readonly fields: string }
+    | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
+    | { readonly action: "unset_partitions" }
+    /** Deletes all keys under the prefix. */
+    | { readonly action: "drop" }
+  );
+
+/** Most indexes, and most partitioned prefixes. */
+export const declaredCountMax = 64;
+
+/** Version of the peers' protocol from which on a program knows catalogs. */
+export const catalogSince = 11;
+
+const actions = [
+  "create_index",
+  "drop_index",
+  "set_partitions",
+  "unset_partitions",
+  "drop",
+] as const;
+
+/** Appends a declaration. */
+export function encodeDeclaration(out: ByteWriter, declaration: Declaration): void {
+  out.u8(actions.indexOf(declaration.action));
+  out.latin1Prefixed(treeKeyOf(declaration.prefix));
+  if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
+  if (declaration.action === "create_index") out.u8(declaration.isUnique ? 1 : 0);
+  if (declaration.action !== "set_partitions") return;
+  out.u8(partitionUnits.indexOf(declaration.unit));
+  out.varint(declaration.keepMicros);
+}
+
+/** Reads a declaration. @throws {MalformedBytesError} */
+export function decodeDeclaration(reader: ByteReader): Declaration {
+  const code = reader.u8();
+  const action = actions.at(code);
+  if (action === undefined) {
+    throw new UnknownFormatError(`A declaration has action ${code}, which a later version knows`);
+  }
+  const prefix = userKeyOf(decodeTreePrefix(reader));
+  switch (action) {
+    case "create_index":
+      return { action, prefix, fields: reader.latin1Prefixed(), isUnique: reader.u8() === 1 };
+    case "drop_index":
+      return { action, prefix, fields: reader.latin1Prefixed() };
+    case "set_partitions":
+      return { action, prefix, unit: decodePartitionUnit(reader), keepMicros: reader.varint() };
+    default:
+      return { action, prefix };
+  }
+}
+
+/** Returns the index of a prefix of user keys over some fields; undefined if there is none. */
+export function findIndex(
+  { indexes }: Catalog,
+  { prefix, fields }: { readonly prefix: string; readonly fields: string },
+): DeclaredIndex | undefined {
+  return indexes.find((index) => index.prefix === treeKeyOf(prefix) && index.fields === fields);
+}
+
+/** Returns a catalog after a declaration that commits at a version; the same object if nothing changes. */
+export function withDeclaration(
+  catalog: Catalog,
+  declaration: Declaration,
+  version: number,
+): Catalog {
+  const prefix = treeKeyOf(declaration.prefix);
+  const { indexes, partitionings, drops } = catalog;
+  const others = partitionings.filter((one) => one.prefix !== prefix);
+  switch (declaration.action) {
+    case "create_index": {
+      if (findIndex(catalog, declaration) !== undefined) return catalog;
+      const { fields, isUnique } = declaration;
+      const unbuilt = { arrayFields: 0, wholeVersion: 0, position: prefix };
+      const index = { version, prefix, fields, isUnique, ...unbuilt };
+      return { ...catalog, indexes: byVersion([...indexes, index]) };
+    }
+    case "drop_index": {
+      const index = findIndex(catalog, declaration);
+      if (index === undefined) return catalog;
+      return {
+        partitionings,
+        indexes: indexes.filter((one) => one !== index),
+        drops: byPrefix([...drops, { prefix: indexPrefix(index.version), version }]),
+      };
+    }
+    case "set_partitions": {
+      const { unit, keepMicros } = declaration;
+      return { ...catalog, partitionings: byPrefix([...others, { prefix, unit, keepMicros }]) };
+    }
+    case "unset_partitions":
+      return others.length < partitionings.length ? { ...catalog, partitionings: others } : catalog;
+    case "drop":
+      return { ...catalog, drops: byPrefix([...drops, { prefix, version }]) };
+  }
+}
+
+/**
+ * Returns the catalog of several shards as that of one; undefined if none has any. An index is whole once it is in
+ * all of them, and goes on at the lowest position.
+ */
+export function joinedCatalog(all: readonly (Catalog | undefined)[]): Catalog | undefined {
+  if (all.every((one) => one === all[0])) return all[0];
+  const catalogs = all.map((one) => one ?? emptyCatalog);
+  const ofVersion = Map.groupBy(catalogs.flatMap(({ indexes }) => indexes), (one) => one.version);
+  const once = <Item>(items: readonly Item[], nameOf: (item: Item) => string) => [
+    ...new Map(items.map((item) => [nameOf(item), item])).values(),
+  ];
+  const partitionings = catalogs.flatMap(({ partitionings }) => partitionings);
+  const drops = catalogs.flatMap(({ drops }) => drops);
+  return {
+    indexes: byVersion([...ofVersion.values()].map((parts) => joinedIndex(parts, all.length))),
+    partitionings: byPrefix(once(partitionings, ({ prefix }) => prefix)),
+    drops: byPrefix(once(drops, ({ prefix, version }) => `${version} ${prefix}`)),
+  };
+}
+
+function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): DeclaredIndex {
+  const positions = parts.filter((one) => one.wholeVersion === 0).map((one) => one.position);
+  if (parts.length < shardCount) positions.push(parts[0].prefix);
+  return {
+    ...parts[0],
+    arrayFields: parts.reduce((bits, { arrayFields }) => bits | arrayFields, 0),
+    wholeVersion: positions.length > 0 ? 0 : Math.max(...parts.map((one) => one.wholeVersion)),
+    position: positions.sort().at(0) ?? "",
+  };
+}
+
+function byVersion(indexes: DeclaredIndex[]): DeclaredIndex[] {
+  return indexes.sort((left, right) => left.version - right.version);
+}
+
+function byPrefix<Item extends Partial<Drop> & { readonly prefix: string }>(items: Item[]): Item[] {
+  return items.sort((left, right) =>
+    left.prefix === right.prefix
+      ? (left.version ?? 0) - (right.version ?? 0)
+      : left.prefix < right.prefix
+      ? -1
+      : 1
+  );
+}

@@ -1,0 +1,128 @@
+/**
+ * The catalog of a tree: its indexes, its partitioned prefixes, and its drops.
+ *
+ * It is a part of the horizons, so every flush records it and every merge knows it. The state machine changes it.
+ * All prefixes are those of tree keys.
+ *
+ * ```
+ * count varint, each index:        version varint | prefix | fields | u8 1 if unique | u8 fields with arrays
+ *                                  | whole version varint | if that is 0: first key without entries
+ * count varint, each partitioning: prefix | u8 unit | time to keep in microseconds varint, or 0
+ * count varint, each drop:         prefix | version varint
+ * ```
+ *
+ * Each text is its length as a varint, then its bytes.
+ *
+ * @module
+ */
+import { type ByteReader, type ByteWriter, UnknownFormatError } from "./env/mod.ts";
+
+/** An index over fields of the keys under a prefix. */
+export interface DeclaredIndex {
+  /** The commit that has declared it. It names the index in its entries. */
+  readonly version: number;
+  readonly prefix: string;
+  /** The text of its fields, as the state machine reads it. */
+  readonly fields: string;
+  readonly isUnique: boolean;
+  /** Bit n is set once a key has had several values in field n. */
+  readonly arrayFields: number;
+  /** From this version on all keys have their entries; 0 while it is being built. */
+  readonly wholeVersion: number;
+  /** While it is being built: all keys before this one have their entries. Else empty. */
+  readonly position: string;
+}
+
+/** The parts into which a prefix can be cut. On disk: never renumber. */
+export const partitionUnits = ["hour", "day", "month", "year", "segment"] as const;
+
+/** A rule that cuts the keys under a prefix into local partitions. */
+export interface Partitioning {
+  readonly prefix: string;
+  readonly unit: typeof partitionUnits[number];
+  /** A partition is dropped once it has ended so long ago; 0 for never. */
+  readonly keepMicros: number;
+}
+
+/** Deletes, at its version, all that was written under a prefix until then. */
+export interface Drop {
+  readonly prefix: string;
+  readonly version: number;
+}
+
+/** All that is declared for a tree. */
+export interface Catalog {
+  /** In the order of their versions. */
+  readonly indexes: readonly DeclaredIndex[];
+  /** In the order of their prefixes, each prefix once. */
+  readonly partitionings: readonly Partitioning[];
+  /** In the order of their prefixes, then of their versions. */
+  readonly drops: readonly Drop[];
+}
+
+/** The catalog of a tree for which nothing was ever declared. */
+export const emptyCatalog: Catalog = { indexes: [], partitionings: [], drops: [] };
+
+/** Appends a catalog. */
+export function encodeCatalog({ indexes, partitionings, drops }: Catalog, out: ByteWriter): void {
+  out.varint(indexes.length);
+  for (const index of indexes) {
+    out.varint(index.version);
+    out.latin1Prefixed(index.prefix);
+    out.latin1Prefixed(index.fields);
+    out.u8(index.isUnique ? 1 : 0);
+    out.u8(index.arrayFields);
+    out.varint(index.wholeVersion);
+    if (index.wholeVersion === 0) out.latin1Prefixed(index.position);
+  }
+  out.varint(partitionings.length);
+  for (const { prefix, unit, keepMicros } of partitionings) {
+    out.latin1Prefixed(prefix);
+    out.u8(partitionUnits.indexOf(unit));
+    out.varint(keepMicros);
+  }
+  out.varint(drops.length);
+  for (const { prefix, version } of drops) {
+    out.latin1Prefixed(prefix);
+    out.varint(version);
+  }
+}
+
+/** Reads a catalog. @throws {MalformedBytesError} */
+export function decodeCatalog(reader: ByteReader): Catalog {
+  const list = <Item>(decode: () => Item): Item[] => {
+    const items: Item[] = [];
+    // An item takes several bytes, so a wrong count ends where the bytes do.
+    for (let count = reader.varint(); count > 0; count--) items.push(decode());
+    return items;
+  };
+  return {
+    indexes: list(() => decodeIndex(reader)),
+    partitionings: list(() => ({
+      prefix: reader.latin1Prefixed(),
+      unit: decodePartitionUnit(reader),
+      keepMicros: reader.varint(),
+    })),
+    drops: list(() => ({ prefix: reader.latin1Prefixed(), version: reader.varint() })),
+  };
+}
+
+/** Reads the byte of a unit. @throws {MalformedBytesError} */
+export function decodePartitionUnit(reader: ByteReader): Partitioning["unit"] {
+  const code = reader.u8();
+  const unit = partitionUnits.at(code);
+  if (unit !== undefined) return unit;
+  throw new UnknownFormatError(`Partitions have unit ${code}, which only a later version knows`);
+}
+
+function decodeIndex(reader: ByteReader): DeclaredIndex {
+  const index = {
+    version: reader.varint(),
+    prefix: reader.latin1Prefixed(),
+    fields: reader.latin1Prefixed(),
+    isUnique: reader.u8() === 1,
+    arrayFields: reader.u8(),
+    wholeVersion: reader.varint(),
+  };
+  return { ...index, position: index.wholeVersion === 0 ? reader.latin1Prefixed() : "" };
+}
