@@ -25,6 +25,7 @@ import { documentRoutes } from "./routes/documents.ts";
 import { healthRoutes } from "./routes/health.ts";
 import { historyRoutes } from "./routes/history.ts";
 import { hotRoutes } from "./routes/hot.ts";
+import { indexRoutes } from "./routes/indexes.ts";
 import { jobRoutes, Jobs } from "./routes/jobs.ts";
 import { keyRoutes } from "./routes/key.ts";
 import { overviewRoutes } from "./routes/overview.ts";
@@ -43,7 +44,7 @@ import { splitUrl } from "./wire/url.ts";
 const plain = { method: "GET", summary: "", query: "any", forms: ["json"] } as const;
 
 /** Routes of the API that this version does not have yet. */
-const laterRoutes = ["indexes", "links", "tokens"].flatMap((name) =>
+const laterRoutes = ["links", "tokens"].flatMap((name) =>
   (["GET", "PUT", "POST", "DELETE"] as const).map((method) =>
     [method, `/v1/admin/${name}`] as const
   )
@@ -81,6 +82,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...watchRoutes(context, timeouts),
     ...queueRoutes(context),
     ...retentionRoutes,
+    ...indexRoutes(context, jobs),
     ...vacuumRoutes(jobs),
     ...jobRoutes(jobs, proxy),
     ...standbyRoutes(jobs),

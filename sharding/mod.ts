@@ -87,13 +87,17 @@ export type {
   WatchBatch,
   WatchEvent,
 } from "./shard/database.ts";
+export { declaredCountMax, findIndex } from "./shard/declarations.ts";
 export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
-export { prefixRange } from "./shard/key_codec.ts";
+export { prefixRange, userKeyOf } from "./shard/key_codec.ts";
+export { pause } from "./shard/pause.ts";
 export { bytesOfText, utf8Text, type ValueForm, valueForm } from "./shard/query/fields.ts";
 export {
+  indexFieldsText,
   parseCondition,
   parseField,
+  parseIndexFields,
   parseOrder,
   parseSelection,
   type Query,
@@ -108,6 +112,7 @@ export {
   ArchiveError,
   archiveKeySizeBytes,
   checkStore,
+  type DeclaredIndex,
   deletePoint,
   dropPast,
   expireArchive,

@@ -6,7 +6,7 @@
  *
  * Invariants:
  *
- *  1. A node runs one job of a kind at a time, and of backups one with the same parameters.
+ *  1. A node runs one job of a kind at a time, and of backups and indexes one with the same parameters.
  *  2. A node remembers its last `jobCountMax` jobs, and all that run.
  *  3. An id never names two jobs, even after a restart.
  *
@@ -21,7 +21,15 @@ import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 
-const jobKinds = ["check", "vacuum", "vacuumReport", "backup", "restore", "promotion"] as const;
+const jobKinds = [
+  "check",
+  "vacuum",
+  "vacuumReport",
+  "backup",
+  "restore",
+  "promotion",
+  "index",
+] as const;
 type JobKind = typeof jobKinds[number];
 
 interface Progress {
@@ -106,7 +114,7 @@ export class Jobs {
   /** Answers with the running job of the same work. Starts one if there is none. */
   start(exchange: Exchange, work: Work): Response {
     const workOf = ({ kind, parameters }: Pick<Work, "kind" | "parameters">) =>
-      kind === "backup" ? JSON.stringify(parameters) : kind;
+      kind === "backup" || kind === "index" ? JSON.stringify(parameters) : kind;
     const running = [...this.#jobs.values()]
       .find((job) => job.state === "running" && workOf(job) === workOf(work));
     const job = running ?? this.#start(work);

@@ -169,6 +169,10 @@ export class MergedReplica implements ReplicaView {
     return hold !== undefined;
   }
 
+  noteIndexUse(indexVersion: number): void {
+    for (const replica of this.#replicas) replica.noteIndexUse(indexVersion);
+  }
+
   /** Returns a number for a hold: that of a shard (from 1), or of all (0). */
   #idOf(id: number, shard: number): number {
     return id * idStep + shard;

@@ -150,6 +150,9 @@ export class PlacedHolds implements ReplicaView {
     return held !== undefined;
   }
 
+  /** The holders of the shards note it. */
+  noteIndexUse(): void {}
+
   #release(id: number): void {
     this.#holds.delete(id);
     if (this.#holds.size === 0) this.#heldVersion = Infinity;

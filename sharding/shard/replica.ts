@@ -164,6 +164,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   #abandoned: AbandonedSpan | undefined;
   #following: Following | undefined;
   #observer: ReplicaObserver | undefined;
+  readonly #indexUses = new Map<number, number>();
   /** The rules with which all holds were last compared. */
   #checkedRules: Horizons["rules"] | undefined;
 
@@ -314,6 +315,21 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   /** Ends a hold. Returns false if there is none of that id. */
   endHold(id: number): boolean {
     return this.#engine.endHold(id);
+  }
+
+  noteIndexUse(indexVersion: number): void {
+    const { indexes } = this.catalog;
+    if (this.#indexUses.size > indexes.length) {
+      for (const known of this.#indexUses.keys()) {
+        if (!indexes.some(({ version }) => version === known)) this.#indexUses.delete(known);
+      }
+    }
+    this.#indexUses.set(indexVersion, this.versionNow);
+  }
+
+  /** Returns the time, as versions have it, at which a query last read through an index here; 0 for never. */
+  lastIndexUse(indexVersion: number): number {
+    return this.#indexUses.get(indexVersion) ?? 0;
   }
 
   /** Has somebody told of every entry from now on. */

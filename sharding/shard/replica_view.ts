@@ -35,4 +35,6 @@ export interface ReplicaView {
   hold(holder: SnapshotHolder, options?: HoldOptions): SnapshotHold;
   /** Ends a hold. Returns false if there is none of that id. */
   endHold(id: number): boolean;
+  /** Notes that a query reads through the index of a version. Only this node remembers it, until it stops. */
+  noteIndexUse(indexVersion: number): void;
 }

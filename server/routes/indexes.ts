@@ -1,0 +1,187 @@
+/**
+ * `/v1/admin/indexes`: declares, lists and drops indexes.
+ *
+ * The shards build an index by themselves. A job only follows that: the build goes on if its node stops. Dropping
+ * the index ends both.
+ *
+ * @module
+ */
+import {
+  declaredCountMax,
+  type DeclaredIndex,
+  findIndex,
+  indexFieldsText,
+  parseIndexFields,
+  pause,
+  QuerySyntaxError,
+  rulePrefixSizeBytesMax,
+  ShardError,
+  userKeyOf,
+} from "../../sharding/mod.ts";
+import type { AppContext } from "../context.ts";
+import { RequestError } from "../errors.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
+import { boolean, readFields, schemaOf, text, unreadable, type ValuesOf } from "../wire/fields.ts";
+import { keyText, prefixDetails } from "../wire/keys.ts";
+import { timeoutMsDefault } from "../wire/limits.ts";
+import { deleted, listSchema, objectSchema, prefixProperties, time } from "../wire/schemas.ts";
+import { timeText, versionstampText } from "../wire/times.ts";
+import { refusalOf, runCommand } from "./commands.ts";
+import { type Jobs, jobSchema } from "./jobs.ts";
+
+const path = "/v1/admin/indexes";
+const nameParameters = {
+  prefix: text,
+  fields: { ...text, rule: "1 to 4 fields such as country,lat" },
+};
+const termFields = { unique: boolean };
+/** A job looks at its build after this time, then after twice as much, up to the longest. */
+const lookMsMin = 5;
+const lookMsMax = 500;
+
+const indexSchema = objectSchema("Index", {
+  ...prefixProperties,
+  fields: "string",
+  unique: "boolean",
+  state: { type: "string", enum: ["building", "ready"] },
+  createdAt: time,
+});
+
+/** Routes of indexes. */
+export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
+  const { database } = context;
+  return [
+    route({
+      method: "GET",
+      path,
+      operation: "listIndexes",
+      summary: "Lists the indexes with their state, size and last use",
+      query: { prefix: { ...text, rule: "the beginning of the prefixes to show" } },
+      forms: ["json"],
+      answer: objectSchema("Indexes", { indexes: listSchema(indexSchema) }),
+      problems: [...readProblems, "upgrading"],
+      async handle(exchange, { prefix = "" }) {
+        const { indexes } = await database.catalog({ deadlineMs: exchange.deadlineMs });
+        const shown = indexes.filter((index) => userKeyOf(index.prefix).startsWith(prefix));
+        return exchange.answerObject({ indexes: shown.map(indexObject) });
+      },
+    }),
+    route({
+      method: "PUT",
+      path,
+      operation: "createIndex",
+      summary:
+        "Declares an index. Returns a job that follows its build, or the index if it is ready",
+      query: nameParameters,
+      body: { title: "IndexTerms", ...schemaOf(termFields) },
+      forms: ["json"],
+      status: 202,
+      answer: jobSchema,
+      others: { 200: indexSchema },
+      problems: [...writeProblems, "refused"],
+      async handle(exchange, query) {
+        const name = readName(query);
+        const { value } = await exchange.readMessage({ isOptional: true });
+        const { unique: isUnique = false } = readFields(termFields, value);
+        if (isUnique && parseIndexFields(name.fields).length > 1) {
+          throw unreadable({ parameter: "fields" }, "a unique index has one field");
+        }
+        const find = async () =>
+          findIndex(await database.catalog({ deadlineMs: exchange.deadlineMs }), name);
+        const known = await find();
+        if (known === undefined) await declare(exchange, { ...name, isUnique });
+        const index = known ?? await find();
+        if (index === undefined) throw refused("it was dropped at once");
+        if (index.isUnique !== isUnique) {
+          throw refused(`it is there and is ${isUnique ? "not " : ""}unique; drop it first`);
+        }
+        if (known?.wholeVersion) return exchange.answerObject(indexObject(index));
+        return jobs.start(exchange, {
+          kind: "index",
+          parameters: { ...nameObject(index), createdAt: timeText(index.version) },
+          run: () => follow(context, index),
+        });
+      },
+    }),
+    route({
+      method: "DELETE",
+      path,
+      operation: "dropIndex",
+      summary: "Drops an index, also one that is being built",
+      query: nameParameters,
+      forms: ["json"],
+      answer: deleted,
+      problems: writeProblems,
+      async handle(exchange, query) {
+        const declaration = { action: "drop_index", ...readName(query) } as const;
+        const { version, deletedCount } = await runCommand(exchange, {
+          kind: "declare",
+          declaration,
+        });
+        const versionstamp = versionstampText(version);
+        return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
+      },
+    }),
+  ];
+}
+
+/** Returns the name of an index, with its fields in their one spelling. @throws {RequestError} */
+function readName({ prefix, fields }: ValuesOf<typeof nameParameters>) {
+  if (prefix === undefined || prefix.length > rulePrefixSizeBytesMax) {
+    const rule = `it must be given, with up to ${rulePrefixSizeBytesMax} bytes; empty for all keys`;
+    throw unreadable({ parameter: "prefix" }, rule);
+  }
+  try {
+    const spelled = indexFieldsText(parseIndexFields(fields ?? ""));
+    return { prefix, fields: spelled };
+  } catch (error) {
+    if (!(error instanceof QuerySyntaxError)) throw error;
+    throw unreadable({ parameter: "fields" }, error.message);
+  }
+}
+
+async function declare(
+  exchange: Exchange,
+  index: ReturnType<typeof readName> & { readonly isUnique: boolean },
+): Promise<void> {
+  const { context, deadlineMs, tokenName: writer } = exchange;
+  const command = { kind: "declare", declaration: { action: "create_index", ...index } } as const;
+  const result = await context.database.run(command, { deadlineMs, writer });
+  if (result.outcome === "committed") return exchange.sawVersion(result.version, command);
+  if (result.outcome !== "too_many_rules") throw refusalOf(result);
+  const message = `Cannot create the index: there are ${declaredCountMax} already`;
+  throw new RequestError("invalid_request", message, { limit: declaredCountMax });
+}
+
+/** Resolves with the index once it is whole in all shards. */
+async function follow(context: AppContext, { version }: DeclaredIndex): Promise<object> {
+  const { database, clock, closing: signal } = context;
+  for (let lookMs = lookMsMin; !signal.aborted; lookMs = Math.min(2 * lookMs, lookMsMax)) {
+    const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+    // The build outlasts elections, splits and repairs. So does its job.
+    const catalog = await database.catalog({ deadlineMs })
+      .catch((error) => error instanceof ShardError ? undefined : Promise.reject(error));
+    const index = catalog?.indexes.find((one) => one.version === version);
+    if (catalog !== undefined && index === undefined) throw new Error("The index was dropped");
+    if (index?.wholeVersion) return indexObject(index);
+    await pause(lookMs, { clock, signal });
+  }
+  throw new Error("The node stops. The build goes on");
+}
+
+function nameObject({ prefix, fields, isUnique }: DeclaredIndex): object {
+  return { ...prefixDetails(userKeyOf(prefix)), fields: keyText(fields), unique: isUnique };
+}
+
+function indexObject(index: DeclaredIndex): object {
+  return {
+    ...nameObject(index),
+    state: index.wholeVersion === 0 ? "building" : "ready",
+    createdAt: timeText(index.version),
+  };
+}
+
+function refused(reason: string): RequestError {
+  return new RequestError("refused", `Cannot create the index: ${reason}`);
+}
