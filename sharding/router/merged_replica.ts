@@ -12,8 +12,10 @@ import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/databas
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import { joinedCatalog } from "../shard/declarations.ts";
 import type { ArchivePosition } from "../shard/horizon_drawing.ts";
+import type { KeyRange } from "../shard/key_codec.ts";
 import type { ShardMap } from "../shard/partition.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
+import type { Sample } from "../shard/statistics/sample.ts";
 import { MergedStore } from "./merged_store.ts";
 
 /** A hold on several shards. */
@@ -116,6 +118,12 @@ export class MergedReplica implements ReplicaView {
 
   get archives(): readonly ArchivePosition[] {
     return this.#replicas[0].archives;
+  }
+
+  samplesOf(range: KeyRange): readonly Sample[] | undefined {
+    const shards = [...this.#map.shardsOf({ range })];
+    const all = shards.map((shard) => this.#replicas[shard].samplesOf(range));
+    return all.every((samples) => samples !== undefined) ? all.flat() : undefined;
   }
 
   hold(holder: SnapshotHolder, options: HoldOptions = {}): SnapshotHold {

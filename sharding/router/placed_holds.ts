@@ -101,6 +101,11 @@ export class PlacedHolds implements ReplicaView {
     return this.#heldVersion;
   }
 
+  /** Each holder plans for itself. */
+  samplesOf(): undefined {
+    return undefined;
+  }
+
   /** Finds the oldest hold anew. */
   review(): void {
     this.#heldVersion = this.#holds.values()

@@ -71,12 +71,13 @@ import {
   HorizonDrawing,
   nothingArchived,
 } from "./horizon_drawing.ts";
-import { treeRange } from "./key_codec.ts";
+import { type KeyRange, treeRange } from "./key_codec.ts";
 import type { ReadStore, ReplicaStore } from "./replica_store.ts";
 import type { ReplicaView } from "./replica_view.ts";
 import { ReplicaVersions, type ReplicaVersionSource } from "./replica_versions.ts";
 import { requestHorizon } from "./request_memory.ts";
 import { type RuleHorizon, withoutSpentRules } from "./retention_rules.ts";
+import { type Sample, Samples } from "./statistics/sample.ts";
 import {
   decodePlace,
   decodeTenure,
@@ -146,6 +147,8 @@ const noChanges: readonly AppliedChange[] = [];
 /** A {@linkcode StateMachine} over one tree. */
 export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   readonly headerSizeBytes = entryHeaderSizeBytes;
+  /** Filled by the sampler. */
+  readonly samples: Samples = new Samples();
   readonly #engine: ReplicaEngine;
   readonly #versions: ReplicaVersions;
   readonly #applier: Applier;
@@ -310,6 +313,11 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
 
   get archives(): readonly ArchivePosition[] {
     return this.#archived.archives;
+  }
+
+  samplesOf(range: KeyRange): readonly Sample[] | undefined {
+    const sample = this.samples.within(range);
+    return sample && [sample];
   }
 
   /** Ends a hold. Returns false if there is none of that id. */

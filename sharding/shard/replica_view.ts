@@ -7,7 +7,9 @@ import type { Horizons, SnapshotHolder as TreeHolder } from "../../storage/mod.t
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "./database.ts";
 import type { ArchivePosition } from "./horizon_drawing.ts";
+import type { KeyRange } from "./key_codec.ts";
 import type { ReadStore } from "./replica_store.ts";
+import type { Sample } from "./statistics/sample.ts";
 
 /** A replica, or the replicas of all shards on a node. */
 export interface ReplicaView {
@@ -31,6 +33,8 @@ export interface ReplicaView {
   readonly holders: readonly TreeHolder[];
   /** The archives of the cluster, which keep what they lack. */
   readonly archives: readonly ArchivePosition[];
+  /** Returns the best sample of a range for each shard that may have keys of it; undefined while one has none. */
+  samplesOf(range: KeyRange): readonly Sample[] | undefined;
   /** Holds a version for a reader: the closed one, unless one is given. @throws {ShardError} */
   hold(holder: SnapshotHolder, options?: HoldOptions): SnapshotHold;
   /** Ends a hold. Returns false if there is none of that id. */
