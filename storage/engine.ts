@@ -16,6 +16,7 @@
 import { type AdmissionOptions, admitWriter } from "./admission.ts";
 import type { AppliedState } from "./applied_state.ts";
 import { Slices, WorkLane } from "./background.ts";
+import type { Drop } from "./catalog.ts";
 import { type CheckProgress, type CheckReport, checkTables } from "./check.ts";
 import { Compactor } from "./compaction/compactor.ts";
 import type { VacuumOutcome, VacuumRequest } from "./compaction/vacuum.ts";
@@ -36,6 +37,7 @@ import { type Lifecycle, repeated } from "./lifecycle.ts";
 import { MergeCursor } from "./lsm/merge_cursor.ts";
 import { SstableCursor } from "./lsm/sstable_cursor.ts";
 import type { Memtables } from "./memtables.ts";
+import { dropsInside, hiddenThrough, hidesAll } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
 import {
   checkReadable,
@@ -211,6 +213,11 @@ export class Engine {
     this.#memtables.writeLate(key, version, kind, source, start, end);
   }
 
+  /** Has reads heed the drops of the entry that is being applied, until its `commit` or `retract`. */
+  heedDrops(drops: readonly Drop[]): void {
+    this.#memtables.drops = drops;
+  }
+
   /** Ends an applied entry. @param state Kept: not to be changed. @throws {StorageError} `closed`. */
   commit(state: AppliedState): void {
     this.#lifecycle.check();
@@ -228,7 +235,7 @@ export class Engine {
 
   /**
    * Returns the newest value of a key at or below a version; undefined if there is none, a
-   * tombstone, or a value that has expired at that version.
+   * tombstone, or a value that has expired or was dropped at that version.
    *
    * Below the key's horizon it finds only versions that a counting rule has surely kept.
    *
@@ -239,12 +246,14 @@ export class Engine {
     if (version < this.#memtables.largestHorizon) this.#checkEntry(key, version, found);
     if (found === undefined || found.kind === EntryKind.tombstone) return undefined;
     if (this.#expiryOf(key, found) <= version) return undefined;
+    const { drops } = this.#memtables;
+    if (drops.length > 0 && found.version <= hiddenThrough(drops, key, version)) return undefined;
     const bytes = found.source.subarray(found.valueStart, found.valueEnd);
     return { version: found.version, bytes };
   }
 
   /**
-   * Returns the newest entry of a key at or below a version, tombstones and expired values included.
+   * Returns the newest entry of a key at or below a version, tombstones, expired and dropped values included.
    * Entries that the key's horizon has passed may be gone or not.
    *
    * @throws {StorageError} `corruption`, `io`, `closed`.
@@ -260,8 +269,8 @@ export class Engine {
   }
 
   /**
-   * Yields the entries of a key, newest first, from a version down: values, tombstones and expired
-   * values. Entries below the key's horizon may be missing. An entry is valid until the next step.
+   * Yields the entries of a key, newest first, from a version down: values, tombstones, expired and
+   * dropped values. Entries below the key's horizon may be missing. An entry is valid until the next step.
    *
    * @throws {StorageError} `corruption`, `io`, `closed`; so do its steps.
    */
@@ -289,7 +298,7 @@ export class Engine {
 
   /**
    * Returns a cursor over the live values of a range as they are now, at or below a version, without
-   * those that have expired at it. It goes on showing exactly that, whatever is written, flushed,
+   * those that have expired or were dropped at it. It goes on showing exactly that, whatever is written, flushed,
    * compacted or vacuumed meanwhile, and must be closed.
    *
    * @throws {StorageError} `version_vacuumed`, `corruption`, `io`, `closed`; so do its steps.
@@ -298,7 +307,9 @@ export class Engine {
     this.#lifecycle.check();
     // Entries of an index have the horizons of their keys. Their reader holds those.
     if (range.start[0] !== indexSpace) this.#checkRange(range.version, range);
-    const { inner, release } = this.#openCursor(range);
+    const drops = dropsInside(this.#memtables.drops, range)
+      .filter(({ version }) => version <= range.version);
+    const { inner, release } = this.#openCursor(range, 0, drops);
     try {
       return new VisibleCursor(inner, {
         ...range,
@@ -306,6 +317,7 @@ export class Engine {
         version: Math.min(range.version, this.#memtables.newestVersion),
         expiryFlag: this.#tree.options.table.expiryFlag,
         expiryVersion: range.version,
+        drops,
         release,
       });
     } catch (error) {
@@ -624,6 +636,10 @@ export class Engine {
     // A rule that keeps one version lets go of it once it has expired.
     const isLetGo = rule?.versionCount === 1 && found !== undefined &&
       this.#expiryOf(key, found) <= horizon;
+    // No rule keeps the versions of a dropped key.
+    if (isCounted && found.version <= hiddenThrough(this.#memtables.drops, key, horizon)) {
+      checkReadable(version, horizon);
+    }
     if (!isCounted || isLetGo) checkReadable(version, horizon);
   }
 
@@ -652,12 +668,19 @@ export class Engine {
     }
   }
 
-  /** Returns a cursor over all current entries of a range above a version. It may show others too. */
-  #openCursor(range: TreeRange, after = 0): { inner: Cursor; release: () => void } {
+  /** Returns a cursor over all current entries of a range above a version. It may show others too, and leave out those that the drops hide. */
+  #openCursor(
+    range: TreeRange,
+    after = 0,
+    drops: readonly Drop[] = [],
+  ): { inner: Cursor; release: () => void } {
     const set = this.#files.current.hold();
     const sources = this.#memtables.cursors();
     for (const { tables } of runsInside(set, range, after)) {
-      sources.push(new SstableCursor(tables, { end: range.end }));
+      const shown = drops.length === 0
+        ? tables
+        : tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
+      if (shown.length > 0) sources.push(new SstableCursor(shown, { end: range.end }));
     }
     const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);
     return { inner, release: () => set.release() };

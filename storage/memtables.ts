@@ -13,10 +13,12 @@
  */
 import type { AppliedState } from "./applied_state.ts";
 import { checkFollows } from "./applied_state.ts";
+import type { Drop } from "./catalog.ts";
 import type { Cursor, EntryKind } from "./cursor.ts";
 import { buggify, invariant } from "./env/mod.ts";
 import { Memtable } from "./lsm/memtable.ts";
 import type { MemoryBudget, MemoryShare } from "./memory_budget.ts";
+import { dropsOf } from "./mvcc/drops.ts";
 import { largestHorizon, withCounts } from "./mvcc/retention.ts";
 
 /** A memtable that waits for its flush. */
@@ -33,6 +35,8 @@ export class Memtables {
   onFreeze = () => {};
   /** Part of the size limit at which the active memtable is full. */
   fullFraction = 1;
+  /** The drops of the entry that is being applied; between two entries, those of the last one. */
+  drops: readonly Drop[];
   readonly #sizeBytesMax: number;
   readonly #share: MemoryShare;
   /** Late writes that are not durable, and the index of their entries, which rises. */
@@ -50,6 +54,7 @@ export class Memtables {
     budget: MemoryBudget;
   }) {
     this.#applied = options.applied;
+    this.drops = dropsOf(options.applied.horizons);
     this.#largestHorizon = largestHorizon(options.applied.horizons);
     this.#newestVersion = options.applied.lastVersion;
     this.#sizeBytesMax = options.sizeBytesMax;
@@ -152,6 +157,7 @@ export class Memtables {
     const horizons = withCounts(state.horizons, this.#applied.horizons);
     this.#applied = horizons === state.horizons ? state : { ...state, horizons };
     this.#largestHorizon = largestHorizon(horizons);
+    this.drops = dropsOf(horizons);
     this.#newestVersion = state.lastVersion;
     this.#isMidEntry = false;
     if (this.fillFraction >= 1 || buggify("memtable_frozen_early")) this.freeze();
@@ -160,6 +166,7 @@ export class Memtables {
 
   /** Takes back the writes of an entry that could not be applied to its end. */
   retract(): void {
+    this.drops = dropsOf(this.#applied.horizons);
     if (!this.#isMidEntry) return;
     const { lastVersion } = this.#applied;
     const { index } = this.#applied;
@@ -202,6 +209,7 @@ export class Memtables {
     this.#frozen = [];
     this.#late.clear();
     this.#applied = applied;
+    this.drops = dropsOf(applied.horizons);
     this.#largestHorizon = largestHorizon(applied.horizons);
     this.#newestVersion = applied.lastVersion;
     this.#report();

@@ -125,6 +125,7 @@ export {
 } from "./key_space.ts";
 export { BlockCache } from "./lsm/block_cache.ts";
 export { MemoryBudget } from "./memory_budget.ts";
+export { dropsOf, dropsOver, hiddenThrough } from "./mvcc/drops.ts";
 export {
   endOfPrefix,
   horizonOf,
@@ -143,6 +144,12 @@ export {
   windowMicros,
 } from "./mvcc/version_clock.ts";
 export { type Compression, type TreeOptions, treeOptions, treeOptionsDefault } from "./options.ts";
+export {
+  type LocalPartition,
+  localPartitionEndMs,
+  localPartitionNamed,
+  localPartitionOf,
+} from "./partition.ts";
 export type { ContentEntry, ContentRequest } from "./range_content.ts";
 export { readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";

@@ -12,6 +12,7 @@
 import { invariant } from "../../storage/env/mod.ts";
 import {
   type Catalog,
+  dropsOf,
   emptyCatalog,
   EntryKind,
   type Horizons,
@@ -52,8 +53,6 @@ export class Commit {
   writer = "";
   /** Set if the answer is to be remembered. */
   request: RequestIdentity | undefined;
-  /** Those of the replica, as commands change them. */
-  horizons: Horizons = noHorizons;
   /** The versions that a restore has given up. A command that ends a restore sets it. */
   abandoned: AbandonedSpan | undefined;
   /** The place in the archive that the cluster follows, or may begin to follow. */
@@ -68,6 +67,7 @@ export class Commit {
   /** Records of transactions that have committed in another shard, below the version of the entry. */
   readonly #lateChanges: ChangeRecordBuilder;
   readonly #tombstones = new Map<string, Uint8Array>();
+  #horizons: Horizons = noHorizons;
 
   constructor(store: ReplicaStore, changes: ChangeRecordBuilder, locks: Locks) {
     this.store = store;
@@ -76,6 +76,17 @@ export class Commit {
     this.#lateChanges = new ChangeRecordBuilder((treeKey, version, record) => {
       store.writeLate(treeKey, version, EntryKind.value, record, 0, record.length);
     });
+  }
+
+  /** Those of the replica, as commands change them. */
+  get horizons(): Horizons {
+    return this.#horizons;
+  }
+
+  set horizons(horizons: Horizons) {
+    this.#horizons = horizons;
+    // The commands behind a drop see it, though the entry has not ended.
+    this.store.heedDrops(dropsOf(horizons));
   }
 
   /** That of the replica, as commands change it. */

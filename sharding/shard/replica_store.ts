@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { EntryKind } from "../../storage/mod.ts";
+import type { Drop, EntryKind } from "../../storage/mod.ts";
 
 /** A live value of a tree key. */
 export interface StoreValue {
@@ -76,6 +76,8 @@ export interface ReadStore {
 
 /** A tree while an entry of the log is applied. */
 export interface ReplicaStore extends ReadStore {
+  /** Has `get` and `cursor` heed the drops of the entry at once. */
+  heedDrops(drops: readonly Drop[]): void;
   /** Adds a version of a key below that of the last entry: nobody could read the key at it until now. */
   writeLate: ReplicaStore["write"];
   /** Adds a version of a key. Copies the bytes; `get` sees it at once. */

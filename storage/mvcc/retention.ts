@@ -165,8 +165,11 @@ export function checkRules(rules: readonly RetentionRule[]): void {
   }
 }
 
-/** Returns the number of rules whose prefix is at or before a key. */
-function countAtOrBefore(rules: readonly RetentionRule[], treeKey: string): number {
+/** Returns the number of sorted rules, or drops, whose prefix is at or before a key. */
+export function countAtOrBefore(
+  rules: readonly { readonly prefix: string }[],
+  treeKey: string,
+): number {
   let low = 0;
   let high = rules.length;
   while (low < high) {

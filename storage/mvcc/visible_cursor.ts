@@ -1,6 +1,6 @@
 /**
  * A cursor over the visible values at one version: of each key the newest value at or below that
- * version, unless it has expired.
+ * version, unless it has expired or a drop hides it.
  *
  * The inner cursor has all entries, the newest of a key first. On the way forward the first entry
  * at or below the version decides. On the way back the oldest entry of a key comes first. So the
@@ -11,8 +11,10 @@
  *
  * @module
  */
+import type { Drop } from "../catalog.ts";
 import type { Cursor } from "../cursor.ts";
 import { EntryKind, versionMax } from "../cursor.ts";
+import { hiddenThrough } from "./drops.ts";
 import { expiryOf } from "./expiry.ts";
 import type { TreeRange } from "./retention.ts";
 
@@ -37,6 +39,8 @@ export interface VisibleOptions extends VisibleRange {
   readonly expiryFlag?: number;
   /** The version at which a value must not have expired; `version` by default. */
   readonly expiryVersion?: number;
+  /** The drops that the read heeds: none is above its version. */
+  readonly drops?: readonly Drop[];
   /** Called once, by `close()`. */
   readonly release?: () => void;
 }
@@ -59,6 +63,9 @@ export class VisibleCursor {
   readonly #readVersion: number;
   readonly #expiryFlag: number | undefined;
   readonly #expiryVersion: number;
+  readonly #drops: readonly Drop[];
+  /** No drop hides an entry above this version. */
+  readonly #droppedVersion: number;
   readonly #isReverse: boolean;
   readonly #pauseAfterCount: number;
   #release: (() => void) | undefined;
@@ -71,6 +78,8 @@ export class VisibleCursor {
     this.#readVersion = options.version;
     this.#expiryFlag = options.expiryFlag;
     this.#expiryVersion = options.expiryVersion ?? options.version;
+    this.#drops = options.drops ?? [];
+    this.#droppedVersion = this.#drops.reduce((most, { version }) => Math.max(most, version), -1);
     this.#isReverse = options.reverse ?? false;
     this.#pauseAfterCount = options.pauseAfterCount ?? Infinity;
     this.#release = options.release;
@@ -178,9 +187,12 @@ export class VisibleCursor {
     return isVisible;
   }
 
-  /** Tells whether the current entry is a value that has not expired. */
+  /** Tells whether the current entry is a value that has not expired and is not hidden. */
   #isLive(): boolean {
-    const { key, kind, source, valueStart, valueEnd } = this.#inner;
+    const { key, version, kind, source, valueStart, valueEnd } = this.#inner;
+    if (version <= this.#droppedVersion && version <= hiddenThrough(this.#drops, key, versionMax)) {
+      return false;
+    }
     return kind === EntryKind.value &&
       expiryOf(key, kind, source, valueStart, valueEnd, this.#expiryFlag) > this.#expiryVersion;
   }

@@ -6,6 +6,7 @@
 import type { ReplicaEngine } from "../../sharding/shard/replica.ts";
 import {
   type AppliedState,
+  dropsOf,
   type Horizons,
   type SnapshotHolder,
   type StorageError,
@@ -41,10 +42,12 @@ export class ModelEngine extends ModelStore implements ReplicaEngine {
     checkFollows(state, this.applied);
     this.horizons = withCounts(state.horizons, this.applied.horizons);
     this.applied = { ...state, horizons: this.horizons };
+    this.drops = dropsOf(this.horizons);
     this.late = [];
   }
 
   retract(): void {
+    this.drops = dropsOf(this.applied.horizons);
     const { lastVersion } = this.applied;
     for (const [key, versions] of this.written) {
       const isLate = (at: number) =>
@@ -117,6 +120,7 @@ export class ModelEngine extends ModelStore implements ReplicaEngine {
         for (const [key, versions] of written) this.written.set(key, [...versions]);
         this.applied = applied;
         this.horizons = applied.horizons;
+        this.drops = dropsOf(applied.horizons);
         this.durableIndex = applied.index;
         this.durableHorizons = applied.horizons;
         for (const { id } of this.#snapshots.holders()) this.#snapshots.end(id);

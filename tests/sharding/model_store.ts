@@ -9,6 +9,8 @@
 import { valueExpiry } from "../../sharding/shard/value.ts";
 import { EntryKind, versionMax } from "../../storage/cursor.ts";
 import {
+  type Drop,
+  hiddenThrough,
   horizonOf,
   horizonOver,
   type Horizons,
@@ -41,11 +43,17 @@ export class ModelStore implements ReplicaStore {
   late: { readonly key: string; readonly version: number }[] = [];
   /** Horizons of reads. */
   horizons: Horizons = noHorizons;
+  /** Drops that reads heed. */
+  drops: readonly Drop[] = [];
+
+  heedDrops(drops: readonly Drop[]): void {
+    this.drops = drops;
+  }
 
   get(key: string, version: number): StoreValue | undefined {
     const newest = this.#newest(key, version);
     if (version < horizonOf(this.horizons, key)) this.#checkCounted(key, version, newest);
-    return newest === undefined || !isLive(key, newest, version) ? undefined : newest;
+    return newest === undefined || !this.#isShown(key, newest, version) ? undefined : newest;
   }
 
   entry(key: string, version: number): StoreEntry | undefined {
@@ -88,7 +96,9 @@ export class ModelStore implements ReplicaStore {
       .filter((key) => key >= start && (end === undefined || key < end))
       .flatMap((key) => {
         const newest = this.#newest(key, version);
-        return newest !== undefined && isLive(key, newest, version) ? [{ key, found: newest }] : [];
+        return newest !== undefined && this.#isShown(key, newest, version)
+          ? [{ key, found: newest }]
+          : [];
       })
       .sort((left, right) => left.key < right.key ? -1 : 1);
     if (reverse === true) found.reverse();
@@ -117,6 +127,10 @@ export class ModelStore implements ReplicaStore {
       );
   }
 
+  #isShown(key: string, entry: ModelVersion, version: number): boolean {
+    return isLive(key, entry, version) && entry.version > hiddenThrough(this.drops, key, version);
+  }
+
   #newest(key: string, version: number): ModelVersion | undefined {
     return this.written.get(key)?.findLast((entry) => entry.version <= version);
   }
@@ -128,7 +142,8 @@ export class ModelStore implements ReplicaStore {
       (this.written.get(key) ?? []).filter((entry) => entry.version > (newest?.version ?? 0))
         .length;
     const isCounted = newest !== undefined && newerCount < (rule?.versionCount ?? 0) &&
-      version >= (rule?.countedFrom ?? Infinity);
+      version >= (rule?.countedFrom ?? Infinity) &&
+      newest.version > hiddenThrough(this.drops, key, horizonOf(this.horizons, key));
     const isLetGo = rule?.versionCount === 1 && newest !== undefined &&
       expiryIn(key, newest.kind, newest.bytes) <= rule.version;
     if (!isCounted || isLetGo) checkHorizon(version, horizonOf(this.horizons, key));
