@@ -51,7 +51,7 @@ export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "./backu
 export type { ShardLayout } from "./cluster/shard_layout.ts";
 export { recoverQuorum, type RecoverReport } from "./cluster/recover_quorum.ts";
 export { ShardError, type ShardErrorCode } from "./errors.ts";
-export { checkDataFolder } from "./node/check.ts";
+export { checkDataFolder, checkFolderIndexes } from "./node/check.ts";
 export { Node, type VacuumRequest } from "./node/node.ts";
 export type { NodeClusterConfig } from "./node/opening.ts";
 export { type AbandonedSpan, isAbandoned } from "./shard/abandoned_span.ts";
@@ -90,6 +90,7 @@ export type {
 export { declaredCountMax, findIndex } from "./shard/declarations.ts";
 export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
+export type { IndexCheckReport } from "./shard/index/check.ts";
 export { prefixRange, userKeyOf } from "./shard/key_codec.ts";
 export { pause } from "./shard/pause.ts";
 export { bytesOfText, utf8Text, type ValueForm, valueForm } from "./shard/query/fields.ts";

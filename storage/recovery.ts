@@ -53,6 +53,7 @@ export async function recoverTree(config: TreeFilesConfig): Promise<TreeFiles> {
     lastNumber: Math.max(found?.number ?? 0, ...manifestNumbers),
   });
   const files = await TreeFiles.open(config, { manifest, fold });
+  if (config.isReadOnly === true) return files;
   sweep(config, names, new Set(fold.tables().map(({ meta }) => meta.number)));
   return files;
 }

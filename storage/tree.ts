@@ -28,6 +28,8 @@ export interface EngineConfig {
   readonly blockCache: BlockCache;
   /** Shared by all trees of the node; not closed here. Closing it first cuts a running merge short. */
   readonly executor: CompactionExecutor;
+  /** Set if no file may change. Writes then stay in memory, and nobody may wait for a flush. */
+  readonly isReadOnly?: boolean;
   /** Called with a failure that the process must end for. */
   onFatal(error: unknown): void;
 }

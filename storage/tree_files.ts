@@ -39,6 +39,7 @@ export interface TreeFilesConfig {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly blockCache: BlockCache;
+  readonly isReadOnly?: boolean;
 }
 
 /** One change of a tree's files, by a flush or a compaction. */
@@ -101,7 +102,7 @@ export class TreeFiles {
         { removed: [], added },
         await files.#openReaders(added, { mayBeDamaged: true }),
       );
-      await state.manifest.rewrite(files.#full({}));
+      if (config.isReadOnly !== true) await state.manifest.rewrite(files.#full({}));
       return files;
     } catch (error) {
       files.close();

@@ -18,11 +18,18 @@ import {
   silentLogger,
 } from "../../storage/env/mod.ts";
 import {
+  BlockCache,
   type CheckProblem,
   type CheckProgress,
   type CheckReport,
   checkTree,
+  Engine,
+  InlineCompactionExecutor,
+  MemoryBudget,
   StorageError,
+  treeOptions,
+  treeOptionsDefault,
+  VersionClock,
 } from "../../storage/mod.ts";
 import {
   dataGroupIds,
@@ -32,12 +39,16 @@ import {
   logDirectory,
   metaGroupId,
 } from "../cluster/data_folder.ts";
-import { readIdentity } from "../cluster/identity.ts";
+import { heldShards, readIdentity } from "../cluster/identity.ts";
 import { readMetaFile } from "../cluster/meta_machine.ts";
+import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
+import { Replica } from "../shard/replica.ts";
+import { expiryFlag } from "../shard/value.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
 
 const sliceMsMax = 2;
+const folderCacheBytes = 67_108_864;
 
 /** The result of a check. */
 export interface NodeCheckReport {
@@ -159,6 +170,77 @@ export async function checkDataFolder(request: FolderCheckRequest): Promise<Node
   }
 }
 
+/**
+ * Compares indexes and keys in a closed data folder.
+ *
+ * @throws {StorageError} `io` if a process has it open; `corruption`. @throws {ConsensusError} `corruption`.
+ * @throws {DiskError} if there is no such folder.
+ */
+export async function checkFolderIndexes(
+  request: Omit<FolderCheckRequest, "onProgress">,
+): Promise<IndexCheckReport> {
+  const lock = lockForCheck(request.disk, request.dataDirectory);
+  try {
+    return await checkIndexes(replicasIn(request), request.clock);
+  } finally {
+    lock.release();
+  }
+}
+
+/** Yields the shards that serve. Each has applied its whole log, in memory. */
+async function* replicasIn(request: FolderCheckRequest): AsyncGenerator<Replica> {
+  const { clock, dataDirectory } = request;
+  const disk = new CheckDisk(request.disk);
+  const identity = readIdentity(disk, dataDirectory);
+  if (identity === undefined) {
+    throw new DiskError("not_found", `Cannot check ${dataDirectory}: it has no file NODE`);
+  }
+  if (identity.role === "router" || identity.role === "witness") return;
+  await using opened = new AsyncDisposableStack();
+  const log = await openLog(request, identity.lastSegment ?? 0);
+  opened.defer(() => log.close());
+  for (const { groupId, founders } of heldShards(identity).serving) {
+    const engine = await Engine.open({
+      ...{ disk, clock, logger: silentLogger, isReadOnly: true, onFatal: () => {} },
+      directory: groupDirectory(dataDirectory, groupId),
+      options: treeOptions({ table: { ...treeOptionsDefault.table, expiryFlag } }),
+      memory: new MemoryBudget(Number.MAX_SAFE_INTEGER),
+      blockCache: new BlockCache(folderCacheBytes),
+      executor: new InlineCompactionExecutor({ disk, clock }),
+    });
+    try {
+      const isTarget = founders !== undefined;
+      const isShared = isTarget || identity.shardCount > 1;
+      const versions = Object.assign(new VersionClock(clock), { isShared });
+      const replica = new Replica({ engine, versions, retentionMs: 0, isTarget });
+      const { index, term } = engine.applied;
+      log.adoptBase(groupId, { index, term });
+      // A raft snapshot may have left the log behind. An end that is not committed is sound too.
+      if (log.storedLog(groupId).termOf(index) === term) {
+        for (const entry of log.entriesOf(groupId, index + 1)) {
+          if (entry.kind === "command") replica.apply(entry);
+          else replica.skip(entry);
+        }
+      }
+      yield replica;
+    } finally {
+      await engine.close();
+    }
+  }
+}
+
+/** Opens the log as a start would, over a disk that drops the writes of the recovery. */
+function openLog(
+  { disk, clock, dataDirectory }: FolderCheckRequest,
+  lastSegment: number,
+): Promise<NodeLog> {
+  return NodeLog.open({
+    ...{ disk: new CheckDisk(disk), clock, logger: silentLogger, onFatal: () => {} },
+    directory: logDirectory(dataDirectory),
+    newest: { number: lastSegment, keep: () => Promise.resolve() },
+  });
+}
+
 function lockForCheck(disk: Disk, dataDirectory: string) {
   if (!disk.exists(dataDirectory)) {
     throw new DiskError("not_found", `Cannot check ${dataDirectory}: there is no such folder`);
@@ -172,14 +254,12 @@ function lockForCheck(disk: Disk, dataDirectory: string) {
   }
 }
 
-/** Opens the log as a start would, over a disk that drops the writes of the recovery. */
 async function checkLogFolder(
   request: FolderCheckRequest,
   found: LogFindings,
   { lastSegment, groupIds }: { lastSegment: number; groupIds: readonly number[] },
 ): Promise<void> {
-  const { clock } = request;
-  const disk = new CheckDisk(request.disk);
+  const { disk, clock } = request;
   const directory = logDirectory(request.dataDirectory);
   const isThere = disk.exists(directory) &&
     disk.list(directory).some((entry) => entry.name.endsWith(".log"));
@@ -188,9 +268,7 @@ async function checkLogFolder(
     return;
   }
   try {
-    const logger = silentLogger;
-    const newest = { number: lastSegment, keep: () => Promise.resolve() };
-    const log = await NodeLog.open({ disk, clock, directory, logger, newest, onFatal: () => {} });
+    const log = await openLog(request, lastSegment);
     try {
       for (const groupId of groupIds) await readEntries(log, { clock, groupId }, found);
     } finally {

@@ -20,6 +20,8 @@ import type { ClusterAdmin } from "../cluster/member.ts";
 import type { Database } from "../shard/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
+import { toShardError } from "../shard/failures.ts";
+import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
 import { StandbyGate } from "../shard/standby_gate.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
@@ -138,6 +140,12 @@ export class Node {
   check(onProgress?: (progress: CheckProgress) => void): Promise<NodeCheckReport> {
     const { log, shards } = this.#parts;
     return checkNode({ shards, log, clock: this.#config.clock, onProgress });
+  }
+
+  /** Compares indexes and keys in each shard of this node, and reports faults as data. @throws {ShardError} */
+  checkIndexes(): Promise<IndexCheckReport> {
+    return checkIndexes(this.#parts.shards.map(({ replica }) => replica), this.#config.clock)
+      .catch((error) => Promise.reject(toShardError(error)));
   }
 
   /**

@@ -1,9 +1,10 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { groupDirectory, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
-import { checkDataFolder } from "../../../sharding/mod.ts";
+import { checkDataFolder, checkFolderIndexes } from "../../../sharding/mod.ts";
 import { CheckDisk } from "../../../sharding/node/check.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { putText } from "../entry_building.ts";
+import { jsonEntry } from "../shard/query/lanes.ts";
 import { dataDirectory, TestNode, tinyOptions } from "../test_node.ts";
 
 async function filledNode(): Promise<TestNode> {
@@ -147,3 +148,35 @@ Deno.test("CheckDisk refuses to make, rename and remove", () => {
   throws(() => check.rename("/a", "/b"), { code: "io" });
   throws(() => check.removeDirectory("/a"), { code: "io" });
 });
+
+for (const shardCount of [1, 3]) {
+  Deno.test(`indexes in ${shardCount} shards are compared live, and in a closed folder with its log`, async () => {
+    await using test = await TestNode.open({ buildKeyCount: 4, log: tinyOptions.log }, {
+      shardCount,
+    });
+    const write = (from: number) =>
+      Promise.all(Array.from({ length: 20 }, (_, n) => {
+        const key = `c/${from + n}`;
+        return test.commit({ kind: "put", key, value: jsonEntry(key, { n: [from, -1] }) });
+      }));
+    await write(0);
+    for (const action of ["create_index", "drop_index", "create_index"] as const) {
+      const declaration = { action, prefix: "c/", fields: "n", isUnique: false };
+      await test.commit({ kind: "declare", declaration });
+      do {
+        equal((await test.node.checkIndexes()).faultCount, 0);
+        await test.clock.sleep(1);
+      } while ((await test.database.catalog(test.soon)).indexes[0]?.wholeVersion === 0);
+    }
+    await test.node.flush();
+    await write(10);
+    const sound = { keyCount: 30, entryCount: 60, faultCount: 0, faults: [] };
+    deepEqual(await test.node.checkIndexes(), sound);
+    const { disk, clock } = test;
+    await rejects(checkFolderIndexes({ disk, clock, dataDirectory }), /another process/);
+    await test.node.close();
+    const before = filesOf(disk, dataDirectory);
+    deepEqual(await checkFolderIndexes({ disk, clock, dataDirectory }), sound);
+    deepEqual(filesOf(disk, dataDirectory), before);
+  });
+}
