@@ -55,6 +55,7 @@ import {
 } from "./mvcc/snapshot.ts";
 import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
 import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
+import { passedCountMax, type RangeSize, rangeSize } from "./range_size.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.ts";
 import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
 import { type EngineConfig, openTree, type Tree } from "./tree.ts";
@@ -325,6 +326,24 @@ export class Engine {
       release();
       throw error;
     }
+  }
+
+  /**
+   * Returns the live keys and the bytes of a range as it is now: exact for a few keys, else an estimate.
+   *
+   * @throws {StorageError} `corruption`, `io`, `closed`.
+   */
+  sizeOf({ start, end }: { readonly start: string; readonly end: string }): RangeSize {
+    const { active, frozen, drops, newestVersion, largestHorizon } = this.#memtables;
+    const range = { start, end };
+    const version = Math.max(newestVersion, largestHorizon);
+    return rangeSize(range, {
+      live: this.cursor({ start, end, version, pauseAfterCount: passedCountMax }),
+      memtables: [active, ...frozen.map(({ memtable }) => memtable)],
+      runs: () =>
+        runsInside(this.#files.current, range)
+          .map(({ tables }) => tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax))),
+    });
   }
 
   /** Returns the oldest version at which a key can be read. */

@@ -151,6 +151,7 @@ export {
   localPartitionOf,
 } from "./partition.ts";
 export type { ContentEntry, ContentRequest } from "./range_content.ts";
+export { type RangeSize, sumOfSizes } from "./range_size.ts";
 export { readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";
 export { EngineCounters } from "./tree.ts";

@@ -7,9 +7,9 @@
  *
  * @module
  */
-import { userSpace } from "../../storage/mod.ts";
+import { type RangeSize, sumOfSizes, userSpace } from "../../storage/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
-import { userKeyOf, userSpaceEnd } from "../shard/key_codec.ts";
+import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/key_codec.ts";
 import type { ShardMap } from "../shard/partition.ts";
 import type {
   ReadStore,
@@ -53,13 +53,18 @@ export class MergedStore implements ReadStore {
     return only === undefined ? new MergedCursor(this.#stores, range) : only.cursor(range);
   }
 
+  sizeOf(range: TreeRange): RangeSize {
+    return this.#onlyStoreOf(range)?.sizeOf(range) ??
+      sumOfSizes(this.#stores.map((store) => store.sizeOf(range)));
+  }
+
   #storeOf(treeKey: string): ReadStore {
     if (this.#stores.length === 1) return this.#stores[0];
     invariant(treeKey[0] === userSpace, "Only keys of users belong to one of the shards");
     return this.#stores[this.#map.shardOf(userKeyOf(treeKey))];
   }
 
-  #onlyStoreOf({ start, end }: StoreRange): ReadStore | undefined {
+  #onlyStoreOf({ start, end }: Pick<StoreRange, "start" | "end">): ReadStore | undefined {
     if (this.#stores.length === 1) return this.#stores[0];
     if (start[0] !== userSpace || end === undefined || end > userSpaceEnd) return undefined;
     const shard = this.#map.onlyShardOf({

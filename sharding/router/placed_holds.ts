@@ -47,6 +47,7 @@ export class PlacedHolds implements ReplicaView {
     entry: elsewhere,
     versions: elsewhere,
     cursor: elsewhere,
+    sizeOf: elsewhere,
   };
   readonly isFollowing = false;
   readonly #config: PlacedHoldsConfig;

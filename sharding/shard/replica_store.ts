@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { Drop, EntryKind } from "../../storage/mod.ts";
+import type { Drop, EntryKind, RangeSize } from "../../storage/mod.ts";
 
 /** A live value of a tree key. */
 export interface StoreValue {
@@ -72,6 +72,8 @@ export interface ReadStore {
   versions(key: string, from: number): Iterable<StoreEntry>;
   /** Walks the live values of a range. */
   cursor(range: StoreRange): StoreCursor;
+  /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */
+  sizeOf(range: { readonly start: string; readonly end: string }): RangeSize;
 }
 
 /** A tree while an entry of the log is applied. */

@@ -55,6 +55,12 @@ export class KeyTree {
     return slot < leaf.keys.length && leaf.keys[slot] === key;
   }
 
+  /** Returns the leaves that may have keys from `start` up to before `end`, in order. */
+  leavesBetween(start: string, end: string): readonly KeyLeaf[] {
+    const separators = this.#separators;
+    return this.#leaves.slice(upperBound(separators, start), lowerBound(separators, end) + 1);
+  }
+
   /** Adds the missing key of the last `find`. */
   insertFound(key: string, head: number): void {
     this.changeCount++;

@@ -27,7 +27,7 @@
  *
  * @module
  */
-import type { Cursor, EntryKind, FoundEntry } from "../cursor.ts";
+import { type Cursor, EntryKind, type FoundEntry } from "../cursor.ts";
 import { invariant } from "../env/mod.ts";
 import { EntryColumns, none } from "./entry_columns.ts";
 import { type KeyLeaf, KeyTree } from "./key_tree.ts";
@@ -35,6 +35,9 @@ import { type KeyLeaf, KeyTree } from "./key_tree.ts";
 // Memory of an entry beside its key and value: a row of 33 bytes in columns that are three quarters
 // full on average, the header of the string, and two slots of a leaf.
 const entryOverheadBytes = 96;
+
+/** Leaves that stand for all others in the size of a range, beside those at its ends. */
+const probedLeafCount = 16;
 
 const noBytes = new Uint8Array(0);
 
@@ -102,6 +105,30 @@ export class Memtable {
       valueStart,
       valueEnd: valueStart + rows.sizes[row],
     };
+  }
+
+  /** Estimates the keys that a range gains by this memtable, which may be negative, and their bytes. */
+  sizeBetween(start: string, end: string): { count: number; sizeBytes: number } {
+    const rows = this.#rows;
+    const leaves = this.#tree.leavesBetween(start, end);
+    const size = { count: 0, sizeBytes: 0 };
+    const add = ({ keys, heads }: KeyLeaf, weight: number) => {
+      for (let slot = 0; slot < keys.length; slot++) {
+        if (keys[slot] < start || keys[slot] >= end) continue;
+        const head = heads[slot];
+        if (rows.kinds[head] === EntryKind.value) size.count += weight;
+        // It hides a value that is older than the memtable.
+        if (rows.kinds[rows.oldest(head)] === EntryKind.tombstone) size.count -= weight;
+        size.sizeBytes += weight * (keys[slot].length + rows.sizes[head]);
+      }
+    };
+    for (const leaf of new Set([...leaves.slice(0, 1), ...leaves.slice(-1)])) add(leaf, 1);
+    const innerCount = leaves.length - 2;
+    const weight = Math.max(1, innerCount / probedLeafCount);
+    for (let place = weight / 2; place < innerCount; place += weight) {
+      add(leaves[1 + Math.floor(place)], weight);
+    }
+    return size;
   }
 
   /** Returns a copy without some of the entries. */

@@ -56,6 +56,17 @@ export class ModelStore implements ReplicaStore {
     return newest === undefined || !this.#isShown(key, newest, version) ? undefined : newest;
   }
 
+  sizeOf(range: { start: string; end: string }): { count: number; sizeBytes: number } {
+    const size = { count: 0, sizeBytes: 0 };
+    const cursor = this.cursor({ ...range, version: Number.MAX_SAFE_INTEGER });
+    for (; cursor.isValid; cursor.next()) {
+      size.count++;
+      size.sizeBytes += cursor.key.length + cursor.valueEnd - cursor.valueStart;
+    }
+    cursor.close();
+    return size;
+  }
+
   entry(key: string, version: number): StoreEntry | undefined {
     const newest = this.#newest(key, version);
     return newest === undefined ? undefined : storeEntry(newest);

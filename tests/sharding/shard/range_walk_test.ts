@@ -82,6 +82,7 @@ Deno.test("walkRange() gives way among deleted keys too", async () => {
     entry: () => undefined,
     versions: (key, from) => new ModelStore().versions(key, from),
     cursor: (range: StoreRange) => new VisibleCursor(memtable.cursor(), range),
+    sizeOf: () => ({ count: 0, sizeBytes: 0 }),
   };
   const clock = new SteppingClock(1.5);
   const { walking, events, keys } = walk(clock, store, Infinity, 20_000);

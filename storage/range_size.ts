@@ -1,0 +1,138 @@
+/**
+ * The size of a range of a tree as it is now, in a time that does not grow with the range.
+ *
+ * A small range is counted exactly. Of a larger one, each run of tables has the blocks at both ends read, and two
+ * between them, which stand for the others. Memtables are probed likewise. A tombstone takes back one entry.
+ *
+ * Limits of the estimate: a key with values in several runs counts in each, and values count until VACUUM takes
+ * them if they have expired, or are dropped and share a table with others.
+ *
+ * Source: MyRocks, whose estimates have forgotten the memtable, counted deletes, and missed ranges inside one block.
+ *
+ * @module
+ */
+import { EntryKind, versionMax } from "./cursor.ts";
+import { BlockCursor } from "./lsm/block_reader.ts";
+import type { Memtable } from "./lsm/memtable.ts";
+import type { SstableReader } from "./lsm/sstable_reader.ts";
+import type { VisibleCursor } from "./mvcc/visible_cursor.ts";
+
+/** The size of a range. */
+export interface RangeSize {
+  /** Live keys. */
+  readonly count: number;
+  /** Bytes in tables and memtables, about. */
+  readonly sizeBytes: number;
+}
+
+/** Tree keys from `start` up to before `end`. */
+interface Bounds {
+  readonly start: string;
+  readonly end: string;
+}
+
+/** A range with up to so many live keys is counted exactly, unless far more dead ones lie between them. */
+export const exactCountMax = 100;
+/** Dead keys in a row at which the exact count gives up. */
+export const passedCountMax = 256;
+
+const probedBlockCount = 2;
+
+/**
+ * Returns the size of a range.
+ *
+ * @param parts.live A new cursor over the range. It is closed here.
+ * @param parts.runs Returns the runs of tables that reach into the range.
+ * @throws {StorageError} `corruption`, `io`.
+ */
+export function rangeSize(range: Bounds, parts: {
+  readonly live: VisibleCursor;
+  readonly memtables: readonly Memtable[];
+  runs(): readonly (readonly SstableReader[])[];
+}): RangeSize {
+  const { live, memtables, runs } = parts;
+  const first = { count: 0, sizeBytes: 0 };
+  try {
+    for (; live.isValid && first.count < exactCountMax; live.next()) {
+      first.count++;
+      first.sizeBytes += live.key.length + live.valueEnd - live.valueStart;
+    }
+    if (!live.isValid && !live.isPaused) return first;
+  } finally {
+    live.close();
+  }
+  const { count, sizeBytes } = sumOfSizes([
+    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),
+    ...runs().map((tables) => sizeInRun(tables, range)),
+  ]);
+  return { count: Math.max(first.count, Math.round(count)), sizeBytes: Math.round(sizeBytes) };
+}
+
+/** Returns the sum of sizes. */
+export function sumOfSizes(sizes: readonly RangeSize[]): RangeSize {
+  const sum = { count: 0, sizeBytes: 0 };
+  for (const { count, sizeBytes } of sizes) {
+    sum.count += count;
+    sum.sizeBytes += sizeBytes;
+  }
+  return sum;
+}
+
+function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
+  let blockCount = 0;
+  let storedBytes = 0;
+  const pieces = tables.map((table) => {
+    const { index } = table;
+    const first = index.find(range.start, versionMax);
+    const last = Math.min(index.find(range.end, versionMax), index.blockCount - 1);
+    const { offset, sizeBytes } = index.handleOf(last);
+    storedBytes += offset + sizeBytes - index.handleOf(first).offset;
+    blockCount += last + 1 - first;
+    return { table, last, endPlace: blockCount };
+  });
+  const read = (place: number) => {
+    const { table, last, endPlace } = pieces.find((piece) => place < piece.endPlace) ?? pieces[0];
+    return sizeInBlock(table, last + 1 + place - endPlace, range);
+  };
+  if (blockCount <= 2 + probedBlockCount) {
+    return sumOfSizes(Array.from({ length: blockCount }, (_, place) => read(place)));
+  }
+  const ends = [read(0), read(blockCount - 1)];
+  const innerCount = blockCount - 2;
+  const probed = sumOfSizes(Array.from(
+    { length: probedBlockCount },
+    (_, place) => read(1 + Math.floor(innerCount * (place + 0.5) / probedBlockCount)),
+  ));
+  return sumOfSizes([...ends, {
+    count: probed.count * innerCount / probedBlockCount,
+    sizeBytes: storedBytes - ends[0].storedBytes - ends[1].storedBytes,
+  }]);
+}
+
+function sizeInBlock(
+  table: SstableReader,
+  block: number,
+  { start, end }: Bounds,
+): RangeSize & { readonly storedBytes: number } {
+  const cursor = new BlockCursor();
+  const loaded = table.loadBlock(block, true);
+  cursor.setBlock(loaded);
+  let count = 0;
+  let firstAt: number | undefined;
+  let lastAt = 0;
+  for (cursor.seek(start, versionMax); cursor.isValid && cursor.key < end;) {
+    const { key } = cursor;
+    firstAt ??= cursor.valueStart;
+    if (cursor.kind === EntryKind.value) count++;
+    let oldestKind = cursor.kind;
+    for (; cursor.isValid && cursor.key === key; cursor.next()) {
+      oldestKind = cursor.kind;
+      lastAt = cursor.valueEnd;
+    }
+    // It hides a value of an older run.
+    if (oldestKind === EntryKind.tombstone) count--;
+  }
+  const storedBytes = table.index.handleOf(block).sizeBytes;
+  const share = (lastAt - (firstAt ?? 0)) / loaded.entriesEnd;
+  return { count, sizeBytes: share * storedBytes, storedBytes };
+}

@@ -1,0 +1,37 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import type { Engine } from "../../storage/mod.ts";
+import { applyEntry, memoryDisk, openEngine, tinyOptions } from "./engine_fixture.ts";
+
+const options = { ...tinyOptions, memtableSizeBytesMax: 900_000, level0FileCountCompact: 7 };
+const keyOf = (number: number) => `k${10_000 + number}`;
+
+function write(engine: Engine, [start, end, step]: number[], value: string | undefined): void {
+  const length = Math.ceil((end - start) / step);
+  applyEntry(engine, Array.from({ length }, (_, at) => ({ key: keyOf(start + at * step), value })));
+}
+
+Deno.test("Engine.sizeOf() counts tables and memtables, takes deletes back, and is exact for a few keys", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  const sizeOf = (start: number, end: number) =>
+    engine.sizeOf({ start: keyOf(start), end: keyOf(end) });
+  const near = (found: number, wanted: number) =>
+    ok(Math.abs(found - wanted) <= wanted / 10, `${found}, want ${wanted}`);
+  deepEqual(sizeOf(0, 9), { count: 0, sizeBytes: 0 });
+  // The blocks of another space have other numbers of entries.
+  applyEntry(engine, [..."abcdef"].map((key) => ({ key, value: "x".repeat(9_000) })));
+  write(engine, [0, 4_000, 2], "value");
+  await engine.flush();
+  near(sizeOf(500, 3_500).count, 1_500);
+  near(sizeOf(0, 4_000).sizeBytes, engine.tableSizeBytes - 6 * 9_000 - 6_000);
+  write(engine, [1, 4_000, 2], "value");
+  near(sizeOf(500, 3_500).count, 3_000);
+  write(engine, [0, 4_000, 4], undefined);
+  write(engine, [1, 4_000, 4], undefined);
+  near(sizeOf(500, 3_500).count, 1_500);
+  await engine.flush();
+  near(sizeOf(500, 3_500).count, 1_500);
+  write(engine, [2, 4_000, 4], "again");
+  deepEqual(sizeOf(1_000, 1_200), { count: 100, sizeBytes: 1_100 });
+  equal(sizeOf(1_002, 1_003).count, 1);
+  await engine.close();
+});
