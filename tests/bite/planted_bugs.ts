@@ -10,6 +10,7 @@ import { backupBugs } from "./backup_bugs.ts";
 import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
+import { indexBugs } from "./index_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
@@ -578,6 +579,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...apiBugs,
   ...queryBugs,
   ...clientBugs,
+  ...indexBugs,
   ...kvConnectBugs,
   ...mistakeBugs,
   ...simulatedBugs,

@@ -14,6 +14,7 @@ import {
   horizonOf,
   horizonOver,
   type Horizons,
+  indexSpace,
   ruleOf,
   StorageError,
   userSpace,
@@ -173,7 +174,7 @@ function isLive(key: string, { kind, bytes }: ModelVersion, version: number): bo
 }
 
 function expiryIn(key: string, kind: EntryKind, bytes: Uint8Array): number {
-  const mayExpire = key[0] === userSpace && kind === EntryKind.value;
+  const mayExpire = (key[0] === userSpace || key[0] === indexSpace) && kind === EntryKind.value;
   return mayExpire ? valueExpiry(bytes, 0, bytes.length) : Infinity;
 }
 
