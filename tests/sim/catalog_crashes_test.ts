@@ -17,7 +17,7 @@ const keyOf = (at: number) => `e/${at % 3}/${at}`;
 
 /** Writes, builds two indexes beside more writes, drops a partition and an index, and vacuums. */
 const script: readonly (Command | "vacuum")[] = [
-  ...numbersTo(30).map((at) => putJson(keyOf(at), { a: at % 4, b: [at, -at] })),
+  ...numbersTo(60).map((at) => putJson(keyOf(at), { a: at % 4, b: [at, -at] })),
   createIndex("e/", "a"),
   createIndex("e/", "b,a"),
   ...numbersTo(8).map((at) => putJson(keyOf(3 * at + 1), { a: "new", b: at })),
@@ -83,7 +83,8 @@ async function referenceRun() {
   }
   await scheduler.until(untilBuilt(node), 10_000);
   const { commands, tree } = node.node.statistics();
-  ok((commands?.build ?? 0) > 20 && (tree?.compactionCount ?? 0) > 3, "Steps and merges are many");
+  const counts = [commands?.build ?? 0, tree?.compactionCount ?? 0];
+  ok(counts[0] > 20 && counts[1] > 3, `Steps and merges are too few: ${counts}`);
   await scheduler.until(node.node.close());
   return { changes: disk.changes, answeredAt };
 }
