@@ -215,6 +215,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
         certificateEndTime,
       }),
       check: (onProgress) => node.check(onProgress),
+      checkIndexes: () => node.checkIndexes(),
+      indexFigures: (versions) => node.indexFigures(versions),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),

@@ -39,6 +39,10 @@ export interface NodeView {
   statistics(): object;
   /** Reads every byte on disk. */
   check(...args: Parameters<Node["check"]>): Promise<object>;
+  /** Compares indexes and keys in the shards of the node. */
+  readonly checkIndexes: Node["checkIndexes"];
+  /** Returns sizes and last uses of indexes in the shards of the node. */
+  readonly indexFigures: Node["indexFigures"];
   /** Checks that the node has something to vacuum. @throws {ShardError} `no_shard`. */
   checkVacuum(): void;
   /** Drops versions that nobody can read any more. */

@@ -52,6 +52,11 @@ export type { ShardLayout } from "./cluster/shard_layout.ts";
 export { recoverQuorum, type RecoverReport } from "./cluster/recover_quorum.ts";
 export { ShardError, type ShardErrorCode } from "./errors.ts";
 export { checkDataFolder, checkFolderIndexes } from "./node/check.ts";
+export {
+  type IndexFigures,
+  joinedIndexFigures,
+  type ReplicaIndexFigures,
+} from "./node/index_figures.ts";
 export { Node, type VacuumRequest } from "./node/node.ts";
 export type { NodeClusterConfig } from "./node/opening.ts";
 export { type AbandonedSpan, isAbandoned } from "./shard/abandoned_span.ts";

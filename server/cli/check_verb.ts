@@ -1,21 +1,35 @@
 /**
  * `ankylo check`: reads every byte of a closed data folder or of a running node.
  *
- * Prints each damaged file. Then the exit code is 1.
+ * Prints each damaged file, or with `--indexes` the keys that differ from an index. Then the exit code is 1.
  *
  * @module
  */
 import type { Command } from "commander";
-import { checkDataFolder } from "../../sharding/mod.ts";
+import { checkDataFolder, checkFolderIndexes } from "../../sharding/mod.ts";
 import { DenoDisk, SystemClock } from "../../storage/env/mod.ts";
+import { indexCheckObject } from "../routes/indexes.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
+import { indexesRoute, type IndexName, prefixShown } from "./index_verb.ts";
 import { runJob } from "./job_follower.ts";
 import { flatten, printJson, printPairs, printTable, Progress } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
 interface CheckOptions extends ServerVerbOptions {
   readonly dataDir?: string;
+  readonly indexes?: boolean;
+}
+
+interface IndexReport {
+  readonly shardCount: number;
+  readonly faultCount: number;
+  readonly faults: readonly {
+    readonly kind: string;
+    readonly key?: string;
+    readonly keyBase64?: string;
+    readonly index: IndexName | null;
+  }[];
 }
 
 interface Report {
@@ -27,15 +41,18 @@ export function addCheck(program: Command, io: CliIo): void {
   const command = program
     .command("check")
     .description("look for damage: read every byte of a closed data folder, or of a running node")
-    .option("--data-dir <dir>", "closed folder to check (default ./data without --url)");
+    .option("--data-dir <dir>", "closed folder to check (default ./data without --url)")
+    .option("--indexes", "compare the indexes with the keys instead, both ways");
   withExamples(withServer(command), [
     "check --data-dir ./data",
     "check --url http://127.0.0.1:4512",
+    "check --indexes --url http://127.0.0.1:4512",
   ]);
   command.action(async (options: CheckOptions) => {
     if (options.dataDir !== undefined && options.url !== undefined) {
       throw usageError("Cannot use both --data-dir and --url: give one of them");
     }
+    if (options.indexes === true) return await checkIndexes(io, options);
     const report = options.url === undefined
       ? await checkOffline(io, options.dataDir ?? "./data")
       : await checkLive(io, options);
@@ -80,4 +97,32 @@ async function printReport(io: CliIo, report: Report, options: CheckOptions): Pr
     "damage_found",
     `Cannot confirm the data: ${problems.length} problems were found`,
   );
+}
+
+async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
+  const { url, dataDir: dataDirectory = "./data" } = options;
+  const report = (url === undefined
+    ? indexCheckObject(
+      await checkFolderIndexes({ disk: new DenoDisk(), clock: new SystemClock(), dataDirectory }),
+    )
+    : await runJob(io, clientOf(io, options), {
+      path: `${indexesRoute}/check`,
+      name: "check",
+    })) as IndexReport;
+  const { faults, ...counts } = report;
+  if (counts.shardCount === 0) {
+    throw new CliError("refused", "Cannot check the indexes: this node holds no shard");
+  }
+  if (options.output === "json") await printJson(io, report);
+  else await printPairs(io, flatten(counts));
+  if (counts.faultCount === 0) return;
+  const rows = faults.map(({ kind, key, keyBase64, index }) => [
+    key ?? `base64:${keyBase64}`,
+    index === null ? "none" : `${prefixShown(index)} ${index.fields}`,
+    kind,
+  ]);
+  if (options.output !== "json") await printTable(io, ["key", "index", "fault"], rows);
+  const message = `Cannot confirm the indexes: ${counts.faultCount} faults were found; ` +
+    "drop each index that has some, and create it again";
+  throw new CliError("damage_found", message);
 }

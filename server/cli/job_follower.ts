@@ -17,7 +17,11 @@ export interface JobRequest {
   readonly path: string;
   /** The name in error texts. */
   readonly name: string;
+  /** `POST` by default. A `PUT` that has nothing to do answers with the result itself. */
+  readonly method?: "POST" | "PUT";
   readonly body?: object;
+  /** Set if the job is returned as it has begun, in place of its result. */
+  readonly isLeft?: boolean;
 }
 
 interface JobProgress {
@@ -37,15 +41,16 @@ export async function runJob(
   client: ServerCalls,
   request: JobRequest,
 ): Promise<Record<string, unknown>> {
-  const { path, name, body } = request;
+  const { path, name, method = "POST", body } = request;
   const clock = new SystemClock();
   let job = await client.json(path, {
-    method: "POST",
+    method,
     ...(body === undefined ? {} : {
       headers: { "content-type": "application/json" },
       body: JSON.stringify(body),
     }),
   });
+  if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job;
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {
     while (job.state === "running") {

@@ -24,6 +24,7 @@ import { addGen } from "./gen_verb.ts";
 import { addHistory } from "./history_verb.ts";
 import { addHot } from "./hot_verb.ts";
 import { addImport } from "./import_verb.ts";
+import { addIndex } from "./index_verb.ts";
 import { addKeyVerbs } from "./key_verbs.ts";
 import { addList } from "./list_verb.ts";
 import { addLockVerbs } from "./lock_verb.ts";
@@ -113,6 +114,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addExport(program, io);
   addBench(program, io);
   addRestore(program, io);
+  addIndex(program, io);
   addRetention(program, io);
   addVacuum(program, io);
   addCheck(program, io);

@@ -14,20 +14,23 @@ const decoder = new TextDecoder();
 export class NodeQuestion<Question, Answer> {
   readonly #context: Pick<AppContext, "cluster" | "config" | "peers">;
   readonly #kind: string;
-  readonly #answer: (question: Question) => Answer;
+  readonly #answer: (question: Question) => Answer | Promise<Answer>;
 
   /** @param kind Name on the wire between nodes: never changed. */
   constructor(
     context: Pick<AppContext, "cluster" | "config" | "peers">,
-    { kind, answer }: { readonly kind: string; answer(question: Question): Answer },
+    { kind, answer }: {
+      readonly kind: string;
+      answer(question: Question): Answer | Promise<Answer>;
+    },
   ) {
     this.#context = context;
     this.#kind = kind;
     this.#answer = answer;
-    context.peers.handle(kind, (_source, message) => {
+    context.peers.handle(kind, async (_source, message) => {
       // Nodes of older versions ask `hot` without a word.
       const question = message.length === 0 ? null : JSON.parse(decoder.decode(message));
-      return Promise.resolve(encoder.encode(JSON.stringify(answer(question))));
+      return encoder.encode(JSON.stringify(await answer(question)));
     });
   }
 
@@ -44,7 +47,7 @@ export class NodeQuestion<Question, Answer> {
       return answer && [name, JSON.parse(decoder.decode(answer)) as Answer] as const;
     }));
     return new Map([
-      [config.nodeName, this.#answer(question)],
+      [config.nodeName, await this.#answer(question)],
       ...told.filter((entry) => entry !== undefined),
     ]);
   }

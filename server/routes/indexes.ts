@@ -1,5 +1,5 @@
 /**
- * `/v1/admin/indexes`: declares, lists and drops indexes.
+ * `/v1/admin/indexes`: declares, lists, checks and drops indexes.
  *
  * The shards build an index by themselves. A job only follows that: the build goes on if its node stops. Dropping
  * the index ends both.
@@ -10,25 +10,38 @@ import {
   declaredCountMax,
   type DeclaredIndex,
   findIndex,
+  type IndexCheckReport,
   indexFieldsText,
+  type IndexFigures,
+  joinedIndexFigures,
   parseIndexFields,
   pause,
   QuerySyntaxError,
+  type ReplicaIndexFigures,
   rulePrefixSizeBytesMax,
   ShardError,
   userKeyOf,
 } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
+import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
 import { boolean, readFields, schemaOf, text, unreadable, type ValuesOf } from "../wire/fields.ts";
-import { keyText, prefixDetails } from "../wire/keys.ts";
+import { keyDetails, keyText, prefixDetails } from "../wire/keys.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
-import { deleted, listSchema, objectSchema, prefixProperties, time } from "../wire/schemas.ts";
+import {
+  deleted,
+  described,
+  listSchema,
+  nullable,
+  objectSchema,
+  prefixProperties,
+  time,
+} from "../wire/schemas.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
 import { refusalOf, runCommand } from "./commands.ts";
-import { type Jobs, jobSchema } from "./jobs.ts";
+import { type Jobs, jobSchema, progressSchema, type Work } from "./jobs.ts";
 
 const path = "/v1/admin/indexes";
 const nameParameters = {
@@ -39,32 +52,52 @@ const termFields = { unique: boolean };
 /** A job looks at its build after this time, then after twice as much, up to the longest. */
 const lookMsMin = 5;
 const lookMsMax = 500;
+/** Time for the figures of other nodes. */
+const askMsMax = 1_000;
 
 const indexSchema = objectSchema("Index", {
   ...prefixProperties,
   fields: "string",
   unique: "boolean",
   state: { type: "string", enum: ["building", "ready"] },
+  progress: nullable(progressSchema),
+  entries: described("integer", "An estimate, unless they are few"),
+  sizeBytes: described("integer", "An estimate, for one replica of each shard"),
   createdAt: time,
+  usedAt: described("string|null", "Last use by a query that a running node knows of"),
 });
+
+/** Returns the figures of indexes, from all nodes that answer. */
+type Measure = (indexes: readonly DeclaredIndex[], deadlineMs: number) => Promise<IndexFigures[]>;
 
 /** Routes of indexes. */
 export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
-  const { database } = context;
+  const { database, node, clock, logger } = context;
+  const question = new NodeQuestion<number[], readonly ReplicaIndexFigures[]>(context, {
+    kind: "indexes",
+    answer: (versions) => node.indexFigures(versions),
+  });
+  const measure: Measure = async (indexes, deadlineMs) => {
+    if (indexes.length === 0) return [];
+    const versions = indexes.map(({ version }) => version);
+    const told = await question.ask(versions, Math.min(deadlineMs, clock.monotonicMs() + askMsMax));
+    const all = [...told.values()].flat();
+    return versions.map((version) => joinedIndexFigures(all, version));
+  };
   return [
     route({
       method: "GET",
       path,
       operation: "listIndexes",
       summary: "Lists the indexes with their state, size and last use",
-      query: { prefix: { ...text, rule: "the beginning of the prefixes to show" } },
       forms: ["json"],
       answer: objectSchema("Indexes", { indexes: listSchema(indexSchema) }),
       problems: [...readProblems, "upgrading"],
-      async handle(exchange, { prefix = "" }) {
+      async handle(exchange) {
         const { indexes } = await database.catalog({ deadlineMs: exchange.deadlineMs });
-        const shown = indexes.filter((index) => userKeyOf(index.prefix).startsWith(prefix));
-        return exchange.answerObject({ indexes: shown.map(indexObject) });
+        const figures = await measure(indexes, exchange.deadlineMs);
+        const shown = indexes.map((index, place) => indexObject(index, figures[place]));
+        return exchange.answerObject({ indexes: shown });
       },
     }),
     route({
@@ -96,11 +129,14 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
         if (index.isUnique !== isUnique) {
           throw refused(`it is there and is ${isUnique ? "not " : ""}unique; drop it first`);
         }
-        if (known?.wholeVersion) return exchange.answerObject(indexObject(index));
+        if (known?.wholeVersion) {
+          const [figures] = await measure([index], exchange.deadlineMs);
+          return exchange.answerObject(indexObject(index, figures));
+        }
         return jobs.start(exchange, {
           kind: "index",
           parameters: { ...nameObject(index), createdAt: timeText(index.version) },
-          run: () => follow(context, index),
+          run: (onProgress) => follow(context, index, { measure, onProgress }),
         });
       },
     }),
@@ -119,9 +155,26 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
           kind: "declare",
           declaration,
         });
+        if (deletedCount > 0) logger.log("info", "index_dropped", logged(exchange, declaration));
         const versionstamp = versionstampText(version);
         return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
       },
+    }),
+    route({
+      method: "POST",
+      path: `${path}/check`,
+      operation: "startIndexCheck",
+      summary:
+        "Starts to compare indexes and keys in the shards of a node, or returns the running job",
+      forms: ["json"],
+      status: 202,
+      answer: jobSchema,
+      handle: (exchange) =>
+        jobs.start(exchange, {
+          kind: "indexCheck",
+          parameters: {},
+          run: async () => indexCheckObject(await node.checkIndexes()),
+        }),
     }),
   ];
 }
@@ -148,14 +201,23 @@ async function declare(
   const { context, deadlineMs, tokenName: writer } = exchange;
   const command = { kind: "declare", declaration: { action: "create_index", ...index } } as const;
   const result = await context.database.run(command, { deadlineMs, writer });
-  if (result.outcome === "committed") return exchange.sawVersion(result.version, command);
+  if (result.outcome === "committed") {
+    if (result.deletedCount > 0) {
+      context.logger.log("info", "index_created", logged(exchange, index));
+    }
+    return exchange.sawVersion(result.version, command);
+  }
   if (result.outcome !== "too_many_rules") throw refusalOf(result);
   const message = `Cannot create the index: there are ${declaredCountMax} already`;
   throw new RequestError("invalid_request", message, { limit: declaredCountMax });
 }
 
 /** Resolves with the index once it is whole in all shards. */
-async function follow(context: AppContext, { version }: DeclaredIndex): Promise<object> {
+async function follow(
+  context: AppContext,
+  { version }: DeclaredIndex,
+  { measure, onProgress }: { measure: Measure; onProgress: Parameters<Work["run"]>[0] },
+): Promise<object> {
   const { database, clock, closing: signal } = context;
   for (let lookMs = lookMsMin; !signal.aborted; lookMs = Math.min(2 * lookMs, lookMsMax)) {
     const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
@@ -164,7 +226,11 @@ async function follow(context: AppContext, { version }: DeclaredIndex): Promise<
       .catch((error) => error instanceof ShardError ? undefined : Promise.reject(error));
     const index = catalog?.indexes.find((one) => one.version === version);
     if (catalog !== undefined && index === undefined) throw new Error("The index was dropped");
-    if (index?.wholeVersion) return indexObject(index);
+    if (index !== undefined) {
+      const [figures] = await measure([index], deadlineMs);
+      onProgress(figures);
+      if (index.wholeVersion !== 0) return indexObject(index, figures);
+    }
     await pause(lookMs, { clock, signal });
   }
   throw new Error("The node stops. The build goes on");
@@ -174,12 +240,33 @@ function nameObject({ prefix, fields, isUnique }: DeclaredIndex): object {
   return { ...prefixDetails(userKeyOf(prefix)), fields: keyText(fields), unique: isUnique };
 }
 
-function indexObject(index: DeclaredIndex): object {
+function indexObject(index: DeclaredIndex, figures: IndexFigures): object {
+  const { entryCount, sizeBytes, doneBytes, totalBytes, usedAt } = figures;
+  const isBuilding = index.wholeVersion === 0;
   return {
     ...nameObject(index),
-    state: index.wholeVersion === 0 ? "building" : "ready",
+    state: isBuilding ? "building" : "ready",
+    progress: isBuilding ? { doneBytes, totalBytes } : null,
+    entries: entryCount,
+    sizeBytes,
     createdAt: timeText(index.version),
+    usedAt: usedAt === 0 ? null : timeText(usedAt),
   };
+}
+
+/** Returns the result of a comparison of indexes and keys, as a JSON body shows it. */
+export function indexCheckObject({ faults, ...counts }: IndexCheckReport): object {
+  return {
+    isSound: counts.faultCount === 0,
+    ...counts,
+    faults: faults.map(({ kind, key, index }) => (
+      { kind, ...keyDetails(key), index: index === undefined ? null : nameObject(index) }
+    )),
+  };
+}
+
+function logged({ tokenName }: Exchange, { prefix, fields }: ReturnType<typeof readName>) {
+  return { ...prefixDetails(prefix), fields: keyText(fields) ?? "", token: tokenName };
 }
 
 function refused(reason: string): RequestError {

@@ -29,6 +29,7 @@ const jobKinds = [
   "restore",
   "promotion",
   "index",
+  "indexCheck",
 ] as const;
 type JobKind = typeof jobKinds[number];
 
@@ -64,6 +65,12 @@ const jobCountMax = 100;
 const askMsMax = 250;
 const pathPrefix = "/v1/admin/jobs/";
 
+/** Schema of the progress of a job. */
+export const progressSchema = objectSchema("Progress", {
+  doneBytes: "number",
+  totalBytes: "number",
+});
+
 /** Schema of a job. */
 export const jobSchema = objectSchema("Job", {
   id: described("string", "NODE-NUMBER"),
@@ -72,7 +79,7 @@ export const jobSchema = objectSchema("Job", {
   state: { type: "string", enum: ["running", "done", "failed"] },
   startedAt: "string",
   finishedAt: "string|null",
-  progress: nullable(objectSchema("Progress", { doneBytes: "number", totalBytes: "number" })),
+  progress: nullable(progressSchema),
   result: described("object|null", "Null until the job is done, and in a list"),
   reason: described("string|null", "Reason why the job failed"),
 });

@@ -24,6 +24,7 @@ import { toShardError } from "../shard/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
 import { StandbyGate } from "../shard/standby_gate.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
+import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
 import {
@@ -140,6 +141,11 @@ export class Node {
   check(onProgress?: (progress: CheckProgress) => void): Promise<NodeCheckReport> {
     const { log, shards } = this.#parts;
     return checkNode({ shards, log, clock: this.#config.clock, onProgress });
+  }
+
+  /** Returns the figures of the indexes of some versions, in each shard of this node. */
+  indexFigures(versions: readonly number[]): Promise<readonly ReplicaIndexFigures[]> {
+    return indexFigures(this.#parts.shards, { versions, clock: this.#config.clock });
   }
 
   /** Compares indexes and keys in each shard of this node, and reports faults as data. @throws {ShardError} */

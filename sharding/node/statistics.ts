@@ -29,6 +29,7 @@ import type { Oracle } from "../cluster/oracle.ts";
 import type { Router } from "../router/router.ts";
 import type { TransactionCounts } from "../router/transactions.ts";
 import type { ShardParts } from "./shard.ts";
+import { joinedCatalog } from "../shard/declarations.ts";
 import type { ComparisonCounts } from "../shard/state_comparison.ts";
 import type { WatchStatistics } from "../shard/watch/hub.ts";
 
@@ -98,6 +99,8 @@ export interface NodeStatistics {
   readonly uptimeMs: number;
   readonly progress: ProgressStatistics;
   readonly time: TimeStatistics;
+  /** The indexes in the shards of this node, and those among them that one of the shards is building. */
+  readonly indexes: { readonly declaredCount: number; readonly buildingCount: number };
   readonly watch: WatchStatistics;
   readonly shards: ShardStatistics;
   /** Commands applied since the start, with the replay of the log. */
@@ -178,6 +181,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
   const { identity, clock, startedMs, shards, log, memory, blockCache } = sources;
   const isEmpty = shards.length === 0;
   const former = sources.formerShards.counts;
+  const indexes = joinedCatalog(shards.map(({ replica }) => replica.catalog))?.indexes ?? [];
   const treeFigures = shards.map(({ engine }) => engine.statistics());
   return {
     clusterId: identity.clusterId,
@@ -188,6 +192,10 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       isEmpty ? [sources.router.replica] : shards.map(({ replica }) => replica),
       clock,
     ),
+    indexes: {
+      declaredCount: indexes.length,
+      buildingCount: indexes.filter(({ wholeVersion }) => wholeVersion === 0).length,
+    },
     watch: sources.router.watches.statistics(),
     shards: shardStatistics(sources),
     commands: isEmpty

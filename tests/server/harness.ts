@@ -101,6 +101,9 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
     statistics: () => ({ engine: { writeCount: 3 } }),
     check: nothing,
+    checkIndexes: () =>
+      Promise.resolve({ shardCount: 1, keyCount: 0, entryCount: 0, faultCount: 0, faults: [] }),
+    indexFigures: () => Promise.resolve([]),
     checkVacuum() {},
     vacuum: nothing,
     vacuumReport: () => Promise.resolve(emptyReport()),

@@ -102,6 +102,8 @@ export function list(names, most = 3) {
 
 const jobTitles = {
   check: "Check of every byte",
+  index: "Build of an index",
+  indexCheck: "Check of the indexes",
   vacuum: "VACUUM",
   vacuumReport: "Count of all keys",
 };

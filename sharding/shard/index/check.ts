@@ -42,6 +42,7 @@ export interface IndexFault {
 
 /** The result of a comparison. A key counts once for each of its indexes. */
 export interface IndexCheckReport {
+  readonly shardCount: number;
   readonly keyCount: number;
   readonly entryCount: number;
   readonly faultCount: number;
@@ -66,11 +67,13 @@ export async function checkIndexes(
   replicas: Iterable<CheckedReplica> | AsyncIterable<CheckedReplica>,
   clock: Pick<Clock, "monotonicMs" | "yield">,
 ): Promise<IndexCheckReport> {
-  const report = { keyCount: 0, entryCount: 0, faultCount: 0, faults: [] as IndexFault[] };
+  const faults: IndexFault[] = [];
+  const report = { shardCount: 0, keyCount: 0, entryCount: 0, faultCount: 0, faults };
   const note = (fault: IndexFault | undefined) => {
-    if (fault !== undefined && ++report.faultCount <= namedCountMax) report.faults.push(fault);
+    if (fault !== undefined && ++report.faultCount <= namedCountMax) faults.push(fault);
   };
   for await (const replica of replicas) {
+    report.shardCount++;
     using check = new ShardCheck(replica, clock);
     for (const index of check.indexes) {
       await check.walk(index.prefix, (cursor) => {

@@ -1,5 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { cli, withNode } from "./harness.ts";
+import { indexCheckObject } from "../../../server/routes/indexes.ts";
+import type { DeclaredIndex } from "../../../sharding/mod.ts";
+import { cli, withNode, withStub } from "./harness.ts";
 import { spawnServe, withFolder } from "./serve_process.ts";
 
 Deno.test("check finds a running node sound, and its folder taken", async () => {
@@ -33,5 +35,26 @@ Deno.test("check finds damage in a folder and exits 1", async () => {
     const damaged = await cli(["check", "--data-dir", directory, "-o", "json"]);
     deepEqual([damaged.exitCode, JSON.parse(damaged.stdout).isSound], [1, false]);
     match(damaged.stderr, /^ankylo: damage_found: /);
+  });
+});
+
+Deno.test("check --indexes names the keys and exits 1, and confirms no node without shards", async () => {
+  const index = { prefix: "kc/", fields: "a,b" } as DeclaredIndex;
+  const faults = [
+    { kind: "missing", key: "c/1", index },
+    { kind: "surplus", key: "\xff", index: undefined },
+  ] as const;
+  let report = { shardCount: 1, keyCount: 5, entryCount: 5, faultCount: 2, faults: [...faults] };
+  const job = () => Response.json({ state: "done", result: indexCheckObject(report) });
+  await withStub(job, async (run) => {
+    const { exitCode, stdout, stderr } = await run(["check", "--indexes"]);
+    equal(exitCode, 1);
+    match(
+      stdout,
+      /isSound +│ false[^]*c\/1 +│ c\/ a,b │ missing[^]*base64:\/w== │ none +│ surplus/,
+    );
+    match(stderr, /^ankylo: damage_found: .* 2 faults/);
+    report = { ...report, shardCount: 0, faultCount: 0, faults: [] };
+    match((await run(["check", "--indexes"])).stderr, /^ankylo: refused: .*holds no shard/);
   });
 });

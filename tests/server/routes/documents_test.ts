@@ -83,6 +83,8 @@ const answers: [string, string, string, unknown?][] = [
   ["Events", "GET", "/v1/events"],
   ["ClusterDone", "POST", "/v1/admin/cluster/drain", { name: "node1" }],
   ["Job", "POST", "/v1/admin/check"],
+  ["Indexes", "GET", "/v1/admin/indexes"],
+  ["Job", "POST", "/v1/admin/indexes/check"],
   ["Jobs", "GET", "/v1/admin/jobs"],
   ["Archives", "GET", "/v1/admin/archive"],
   ["Backups", "GET", "/v1/admin/backups"],

@@ -1,17 +1,139 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { appConfig } from "../../../server/context.ts";
+import { IndexBuilder } from "../../../sharding/shard/index/builder.ts";
+import { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";
+import { jsonEntry } from "../../sharding/shard/query/lanes.ts";
 import { clientOf } from "../cluster_client.ts";
+import { harness, idleNode, problem } from "../harness.ts";
 
-Deno.test("an index is declared, built, listed and dropped", async () => {
+const path = "/v1/admin/indexes";
+const unique = { body: '{"unique":true}', headers: { "content-type": "application/json" } };
+
+/** Gives every node an application. Returns the client of `a`, and what it has logged. */
+function serve(cluster: ArchivedCluster) {
+  const events: string[] = [];
+  const [send] = cluster.names.map((nodeName) => {
+    const { node } = cluster.member(nodeName);
+    return clientOf(cluster, {
+      ...{ database: node.database, cluster: node.cluster, peers: node.peers },
+      node: idleNode({ indexFigures: (versions) => node.indexFigures(versions) }),
+      config: appConfig({ nodeName }),
+      logger: { log: (_level, event) => void events.push(event) },
+    });
+  });
+  /** Returns a job at each look, until it has ended. */
+  const follow = async (id: string) => {
+    const seen = [];
+    do {
+      await cluster.run(20);
+      seen.push((await send("GET", `/v1/admin/jobs/${id}`)).body);
+    } while (seen.at(-1).state === "running" && seen.length < 500);
+    return seen;
+  };
+  return { send, events, follow };
+}
+
+async function fill(cluster: ArchivedCluster, length: number): Promise<void> {
+  const { node: { database }, scheduler, soon } = cluster.member();
+  const operations = Array.from({ length }, (_, n) => (
+    { op: "set" as const, key: `c/${n}`, value: jsonEntry("", { a: n }) }
+  ));
+  await scheduler.until(database.batch(operations, soon));
+}
+
+Deno.test("an index over placed shards is declared, followed, listed and dropped", async () => {
   await using cluster = await placedCluster();
-  const send = clientOf(cluster);
-  const path = "/v1/admin/indexes?prefix=c/&fields=a,%22b%22";
-  const job = await send("PUT", path);
-  equal(job.status, 202);
-  while ((await send("GET", `/v1/admin/jobs/${job.body.id}`)).body.state === "running") {
-    await send("GET", "/v1/admin/indexes");
+  await fill(cluster, 40);
+  const { send, events, follow } = serve(cluster);
+  const started = await send("PUT", `${path}?prefix=c/&fields=%22a%22,/2`);
+  deepEqual([started.status, started.body.kind], [202, "index"]);
+  const { state, result, progress } = (await follow(started.body.id)).at(-1);
+  ok(progress.totalBytes > 0 && progress.doneBytes === progress.totalBytes);
+  const { sizeBytes, createdAt: _, ...shown } = result;
+  ok(sizeBytes > 40 * 20);
+  deepEqual([state, shown], ["done", {
+    ...{ prefix: "c/", fields: "a,/2", unique: false, state: "ready" },
+    ...{ progress: null, entries: 40, usedAt: null },
+  }]);
+  const own = `${path}?prefix=c/&fields=a,/2`;
+  deepEqual(await send("PUT", own), { status: 200, body: result });
+  deepEqual((await send("GET", path)).body, { indexes: [result] });
+  deepEqual(cluster.member("b").node.statistics().indexes, { declaredCount: 1, buildingCount: 0 });
+  equal((await send("DELETE", own)).body.deleted, true);
+  equal((await send("DELETE", own)).body.deleted, false);
+  deepEqual((await send("GET", path)).body, { indexes: [] });
+  deepEqual(events, ["index_created", "index_dropped"]);
+});
+
+Deno.test("a job waits for every shard, outlasts a lost one, and fails if its index is dropped", async () => {
+  await using cluster = await placedCluster();
+  await fill(cluster, 40);
+  const { send, follow } = serve(cluster);
+  const { prototype } = IndexBuilder;
+  const { wake } = prototype;
+  using stack = new DisposableStack();
+  stack.defer(() => void (prototype.wake = wake));
+  prototype.wake = () => {};
+  const start = async (fields: string) =>
+    (await send("PUT", `${path}?prefix=c/&fields=${fields}`)).body.id;
+  const [first, second] = [await start("a"), await start("b")];
+  deepEqual([await start("a"), first === second], [first, false]);
+  const [{ state, progress }] = (await send("GET", path)).body.indexes;
+  deepEqual([state, progress.doneBytes, progress.totalBytes > 0], ["building", 0, true]);
+  equal(cluster.member("b").node.statistics().indexes.buildingCount, 2);
+  await send("DELETE", `${path}?prefix=c/&fields=b`);
+  match((await follow(second)).at(-1).reason, /dropped/);
+  const image = cluster.kill("c");
+  await cluster.run(12_000);
+  equal((await send("GET", `/v1/admin/jobs/${first}`)).body.state, "running");
+  prototype.wake = wake;
+  await cluster.start([["c", image]], { isArchiving: false });
+  await fill(cluster, 40);
+  equal((await follow(first)).at(-1).state, "done");
+});
+
+Deno.test("the same index with another uniqueness is refused, and so is the 65th", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  const { node: { database }, scheduler, soon } = cluster.member();
+  for (let n = 0; n < 64; n++) {
+    const declaration = { prefix: "", fields: `f${n}`, isUnique: false };
+    const command = {
+      kind: "declare",
+      declaration: { action: "create_index", ...declaration },
+    } as const;
+    await scheduler.until(database.run(command, soon));
   }
-  equal((await send("PUT", path)).status, 200);
-  deepEqual((await send("GET", "/v1/admin/indexes")).body.indexes[0].fields, "a,b");
-  equal((await send("DELETE", path)).body.deleted, true);
+  const send = clientOf(cluster);
+  const other = await send("PUT", `${path}?prefix=&fields=f0`, unique);
+  deepEqual([other.status, other.body.code], [409, "refused"]);
+  const { status, body } = await send("PUT", `${path}?prefix=&fields=more`);
+  deepEqual([status, body.limit], [400, 64]);
+});
+
+Deno.test("no index is declared while a member runs an older version", async () => {
+  await using cluster = ArchivedCluster.closed(["a", "b", "c"]);
+  await Promise.all([
+    cluster.start([["c", undefined]], { protocolVersion: 10, isArchiving: false }),
+    cluster.start([["a", undefined], ["b", undefined]], { isArchiving: false }),
+  ]);
+  await cluster.put("k", "1");
+  equal((await clientOf(cluster)("PUT", `${path}?prefix=&fields=a`)).body.code, "upgrading");
+});
+
+Deno.test("a name that cannot be read is refused with its parameter", async () => {
+  const h = harness();
+  const cases = {
+    prefix: ["fields=a", `fields=a&prefix=${"p".repeat(257)}`],
+    fields: ["", "a,b,c,d,e", "-a", "a,a", "%ff"].map((fields) => `prefix=p&fields=${fields}`),
+  };
+  const refused = async (method: string, query: string, init?: RequestInit) =>
+    (await problem(await h.send(method, `${path}?${query}`, init), 400, "invalid_request"))
+      .parameter;
+  for (const [parameter, queries] of Object.entries(cases)) {
+    for (const query of queries) {
+      for (const method of ["PUT", "DELETE"]) equal(await refused(method, query), parameter, query);
+    }
+  }
+  equal(await refused("PUT", "prefix=p&fields=a,b", unique), "fields");
 });

@@ -170,7 +170,7 @@ for (const shardCount of [1, 3]) {
     }
     await test.node.flush();
     await write(10);
-    const sound = { keyCount: 30, entryCount: 60, faultCount: 0, faults: [] };
+    const sound = { shardCount, keyCount: 30, entryCount: 60, faultCount: 0, faults: [] };
     deepEqual(await test.node.checkIndexes(), sound);
     const { disk, clock } = test;
     await rejects(checkFolderIndexes({ disk, clock, dataDirectory }), /another process/);

@@ -53,7 +53,13 @@ class Shard extends DrivenReplica {
 
 Deno.test("checkIndexes() counts keys and entries, and finds nothing in a sound index", async () => {
   const shard = new Shard();
-  deepEqual(await shard.check(), { keyCount: 4, entryCount: 5, faultCount: 0, faults: [] });
+  deepEqual(await shard.check(), {
+    shardCount: 1,
+    keyCount: 4,
+    entryCount: 5,
+    faultCount: 0,
+    faults: [],
+  });
   deepEqual(shard.replica.holders, []);
 });
 

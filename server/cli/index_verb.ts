@@ -1,0 +1,138 @@
+/**
+ * `ankylo index`: creates, lists and drops indexes.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { CliIo } from "./cli_io.ts";
+import { runJob } from "./job_follower.ts";
+import { keyBytes, queryOf } from "./key_argument.ts";
+import { grouped, printJson, printTable, sizeText } from "./output.ts";
+import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
+
+interface IndexOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly unique?: boolean;
+  readonly wait?: boolean;
+}
+
+/** The name of an index, as answers have it. */
+export interface IndexName {
+  readonly prefix?: string;
+  readonly prefixBase64?: string;
+  readonly fields: string;
+}
+
+interface Index extends IndexName {
+  readonly unique: boolean;
+  readonly state: string;
+  readonly progress: { readonly doneBytes: number; readonly totalBytes: number } | null;
+  readonly entries: number;
+  readonly sizeBytes: number;
+  readonly usedAt: string | null;
+}
+
+/** The route of indexes. */
+export const indexesRoute = "/v1/admin/indexes";
+const base64Help = "the prefix is given as base64";
+
+export function addIndex(program: Command, io: CliIo): void {
+  const command = program
+    .command("index")
+    .description("create, list or drop indexes over the fields of values")
+    .helpCommand(false);
+  withExamples(command, [
+    "index create city/ country lat",
+    "index",
+    "index drop city/ country lat",
+  ]);
+  const list = command
+    .command("list", { isDefault: true })
+    .description("show the indexes with their state, size and last use");
+  withExamples(withServer(list), ["index list", "index list --output json"]);
+  list.action((options: IndexOptions) => runList(io, options));
+
+  const create = command
+    .command("create")
+    .description("declare an index, and wait until it is built; Ctrl-C ends only the wait")
+    .argument("<prefix>", "prefix of the keys; '' for all")
+    .argument(
+      "<fields...>",
+      "1 to 4 fields: first those compared by =, last that of a range or order",
+    )
+    .option("--unique", "no two keys may have the same value in the one field")
+    .option("--no-wait", "do not wait for the build")
+    .option("--key-base64", base64Help);
+  withExamples(withServer(create), [
+    "index create city/ country lat",
+    "index create user/ email --unique",
+  ]);
+  create.action((prefix: string, fields: string[], options: IndexOptions) =>
+    runCreate(io, pathOf(prefix, fields, options), options)
+  );
+
+  const drop = command
+    .command("drop")
+    .description("drop an index, or end its build; the keys stay")
+    .argument("<prefix>", "prefix of the index")
+    .argument("<fields...>", "its fields, in their order")
+    .option("--key-base64", base64Help);
+  withExamples(withServer(drop), ["index drop city/ country lat"]);
+  drop.action(async (prefix: string, fields: string[], options: IndexOptions) => {
+    const path = pathOf(prefix, fields, options);
+    const answer = await clientOf(io, options).json(path, { method: "DELETE" });
+    if (options.output === "json") return await printJson(io, answer);
+    await io.write(answer.deleted === false ? "there was no such index\n" : "dropped\n");
+  });
+}
+
+/** Returns the prefix of an index for people. */
+export function prefixShown({ prefix, prefixBase64 }: IndexName): string {
+  return prefix === "" ? "all keys" : prefix ?? `base64:${prefixBase64}`;
+}
+
+function pathOf(prefix: string, fields: readonly string[], options: IndexOptions): string {
+  const bytes = keyBytes(prefix, options.keyBase64 === true);
+  return indexesRoute + queryOf({ prefix: bytes, fields: fields.join(",") });
+}
+
+async function runCreate(io: CliIo, path: string, options: IndexOptions): Promise<void> {
+  const client = clientOf(io, options);
+  const request = { method: "PUT", body: { unique: options.unique === true } } as const;
+  const answer = await runJob(io, client, {
+    ...request,
+    path,
+    name: "build",
+    isLeft: !options.wait,
+  });
+  if (options.output === "json") return await printJson(io, answer);
+  if (answer.state === "running") {
+    return await io.write("declared; `ankylo index` shows the build\n");
+  }
+  const { entries, sizeBytes } = answer as unknown as Index;
+  await io.write(`ready: about ${grouped(entries)} entries, ${sizeText(sizeBytes)}\n`);
+}
+
+async function runList(io: CliIo, options: IndexOptions): Promise<void> {
+  const answer = await clientOf(io, options).json(indexesRoute);
+  if (options.output === "json") return await printJson(io, answer);
+  const indexes = answer.indexes as readonly Index[];
+  if (indexes.length === 0) return await io.write("there is no index\n");
+  await printTable(
+    io,
+    ["keys", "fields", "state", "entries", "size", "last use"],
+    indexes.map((index) => [
+      prefixShown(index),
+      index.unique ? `${index.fields} (unique)` : index.fields,
+      stateOf(index),
+      grouped(index.entries),
+      sizeText(index.sizeBytes),
+      index.usedAt ?? "none known",
+    ]),
+  );
+}
+
+function stateOf({ state, progress }: Index): string {
+  if (!progress?.totalBytes) return state;
+  return `${state} ${Math.floor(100 * progress.doneBytes / progress.totalBytes)} %`;
+}
