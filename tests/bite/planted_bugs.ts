@@ -10,6 +10,7 @@ import { backupBugs } from "./backup_bugs.ts";
 import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
+import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
@@ -580,6 +581,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...queryBugs,
   ...clientBugs,
   ...indexBugs,
+  ...indexAdminBugs,
   ...kvConnectBugs,
   ...mistakeBugs,
   ...simulatedBugs,

@@ -46,6 +46,8 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
       },
       statistics: () => node.statistics(),
       check: (onProgress) => node.check(onProgress),
+      checkIndexes: () => node.checkIndexes(),
+      indexFigures: (versions) => node.indexFigures(versions),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),

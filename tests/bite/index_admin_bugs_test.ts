@@ -1,0 +1,4 @@
+import { testBugs } from "./bite.ts";
+import { indexAdminBugs } from "./index_admin_bugs.ts";
+
+testBugs("index admin", indexAdminBugs);
