@@ -251,7 +251,11 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   time_holders: ["gauge", "Snapshots in use", "snapshot_holders"],
   time_rules: ["gauge", "Retention rules for prefixes", "retention_rules"],
   indexes_declared: ["gauge", "Indexes in the shards of this node"],
-  indexes_building: ["gauge", "Indexes that a shard of this node is still building"],
+  indexes_buildings: [
+    "gauge",
+    "Indexes that a shard of this node is still building",
+    "indexes_building",
+  ],
   versions: [
     "gauge",
     "Stored entries: live, or dead because they were replaced or deleted; estimated",

@@ -2,10 +2,14 @@ import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { groupDirectory, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
 import { checkDataFolder, checkFolderIndexes } from "../../../sharding/mod.ts";
 import { CheckDisk } from "../../../sharding/node/check.ts";
+import { SystemClock } from "../../../storage/env/mod.ts";
+import { SimDisk } from "../../sim/sim_disk.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { putText } from "../entry_building.ts";
 import { jsonEntry } from "../shard/query/lanes.ts";
 import { dataDirectory, TestNode, tinyOptions } from "../test_node.ts";
+import { keys, reshard, run } from "./resharded_cluster.ts";
 
 async function filledNode(): Promise<TestNode> {
   const test = await TestNode.open(tinyOptions);
@@ -180,3 +184,25 @@ for (const shardCount of [1, 3]) {
     deepEqual(filesOf(disk, dataDirectory), before);
   });
 }
+
+Deno.test("checkFolderIndexes() reads the folder of every member that was killed after a split", async () => {
+  await using cluster = await ArchivedCluster.open(["a", "b", "c"], {
+    memtableSizeBytesMax: 4_096,
+  });
+  const write = async (n: number) => {
+    for (const key of keys) await run(cluster, { kind: "put", key, value: jsonEntry(key, { n }) });
+  };
+  await write(1);
+  const declaration = { action: "create_index", prefix: "", fields: "n", isUnique: false } as const;
+  await run(cluster, { kind: "declare", declaration });
+  await reshard(cluster, { kind: "split", shard: 1 });
+  await write(2);
+  await cluster.run(500);
+  for (const name of cluster.names) {
+    const disk = new SimDisk(cluster.kill(name));
+    deepEqual(
+      await checkFolderIndexes({ disk, clock: new SystemClock(), dataDirectory }),
+      { shardCount: 2, keyCount: 40, entryCount: 40, faultCount: 0, faults: [] },
+    );
+  }
+});
