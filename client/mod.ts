@@ -131,8 +131,9 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     async *watch(range, options = {}) {
       for await (const { changes } of follow(connection, range, options, options.from)) {
         for (const change of changes) {
-          const { type, key, versionstamp: version } = change;
-          yield type === "set" ? { type, ...await entryOf(range, change) } : { type, key, version };
+          const { type, key, prefix, versionstamp: version } = change;
+          if (type === "set") yield { type, ...await entryOf(range, change) };
+          else yield type === "drop" ? { type, prefix, version } : { type, key, version };
         }
       }
     },

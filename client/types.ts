@@ -104,10 +104,16 @@ export interface Entry<Stored = unknown> {
   readonly expiresAt: Date | null;
 }
 
-/** Change of a key. */
+/** Change of a key, or the drop of a partition: all keys that begin with `prefix` are gone. */
 export type Change<Stored = unknown> =
   | ({ readonly type: "set" } & Entry<Stored>)
-  | { readonly type: "delete" | "expire"; readonly key: string; readonly version: string };
+  | { readonly type: "delete" | "expire"; readonly key: string; readonly version: string }
+  | {
+    readonly type: "drop";
+    readonly prefix: string;
+    readonly key?: undefined;
+    readonly version: string;
+  };
 
 /** Entries of a range, page by page. */
 export interface Entries<Stored> extends AsyncIterable<Entry<Stored>> {

@@ -46,8 +46,19 @@ export function unstorageDriver(db: Client, prefix = "unstorage/"): UnstorageDri
     watch(tell) {
       const ending = new AbortController();
       const hear = async () => {
-        for await (const { type, key } of db.watch({ prefix }, { signal: ending.signal })) {
-          tell(type === "set" ? "update" : "remove", key.slice(prefix.length));
+        for await (const change of db.watch({ prefix }, { signal: ending.signal })) {
+          if (change.type !== "drop") {
+            tell(change.type === "set" ? "update" : "remove", change.key.slice(prefix.length));
+            continue;
+          }
+          // Unstorage knows single keys only: those of the version before the drop.
+          const before = {
+            prefix: change.prefix.startsWith(prefix) ? change.prefix : prefix,
+            at: (BigInt(`0x${change.version}`) - 0x10000n).toString(16).padStart(20, "0"),
+          };
+          for await (const { key } of db.list(before, { signal: ending.signal })) {
+            tell("remove", key.slice(prefix.length));
+          }
         }
       };
       // It ends with its signal, or with the client.

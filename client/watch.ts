@@ -11,7 +11,9 @@ import { entryOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** An event of a watch. */
 interface WatchEvent extends Shown {
-  readonly type: "set" | "delete" | "expire";
+  readonly type: "set" | "delete" | "expire" | "drop";
+  /** A drop has it in place of a key. */
+  readonly prefix: string;
 }
 
 /** Changes of one commit, if any; or all entries, for a mirror that begins anew. */
@@ -49,8 +51,8 @@ export async function* follow(
         isOpen = true;
         for await (const { id, events } of commitsOf(answer, signal)) {
           const changes = events.map(({ type, data }) => ({ ...JSON.parse(data), type })).filter((
-            { key },
-          ) => key);
+            { key, prefix },
+          ) => key ?? prefix);
           version = id;
           // News that there was none is nothing that reads could fall behind.
           if (changes.length > 0) connection.saw(id);
@@ -135,7 +137,13 @@ export async function mirrorOf<R extends Range>(
       value.changes.map((change) => entryOf(range, change).catch(() => undefined)),
     );
     if (value.isWhole) values.clear();
-    value.changes.forEach(({ type, key }, at) => {
+    value.changes.forEach(({ type, key, prefix }, at) => {
+      if (type === "drop") {
+        for (const name of values.keys()) {
+          if (`${range.prefix ?? ""}${name}`.startsWith(prefix)) values.delete(name);
+        }
+        return;
+      }
       const name = key.slice(range.prefix?.length);
       const entry = entries[at];
       if (type === "set" && entry) values.set(name, entry.value);

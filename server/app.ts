@@ -29,6 +29,7 @@ import { indexRoutes } from "./routes/indexes.ts";
 import { jobRoutes, Jobs } from "./routes/jobs.ts";
 import { keyRoutes } from "./routes/key.ts";
 import { overviewRoutes } from "./routes/overview.ts";
+import { partitionRoutes } from "./routes/partitions.ts";
 import { queueRoutes } from "./routes/queue.ts";
 import { rangeRoutes } from "./routes/range.ts";
 import { retentionRoutes } from "./routes/retention.ts";
@@ -83,6 +84,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...queueRoutes(context),
     ...retentionRoutes,
     ...indexRoutes(context, jobs),
+    ...partitionRoutes,
     ...vacuumRoutes(jobs),
     ...jobRoutes(jobs, proxy),
     ...standbyRoutes(jobs),

@@ -97,6 +97,7 @@ export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
 export type { IndexCheckReport } from "./shard/index/check.ts";
 export { prefixRange, userKeyOf } from "./shard/key_codec.ts";
+export { partitionsOf } from "./shard/local_partitions.ts";
 export { pause } from "./shard/pause.ts";
 export { bytesOfText, utf8Text, type ValueForm, valueForm } from "./shard/query/fields.ts";
 export {
@@ -126,8 +127,13 @@ export {
   getPoint,
   keepMoment,
   type KnownManifests,
+  type LocalPartition,
+  localPartitionEndMs,
+  localPartitionNamed,
   type ObjectStore,
   openScratch,
+  type Partitioning,
+  partitionUnits,
   points,
   putPoint,
   type RestorePoint,

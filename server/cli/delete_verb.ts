@@ -98,7 +98,8 @@ export async function deleteRange(
   return { deletedCount, versionstamp };
 }
 
-function confirmDeletion(io: CliIo, count: number): void {
+/** Asks before keys are deleted. @throws {CliError} unless the answer is yes. */
+export function confirmDeletion(io: CliIo, count: number): void {
   if (!io.isInputTerminal) {
     throw usageError(`Cannot ask before deleting ${count} keys: there is no terminal, use --yes`);
   }

@@ -78,7 +78,7 @@ function shownValue({ value, valueBase64 }: HistoryVersion): string {
 interface HistoryVersion {
   readonly versionstamp: string;
   readonly time: string;
-  readonly op: "set" | "delete" | "expire";
+  readonly op: "set" | "delete" | "expire" | "drop";
   readonly value?: unknown;
   readonly valueBase64?: string;
   readonly contentType?: string | null;

@@ -29,6 +29,7 @@ import { addKeyVerbs } from "./key_verbs.ts";
 import { addList } from "./list_verb.ts";
 import { addLockVerbs } from "./lock_verb.ts";
 import { addMembers, addMembershipVerbs } from "./members_verb.ts";
+import { addPartition } from "./partition_verb.ts";
 import { addPromoteStandby } from "./promote_standby_verb.ts";
 import { addRecoverQuorum } from "./recover_quorum_verb.ts";
 import { addReserve } from "./reserve_verb.ts";
@@ -116,6 +117,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addRestore(program, io);
   addIndex(program, io);
   addRetention(program, io);
+  addPartition(program, io);
   addVacuum(program, io);
   addCheck(program, io);
   addReserve(program, io);

@@ -34,6 +34,9 @@ interface WatchVerbOptions extends ServerVerbOptions {
 interface EventData {
   readonly key?: string;
   readonly keyBase64?: string;
+  /** A drop has these in place of a key. */
+  readonly prefix?: string;
+  readonly prefixBase64?: string;
   readonly value?: unknown;
   readonly valueBase64?: string;
   readonly versionstamp?: string;
@@ -102,7 +105,7 @@ function lineOf({ type: kind, id, data }: Commit["events"][number], output: Outp
     return `{"kind":${JSON.stringify(kind)},${lead}${data.slice(1)}\n`;
   }
   const { key, keyBase64, versionstamp, prev, ...rest } = JSON.parse(data) as EventData;
-  const name = key ?? `base64:${keyBase64}`;
+  const name = key ?? rest.prefix ?? `base64:${keyBase64 ?? rest.prefixBase64}`;
   const before = prev === undefined
     ? ""
     : ` (was ${prev === null ? "nothing" : shownValue(prev).trim()})`;

@@ -72,11 +72,11 @@ export const historyRoutes: readonly Route[] = [
       versions: listSchema(objectSchema("KeyVersion", {
         versionstamp,
         time,
-        op: { type: "string", enum: ["set", "delete", "expire"] },
+        op: { type: "string", enum: ["set", "delete", "expire", "drop"] },
         ...valueProperties,
         "contentType?": "string",
         "expiresAt?": expiresAt,
-        node: described("string", "Node that took the request; empty for an expiry"),
+        node: described("string", "Node that took the request; empty for an expiry and a drop"),
         token: described("string", "Name of the access token; empty without one"),
         "label?": described("string", "Label of the transaction, if it had one"),
       })),

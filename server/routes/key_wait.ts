@@ -63,7 +63,7 @@ export async function whenNewer(
       owner,
     });
     try {
-      return await inTime(exchange, startedAtMs + waitMs, nextChange(watch));
+      return await inTime(exchange, startedAtMs + waitMs, nextChange(watch, found));
     } finally {
       watch.close();
     }
@@ -90,9 +90,13 @@ function isHeldUp(batch: WatchBatch | undefined): boolean {
   return batch === undefined || (batch.kind === "reset" && batch.reason === "vacuumed");
 }
 
-async function nextChange(watch: Watch): Promise<WatchBatch | undefined> {
+async function nextChange(watch: Watch, { value }: GetResult): Promise<WatchBatch | undefined> {
   for (;;) {
     const batch = await watch.next();
+    const isOnlyDropped = batch?.kind === "events" &&
+      batch.events.every(({ kind }) => kind === "drop");
+    // A drop changes nothing for a key without a value.
+    if (isOnlyDropped && value === undefined) continue;
     if (batch?.kind !== "progress") return batch;
   }
 }

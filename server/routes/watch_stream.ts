@@ -18,6 +18,7 @@ import { joinBytes } from "../middleware/body.ts";
 import type { PacedStream, StreamPacer } from "../middleware/stream_pacer.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import { keyJson, storedJson } from "../wire/entries.ts";
+import { prefixDetails } from "../wire/keys.ts";
 import { versionstampText } from "../wire/times.ts";
 import type { RangePieces } from "./range_stream.ts";
 
@@ -259,6 +260,9 @@ function eventText(event: WatchEvent, shape: EventShape): string {
   const { kind, key, version, value, previous } = event;
   const versionstamp = versionstampText(version);
   const id = isCommitEnd ? `id: ${versionstamp}\n` : "";
+  if (kind === "drop") {
+    return `event: drop\n${id}data: ${JSON.stringify({ ...prefixDetails(key), versionstamp })}\n\n`;
+  }
   const stored = value === undefined
     ? `"versionstamp":"${versionstamp}"`
     : storedJson(value, shape);

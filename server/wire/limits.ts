@@ -61,6 +61,12 @@ export const ttlMsMax = 36_500 * dayMs;
 export const ruleRetentionMsMax = 3_650 * dayMs;
 /** Most versions of a key that a rule keeps. */
 export const ruleVersionCountMax = 10_000;
+/** Longest time for which a rule keeps partitions. */
+export const partitionKeepMsMax = 36_500 * dayMs;
+/** Partitions of a rule in one answer, unless the client asks for another number. */
+export const partitionCountDefault = 100;
+/** Most partitions of a rule in one answer. */
+export const partitionCountMax = 1_000;
 /** Lowest I/O limit of VACUUM, in bytes a second: with less it would never end. */
 export const vacuumIoBytesMin = 65_536;
 /** Highest I/O limit of VACUUM: more than any disk can do. */

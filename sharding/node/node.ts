@@ -22,6 +22,7 @@ import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
 import { toShardError } from "../shard/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
+import { PartitionKeeper } from "../shard/partition_keeper.ts";
 import { StandbyGate } from "../shard/standby_gate.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
@@ -91,6 +92,17 @@ export class Node {
         (!router.isPlaced || error instanceof StorageError) &&
         await damaged()?.repair.mend(error, options) === true,
     });
+    const keeper = new PartitionKeeper({
+      database: this.database,
+      clock: config.clock,
+      logger: config.logger,
+      everyMs: nodeOptions(config.options).upkeepMs,
+      catalog: () => {
+        if (parts.standby?.isActive !== false) return undefined;
+        return parts.shards.find(({ group, has }) => group.isLeader && has(""))?.replica.catalog;
+      },
+    });
+    opened.defer(() => keeper.stop());
     this.cluster = parts.control;
     this.archives = parts.archives;
     this.standby = parts.standby;

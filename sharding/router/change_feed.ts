@@ -13,6 +13,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
+import { ChangeKind } from "../shard/change_record.ts";
 import type { AppliedChange } from "../shard/commit.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
@@ -97,7 +98,10 @@ export class ChangeFeed {
     this.#newest = Math.max(this.#newest, lastVersion);
     // Nobody has asked for the changes.
     if (this.#hub?.isWatched !== true) this.#missedVersion = this.#newest;
-    for (const change of changes) this.#add({ ...change, shard });
+    for (const change of changes) {
+      // Every shard applies a drop.
+      if (change.kind !== ChangeKind.drop || shard === 0) this.#add({ ...change, shard });
+    }
     this.#tell();
     this.wake();
   }

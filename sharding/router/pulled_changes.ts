@@ -13,9 +13,10 @@
  * @module
  */
 import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
-import { Slices } from "../../storage/mod.ts";
+import { dropsOf, Slices } from "../../storage/mod.ts";
 import { pause } from "../shard/pause.ts";
 import { ShardError } from "../errors.ts";
+import { ChangeKind } from "../shard/change_record.ts";
 import type { KeyRange } from "../shard/database.ts";
 import { ExpiryWalk } from "../shard/expiry_index.ts";
 import { resharding, toShardError } from "../shard/failures.ts";
@@ -267,7 +268,12 @@ export class PulledChanges implements PulledWatches {
     );
     const end = Math.min(...parts.map((part) => part.through));
     const rank = ({ kind }: SharedEvent) => kind === "expire" ? 0 : 1;
-    const events = parts.flatMap((part) => part.events).filter(({ version }) => version <= end)
+    // Every shard tells of a drop.
+    const events = parts
+      .flatMap((part, at) =>
+        at === 0 ? part.events : part.events.filter(({ kind }) => kind !== "drop")
+      )
+      .filter(({ version }) => version <= end)
       .sort((left, right) => left.version - right.version || rank(left) - rank(right));
     return { events, through: end };
   }
@@ -284,7 +290,8 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
   const pieces = new Map<Member, SharedEvent[]>();
   const found: Watchers<Member>[] = [];
   for (const event of events) {
-    index.find(event.key, found);
+    if (event.kind === "drop") index.findUnder(event.key, found);
+    else index.find(event.key, found);
     const plain = event.previous === undefined ? event : { ...event, previous: undefined };
     for (const watchers of found) {
       for (const member of watchers) {
@@ -323,12 +330,13 @@ function rangesOf(all: readonly KeyRange[]): readonly KeyRange[] {
 /** Reads events on a holder. @param isEnded Tells whether the tree is no longer held. */
 async function readChanges(
   { after, through, ranges, withPrevious }: ChangesQuestion,
-  { shard: { engine: store, has }, clock }: HolderContext,
+  { shard: { engine: store, replica, has }, clock }: HolderContext,
   isEnded: () => boolean,
 ): Promise<Changes> {
   const index = new WatchIndex<KeyRange>();
   for (const range of ranges) index.add(range, range);
   using expiries = new ExpiryWalk(store, { after, version: through });
+  const drops = dropsOf(replica.horizons);
   const slices = new Slices(clock, {});
   const endMs = clock.monotonicMs() + pieceMsMax;
   const events: SharedEvent[] = [];
@@ -338,19 +346,19 @@ async function readChanges(
     await slices.next();
     if (isEnded()) throw resharding();
   };
-  for (const commit of commitsOf(store, { after, through, expiries })) {
+  for (const commit of commitsOf(store, { after, through, expiries, drops })) {
     if (commit === undefined) await step();
     if (commit === undefined || commit.version <= after) continue;
     const { version, changes } = commit;
     for (const change of changes) {
       if (++count % stepCount === 0) await step();
-      index.find(change.key, found);
+      index.findFor(change, found);
       if (found.length === 0) continue;
-      if (!has(change.key)) {
+      if (change.kind !== ChangeKind.drop && !has(change.key)) {
         const message = "Cannot watch: an older program has split the shard since that version";
         throw new ShardError("version_vacuumed", message);
       }
-      const event = new ChangeEvents(change, { store, version }).of({ withPrevious });
+      const event = new ChangeEvents(change, { store, version, drops }).of({ withPrevious });
       if (event === undefined) continue;
       events.push(event);
       sizeBytes += event.sizeBytes;

@@ -46,6 +46,8 @@ export const ChangeKind = {
   set: 1,
   /** The value had expired. */
   expire: 2,
+  /** All keys that begin with the key are gone. No record has it: the catalog does. */
+  drop: 3,
 } as const;
 
 /** One of {@linkcode ChangeKind}. */

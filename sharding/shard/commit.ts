@@ -103,6 +103,9 @@ export class Commit {
     // An import would write no entries.
     this.following = undefined;
     this.catalog = withDeclaration(this.catalog, declaration, version);
+    if (declaration.action !== "drop") return;
+    const { prefix: key } = declaration;
+    this.observed?.push({ key, kind: ChangeKind.drop, version, envelope: undefined });
   }
 
   /** Returns the value of a key before the commit. */

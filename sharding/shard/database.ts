@@ -331,10 +331,10 @@ export interface KeyHistory {
 /** Change of a key at one version. */
 export interface KeyVersion {
   readonly version: number;
-  readonly kind: "set" | "delete" | "expire";
+  readonly kind: "set" | "delete" | "expire" | "drop";
   /** Value of a `set`. */
   readonly value: StoredValue | undefined;
-  /** Node that took the request; empty for the leader's own commands. */
+  /** Node that took the request; empty for an expiry and a drop. */
   readonly node: string;
   /** Name of the client's token; empty without tokens. */
   readonly token: string;
@@ -387,14 +387,15 @@ export type WatchBatch =
     readonly resumeVersion: number;
   };
 
-/** One change of a key. */
+/** One change of a key, or the drop of all keys under a prefix. */
 export interface WatchEvent {
-  readonly kind: "set" | "delete" | "expire";
+  readonly kind: "set" | "delete" | "expire" | "drop";
+  /** Of a `drop`: the whole prefix, of which the watch may have only some keys. */
   readonly key: string;
   readonly version: number;
   /** New value, of a `set`. */
   readonly value: StoredValue | undefined;
-  /** Value before, if the watch asked for it and there was one. */
+  /** Value before, if the watch asked for it and there was one. A `drop` has none. */
   readonly previous: StoredValue | undefined;
   /** Free for the server: all watches of a key share the event, and so what was made of it. */
   shown?: (Uint8Array<ArrayBuffer> | undefined)[];

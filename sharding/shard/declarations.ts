@@ -6,7 +6,8 @@
  * 0 create_index:     varint length, fields | u8 1 if unique
  * 1 drop_index:       varint length, fields
  * 2 set_partitions:   u8 unit | varint time to keep in microseconds, or 0
- * 3 unset_partitions, 4 drop: nothing
+ * 3 unset_partitions: nothing
+ * 4 drop:             varint version at which it was found too old, or 0
  * ```
  *
  * A declaration is one commit over all shards, which locks its prefix (`commands/declare.ts`). So at each closed
@@ -22,6 +23,9 @@ import {
   type Drop,
   emptyCatalog,
   indexPrefix,
+  type LocalPartition,
+  localPartitionEndMs,
+  localPartitionOf,
   type Partitioning,
   partitionUnits,
 } from "../../storage/mod.ts";
@@ -36,8 +40,11 @@ export type Declaration =
     | { readonly action: "drop_index"; readonly fields: string }
     | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
     | { readonly action: "unset_partitions" }
-    /** Deletes all keys under the prefix. */
-    | { readonly action: "drop" }
+    /**
+     * Deletes all keys under the prefix. With `foundAt` only if it is a partition that its rule keeps no longer, and
+     * was not dropped since that version.
+     */
+    | { readonly action: "drop"; readonly foundAt?: number }
   );
 
 /** Most indexes, and most partitioned prefixes. */
@@ -60,6 +67,7 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
   out.latin1Prefixed(treeKeyOf(declaration.prefix));
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
   if (declaration.action === "create_index") out.u8(declaration.isUnique ? 1 : 0);
+  if (declaration.action === "drop") out.varint(declaration.foundAt ?? 0);
   if (declaration.action !== "set_partitions") return;
   out.u8(partitionUnits.indexOf(declaration.unit));
   out.varint(declaration.keepMicros);
@@ -80,6 +88,10 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
       return { action, prefix, fields: reader.latin1Prefixed() };
     case "set_partitions":
       return { action, prefix, unit: decodePartitionUnit(reader), keepMicros: reader.varint() };
+    case "drop": {
+      const foundAt = reader.varint();
+      return foundAt === 0 ? { action, prefix } : { action, prefix, foundAt };
+    }
     default:
       return { action, prefix };
   }
@@ -91,6 +103,27 @@ export function findIndex(
   { prefix, fields }: { readonly prefix: string; readonly fields: string },
 ): DeclaredIndex | undefined {
   return indexes.find((index) => index.prefix === treeKeyOf(prefix) && index.fields === fields);
+}
+
+/** Tells whether a rule keeps a partition no longer at a version. */
+export function isTooOld(rule: Partitioning, partition: LocalPartition, version: number): boolean {
+  const endMs = localPartitionEndMs(rule, partition);
+  return rule.keepMicros > 0 && endMs !== undefined && endMs * 1_000 + rule.keepMicros <= version;
+}
+
+/** Tells whether a drop may commit at a version. One that an operator orders always may. */
+export function isDropDue(
+  { partitionings, drops }: Catalog,
+  { prefix: userPrefix, foundAt }: { readonly prefix: string; readonly foundAt?: number },
+  version: number,
+): boolean {
+  if (foundAt === undefined) return true;
+  const prefix = treeKeyOf(userPrefix);
+  if (drops.some((drop) => drop.prefix === prefix && drop.version > foundAt)) return false;
+  return partitionings.some((rule) => {
+    const partition = localPartitionOf(rule, prefix);
+    return partition?.prefix === prefix && isTooOld(rule, partition, version);
+  });
 }
 
 /** Returns a catalog after a declaration that commits at a version; the same object if nothing changes. */

@@ -25,7 +25,13 @@
  * @module
  */
 import { MalformedBytesError } from "../../storage/env/mod.ts";
-import { EntryKind, expirySpace, userTreeKey } from "../../storage/mod.ts";
+import {
+  type Drop,
+  EntryKind,
+  expirySpace,
+  hiddenThrough,
+  userTreeKey,
+} from "../../storage/mod.ts";
 import { type Change, ChangeKind } from "./change_record.ts";
 import { versionCharacters } from "./key_codec.ts";
 import type { ReadStore, StoreCursor } from "./replica_store.ts";
@@ -52,10 +58,16 @@ export function parseExpiryKey(indexKey: string): { due: number; key: string } {
   return { due, key: indexKey.slice(keyStart) };
 }
 
-/** Tells whether a key had a value that expired at a version, and nothing had taken its place. */
-export function hasExpired(store: Pick<ReadStore, "entry">, key: string, due: number): boolean {
-  const entry = store.entry(userTreeKey(key), due);
-  if (entry === undefined) return false;
+/** Tells whether a key had a value that expired at a version, and was neither replaced nor dropped before. */
+export function hasExpired(
+  store: Pick<ReadStore, "entry">,
+  key: string,
+  due: number,
+  drops: readonly Drop[] = [],
+): boolean {
+  const treeKey = userTreeKey(key);
+  const entry = store.entry(treeKey, due);
+  if (entry === undefined || entry.version <= hiddenThrough(drops, treeKey, due - 1)) return false;
   const { kind, source, valueStart, valueEnd } = entry;
   if (kind === EntryKind.value) return valueExpiry(source, valueStart, valueEnd) === due;
   // Older programs wrote a tombstone and a change record when a key had expired.

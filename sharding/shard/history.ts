@@ -5,12 +5,21 @@
  * shows all versions above the horizon and the newest at or below it. If a rule keeps a number of
  * versions, it shows that many.
  *
- * The tree has no entry for an expiry: it is told from the value, which names the version.
+ * The tree has no entry for an expiry: it is told from the value, which names the version. A drop is told from the
+ * catalog. Once the horizon has passed it, nothing before it is shown: no rule keeps that.
  *
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { EntryKind, horizonOf, type Horizons, ruleOf } from "../../storage/mod.ts";
+import {
+  dropsOf,
+  dropsOver,
+  EntryKind,
+  hiddenThrough,
+  horizonOf,
+  type Horizons,
+  ruleOf,
+} from "../../storage/mod.ts";
 import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "./database.ts";
 import { checkDeadline } from "./failures.ts";
 import type { ReadStore, StoreEntry } from "./replica_store.ts";
@@ -47,12 +56,12 @@ export async function readHistory(
   options: HistoryOptions,
   source: HistorySource,
 ): Promise<KeyHistory> {
-  const { store, clock, horizons, version } = source;
+  const { clock, horizons, version } = source;
   checkDeadline(clock.monotonicMs(), options.deadlineMs);
   const walk = new HistoryWalk(treeKey, options, horizons);
   let sliceStartMs = clock.monotonicMs();
   let count = 0;
-  for (const entry of withExpiries(store.versions(treeKey, version), version)) {
+  for (const entry of withEnds(treeKey, source)) {
     if (!walk.takes(entry)) break;
     if (++count % stepsPerLook !== 0 || clock.monotonicMs() - sliceStartMs < sliceMsMax) continue;
     await clock.yield();
@@ -67,20 +76,25 @@ export async function readHistory(
   };
 }
 
-/** Puts a tombstone before each value that has expired by a version, and before it was replaced. */
-function* withExpiries(
-  entries: Iterable<StoreEntry>,
-  version: number,
+/** Yields the entries of a key, with a tombstone before each value that has expired or was dropped in its place. */
+function* withEnds(
+  treeKey: string,
+  { store, horizons, version }: HistorySource,
 ): Generator<StoreEntry, void, undefined> {
+  const drops = dropsOver(dropsOf(horizons), treeKey);
+  const goneVersion = hiddenThrough(dropsOf(horizons), treeKey, horizonOf(horizons, treeKey));
   // The next newer version. An expiry at that very version was no event.
   let newerVersion = version + 1;
-  for (const entry of entries) {
+  for (const entry of store.versions(treeKey, version)) {
+    if (entry.version <= goneVersion) return;
     if (entry.kind === EntryKind.value) {
       const due = valueExpiry(entry.source, entry.valueStart, entry.valueEnd);
-      if (due < newerVersion) yield { ...expiryEntry, version: due };
+      const dropped = drops.findLast((drop) => drop.version >= entry.version)?.version ?? Infinity;
+      if (dropped < Math.min(due, newerVersion)) yield { ...dropEntry, version: dropped };
+      else if (due < newerVersion) yield { ...expiryEntry, version: due };
       newerVersion = entry.version;
     } else {
-      // An expired key is not deleted again, but older programs wrote a tombstone when it expired.
+      // A key that is gone is not deleted again, but older programs wrote a tombstone when it expired.
       newerVersion = 0;
     }
     yield entry;
@@ -95,6 +109,7 @@ const expiryEntry: StoreEntry = {
   valueStart: 0,
   valueEnd: expiredTombstone.length,
 };
+const dropEntry: StoreEntry = { ...expiryEntry, source: expiredTombstone.slice() };
 
 /** Decides for each entry, newest first, whether it is shown. */
 class HistoryWalk {
@@ -124,7 +139,7 @@ class HistoryWalk {
     const isCounted = this.#seenCount < this.#keptCount && !this.#hasPassedCount;
     if (this.#hasPassedHorizon && !isCounted) return false;
     // Rules count what is in the tree.
-    if (entry.source !== expiredTombstone) this.#seenCount++;
+    if (entry.source !== expiredTombstone && entry.source !== dropEntry.source) this.#seenCount++;
     this.#hasPassedHorizon ||= entry.version <= this.#horizon;
     this.#hasPassedCount ||= entry.version <= this.#countedFrom;
     const { before, limit, withoutValues } = this.#options;
@@ -147,7 +162,7 @@ function keyVersion(entry: StoreEntry, withoutValues: boolean): KeyVersion {
   const { version, kind, source, valueStart, valueEnd } = entry;
   if (kind === EntryKind.tombstone) {
     const { isExpired, writer } = decodeTombstone(source, valueStart, valueEnd);
-    const said = isExpired ? "expire" : "delete";
+    const said = source === dropEntry.source ? "drop" : isExpired ? "expire" : "delete";
     return { version, kind: said, value: undefined, ...writerNames(writer) };
   }
   const decoded = decodeValue(source.subarray(valueStart, valueEnd), version);

@@ -14,6 +14,7 @@ import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
+import { partitionBugs } from "./partition_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { queryBugs } from "./query_bugs.ts";
@@ -578,6 +579,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...standbyBugs,
   ...accessBugs,
   ...apiBugs,
+  ...partitionBugs,
   ...queryBugs,
   ...clientBugs,
   ...indexBugs,

@@ -53,7 +53,7 @@ Deno.test("a commit that is cut off comes again whole, and once", async () => {
   const { asked, fetch } = recorded(() => Promise.resolve(new Response(streams.shift())));
   await using db = connect("http://test", { fetch });
   const heard: string[] = [];
-  for await (const { key } of db.watch({ prefix: "" })) if (heard.push(key) === 2) break;
+  for await (const { key = "" } of db.watch({ prefix: "" })) if (heard.push(key) === 2) break;
   deepEqual(heard, ["a", "b"]);
   deepEqual(asked.map(({ url }) => url.slice(11)), [
     "/v1/watch?prefix=",

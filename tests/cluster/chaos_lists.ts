@@ -67,6 +67,7 @@ export async function watchLists(
   });
   try {
     for await (const change of db.watch({ prefix: listPrefix }, { from, signal })) {
+      if (change.type === "drop") throw new Error(`Nobody has dropped ${change.prefix}`);
       const version = versionOf(change.version);
       const last = notes.watched.at(-1);
       const text = change.type === "set" ? String(change.value) : change.type;

@@ -163,7 +163,8 @@ export class SimNode {
       for (const key of options.keys) {
         const { versions } = await database.history(key, { ...this.deadline(), limit: 10_000 });
         for (const { kind, version } of versions) {
-          if (kind !== "expire" && version > options.behind && version <= snapshot.version) {
+          const isWritten = kind === "set" || kind === "delete";
+          if (isWritten && version > options.behind && version <= snapshot.version) {
             changes.set(version, [...changes.get(version) ?? [], { key, kind }]);
           }
         }

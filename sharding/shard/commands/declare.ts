@@ -6,11 +6,13 @@
  *
  * @module
  */
+import { keySizeBytesMax } from "../../../storage/mod.ts";
 import {
   type Declaration,
   declaredCountMax,
   decodeDeclaration,
   encodeDeclaration,
+  isDropDue,
   withDeclaration,
 } from "../declarations.ts";
 import type { Commit } from "../commit.ts";
@@ -59,6 +61,9 @@ export const declare: CommandKind<Declare> & {
 
   evaluate({ declaration }, commit) {
     const { catalog } = commit;
+    if (declaration.action === "drop" && !isDropDue(catalog, declaration, commit.version)) {
+      return { result: { outcome: "condition_failed", current: undefined }, writes: noWrites };
+    }
     const changed = withDeclaration(catalog, declaration, commit.version);
     const isTooMany =
       Math.max(changed.indexes.length, changed.partitionings.length) > declaredCountMax;
@@ -76,9 +81,8 @@ export const declare: CommandKind<Declare> & {
 };
 
 function whyInvalid(declaration: Declaration): string | undefined {
-  if (declaration.action !== "drop" && declaration.prefix.length > rulePrefixSizeBytesMax) {
-    return `a prefix has up to ${rulePrefixSizeBytesMax} bytes`;
-  }
+  const sizeBytesMax = declaration.action === "drop" ? keySizeBytesMax : rulePrefixSizeBytesMax;
+  if (declaration.prefix.length > sizeBytesMax) return `a prefix has up to ${sizeBytesMax} bytes`;
   if (declaration.action === "set_partitions") {
     return isAmount(declaration.keepMicros, 0, durationMicrosMax)
       ? undefined

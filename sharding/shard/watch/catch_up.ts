@@ -1,6 +1,6 @@
 /**
- * Reads the commits that lagging watches have missed, from the change records, the index of expiries
- * and the versions of the keys.
+ * Reads the commits that lagging watches have missed, from the change records, the index of expiries,
+ * the drops of the catalog and the versions of the keys.
  *
  * After a restart a thousand clients may come back at once, each a little behind. So one **sweep** over
  * the records serves all of them: it starts at the oldest position, reads each record once and finds
@@ -19,12 +19,13 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import type { Horizons } from "../../../storage/mod.ts";
+import { type Drop, dropsOf, type Horizons, userSpace } from "../../../storage/mod.ts";
 import { ShardError } from "../../errors.ts";
-import { changesOf, type ChangeSpan, type SweptCommit } from "../change_record.ts";
+import { ChangeKind, changesOf, type ChangeSpan, type SweptCommit } from "../change_record.ts";
 import type { KeyRange } from "../database.ts";
 import { ExpiryWalk } from "../expiry_index.ts";
 import { toShardError } from "../failures.ts";
+import { userKeyOf } from "../key_codec.ts";
 import type { ReadStore } from "../replica_store.ts";
 import { ChangeEvents, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
@@ -36,7 +37,7 @@ export interface CatchUpConfig {
   readonly replica: {
     /** The version of the last command applied. */
     readonly lastVersion: number;
-    readonly horizons: Pick<Horizons, "expiryVersion">;
+    readonly horizons: Horizons;
   };
   readonly clock: Clock;
   readonly options: Pick<WatchOptions, "pieceEventCountMax" | "pieceSizeBytesMax">;
@@ -91,6 +92,8 @@ export class CatchUp {
   readonly #touched = new Set<Member>();
   /** All commits up to it were read for every member. */
   #position = 0;
+  /** Those of the tree, as of the commits that are being read. */
+  #drops: readonly Drop[] = [];
   #sliceEndMs = 0;
   #sweepStartMs = 0;
   /** Set when members joined or left since `#skip` ran. */
@@ -142,11 +145,13 @@ export class CatchUp {
 
   /** Reads the commits up to the newest one. @returns `false` if the sweep must go on elsewhere. */
   async #takeCommits(newest: number): Promise<boolean> {
-    const { store, replica } = this.#config;
+    const { store, replica: { horizons } } = this.#config;
     // Older programs wrote change records for expiries. The horizon of their tree tells up to where.
-    const after = Math.max(this.#position, replica.horizons.expiryVersion);
+    const after = Math.max(this.#position, horizons.expiryVersion);
     using expiries = new ExpiryWalk(store, { after, version: newest });
-    for (const commit of commitsOf(store, { after: this.#position, through: newest, expiries })) {
+    this.#drops = dropsOf(horizons);
+    const span = { after: this.#position, through: newest };
+    for (const commit of commitsOf(store, { ...span, expiries, drops: this.#drops })) {
       if (commit !== undefined && commit.version > this.#position) {
         if (commit.changes.length <= changesPerLook) this.#takeChanges(commit, 0);
         else await this.#takeLongCommit(commit);
@@ -173,9 +178,9 @@ export class CatchUp {
     const end = Math.min(start + changesPerLook, changes.length);
     for (let slot = start; slot < end; slot++) {
       const change = changes[slot];
-      this.#index.find(change.key, this.#found);
+      this.#index.findFor(change, this.#found);
       if (this.#found.length === 0) continue;
-      const events = new ChangeEvents(change, { store, version });
+      const events = new ChangeEvents(change, { store, version, drops: this.#drops });
       for (const member of this.#found.flatMap((watchers) => [...watchers])) {
         // The watch may have ended since the last turn, and its versions may be gone.
         if (version <= member.request.after || !member.request.isWanted()) continue;
@@ -270,12 +275,15 @@ export class CatchUp {
   }
 }
 
-/** Yields what was changed and what may have expired, in order of versions; undefined at a pause. */
+/** Yields what was changed, dropped and may have expired, in order of versions; undefined at a pause. */
 export function* commitsOf(
   store: Pick<ReadStore, "cursor">,
-  { after, through, expiries }: ChangeSpan & { readonly expiries: ExpiryWalk },
+  { after, through, expiries, drops }: ChangeSpan & {
+    readonly expiries: ExpiryWalk;
+    readonly drops: readonly Drop[];
+  },
 ): Generator<SweptCommit | undefined, void, undefined> {
-  for (const commit of changesOf(store, { after, through })) {
+  for (const commit of withDrops(store, drops, { after, through })) {
     if (commit === undefined) {
       yield undefined;
       continue;
@@ -286,4 +294,29 @@ export function* commitsOf(
     yield { version, changes: expired.length === 0 ? changes : [...expired, ...changes] };
   }
   while (expiries.due <= through) yield { version: expiries.due, changes: expiries.take() };
+}
+
+/** Yields the commits of the change records, and the drops of user keys between them. Each is a commit of its own. */
+function* withDrops(
+  store: Pick<ReadStore, "cursor">,
+  drops: readonly Drop[],
+  span: ChangeSpan,
+): Generator<SweptCommit | undefined, void, undefined> {
+  const dropped = drops
+    .filter(({ prefix, version }) =>
+      prefix[0] === userSpace && span.after < version && version <= span.through
+    )
+    .sort((left, right) => left.version - right.version)
+    .map(({ prefix, version }) => ({
+      version,
+      changes: [{ key: userKeyOf(prefix), kind: ChangeKind.drop }],
+    }));
+  let place = 0;
+  for (const commit of changesOf(store, span)) {
+    while (place < dropped.length && dropped[place].version < (commit?.version ?? 0)) {
+      yield dropped[place++];
+    }
+    yield commit;
+  }
+  yield* dropped.slice(place);
 }

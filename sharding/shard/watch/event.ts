@@ -5,7 +5,7 @@
  * @module
  */
 import { invariant } from "../../../storage/env/mod.ts";
-import { EntryKind, userTreeKey } from "../../../storage/mod.ts";
+import { type Drop, EntryKind, userTreeKey } from "../../../storage/mod.ts";
 import { type Change, ChangeKind } from "../change_record.ts";
 import type { StoredValue, WatchEvent } from "../database.ts";
 import { hasExpired } from "../expiry_index.ts";
@@ -19,6 +19,7 @@ const kinds = {
   [ChangeKind.delete]: "delete",
   [ChangeKind.set]: "set",
   [ChangeKind.expire]: "expire",
+  [ChangeKind.drop]: "drop",
 } as const;
 
 /** A {@linkcode WatchEvent} that may be in many queues. */
@@ -36,6 +37,8 @@ export interface EventSource {
   readonly version: number;
   /** The new value, if it is at hand. Otherwise it is read from the tree. */
   readonly envelope?: Uint8Array;
+  /** Those of the tree, if the change may be an expiry: a value that was dropped does not expire. */
+  readonly drops?: readonly Drop[];
 }
 
 /** The events of one change, one with the previous value and one without. Made on demand. */
@@ -53,7 +56,7 @@ export class ChangeEvents {
 
   /**
    * Returns the event for a watch; undefined if the value of a key that may have expired was replaced
-   * before.
+   * or dropped before.
    *
    * @throws {StorageError} `corruption`, `io`.
    */
@@ -66,8 +69,8 @@ export class ChangeEvents {
 
   #hasHappened(): boolean {
     const { key, kind } = this.#change;
-    const { store, version } = this.#source;
-    return this.#isTrue ??= kind !== ChangeKind.expire || hasExpired(store, key, version);
+    const { store, version, drops } = this.#source;
+    return this.#isTrue ??= kind !== ChangeKind.expire || hasExpired(store, key, version, drops);
   }
 }
 
@@ -83,7 +86,7 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
     sizeBytes += value.bytes.length;
   }
   let previous: StoredValue | undefined;
-  if (withPrevious) {
+  if (withPrevious && kind !== ChangeKind.drop) {
     previous = previousValue(treeKey, kind, source);
     sizeBytes += previous?.bytes.length ?? 0;
   }

@@ -29,7 +29,7 @@
  * @module
  */
 import type { Clock, Timer } from "../../../storage/env/mod.ts";
-import { horizonOver, type Horizons } from "../../../storage/mod.ts";
+import { type Drop, dropsOf, horizonOver, type Horizons } from "../../../storage/mod.ts";
 import { ShardError } from "../../errors.ts";
 import type { AppliedChange } from "../commit.ts";
 import { treeRange } from "../key_codec.ts";
@@ -206,7 +206,8 @@ export class WatchHub {
     const all = expired.length === 0 ? changes : inOrder([...expired, ...changes]);
     if (all.length === 0) return;
     const firstVersion = all[0].version;
-    for (const change of all) this.#queueChange(change);
+    const drops = expired.length === 0 ? undefined : dropsOf(this.#config.replica.horizons);
+    for (const change of all) this.#queueChange(change, drops);
     if (this.#touched.size === 0) return;
     for (const watch of this.#touched) {
       if (watch.isFull) this.#fallBehind(watch, firstVersion);
@@ -283,11 +284,12 @@ export class WatchHub {
     this.#config.onLive?.();
   }
 
-  #queueChange(change: AppliedChange): void {
-    this.#live.find(change.key, this.#found);
+  #queueChange(change: AppliedChange, drops: readonly Drop[] | undefined): void {
+    this.#live.findFor(change, this.#found);
     if (this.#found.length === 0) return;
     const { version, envelope } = change;
-    const events = new ChangeEvents(change, { store: this.#config.store, version, envelope });
+    const { store } = this.#config;
+    const events = new ChangeEvents(change, { store, version, envelope, drops });
     for (const watchers of this.#found) {
       for (const watch of watchers) {
         // A watch may begin between the last entry and an expiry before this one.

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { type Change, ChangeKind } from "../change_record.ts";
 import type { KeyRange } from "../database.ts";
 import { prefixRange } from "../key_codec.ts";
 import { RangeTree } from "./range_tree.ts";
@@ -77,6 +78,24 @@ export class WatchIndex<Watcher> {
       if (found !== undefined) into.push(found);
     }
     this.#byRange.find(key, into);
+  }
+
+  /** Does so for the watches of any key under a prefix. It looks at all watches of keys and prefixes. */
+  findUnder(prefix: string, into: Watchers<Watcher>[]): void {
+    into.length = 0;
+    for (const [key, found] of this.#byKey) if (key.startsWith(prefix)) into.push(found);
+    for (const { byPrefix } of this.#prefixTables) {
+      for (const [own, found] of byPrefix) {
+        if (own.startsWith(prefix) || prefix.startsWith(own)) into.push(found);
+      }
+    }
+    this.#byRange.findOverlapping(prefixRange(prefix), into);
+  }
+
+  /** Does so for the watches that hear of a change. */
+  findFor({ key, kind }: Change, into: Watchers<Watcher>[]): void {
+    if (kind === ChangeKind.drop) this.findUnder(key, into);
+    else this.find(key, into);
   }
 
   #prefixTable(length: number): Map<string, Watchers<Watcher>> {

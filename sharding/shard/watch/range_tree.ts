@@ -68,6 +68,19 @@ export class RangeTree<Value> {
   find(key: string, into: Value[]): void {
     collect(this.#root, key, into);
   }
+
+  /** Appends the values of all ranges that share a key with this one. */
+  findOverlapping(range: KeyRange, into: Value[]): void {
+    const { start, end } = spanOf(range);
+    const visit = (tree: Tree<Value>) => {
+      if (tree === undefined || tree.lastEnd <= start) return;
+      visit(tree.left);
+      if (end <= tree.start) return;
+      if (later(start, tree.start) < tree.end) into.push(tree.value);
+      visit(tree.right);
+    };
+    visit(this.#root);
+  }
 }
 
 function collect<Value>(root: Tree<Value>, key: string, into: Value[]): void {

@@ -3,6 +3,7 @@ import {
   type Declaration,
   decodeDeclaration,
   encodeDeclaration,
+  isDropDue,
   joinedCatalog,
   withDeclaration,
 } from "../../../sharding/shard/declarations.ts";
@@ -18,7 +19,8 @@ Deno.test("Declarations keep their bytes", () => {
     [{ action: "drop_index", prefix: "c/", fields: "a" }, "01036b632f0161"],
     [daily, "02036b652f0105"],
     [{ action: "unset_partitions", prefix: "" }, "03016b"],
-    [{ action: "drop", prefix: "e/1" }, "04046b652f31"],
+    [{ action: "drop", prefix: "e/1" }, "04046b652f3100"],
+    [{ action: "drop", prefix: "e/1", foundAt: 7 }, "04046b652f3107"],
   ];
   for (const [declaration, hex] of all) {
     const out = new ByteWriter();
@@ -62,3 +64,28 @@ Deno.test("A joined index is whole once it is in all shards, and else goes on at
   deepEqual(joinedCatalog([whole, undefined]), at({ arrayFields: 1 }));
   equal(joinedCatalog([undefined, undefined]), undefined);
 });
+
+const end = Date.UTC(2026, 10, 2) * 1_000;
+const day = "e/2026-11-01";
+const dues = [
+  { name: "holds once the time has passed", prefix: day, version: end + 5, isDue: true },
+  { name: "fails before", prefix: day, version: end + 4, isDue: false },
+  { name: "fails for a part of a partition", prefix: `${day}/`, version: end + 5, isDue: false },
+  { name: "fails without a rule", prefix: "f/2026-11-01", version: end + 5, isDue: false },
+  { name: "fails if the rule keeps all", prefix: "g/2026-11-01", version: end + 5, isDue: false },
+  { name: "fails after another drop", prefix: "e/2026-10-31", version: end + 5, isDue: false },
+];
+for (const { name, prefix, version, isDue } of dues) {
+  Deno.test(`isDropDue() ${name}`, () => {
+    const catalog = {
+      ...emptyCatalog,
+      partitionings: [
+        { prefix: "ke/", unit: "day", keepMicros: 5 },
+        { prefix: "kg/", unit: "day", keepMicros: 0 },
+      ] as const,
+      drops: [{ prefix: "ke/2026-10-31", version: 8 }, { prefix: `k${day}`, version: 7 }],
+    };
+    equal(isDropDue(catalog, { prefix, foundAt: 7 }, version), isDue);
+    equal(isDropDue(catalog, { prefix }, version), true);
+  });
+}

@@ -1,0 +1,190 @@
+/**
+ * `ankylo partition`: cuts a prefix into local partitions, lists them, and drops one.
+ *
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { localPartitionNamed, type Partitioning, partitionUnits } from "../../sharding/mod.ts";
+import { latin1Bytes } from "../../storage/env/mod.ts";
+import { partitionCountMax } from "../wire/limits.ts";
+import type { CliIo } from "./cli_io.ts";
+import { confirmDeletion } from "./delete_verb.ts";
+import { keyBytes, prefixText, queryOf } from "./key_argument.ts";
+import { printJson, printTable, visible } from "./output.ts";
+import type { ServerCalls } from "./server_calls.ts";
+import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
+
+interface PartitionOptions extends ServerVerbOptions {
+  readonly keyBase64?: boolean;
+  readonly by?: string;
+  readonly keep?: string;
+  readonly yes?: boolean;
+}
+
+interface Prefixed {
+  readonly prefix?: string;
+  readonly prefixBase64?: string;
+}
+
+interface Partition {
+  readonly name?: string;
+  readonly nameBase64?: string;
+  readonly keptUntil?: string;
+}
+
+interface Rule extends Prefixed {
+  readonly by: Partitioning["unit"];
+  readonly keep: string | null;
+  readonly partitions: Partition[];
+  more: boolean;
+}
+
+const route = "/v1/admin/partitions";
+const base64Help = "the prefix is given as base64";
+const json = { "content-type": "application/json" };
+
+export function addPartition(program: Command, io: CliIo): void {
+  const command = program
+    .command("partition")
+    .description("cut a prefix into partitions, which are dropped at once or by their age")
+    .helpCommand(false);
+  withExamples(command, [
+    "partition set events/ --by day --keep 30d",
+    "partition list",
+    "partition drop events/ 2026-11-01",
+  ]);
+
+  const list = command
+    .command("list")
+    .description("show the rules, and the partitions that have keys")
+    .argument("[prefix]", "prefix of one rule")
+    .option("--key-base64", base64Help);
+  withExamples(withServer(list), ["partition list", "partition list events/ --output json"]);
+  list.action((prefix: string | undefined, options: PartitionOptions) =>
+    runList(io, prefix, options)
+  );
+
+  const set = command
+    .command("set")
+    .description("set the rule of a prefix")
+    .argument("<prefix>", "keys go on behind it with a date, or with a segment and a slash")
+    .addOption(
+      new Option("--by <unit>", "size of a partition").choices(partitionUnits)
+        .makeOptionMandatory(),
+    )
+    .option("--keep <duration>", "drop partitions that ended so long ago; never unless given")
+    .option("--key-base64", base64Help);
+  withExamples(withServer(set), [
+    "partition set events/ --by day --keep 30d",
+    "partition set tenant/ --by segment",
+  ]);
+  set.action(async (prefix: string, options: PartitionOptions) => {
+    const body = JSON.stringify({ by: options.by, keep: options.keep });
+    const request = { method: "PUT", headers: json, body };
+    const answer = await clientOf(io, options).json(rulePath(prefix, options), request);
+    await (options.output === "json" ? printJson(io, answer) : io.write("set\n"));
+  });
+
+  const drop = command
+    .command("drop")
+    .description("delete all keys of a partition, in one commit")
+    .argument("<prefix>", "prefix of the rule")
+    .argument("<name>", "such as 2026-11-01, or a segment")
+    .option("--key-base64", "prefix and name are given as base64")
+    .option("-y, --yes", "drop without counting and asking");
+  withExamples(withServer(drop), [
+    "partition drop events/ 2026-11-01",
+    "partition drop tenant/ acme --yes",
+  ]);
+  drop.action((prefix: string, name: string, options: PartitionOptions) =>
+    runDrop(io, { prefix, name }, options)
+  );
+
+  const remove = command
+    .command("remove")
+    .description("remove the rule of a prefix; its keys stay")
+    .argument("<prefix>", "prefix of the rule")
+    .option("--key-base64", base64Help);
+  withExamples(withServer(remove), ["partition remove events/"]);
+  remove.action(async (prefix: string, options: PartitionOptions) => {
+    const answer = await clientOf(io, options).json(rulePath(prefix, options), {
+      method: "DELETE",
+    });
+    if (options.output === "json") return await printJson(io, answer);
+    await io.write(answer.deleted === true ? "removed\n" : "there was no such rule\n");
+  });
+}
+
+function rulePath(prefix: string, options: PartitionOptions): string {
+  return route + queryOf({ prefix: keyBytes(prefix, options.keyBase64 === true) });
+}
+
+async function rulesOf(client: ServerCalls, query: Parameters<typeof queryOf>[0]): Promise<Rule[]> {
+  return (await client.json(route + queryOf(query))).rules as Rule[];
+}
+
+async function runList(
+  io: CliIo,
+  given: string | undefined,
+  options: PartitionOptions,
+): Promise<void> {
+  const client = clientOf(io, options);
+  const only = given === undefined ? undefined : keyBytes(given, options.keyBase64 === true);
+  const rules = await rulesOf(client, { prefix: only });
+  for (const rule of rules) {
+    const prefix = bytesOf(rule.prefix, rule.prefixBase64);
+    while (rule.more) {
+      const last = rule.partitions.at(-1);
+      const after = bytesOf(last?.name, last?.nameBase64);
+      const page = (await rulesOf(client, { prefix, after, limit: `${partitionCountMax}` })).at(0);
+      rule.partitions.push(...page?.partitions ?? []);
+      rule.more = page?.more === true;
+    }
+  }
+  if (options.output === "json") return await printJson(io, { rules });
+  const rows = rules.flatMap((rule) => {
+    const lead = [prefixShown(rule), rule.by, rule.keep ?? "for ever"];
+    const partitions = rule.partitions.length === 0 ? [{ name: "" }] : rule.partitions;
+    return partitions.map(({ name, nameBase64, keptUntil = "" }: Partition) => [
+      ...lead,
+      name ?? `base64:${nameBase64}`,
+      keptUntil,
+    ]);
+  });
+  await printTable(io, ["prefix", "by", "keep", "partition", "kept until"], rows);
+}
+
+async function runDrop(
+  io: CliIo,
+  given: { readonly prefix: string; readonly name: string },
+  options: PartitionOptions,
+): Promise<void> {
+  const client = clientOf(io, options);
+  const isBase64 = options.keyBase64 === true;
+  if (options.yes !== true) {
+    const [prefix, name] = [given.prefix, given.name].map((text) => prefixText(text, isBase64));
+    const rule = (await rulesOf(client, { prefix: latin1Bytes(prefix), limit: "0" })).at(0);
+    // The server says what is wrong with a name.
+    const partition = rule && localPartitionNamed({ prefix, unit: rule.by }, name);
+    if (partition !== undefined) {
+      const query = queryOf({ prefix: latin1Bytes(partition.prefix), count_only: "true" });
+      const count = Number((await client.json(`/v1/kv${query}`)).count);
+      if (count > 0) confirmDeletion(io, count);
+    }
+  }
+  const answer = await client.json(rulePath(given.prefix, options), {
+    method: "POST",
+    headers: { ...json, "idempotency-key": crypto.randomUUID() },
+    body: JSON.stringify({ [isBase64 ? "dropBase64" : "drop"]: given.name }),
+  });
+  if (options.output === "json") return await printJson(io, answer);
+  await io.write(`dropped ${visible(prefixShown(answer))} at ${answer.versionstamp}\n`);
+}
+
+function bytesOf(text: string | undefined, base64: string | undefined): Uint8Array {
+  return keyBytes(text ?? base64 ?? "", text === undefined);
+}
+
+function prefixShown({ prefix, prefixBase64 }: Prefixed): string {
+  return prefix ?? `base64:${prefixBase64}`;
+}
