@@ -21,6 +21,7 @@ export {
   type RestoreReport,
   type RestoreRequest,
 } from "./backup/restored_folder.ts";
+export { pausedText } from "./backup/restored_catalog.ts";
 export type { NodeId, PeerChannel } from "../consensus/mod.ts";
 export { groupTitle } from "./cluster/data_folder.ts";
 export type {

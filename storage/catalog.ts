@@ -9,6 +9,7 @@
  *                                  | whole version varint | if that is 0: first key without entries
  * count varint, each partitioning: prefix | u8 unit | time to keep in microseconds varint, or 0
  * count varint, each drop:         prefix | version varint
+ * count varint, each declaration:  version varint | text
  * ```
  *
  * Each text is its length as a varint, then its bytes.
@@ -50,6 +51,13 @@ export interface Drop {
   readonly version: number;
 }
 
+/** A declaration of an index or of partitions, or its end. */
+export interface Declared {
+  readonly version: number;
+  /** Its bytes, as the state machine reads them. */
+  readonly text: string;
+}
+
 /** All that is declared for a tree. */
 export interface Catalog {
   /** In the order of their versions. */
@@ -58,13 +66,16 @@ export interface Catalog {
   readonly partitionings: readonly Partitioning[];
   /** In the order of their prefixes, then of their versions. */
   readonly drops: readonly Drop[];
+  /** The journal for archives, in the order of versions. Left out while it is empty. */
+  readonly declarations?: readonly Declared[];
 }
 
 /** The catalog of a tree for which nothing was ever declared. */
 export const emptyCatalog: Catalog = { indexes: [], partitionings: [], drops: [] };
 
 /** Appends a catalog. */
-export function encodeCatalog({ indexes, partitionings, drops }: Catalog, out: ByteWriter): void {
+export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
+  const { indexes, partitionings, drops, declarations = [] } = catalog;
   out.varint(indexes.length);
   for (const index of indexes) {
     out.varint(index.version);
@@ -86,6 +97,11 @@ export function encodeCatalog({ indexes, partitionings, drops }: Catalog, out: B
     out.latin1Prefixed(prefix);
     out.varint(version);
   }
+  out.varint(declarations.length);
+  for (const { version, text } of declarations) {
+    out.varint(version);
+    out.latin1Prefixed(text);
+  }
 }
 
 /** Reads a catalog. @throws {MalformedBytesError} */
@@ -96,7 +112,7 @@ export function decodeCatalog(reader: ByteReader): Catalog {
     for (let count = reader.varint(); count > 0; count--) items.push(decode());
     return items;
   };
-  return {
+  const catalog = {
     indexes: list(() => decodeIndex(reader)),
     partitionings: list(() => ({
       prefix: reader.latin1Prefixed(),
@@ -105,6 +121,21 @@ export function decodeCatalog(reader: ByteReader): Catalog {
     })),
     drops: list(() => ({ prefix: reader.latin1Prefixed(), version: reader.varint() })),
   };
+  const declarations = list(() => ({ version: reader.varint(), text: reader.latin1Prefixed() }));
+  return declarations.length === 0 ? catalog : { ...catalog, declarations };
+}
+
+/** Sorts partitionings or drops in place, into the order of a catalog. */
+export function byPrefix<Item extends Partial<Drop> & { readonly prefix: string }>(
+  items: Item[],
+): Item[] {
+  return items.sort((left, right) =>
+    left.prefix === right.prefix
+      ? (left.version ?? 0) - (right.version ?? 0)
+      : left.prefix < right.prefix
+      ? -1
+      : 1
+  );
 }
 
 /** Reads the byte of a unit. @throws {MalformedBytesError} */

@@ -15,13 +15,19 @@ export {
   planRoute,
   type RouteRequest,
 } from "./backup/archive_route.ts";
+export { type CatalogChanges, changesWithin, joinedChanges } from "./backup/catalog_changes.ts";
 export { Gatherer, type GatherOutcome } from "./backup/gatherer.ts";
 export {
   backUpNewer,
   type NewerBackupOutcome,
   type NewerBackupRequest,
 } from "./backup/newer_backup.ts";
-export { type BuildOutcome, type BuildRequest, buildTrees } from "./backup/tree_builder.ts";
+export {
+  type BuildOutcome,
+  type BuildRequest,
+  buildTrees,
+  type DerivedEntry,
+} from "./backup/tree_builder.ts";
 export {
   type KnownManifests,
   surveyArchive,
@@ -94,11 +100,15 @@ export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";
 export type { VacuumOutcome, VacuumProgress } from "./compaction/vacuum.ts";
 export type { VacuumFigures, VacuumReport } from "./compaction/vacuum_report.ts";
 export {
+  byPrefix,
   type Catalog,
+  type Declared,
   type DeclaredIndex,
+  decodeCatalog,
   decodePartitionUnit,
   type Drop,
   emptyCatalog,
+  encodeCatalog,
   type Partitioning,
   partitionUnits,
 } from "./catalog.ts";
@@ -134,6 +144,7 @@ export {
   nextWatermark,
   noHorizons,
   ruleOf,
+  touchesPrefix,
 } from "./mvcc/retention.ts";
 export type { SnapshotHolder } from "./mvcc/snapshot.ts";
 export {

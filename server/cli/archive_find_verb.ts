@@ -29,7 +29,7 @@ interface FindOptions extends ArchiveOptions {
   readonly key?: string;
   readonly prefix?: string;
   readonly keyBase64?: boolean;
-  readonly op?: "put" | "delete";
+  readonly op?: ArchivedWrite["kind"];
   readonly since?: string;
   readonly limit: number;
 }
@@ -46,7 +46,10 @@ export function addArchiveFind(archive: Command, io: CliIo): void {
     .option("-k, --key <key>", "writes of this key")
     .option("-p, --prefix <prefix>", "writes of all keys with this prefix")
     .option("--key-base64", "key or prefix is given as base64")
-    .addOption(new Option("--op <kind>", "only writes of this kind").choices(["put", "delete"]))
+    .addOption(
+      new Option("--op <kind>", "only writes of this kind; a drop of a partition is a delete too")
+        .choices(["put", "delete", "drop"]),
+    )
     .option(
       "--since <moment>",
       'only later ones: 14:05, "yesterday 14:05", a time or a versionstamp',

@@ -38,5 +38,6 @@ export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Pr
     },
   });
   if (output === "json") return await printJson(io, result);
+  for (const note of String(result.ended).split("; ").slice(1)) io.writeError(`${note}\n`);
   await io.write(`restored to ${result.time}; the cluster takes writes now\n`);
 }

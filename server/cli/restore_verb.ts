@@ -10,7 +10,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { ArchiveError, restoreFolder } from "../../sharding/mod.ts";
+import { ArchiveError, pausedText, restoreFolder } from "../../sharding/mod.ts";
 import { DenoDisk, SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
 import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
@@ -148,6 +148,7 @@ async function restoreInto(
     });
     progress.stop();
     for (const what of report.leftOut) io.writeError(`passed over: ${what}\n`);
+    for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
     const tookMs = Math.round(performance.now() - startMs);
     if (options.output === "json") return await printJson(io, { ...report, tookMs });
     await io.write(

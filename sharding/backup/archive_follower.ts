@@ -7,8 +7,8 @@
  * 3. Once all shards have the whole step, they are told so. Then readers see it.
  * 4. Where the way ends, it looks again a second later. Behind a gap it begins anew with a full backup: keys that this
  *    one lacks were deleted in the gap.
- * 5. When a restore has reached its end, or an operator promotes the standby, the shards are released: from then on
- *    clients write.
+ * 5. When a restore has reached its end, or an operator promotes the standby, the shards are released. They build their
+ *    indexes. From then on clients write.
  *
  * A worker may end at any point. The next one has a larger number, ends the step that the last one has begun, and goes on.
  *
@@ -19,6 +19,9 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
+  type Catalog,
+  type Declared,
+  type Drop,
   EntryKind,
   type FollowedRoute,
   followRoute,
@@ -41,6 +44,7 @@ import { type Following, isFollowing } from "../shard/following.ts";
 import { noKeys } from "../shard/footprint.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
+import { catalogOf, keepingsAt, restoredJournal, shortened } from "../shard/journal.ts";
 import { userKeyOf, userSpaceEnd } from "../shard/key_codec.ts";
 import type { Leader } from "../shard/leader.ts";
 import type { ShardMap } from "../shard/partition.ts";
@@ -55,8 +59,10 @@ import {
   valueExpiry,
   withLaterExpiry,
 } from "../shard/value.ts";
+import { archivedJournal } from "./archived_journal.ts";
 import { ImportFeed, type StepSpan } from "./import_feed.ts";
 import { pause } from "../shard/pause.ts";
+import { pausedText } from "./restored_catalog.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
 
 /** A shard, as the worker uses it. */
@@ -97,6 +103,8 @@ export interface FollowerConfig {
   readonly progress: FollowerProgress;
   /** Returns the state as this node knows it now. */
   standby(): StandbyState | undefined;
+  /** Returns the name of a member whose program knows no catalog; undefined if there is none. */
+  olderMember?(): string | undefined;
   /** Called after each step. */
   onStep(): void;
   /** As in `ImportFeedConfig`. */
@@ -106,6 +114,7 @@ export interface FollowerConfig {
 }
 
 const lookMs = 1_000;
+const builtLookMs = 100;
 const askMsMax = 5_000;
 const answerMsMax = 10_000;
 /** Failures of the archive after which a promotion goes on without it. */
@@ -198,12 +207,10 @@ export class ArchiveFollower {
       following === undefined ? abandoned : undefined
     ).find((abandoned) => abandoned !== undefined);
     const span = released && { from: released.after, to: released.before - 1 };
-    await this.#end("release", { span: span ?? nothing, feeds: this.#followers() });
-    await end(
-      span === undefined
-        ? "it has keys of its own, and follows no archive"
-        : "the cluster is on its own",
-    );
+    const catalog = span && this.#releasedCatalog(span.from);
+    await this.#end("release", { span: span ?? nothing, feeds: this.#followers(), catalog });
+    if (span === undefined) await end("it has keys of its own, and follows no archive");
+    else await this.#finish(span.from);
     return false;
   }
 
@@ -298,9 +305,11 @@ export class ArchiveFollower {
 
   /** Brings what a route has above `from` into all shards. */
   async #import(
-    { steps, reached, note }: FollowedRoute,
+    route: FollowedRoute,
     { from, isBegun }: { readonly from: number; readonly isBegun: boolean },
   ): Promise<void> {
+    const { steps, reached, note, changes } = route;
+    const catalog = this.#catalogAfter(route, from);
     // What is imported lies below the versions of its commands.
     if (reached >= this.#versionNow) await this.#drawAbove(reached);
     const pieces = steps.map(({ fetched }) => fetched.piece);
@@ -308,27 +317,77 @@ export class ArchiveFollower {
     const isWhole = !isBegun && pieces.every(({ job }) => job === undefined) &&
       reached - from <= historyMicrosMax;
     for (const feed of this.#feeds) feed.begin({ from, to: reached });
-    await this.#importWrites(steps, { from, first: pieces[0], keeps: isWhole ? "all" : "newest" });
+    // History shows what was dropped.
+    const drops = isWhole ? undefined : changes?.drops;
+    await this.#importWrites(steps, {
+      from,
+      first: pieces[0],
+      keeps: isWhole ? "all" : "newest",
+      drops,
+    });
+    if (catalog !== undefined) await this.#end("none", { catalog });
     if (!isWhole) await this.#end("cut");
     if (note !== undefined) await this.#setRules(note.rules, isWhole);
     await this.#end("step");
     this.#config.onStep();
   }
 
+  /** Returns the catalog at the end of a route, with its new drops; undefined if the shards have that. */
+  #catalogAfter({ steps, changes }: FollowedRoute, from: number): Catalog | undefined {
+    const isAnew = isFull(steps[0].fetched.piece);
+    const hasAny = this.#config.shards.some(({ replica }) =>
+      replica.horizons.catalog !== undefined
+    );
+    if (changes === undefined && !(isAnew && hasAny)) return undefined;
+    const older = this.#config.olderMember?.();
+    if (older !== undefined) {
+      const found = `${older} runs an older version, which knows no indexes and partitions`;
+      throw new ShardError("upgrading", `Cannot go on: ${found}`);
+    }
+    // The worker before may have brought later ones.
+    const before = isAnew ? [] : this.#journal.filter(({ version }) => version <= from);
+    const drops = changes?.drops.filter(({ version }) => version > from) ?? [];
+    return { ...catalogOf(shortened([...before, ...archivedJournal(changes)], from)), drops };
+  }
+
+  /** Returns the catalog with which the shards are released; undefined if they have it. */
+  #releasedCatalog(position: number): Catalog | undefined {
+    if (this.#pausedAt(position).length === 0) return undefined;
+    return catalogOf(restoredJournal(this.#journal, position));
+  }
+
+  /** Returns the rules that are to drop nothing from now on: those of a restore. A standby goes on with its own. */
+  #pausedAt(position: number): ReturnType<typeof keepingsAt> {
+    return this.#config.standby()?.until === undefined ? [] : keepingsAt(this.#journal, position);
+  }
+
+  get #journal(): readonly Declared[] {
+    return this.#config.shards[0].replica.horizons.catalog?.declarations ?? [];
+  }
+
   async #importWrites(
     steps: FollowedRoute["steps"],
-    { from, first, keeps }: {
+    { from, first, keeps, drops }: {
       readonly from: number;
       readonly first: Piece;
       readonly keeps: "newest" | "all";
+      readonly drops: readonly Drop[] | undefined;
     },
   ): Promise<void> {
     const { scratch, clock, signal } = this.#config;
     const standby = this.#config.standby();
-    const merge = await PieceMerge.open(steps, { scratch, clock, keeps });
+    const merge = await PieceMerge.open(steps, { scratch, clock, keeps, drops });
     const own = isFull(first) ? new OwnKeys(this.#openOwn()) : undefined;
     try {
       for (let keyCount = 1; merge.cursor !== undefined; keyCount++) {
+        if (keyCount % keysPerTurn === 0) {
+          signal.throwIfAborted();
+          await clock.yield();
+        }
+        if (merge.isDropped) {
+          merge.next();
+          continue;
+        }
         const treeKey = merge.cursor.key;
         const writes: ImportedWrite[] = [];
         while (merge.cursor?.key === treeKey) {
@@ -342,9 +401,6 @@ export class ArchiveFollower {
         // The newest comes first, and a tombstone of what is not here says nothing.
         if (!isHere && writes.at(0)?.kind === EntryKind.tombstone) continue;
         for (const write of writes.reverse()) await this.#add(renewed(write, standby));
-        if (keyCount % keysPerTurn !== 0) continue;
-        signal.throwIfAborted();
-        await clock.yield();
       }
       for (const key of own?.before(userSpaceEnd) ?? []) await this.#bury(key, first.to);
     } finally {
@@ -381,11 +437,15 @@ export class ArchiveFollower {
   /** Has shards take an end: all of them by default. @param options.span Begins another step first. */
   async #end(
     end: ImportEnd,
-    { feeds = this.#feeds, span }: { feeds?: readonly ImportFeed[]; span?: StepSpan } = {},
+    { feeds = this.#feeds, span, catalog }: {
+      feeds?: readonly ImportFeed[];
+      span?: StepSpan;
+      catalog?: Catalog;
+    } = {},
   ): Promise<void> {
     if (span !== undefined) { for (const feed of feeds) feed.begin(span); }
     // All have answered before anything else is done.
-    const ended = await Promise.allSettled(feeds.map((feed) => feed.end(end)));
+    const ended = await Promise.allSettled(feeds.map((feed) => feed.end(end, catalog)));
     for (const result of ended) if (result.status === "rejected") throw result.reason;
   }
 
@@ -433,8 +493,24 @@ export class ArchiveFollower {
     const to = firstVersionAfter(newest, now) - 1;
     if (newest > now) await this.#drawAbove(to);
     else await pause((to - now) / 1_000, { clock, signal });
-    await this.#end("release", { span: { from: position, to } });
-    await this.#config.end("the cluster is on its own");
+    const catalog = this.#releasedCatalog(position);
+    await this.#end("release", { span: { from: position, to }, catalog });
+    await this.#finish(position);
+  }
+
+  /** Waits until the released shards have built their indexes. Then clients may write. */
+  async #finish(position: number): Promise<void> {
+    const { shards, clock, signal, onAttempt, end } = this.#config;
+    const isBuilding = ({ replica: { horizons } }: FollowingShard) =>
+      horizons.catalog?.indexes.some(({ wholeVersion }) => wholeVersion === 0) === true;
+    while (shards.some(isBuilding)) {
+      onAttempt("it builds its indexes");
+      await pause(builtLookMs, { clock, signal });
+      signal.throwIfAborted();
+    }
+    await end(
+      ["the cluster is on its own", ...this.#pausedAt(position).map(pausedText)].join("; "),
+    );
   }
 
   /** Returns the newest version in the archive. The old cluster may have told clients of it. */

@@ -78,11 +78,18 @@ export async function* archivedKeys(
       );
     }
     const range = treeRange(prefixRange(prefix));
-    const merge = await PieceMerge.open(route.steps, { scratch, clock, keeps: "newest", range });
+    const drops = route.changes?.drops;
+    const merge = await PieceMerge.open(route.steps, {
+      scratch,
+      clock,
+      keeps: "newest",
+      range,
+      drops,
+    });
     try {
       for (; merge.cursor !== undefined; merge.next()) {
         const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
-        if (kind === EntryKind.tombstone) continue;
+        if (kind === EntryKind.tombstone || merge.isDropped) continue;
         const value = decodeValue(source.slice(valueStart, valueEnd), version);
         if ((value.expiresAt ?? Infinity) > to) yield { key: userKeyOf(key), ...value };
       }

@@ -8,6 +8,7 @@
  */
 import {
   ArchiveError,
+  changesWithin,
   EntryKind,
   type FetchedPiece,
   fetchPiece,
@@ -16,6 +17,7 @@ import {
   PieceMerge,
   piecesIn,
   type Span,
+  touchesPrefix,
 } from "../../storage/mod.ts";
 import { type KeyRange, treeRange, userKeyOf } from "../shard/key_codec.ts";
 import { decodeTombstone, valueWriter, type WriterNames, writerNames } from "../shard/value.ts";
@@ -23,15 +25,16 @@ import type { ArchiveReading } from "./archived_keys.ts";
 
 /** A write in the archived log. */
 export interface ArchivedWrite extends WriterNames {
+  /** Of a drop, its prefix. */
   readonly key: string;
   readonly version: number;
-  readonly kind: "put" | "delete";
+  readonly kind: "put" | "delete" | "drop";
 }
 
 /** The writes that are looked for. */
 export interface WriteSearch {
   readonly range: KeyRange;
-  /** Both kinds by default. */
+  /** All kinds by default. A drop counts as a delete too. */
   readonly kind?: ArchivedWrite["kind"];
   /** Only those above this version. */
   readonly after: number;
@@ -147,7 +150,15 @@ async function writesIn(
   const { limit, kind: wanted } = search;
   const range = treeRange(search.range);
   const merge = await PieceMerge.open(steps, { scratch, clock, keeps: "all", range });
-  let found: ArchivedWrite[] = [];
+  let found: ArchivedWrite[] = (wanted === "put" ? [] : steps)
+    .flatMap((step) => changesWithin(step.fetched.note.changes, step)?.drops ?? [])
+    .filter(({ prefix }) => touchesPrefix(range, prefix))
+    .map(({ prefix, version }) => ({
+      key: userKeyOf(prefix),
+      version,
+      kind: "drop",
+      ...writerNames(""),
+    }));
   const cut = () => {
     found.sort((left, right) => right.version - left.version || (left.key < right.key ? -1 : 1));
     found = found.slice(0, limit);

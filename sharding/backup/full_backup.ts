@@ -4,8 +4,8 @@
  * 1. It takes a version of now that all shards have closed here, and holds it.
  * 2. It flushes the trees and takes a snapshot of each. These have all at or below the version, and VACUUM has not
  *    passed it. Then the hold ends: from here on only files are kept (`storage/backup/kept_tables.ts`).
- * 3. It puts the tables, byte by byte. They have more than counts: newer entries, locks, change records. A restore
- *    passes these over.
+ * 3. It puts the tables, byte by byte. They have more than counts: newer entries, locks, change records, dropped
+ *    values, entries of indexes. A restore passes these over.
  * 4. It waits until the log has passed the version: nothing in an archive is newer than its log.
  * 5. It writes the manifest.
  *
@@ -33,7 +33,7 @@ import { ShardError } from "../errors.ts";
 import type { JobProgress } from "./archive_admin.ts";
 import type { ArchiveWork } from "./archive_work.ts";
 import type { LeasedTables } from "./placed_data.ts";
-import { holdForBackup, takeSnapshots } from "./tree_snapshots.ts";
+import { changesOfTrees, holdForBackup, takeSnapshots } from "./tree_snapshots.ts";
 
 /** A backup that was made. */
 export interface BackupOutcome {
@@ -131,7 +131,8 @@ async function keepTables(work: ArchiveWork, place: KeptPlace): Promise<Tables> 
     const shards = work.shards();
     const snapshots = await takeSnapshots({ replica, shards }, to);
     if (snapshots === undefined) continue;
-    const kept = await KeptTables.keep(place, factsOf(idsOf(shards)), snapshots);
+    const facts = { ...factsOf(idsOf(shards)), changes: changesOfTrees(snapshots, to) };
+    const kept = await KeptTables.keep(place, facts, snapshots);
     await syncFolders(work);
     return kept;
   }

@@ -7,6 +7,7 @@
  * @module
  */
 import { type Clock, invariant } from "../../storage/env/mod.ts";
+import type { Catalog } from "../../storage/mod.ts";
 import { ShardError, type ShardErrorCode } from "../errors.ts";
 import { encodeCommand, type ImportCommand } from "../shard/command.ts";
 import type { ImportedWrite, ImportEnd } from "../shard/commands/import.ts";
@@ -84,13 +85,13 @@ export class ImportFeed {
    *
    * @throws {ShardError} `standby` if the shard does not take it: it has keys of clients, or another worker.
    */
-  async end(end: ImportEnd): Promise<void> {
-    await this.#send(end);
+  async end(end: ImportEnd, catalog?: Catalog): Promise<void> {
+    await this.#send(end, catalog);
     await this.#sending;
   }
 
   /** Sends what there is once the import before it is applied. */
-  async #send(end: ImportEnd): Promise<void> {
+  async #send(end: ImportEnd, catalog?: Catalog): Promise<void> {
     await this.#sending;
     const { worker } = this.#config;
     const command: ImportCommand = {
@@ -99,6 +100,7 @@ export class ImportFeed {
       number: ++this.#count,
       ...this.#span,
       end,
+      catalog,
       writes: this.#writes,
     };
     this.#writes = [];

@@ -6,7 +6,15 @@
  *
  * @module
  */
-import { ArchiveError, fetchPiece, findRoute, type Piece, PieceMerge } from "../../storage/mod.ts";
+import {
+  ArchiveError,
+  type CatalogChanges,
+  changesWithin,
+  fetchPiece,
+  findRoute,
+  type Piece,
+  PieceMerge,
+} from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { StateSum } from "../shard/state_hash.ts";
 import { timeOf } from "./archive_event.ts";
@@ -74,6 +82,7 @@ async function differenceIn(
     for (const { key, version, value } of part.writes) {
       here.add({ key, version, source: value, valueStart: 0, valueEnd: value.length });
     }
+    addChanges(here, part.changes);
     from = part.through;
   }
   const isSame = here.hash.keyCount === there.hash.keyCount && here.hash.sum === there.hash.sum;
@@ -81,7 +90,7 @@ async function differenceIn(
   return `has other commits than the cluster between ${timeOf(after)} and ${timeOf(piece.to)}`;
 }
 
-/** Adds up the writes of a piece above a version. */
+/** Adds up the writes and the changes of a piece above a version. */
 async function sumOfPiece(
   piece: Piece,
   { after, work }: { readonly after: number; readonly work: ComparedWork },
@@ -90,6 +99,7 @@ async function sumOfPiece(
   const sum = new StateSum();
   const fetched = await fetchPiece(piece, work);
   try {
+    addChanges(sum, changesWithin(fetched.note.changes, { after, to: piece.to }));
     const steps = [{ fetched, after, to: piece.to }];
     const merge = await PieceMerge.open(steps, { scratch, clock, keeps: "all" });
     try {
@@ -105,4 +115,14 @@ async function sumOfPiece(
     fetched.remove();
   }
   return sum;
+}
+
+function addChanges(sum: StateSum, changes: CatalogChanges | undefined): void {
+  const noValue = { source: new Uint8Array(0), valueStart: 0, valueEnd: 0 };
+  for (const { prefix: key, version } of changes?.drops ?? []) {
+    sum.add({ key, version, ...noValue });
+  }
+  for (const { text: key, version } of changes?.declarations ?? []) {
+    sum.add({ key, version, ...noValue });
+  }
 }

@@ -2,13 +2,13 @@
  * Reads the writes of a span of versions from the trees of this node.
  *
  * Change records name the keys of each commit, and the trees have the entries. A hold at the beginning of the
- * span keeps both from VACUUM. A commit is never cut: a restore would show half of it.
+ * span keeps both from VACUUM, and the drops and declarations of the catalog too. A commit is never cut: a restore would show half of it.
  *
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { type PieceWrite, Slices } from "../../storage/mod.ts";
+import { type CatalogChanges, changesWithin, type PieceWrite, Slices } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { changesOf } from "../shard/change_record.ts";
 import type { SnapshotHold } from "../shard/database.ts";
@@ -27,13 +27,15 @@ export interface LogSpan {
 /** The writes of a span, or of its beginning. */
 export interface LogPart {
   readonly writes: readonly PieceWrite[];
+  /** Left out if the catalog has not changed. */
+  readonly changes?: CatalogChanges;
   /** All commits up to it were read. */
   readonly through: number;
 }
 
 /** Dependencies and limits of a read. */
 export interface LogReading {
-  readonly replica: Pick<ReplicaView, "store" | "hold" | "closedVersion">;
+  readonly replica: Pick<ReplicaView, "store" | "hold" | "closedVersion" | "horizons">;
   readonly clock: Clock;
   /** Name of the holder, for operators. */
   readonly owner: string;
@@ -73,13 +75,18 @@ export async function readLog(reading: LogReading, span: LogSpan): Promise<LogPa
     again?.release();
     if (again === undefined) return undefined;
     // All is there, but was read from two trees, or while nothing kept it.
-    return hold.isEnded ? nothing : part;
+    return hold.isEnded ? nothing : part && withChanges(part, span, reading);
   } catch (error) {
     // The shards were placed meanwhile.
     throw error instanceof ConsensusError ? toShardError(error) : error;
   } finally {
     hold.release();
   }
+}
+
+function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogReading): LogPart {
+  const changes = changesWithin(replica.horizons.catalog, { after, to: part.through });
+  return changes === undefined ? part : { ...part, changes };
 }
 
 /** Holds all that is newer than a version. Returns undefined if a horizon has passed it. */

@@ -43,7 +43,7 @@ import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.
 import { eventOf, timeOf } from "./archive_event.ts";
 import { type ArchiveTarget, type ArchiveWork, isAnyFull, newestOf } from "./archive_work.ts";
 import { compareLog } from "./log_comparison.ts";
-import { readLog, shippingThreadShare as threadShare } from "./log_reader.ts";
+import { type LogPart, readLog, shippingThreadShare as threadShare } from "./log_reader.ts";
 import { PatientStore } from "./patient_store.ts";
 import type { WrittenBytes } from "./written_bytes.ts";
 
@@ -380,12 +380,12 @@ export class LogShipping {
     const part = await readLog(this.#reading, { after, through });
     if (part === undefined) return await this.#letGo("VACUUM had passed it");
     if (part.through === after) return false;
-    if (part.writes.length === 0 && !isDue) {
+    if (part.writes.length === 0 && part.changes === undefined && !isDue) {
       this.#quiet = part.through;
       return false;
     }
     const piece: Piece = { folder, from: after, to: part.through, job: undefined };
-    const sizeBytes = await this.#put(piece, part.writes);
+    const sizeBytes = await this.#put(piece, part);
     this.#shipped = piece.to;
     this.#putAtMs = clock.monotonicMs();
     this.#counts.shippedCount++;
@@ -416,9 +416,9 @@ export class LogShipping {
     return replica.closedVersion;
   }
 
-  async #put(piece: Piece, writes: Parameters<typeof writeLogPiece>[1]): Promise<number> {
+  async #put(piece: Piece, { writes, changes }: LogPart): Promise<number> {
     const { scratch, clock, store, replica, cluster: { clusterId } } = this.#config.work;
-    const note = { clusterId, rules: lastingRules(replica.horizons.rules) };
+    const note = { clusterId, rules: lastingRules(replica.horizons.rules), changes };
     const bytes = await writeLogPiece(piece, writes, { scratch, clock, note, threadShare });
     const isAlone = await this.#store.call(async () => {
       if (!await this.#isAlone(piece.to)) return false;

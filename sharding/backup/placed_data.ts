@@ -18,9 +18,12 @@ import type { Clock, Timer } from "../../storage/env/mod.ts";
 import {
   type ArchivedTable,
   type Backup,
+  type CatalogChanges,
+  changesWithin,
   type CopyPacer,
   encodeManifest,
   type EngineSnapshot,
+  joinedChanges,
   type Piece,
   pieceName,
   type ReadTable,
@@ -34,7 +37,7 @@ import type { RoutedShard } from "../router/routed_shard.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import { hashState, type StateHash, sumOfHashes } from "../shard/state_hash.ts";
 import { type LogPart, type LogSpan, readLog } from "./log_reader.ts";
-import { takeSnapshots } from "./tree_snapshots.ts";
+import { changesOfTrees, takeSnapshots } from "./tree_snapshots.ts";
 
 /** Dependencies of {@linkcode PlacedData}. */
 export interface PlacedDataConfig {
@@ -46,6 +49,8 @@ export interface PlacedDataConfig {
 /** A snapshot that a holder keeps. */
 interface Lease extends Pick<EngineSnapshot, "tables"> {
   readonly number: number;
+  /** Those that its tree knows, up to the version of the backup. */
+  readonly changes?: CatalogChanges;
 }
 
 /** A lease, on the archiver. */
@@ -118,7 +123,7 @@ export class PlacedData {
       const number = ++this.#lastNumber;
       this.#leases.set(number, { snapshot, shard });
       this.#renew(number);
-      return { number, tables: snapshot.tables };
+      return { number, tables: snapshot.tables, changes: changesOfTrees([snapshot], version) };
     },
   };
 
@@ -170,7 +175,9 @@ export class PlacedData {
     if (read.length < parts.length) return undefined;
     const through = Math.min(...read.map((part) => part.through));
     const writes = read.flatMap((part) => part.writes).filter(({ version }) => version <= through);
-    return { writes, through };
+    const all = joinedChanges(read.map((part) => part.changes));
+    const changes = changesWithin(all, { after: span.after, to: through });
+    return { writes, through, ...changes && { changes } };
   }
 
   /** Hashes all keys at a version, which the caller holds. @throws {ShardError} */
@@ -281,7 +288,8 @@ export class LeasedTables {
     const { piece, ...facts } = config.facts;
     this.piece = piece;
     this.#config = config;
-    this.#backup = { ...facts, tables: tablesOf(config.leases) };
+    const changes = joinedChanges(config.leases.map((lease) => lease.changes));
+    this.#backup = { ...facts, changes, tables: tablesOf(config.leases) };
     this.#open = new Set(config.leases);
     this.#arm();
   }

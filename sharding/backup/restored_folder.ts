@@ -11,7 +11,8 @@
  * snapshot: the only way to data that no log entry has written.
  *
  * The new cluster has an identity of its own. Its versions begin above all that the old one can have given; what
- * lies between is abandoned (`abandoned_span.ts`). Remembered requests, locks and members are not restored.
+ * lies between is abandoned (`abandoned_span.ts`). Remembered requests, locks and members are not restored. Indexes
+ * are whole (`restored_catalog.ts`).
  *
  * @module
  */
@@ -22,7 +23,10 @@ import {
   ArchiveError,
   type BuildOutcome,
   buildTrees,
+  type Catalog,
   type Horizons,
+  indexedKeyOf,
+  indexSpace,
   type ObjectStore,
   openScratch,
   piecesIn,
@@ -53,10 +57,12 @@ import { restoredMetaState } from "../cluster/meta_state.ts";
 import { layoutFrom, type ShardLayout } from "../cluster/shard_layout.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import { expiryTreeKey } from "../shard/expiry_index.ts";
+import type { Keeping } from "../shard/journal.ts";
 import { treeKeyOf, userKeyOf } from "../shard/key_codec.ts";
 import { type PartitionRule, ShardMap } from "../shard/partition.ts";
 import { encodeMachineState } from "../shard/replica.ts";
 import { expiryFlag, withLaterExpiry } from "../shard/value.ts";
+import { RestoredCatalog } from "./restored_catalog.ts";
 
 /** A restore into a folder. */
 export interface RestoreRequest {
@@ -92,6 +98,8 @@ export interface RestoreReport extends Omit<BuildOutcome, "readBytes"> {
   readonly layout: ShardLayout;
   /** Versions of the old cluster that are refused from now on. */
   readonly abandoned: AbandonedSpan;
+  /** The rules that dropped old partitions then. They drop nothing until they are set again. */
+  readonly paused: readonly Keeping[];
 }
 
 const scratchName = "restore";
@@ -148,15 +156,18 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     abandoned ??= { after: to, before: firstVersionAfter(newest, clock.wallMicros()) };
   const map = new ShardMap(layout.shardCount, layout.partition);
   const scratchDirectory = `${dataDirectory}/${scratchName}`;
+  const declared = new RestoredCatalog(to);
   const built = await buildTrees({
     ...request,
     prefix,
     scratch: openScratch({ disk, directory: scratchDirectory, isKept: true }),
     directories: groupIds.map((groupId) => groupDirectory(dataDirectory, groupId)),
-    treeOf: (treeKey) => map.shardOf(userKeyOf(treeKey)),
+    treeOf: (treeKey) =>
+      map.shardOf((treeKey[0] === indexSpace ? indexedKeyOf : userKeyOf)(treeKey)),
     indexKeyOf: (due, treeKey) => expiryTreeKey(due, userKeyOf(treeKey)),
     envelopeOf: renewsTtl ? (envelope) => withLaterExpiry(envelope, renewedAt - to) : undefined,
-    appliedOf: ({ rules }) => appliedAt(drawn(), rules),
+    derive: (changes) => declared.begin(changes),
+    appliedOf: ({ rules }) => appliedAt(drawn(), rules, declared.catalog),
     options: treeOptions({ table: { ...treeOptions().table, expiryFlag } }),
     cluster: layout,
   });
@@ -175,7 +186,8 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   disk.remove(`${dataDirectory}/${restoreMarkName}`);
   await disk.syncDirectory(dataDirectory);
   const { entryCount, sizeBytes, leftOut } = built;
-  return { clusterId, layout, abandoned: drawn(), entryCount, sizeBytes, leftOut };
+  const { paused } = declared;
+  return { clusterId, layout, abandoned: drawn(), paused, entryCount, sizeBytes, leftOut };
 }
 
 /**
@@ -224,13 +236,18 @@ export function firstVersionAfter(newest: number, nowMicros: number): number {
 }
 
 /** Returns the state of each new tree, as of its first entry. */
-function appliedAt(abandoned: AbandonedSpan, rules: readonly RetentionRule[]): AppliedState {
+function appliedAt(
+  abandoned: AbandonedSpan,
+  rules: readonly RetentionRule[],
+  catalog: Catalog | undefined,
+): AppliedState {
   const { after: version, before: firstVersion } = abandoned;
   const horizons: Horizons = {
     userVersion: version,
     expiryVersion: version,
     changeVersion: version,
     requestVersion: version,
+    ...catalog && { catalog },
     // One that was removed only kept its horizon, which all have now.
     rules: rules.filter(({ isRetired }) => !isRetired)
       .map((rule) => ({

@@ -22,6 +22,7 @@ import type { AdminOutcome } from "../cluster/member.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { type FollowRequest, isStandby, type StandbyChange } from "../cluster/standby_state.ts";
+import { catalogSince } from "../shard/declarations.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
 import type { ShardMap } from "../shard/partition.ts";
@@ -362,6 +363,7 @@ export class Standby {
       worker: group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax,
       progress: this.#progress,
       standby: () => machine.state.standby,
+      olderMember: () => olderMember(this.#config, catalogSince)?.name,
       onStep: () => this.#waiting = undefined,
       onAttempt: (failure) => this.#importFailure = failure,
       end: async (reason) => {

@@ -3,7 +3,14 @@
  *
  * @module
  */
-import { type Engine, type EngineSnapshot, horizonOver } from "../../storage/mod.ts";
+import {
+  type CatalogChanges,
+  changesWithin,
+  type Engine,
+  type EngineSnapshot,
+  horizonOver,
+  joinedChanges,
+} from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import type { SnapshotHold } from "../shard/database.ts";
 import { treeRange } from "../shard/key_codec.ts";
@@ -37,6 +44,15 @@ export async function takeSnapshots(
   if (isWhole) return snapshots;
   for (const snapshot of snapshots) snapshot.release();
   return undefined;
+}
+
+/** Returns the changes that a full backup of snapshots needs. Each tree knows the drops of what its tables still have. */
+export function changesOfTrees(
+  snapshots: readonly EngineSnapshot[],
+  to: number,
+): CatalogChanges | undefined {
+  const all = joinedChanges(snapshots.map(({ applied }) => applied.horizons.catalog));
+  return changesWithin(all, { after: 0, to });
 }
 
 /** Holds the version of a full backup. Undefined if VACUUM has passed it. */

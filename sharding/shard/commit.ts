@@ -21,8 +21,9 @@ import {
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import { type Change, ChangeKind, ChangeRecordBuilder } from "./change_record.ts";
 import { type CommandResult, noReads } from "./command_result.ts";
-import { type Declaration, withDeclaration } from "./declarations.ts";
+import type { Declaration } from "./declarations.ts";
 import { indexWrite } from "./index/maintenance.ts";
+import { withJournaled } from "./journal.ts";
 import type { Following } from "./following.ts";
 import type { LockedKey, LockingAttempt, Locks } from "./locks.ts";
 import { LockKind } from "./locks.ts";
@@ -100,9 +101,10 @@ export class Commit {
 
   /** Changes the catalog, at the version of this commit or of one in another shard. */
   declare(declaration: Declaration, version: number): void {
-    // An import would write no entries.
+    // An import would replace it.
     this.following = undefined;
-    this.catalog = withDeclaration(this.catalog, declaration, version);
+    const horizon = this.horizons.changeVersion;
+    this.catalog = withJournaled(this.catalog, declaration, { version, horizon });
     if (declaration.action !== "drop") return;
     const { prefix: key } = declaration;
     this.observed?.push({ key, kind: ChangeKind.drop, version, envelope: undefined });

@@ -17,12 +17,13 @@
  */
 import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../storage/env/mod.ts";
 import {
+  byPrefix,
   type Catalog,
   type DeclaredIndex,
   decodePartitionUnit,
-  type Drop,
   emptyCatalog,
   indexPrefix,
+  joinedChanges,
   type LocalPartition,
   localPartitionEndMs,
   localPartitionOf,
@@ -147,7 +148,7 @@ export function withDeclaration(
       const index = findIndex(catalog, declaration);
       if (index === undefined) return catalog;
       return {
-        partitionings,
+        ...catalog,
         indexes: indexes.filter((one) => one !== index),
         drops: byPrefix([...drops, { prefix: indexPrefix(index.version), version }]),
       };
@@ -175,11 +176,12 @@ export function joinedCatalog(all: readonly (Catalog | undefined)[]): Catalog | 
     ...new Map(items.map((item) => [nameOf(item), item])).values(),
   ];
   const partitionings = catalogs.flatMap(({ partitionings }) => partitionings);
-  const drops = catalogs.flatMap(({ drops }) => drops);
+  const { drops = [], declarations = [] } = joinedChanges(catalogs) ?? {};
   return {
+    ...declarations.length > 0 && { declarations },
     indexes: byVersion([...ofVersion.values()].map((parts) => joinedIndex(parts, all.length))),
     partitionings: byPrefix(once(partitionings, ({ prefix }) => prefix)),
-    drops: byPrefix(once(drops, ({ prefix, version }) => `${version} ${prefix}`)),
+    drops,
   };
 }
 
@@ -196,14 +198,4 @@ function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): Decla
 
 function byVersion(indexes: DeclaredIndex[]): DeclaredIndex[] {
   return indexes.sort((left, right) => left.version - right.version);
-}
-
-function byPrefix<Item extends Partial<Drop> & { readonly prefix: string }>(items: Item[]): Item[] {
-  return items.sort((left, right) =>
-    left.prefix === right.prefix
-      ? (left.version ?? 0) - (right.version ?? 0)
-      : left.prefix < right.prefix
-      ? -1
-      : 1
-  );
 }

@@ -9,6 +9,7 @@
  */
 import type { Clock } from "../env/mod.ts";
 import type { RetentionRule } from "../key_space.ts";
+import { type CatalogChanges, changesOfSteps } from "./catalog_changes.ts";
 import { type FetchedPiece, fetchManifest, fetchPiece, overlaps } from "./fetched_piece.ts";
 import type { ArchivedCluster, Backup } from "./manifest.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
@@ -58,7 +59,9 @@ export interface FollowedRoute {
   readonly reached: number;
   readonly leftOut: readonly string[];
   /** That of the last piece; undefined if there is none. */
-  readonly note: PieceNote | undefined;
+  readonly note: Omit<PieceNote, "changes"> | undefined;
+  /** Those on the whole way; undefined if there is none. */
+  readonly changes: CatalogChanges | undefined;
   /** Bytes that were fetched. */
   readonly readBytes: number;
   /** Removes the files. */
@@ -212,7 +215,8 @@ export async function followRoute(
     // Those that were begun for a way that was given up.
     for (const unused of fetching.values()) (await unused.catch(() => undefined))?.remove();
   }
-  return { steps, reached, leftOut, note: steps.at(-1)?.fetched.note, readBytes, remove };
+  const note = steps.at(-1)?.fetched.note;
+  return { steps, reached, leftOut, note, changes: changesOfSteps(steps), readBytes, remove };
 }
 
 /** Returns the message of an error that says that an object is damaged or missing. Throws any other one. */

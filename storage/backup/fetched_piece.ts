@@ -20,7 +20,7 @@ import { inParallel } from "./in_parallel.ts";
 import { type ArchivedTable, type Backup, decodeManifest } from "./manifest.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { type Piece, pieceName } from "./piece.ts";
-import { type PieceNote, pieceSeed, readWhole } from "./piece_table.ts";
+import { changesNoteKey, type PieceNote, pieceSeed, readWhole } from "./piece_table.ts";
 import { type Scratch, staysInScratch } from "./scratch.ts";
 
 /** A table in the scratch folder, with its place in the tree that it comes from. */
@@ -84,7 +84,8 @@ export async function fetchPiece(piece: Piece, options: FetchOptions): Promise<F
       fetchCountMax,
       (table) => fetchTable(name, table, { ...options, tables }),
     );
-    const note = { clusterId: backup.cluster.clusterId, rules: backup.rules };
+    const { rules, changes } = backup;
+    const note = { clusterId: backup.cluster.clusterId, rules, ...changes && { changes } };
     return { piece, backup, note, tables, runs: runsOf(tables), remove };
   } catch (error) {
     remove();
@@ -147,7 +148,7 @@ async function fetchLog(piece: Piece, options: Fetching): Promise<PieceNote> {
   try {
     const slices = options.clock && new Slices(options.clock);
     for (const _ of reader.verifyBlocks()) await slices?.next();
-    const entry = reader.get(archiveSpace, versionMax);
+    const entry = reader.get(archiveSpace, versionMax) ?? reader.get(changesNoteKey, versionMax);
     if (entry === undefined) throw new ArchiveError("object_damaged", `${name} has no note`);
     const note = entry.source.subarray(entry.valueStart, entry.valueEnd);
     // Its checksum is right, so `LogPieceWriter` wrote it.

@@ -15,6 +15,7 @@
 import { Slices } from "../background.ts";
 import type { Clock } from "../env/mod.ts";
 import { listPast } from "./archive_route.ts";
+import { changesOfSteps } from "./catalog_changes.ts";
 import { type FetchedPiece, fetchPiece } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
@@ -138,13 +139,14 @@ export class Gatherer {
       const last = fetched[fetched.length - 1];
       const whole = { ...group[0], to: last.piece.to };
       let reached = whole.from;
-      const steps = fetched.map((one): MergeStep => {
+      const steps = fetched.map((one) => {
         const after = reached;
         reached = one.piece.to;
         return { fetched: one, after, to: reached };
       });
       const scratch = this.#scratch;
-      const writer = new LogPieceWriter(whole, { scratch, note: last.note });
+      const note = { ...last.note, changes: changesOfSteps(steps) };
+      const writer = new LogPieceWriter(whole, { scratch, note });
       const bytes = await this.#merge(steps, writer, options.signal);
       await this.#store.put(pieceName(whole), bytes);
       return whole;

@@ -7,12 +7,13 @@
  * ```
  *
  * The checksum is the CRC-32 of the JSON text of `backup`. It begins with the manifest's name (`seedOf`). On disk
- * since format 1.
+ * since format 1. A backup with changes of the catalog has format 2, which an older program refuses.
  *
  * @module
  */
 import type { RetentionRule } from "../key_space.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
+import { type CatalogChanges, isCatalogChanges } from "./catalog_changes.ts";
 import { ArchiveError } from "./object_store.ts";
 import { checksumText } from "./piece.ts";
 
@@ -48,6 +49,8 @@ export interface Backup {
   readonly cluster: ArchivedCluster;
   /** The retention rules as of `to`. */
   readonly rules: readonly RetentionRule[];
+  /** Those of its span; left out if there is none. */
+  readonly changes?: CatalogChanges;
   /** Those of a full backup are the trees' own, and may have more than counts. */
   readonly tables: readonly ArchivedTable[];
   /** Wall clock, in milliseconds since the Unix epoch. */
@@ -55,12 +58,12 @@ export interface Backup {
   readonly tookMs: number;
 }
 
-const manifestFormat = 1;
+const manifestFormat = 2;
 
 /** Returns the bytes of a manifest. @param name Of the object. */
 export function encodeManifest(name: string, backup: Backup): Uint8Array {
   const text = JSON.stringify(backup);
-  const head = `{"format":${manifestFormat},"checksum":"${checksumText(name, text)}"`;
+  const head = `{"format":${formatOf(backup)},"checksum":"${checksumText(name, text)}"`;
   return new TextEncoder().encode(`${head},"backup":${text}}\n`);
 }
 
@@ -81,16 +84,21 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
     throw new ArchiveError("invalid_archive", message);
   }
   const wanted = checksumText(name, JSON.stringify(backup) ?? "");
-  if (format !== manifestFormat) throw damaged(`its format is ${String(format)}`);
+  if (format !== formatOf(Object(backup))) throw damaged(`its format is ${String(format)}`);
   if (checksum !== wanted) throw damaged(`its checksum is ${String(checksum)}, want ${wanted}`);
   // Anybody can make a checksum. One such manifest must not keep the other backups from being read.
   if (!hasParts(backup)) throw damaged("it lacks its cluster, its rules or its tables");
   return backup;
 }
 
+function formatOf({ changes }: Pick<Backup, "changes">): number {
+  return changes === undefined ? 1 : manifestFormat;
+}
+
 /** Tells whether a manifest has the parts that a list of backups reads. A table is checked when it is fetched. */
 function hasParts(backup: unknown): backup is Backup {
-  const { cluster, rules, tables } = Object(backup);
+  const { cluster, rules, tables, changes } = Object(backup);
+  if (changes !== undefined && !isCatalogChanges(changes)) return false;
   // A restore makes a tree for each shard, and no cluster has as many.
   if (cluster?.shardCount > 1_024) return false;
   return typeof cluster?.clusterId === "string" && Array.isArray(rules) &&

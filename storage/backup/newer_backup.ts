@@ -1,6 +1,6 @@
 /**
  * Incremental and differential backups, made of what the archive has: the newest write of each key since
- * another backup, deletes too. The cluster is not asked.
+ * another backup, deletes too, and the changes of the catalog. The cluster is not asked.
  *
  * | kind | since |
  * | --- | --- |
@@ -14,7 +14,7 @@ import type { Clock } from "../env/mod.ts";
 import { attempt } from "../errors.ts";
 import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
 import { treeOptionsDefault } from "../options.ts";
-import { type FollowOptions, followRoute, listPast } from "./archive_route.ts";
+import { type FollowedRoute, type FollowOptions, followRoute, listPast } from "./archive_route.ts";
 import { fetchManifest, removeTables } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { type ArchivedTable, encodeManifest } from "./manifest.ts";
@@ -84,7 +84,7 @@ export async function backUpNewer(
   const followed = await followRoute({ store, folder, from, to }, request);
   let written: readonly TableMeta[] = [];
   try {
-    const { reached, leftOut, note } = followed;
+    const { reached, leftOut, note, changes } = followed;
     if (reached < to) {
       // Without damage, a piece was gone when its turn came.
       const gap = `the log has a gap behind ${versionName(reached)}`;
@@ -92,7 +92,7 @@ export async function backUpNewer(
         fullBecause: leftOut.length === 0 ? gap : `the log is damaged: ${leftOut.join("; ")}`,
       };
     }
-    written = await newestWrites(followed.steps, request);
+    written = await newestWrites(followed, request);
     const piece = { folder, from, to, job };
     const tables: ArchivedTable[] = [];
     await inParallel(written, putCountMax, async (meta) => {
@@ -104,7 +104,7 @@ export async function backUpNewer(
     });
     const rules = note?.rules ?? [];
     const tookMs = Math.round(clock.monotonicMs() - startMs);
-    const backup = { kind, from, to, cluster, rules, tables, startedAtMs, tookMs };
+    const backup = { kind, from, to, cluster, rules, changes, tables, startedAtMs, tookMs };
     const name = `${pieceName(piece)}manifest.json`;
     await store.put(name, encodeManifest(name, backup));
     return { piece, sizeBytes: written.reduce((total, meta) => total + meta.sizeBytes, 0) };
@@ -116,11 +116,11 @@ export async function backUpNewer(
 
 /** Writes the newest write of each key to the scratch folder. */
 async function newestWrites(
-  steps: Parameters<typeof PieceMerge.open>[0],
+  { steps, changes }: FollowedRoute,
   { scratch, clock, signal }: NewerBackupRequest,
 ): Promise<readonly TableMeta[]> {
   const options = { scratch, clock, signal, threadShare: jobThreadShare, keeps: "newest" } as const;
-  const merge = await PieceMerge.open(steps, options);
+  const merge = await PieceMerge.open(steps, { ...options, drops: changes?.drops });
   const writer = new RunWriter(scratch, {
     nextNumber: () => scratch.reserve(1),
     options: { ...treeOptionsDefault, table: archivedTableOptions },

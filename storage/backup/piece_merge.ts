@@ -10,6 +10,7 @@
  * @module
  */
 import { Slices } from "../background.ts";
+import type { Drop } from "../catalog.ts";
 import { RunMerge } from "../compaction/run_merge.ts";
 import { type Cursor, versionMax } from "../cursor.ts";
 import type { Clock } from "../env/mod.ts";
@@ -18,6 +19,7 @@ import { BlockCache } from "../lsm/block_cache.ts";
 import { BlockCursor } from "../lsm/block_reader.ts";
 import { SstableReader } from "../lsm/sstable_reader.ts";
 import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
+import { hiddenThrough, hidesAll } from "../mvcc/drops.ts";
 import { treeOptionsDefault } from "../options.ts";
 import { type FetchedPiece, removeTables } from "./fetched_piece.ts";
 import { RunWriter } from "./run_writer.ts";
@@ -44,6 +46,8 @@ export interface MergeOptions {
   readonly threadShare?: number;
   /** The newest entry of each key, also if it is a tombstone; or every write. */
   readonly keeps: "newest" | "all";
+  /** Entries that these hide may be left out. For those that are not, `isDropped` is true. */
+  readonly drops?: readonly Drop[];
   /** All user keys by default. */
   readonly range?: TreeKeyRange;
   readonly signal?: AbortSignal;
@@ -78,11 +82,12 @@ export class PieceMerge {
   readonly #merge: RunMerge;
   readonly #cursors: readonly PieceRun[];
   readonly #keepsNewest: boolean;
+  readonly #drops: readonly Drop[];
   readonly #onClose: () => void;
 
   private constructor(
     runs: readonly Run[],
-    { scratch, keeps, range = userKeys }: MergeOptions,
+    { scratch, keeps, drops = [], range = userKeys }: MergeOptions,
     onClose: () => void,
   ) {
     const cursors: PieceRun[] = [];
@@ -99,6 +104,7 @@ export class PieceMerge {
     this.#cursors = cursors;
     this.#merge = new RunMerge(cursors);
     this.#keepsNewest = keeps === "newest";
+    this.#drops = drops;
     this.#onClose = onClose;
     this.cursor = this.#merge.cursor;
   }
@@ -110,10 +116,11 @@ export class PieceMerge {
    * @throws {StorageError} `corruption`, `disk_full`, `io` of the scratch folder: so does `next`.
    */
   static async open(steps: readonly MergeStep[], options: MergeOptions): Promise<PieceMerge> {
-    const { scratch, range = userKeys } = options;
+    const { scratch, drops = [], range = userKeys } = options;
     const counts = (after: number, to: number) => (meta: TableMeta) =>
       meta.newestVersion > after && meta.oldestVersion <= to &&
-      meta.largestKey >= range.start && meta.smallestKey < range.end;
+      meta.largestKey >= range.start && meta.smallestKey < range.end &&
+      !hidesAll(drops, meta, versionMax);
     const runs: Run[] = steps.toReversed().flatMap(({ fetched, after, to }) =>
       fetched.runs.map((tables) => ({ tables: tables.filter(counts(after, to)), after, to }))
     ).filter(({ tables }) => tables.length > 0);
@@ -152,6 +159,13 @@ export class PieceMerge {
     }
   }
 
+  /** True if a drop hides the current entry. The caller passes it: there may be millions in a row. */
+  get isDropped(): boolean {
+    const { cursor } = this;
+    return this.#drops.length > 0 && cursor !== undefined &&
+      cursor.version <= hiddenThrough(this.#drops, cursor.key, versionMax);
+  }
+
   /** Goes to the next entry that counts. Only if `cursor` is defined. */
   next(): void {
     const merge = this.#merge;
@@ -175,7 +189,7 @@ export class PieceMerge {
   }
 }
 
-/** Copies all entries of a merge. Lets others work in between. */
+/** Copies the entries of a merge that no drop hides. Lets others work in between. */
 export async function copyEntries(
   merge: PieceMerge,
   writer: RunWriter,
@@ -183,10 +197,11 @@ export async function copyEntries(
 ): Promise<void> {
   const slices = new Slices(options.clock, options);
   for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
+    if (count % entriesPerStep === 0) await slices.next();
+    if (merge.isDropped) continue;
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
     if (writer.isFullBefore(key)) await writer.endTable();
     writer.add(key, version, kind, source, valueStart, valueEnd);
-    if (count % entriesPerStep === 0) await slices.next();
   }
 }
 

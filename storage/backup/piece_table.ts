@@ -16,6 +16,7 @@ import { archiveSpace, type RetentionRule } from "../key_space.ts";
 import { SstableWriter } from "../lsm/sstable_writer.ts";
 import { tableFileName } from "../lsm/table_footer.ts";
 import { type Compression, treeOptionsDefault } from "../options.ts";
+import type { CatalogChanges } from "./catalog_changes.ts";
 import { type Piece, pieceName, seedOf } from "./piece.ts";
 import type { Scratch } from "./scratch.ts";
 
@@ -33,7 +34,12 @@ export interface PieceNote {
   readonly clusterId: string;
   /** The retention rules as of the end of the piece. */
   readonly rules: readonly RetentionRule[];
+  /** Those of its span; left out if there is none. */
+  readonly changes?: CatalogChanges;
 }
+
+/** The key of a note with changes. An older program finds no note then, and restores nothing from the piece. */
+export const changesNoteKey = `${archiveSpace}2`;
 
 /** Options of a piece that is written. */
 export interface PieceOptions {
@@ -80,7 +86,8 @@ export class LogPieceWriter {
       options: { ...archivedTableOptions, compression },
     });
     const value = new TextEncoder().encode(JSON.stringify(note));
-    this.#writer.add(archiveSpace, piece.to, EntryKind.value, value, 0, value.length);
+    const key = note.changes === undefined ? archiveSpace : changesNoteKey;
+    this.#writer.add(key, piece.to, EntryKind.value, value, 0, value.length);
   }
 
   /** Adds a write: key ascending, then version descending. */

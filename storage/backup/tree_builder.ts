@@ -6,8 +6,11 @@
  *     same shards. Of a table with more than what counts only that is copied: a lock whose tombstone lies
  *     beyond the version would come back.
  *  3. All else is merged: the newest write of each key becomes a run above them.
- *  4. The index of expiries is made anew for what was merged.
+ *  4. The index of expiries is made anew for what was merged. So are the entries of declared indexes: if there are
+ *     any, all is merged.
  *  5. A manifest for each tree puts its tables in force. Before that there is no tree.
+ *
+ * Entries that a drop hides are left out everywhere, so the new trees have no drops.
  *
  * A build that was broken off leaves files that no manifest names. The next one begins anew, but need not fetch
  * again what is in its scratch folder, if that is kept.
@@ -16,6 +19,7 @@
  */
 import type { AppliedState } from "../applied_state.ts";
 import { Slices } from "../background.ts";
+import type { Drop } from "../catalog.ts";
 import { EntryKind, versionMax } from "../cursor.ts";
 import { type Clock, DiskError } from "../env/mod.ts";
 import { attempt, syncNames, syncNewFile } from "../errors.ts";
@@ -23,10 +27,12 @@ import { expirySpace, type RetentionRule, userSpace } from "../key_space.ts";
 import { Manifest } from "../lsm/manifest.ts";
 import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
+import { dropsInside } from "../mvcc/drops.ts";
 import { expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
 import { endOfPrefix } from "../mvcc/retention.ts";
 import { levelCount, type TreeOptions } from "../options.ts";
 import { type FollowOptions, followRoute, type RouteRequest } from "./archive_route.ts";
+import type { CatalogChanges } from "./catalog_changes.ts";
 import { type FetchedPiece, type FetchedTable, removeTables } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import type { ArchivedCluster } from "./manifest.ts";
@@ -56,14 +62,31 @@ export interface BuildRequest extends Omit<RouteRequest, "from">, FollowOptions 
   readonly cluster: Pick<ArchivedCluster, "shardCount" | "partition">;
   /** Options of the trees, with the flag of values that expire. */
   readonly options: TreeOptions;
-  /** Returns the place of a tree key in `directories`. */
+  /** Returns the place in `directories` of a user key, or of a derived entry. */
   treeOf(treeKey: string): number;
   /** Returns the key in the index of expiries for a tree key whose value expires. */
   indexKeyOf(due: number, treeKey: string): string;
   /** Changes each value that expires. */
   envelopeOf?(envelope: Uint8Array): Uint8Array;
+  /** Is told the changes of the catalog up to `to`. Returns undefined if values have no derived entries. */
+  derive?(changes: CatalogChanges | undefined): Deriving | undefined;
   /** Returns the state for the manifests. Its last version is at or above all in the trees. */
   appliedOf(found: { readonly rules: readonly RetentionRule[] }): AppliedState;
+}
+
+/** An entry that is made of a value, at its version. Its key space lies between those of expiries and user keys. */
+export interface DerivedEntry {
+  readonly key: string;
+  readonly value: Uint8Array;
+}
+
+/** Returns the derived entries of a value. The envelope is valid during the call. */
+type Deriving = (treeKey: string, envelope: Uint8Array) => readonly DerivedEntry[];
+
+/** A request, with what the way to its version has shown. */
+interface Building extends BuildRequest {
+  readonly drops: readonly Drop[];
+  readonly entriesOf: Deriving | undefined;
 }
 
 /** The result of a build. */
@@ -80,8 +103,9 @@ export interface BuildOutcome {
 
 const noBytes = new Uint8Array(0);
 
-/** Index entries that are sorted at once. */
+/** Index entries, and bytes of their keys, that are sorted at once. */
 const sortedCount = 65_536;
+const sortedSizeBytes = 16_777_216;
 
 /** Tables that are synced at once. */
 const syncCountMax = 8;
@@ -92,18 +116,21 @@ const indexKeys: TreeKeyRange = {
   end: String.fromCharCode(expirySpace.charCodeAt(0) + 1),
 };
 
+/** Those, and all derived entries. */
+const madeKeys: TreeKeyRange = { start: expirySpace, end: userSpace };
+
 /**
  * Builds trees. They are durable when it resolves.
  *
  * @throws {ArchiveError} `not_covered` if the archive leads to an earlier version only, and as the store.
  * @throws {StorageError} `disk_full`, `io`, `sync_failed`.
  */
-export async function buildTrees(request: BuildRequest): Promise<BuildOutcome> {
-  const { directories, to, appliedOf } = request;
-  const followed = await followRoute({ ...request, from: 0 }, request);
+export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
+  const { directories, to, appliedOf } = given;
+  const followed = await followRoute({ ...given, from: 0 }, given);
   const trees: NewTree[] = [];
   try {
-    const { steps, reached, note, leftOut, readBytes } = followed;
+    const { steps, reached, note, changes, leftOut, readBytes } = followed;
     if (reached < to) {
       const found = reached === 0
         ? "nothing before it can be had"
@@ -111,6 +138,7 @@ export async function buildTrees(request: BuildRequest): Promise<BuildOutcome> {
       const why = leftOut.length === 0 ? "" : `; left out: ${leftOut.join("; ")}`;
       throw new ArchiveError("not_covered", `Cannot restore ${nameOf(to)}: ${found}${why}`);
     }
+    const request = { ...given, drops: changes?.drops ?? [], entriesOf: given.derive?.(changes) };
     const deep = deepTables(steps[0]?.fetched, request);
     const lastSeed = deep.reduce((last, { meta }) => Math.max(last, meta.seed), 0);
     for (const directory of directories) {
@@ -146,7 +174,7 @@ export async function buildTrees(request: BuildRequest): Promise<BuildOutcome> {
 /** Returns the tables of a full backup that can stand below all that is merged; none if it does not fit. */
 function deepTables(
   fetched: FetchedPiece | undefined,
-  { prefix, envelopeOf, cluster, treeOf }: BuildRequest,
+  { prefix, envelopeOf, entriesOf, cluster, treeOf }: Building,
 ): readonly FetchedTable[] {
   const found = fetched?.backup?.cluster;
   if (fetched === undefined || found === undefined) return [];
@@ -155,6 +183,7 @@ function deepTables(
       found.partition.kind === cluster.partition.kind &&
         found.partition.count === cluster.partition.count);
   if (!isSame || prefix !== undefined || envelopeOf !== undefined) return [];
+  if (entriesOf !== undefined) return [];
   const tables = fetched.tables.filter(({ level }) => level > 0);
   const fits = ({ tree, level, meta: { largestKey } }: FetchedTable) =>
     level + 1 < levelCount && (largestKey[0] !== userSpace || treeOf(largestKey) === tree);
@@ -173,16 +202,16 @@ function without(
   return [{ ...first, fetched: { runs } }, ...later];
 }
 
-/** Merges the newest write of each key into the trees, and notes those that expire. */
+/** Merges the newest write of each key into the trees, and notes its entries in indexes. */
 async function mergeInto(
   trees: readonly NewTree[],
   { steps, index, request }: {
     readonly steps: readonly MergeStep[];
     readonly index: IndexSorter;
-    readonly request: BuildRequest;
+    readonly request: Building;
   },
 ): Promise<void> {
-  const { clock, prefix, signal, treeOf, indexKeyOf, envelopeOf } = request;
+  const { clock, prefix, signal, treeOf, indexKeyOf, envelopeOf, entriesOf } = request;
   const { expiryFlag } = request.options.table;
   const range = prefix === undefined ? userKeys : { start: prefix, end: endOfPrefix(prefix) };
   const merge = await PieceMerge.open(steps, { ...request, keeps: "newest", range });
@@ -193,21 +222,24 @@ async function mergeInto(
         signal?.throwIfAborted();
         await slices.next();
       }
+      if (merge.isDropped) continue;
       const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
       const tree = trees[treeOf(key)];
       if (kind === EntryKind.tombstone && !tree.isLayered) continue;
       const { users } = tree;
       if (users.isFullBefore(key)) await users.endTable();
       const due = expiryOf(key, kind, source, valueStart, valueEnd, expiryFlag);
-      if (due === Infinity) {
+      if (due === Infinity && entriesOf === undefined) {
         users.add(key, version, kind, source, valueStart, valueEnd);
         continue;
       }
       const found = source.subarray(valueStart, valueEnd);
-      const envelope = envelopeOf?.(found) ?? found;
+      const envelope = due === Infinity ? found : envelopeOf?.(found) ?? found;
       users.add(key, version, kind, envelope, 0, envelope.length);
       const end = expiryOf(key, kind, envelope, 0, envelope.length, expiryFlag);
-      if (end !== Infinity) await index.add({ key: indexKeyOf(end, key), version });
+      if (end !== Infinity) index.add({ key: indexKeyOf(end, key), value: noBytes }, version);
+      for (const entry of entriesOf?.(key, envelope) ?? []) index.add(entry, version);
+      if (index.isFull) await index.writeRun();
     }
   } finally {
     merge.close();
@@ -216,17 +248,17 @@ async function mergeInto(
 
 /** A tree that is being built. */
 class NewTree {
-  /** The merged user keys, and their index of expiries. */
+  /** The merged user keys, and their entries in indexes. */
   readonly users: RunWriter;
   readonly index: RunWriter;
-  readonly #request: BuildRequest;
+  readonly #request: Building;
   readonly #directory: string;
   /** Tables of the full backup, one level below their old one. */
   readonly #deep: LeveledTable[] = [];
   #nextNumber: number;
 
   /** Makes its folder, or empties it. @throws {StorageError} `disk_full`, `io`. */
-  constructor(directory: string, request: BuildRequest & { readonly firstNumber: number }) {
+  constructor(directory: string, request: Building & { readonly firstNumber: number }) {
     const { options, scratch: { disk }, firstNumber } = request;
     this.#request = request;
     this.#directory = directory;
@@ -246,9 +278,11 @@ class NewTree {
 
   /** Takes over a table of a full backup, or what counts of it. */
   async install({ level, meta }: FetchedTable, to: number): Promise<void> {
-    const { options } = this.#request;
-    const { smallestKey, largestKey, newestVersion } = meta;
-    const isWhole = newestVersion <= to && smallestKey[0] === largestKey[0] &&
+    const { options, drops } = this.#request;
+    const { smallestKey, largestKey, oldestVersion, newestVersion } = meta;
+    const mayHaveDropped = dropsInside(drops, { start: smallestKey, end: largestKey + "\0" })
+      .some(({ version }) => version >= oldestVersion);
+    const isWhole = !mayHaveDropped && newestVersion <= to && smallestKey[0] === largestKey[0] &&
       (smallestKey[0] === userSpace || smallestKey[0] === expirySpace);
     if (isWhole) {
       const number = this.#nextNumber++;
@@ -330,43 +364,49 @@ class NewTree {
   }
 }
 
-/** An entry of the index of expiries. */
-interface IndexEntry {
-  readonly key: string;
+/** An entry of the index of expiries, or a derived one. */
+interface IndexEntry extends DerivedEntry {
   readonly version: number;
 }
 
-/** Sorts the index of expiries of all trees, by way of the scratch folder. */
+/** Sorts the index of expiries and the derived entries of all trees, by way of the scratch folder. */
 class IndexSorter {
   readonly #request: BuildRequest;
   readonly #runs: (readonly TableMeta[])[] = [];
   #entries: IndexEntry[] = [];
+  #sizeBytes = 0;
 
   constructor(request: BuildRequest) {
     this.#request = request;
   }
 
-  async add(entry: IndexEntry): Promise<void> {
-    this.#entries.push(entry);
-    if (this.#entries.length === sortedCount) await this.#writeRun();
+  /** True if `writeRun` is due. */
+  get isFull(): boolean {
+    return this.#entries.length >= sortedCount || this.#sizeBytes >= sortedSizeBytes;
+  }
+
+  add({ key, value }: DerivedEntry, version: number): void {
+    this.#entries.push({ key, value, version });
+    this.#sizeBytes += key.length + value.length;
   }
 
   /** Gives each tree its entries, and those of some pieces. */
   async finish(trees: readonly NewTree[], others: readonly MergeStep[]): Promise<void> {
     const { clock, treeOf } = this.#request;
     const slices = new Slices(clock, this.#request);
-    await this.#writeRun();
+    await this.writeRun();
     const own = { fetched: { runs: this.#runs }, after: -1, to: versionMax };
     const merge = await PieceMerge.open([...others, own], {
       ...this.#request,
       keeps: "all",
-      range: indexKeys,
+      // Other pieces have entries of declared indexes too, which do not count.
+      range: others.length > 0 ? indexKeys : madeKeys,
     });
     try {
       for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
         if (count % entriesPerStep === 0) await slices.next();
         const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
-        const { index } = trees[treeOf(expiringKeyOf(key))];
+        const { index } = trees[treeOf(key[0] === expirySpace ? expiringKeyOf(key) : key)];
         if (index.isFullBefore(key)) await index.endTable();
         index.add(key, version, kind, source, valueStart, valueEnd);
       }
@@ -380,14 +420,16 @@ class IndexSorter {
     removeTables(this.#request.scratch, this.#runs.flat());
   }
 
-  async #writeRun(): Promise<void> {
+  /** Sorts what was added into the scratch folder. */
+  async writeRun(): Promise<void> {
     const { scratch, options } = this.#request;
     const entries = this.#entries.sort((left, right) => left.key < right.key ? -1 : 1);
     this.#entries = [];
+    this.#sizeBytes = 0;
     const writer = new RunWriter(scratch, { nextNumber: () => scratch.reserve(1), options });
     try {
-      for (const { key, version } of entries) {
-        writer.add(key, version, EntryKind.value, noBytes, 0, 0);
+      for (const { key, version, value } of entries) {
+        writer.add(key, version, EntryKind.value, value, 0, value.length);
       }
       const tables = await writer.finish();
       if (tables.length > 0) this.#runs.push(tables);

@@ -6,6 +6,7 @@
 import { accessBugs } from "./access_bugs.ts";
 import { apiBugs } from "./api_bugs.ts";
 import { archiveBugs } from "./archive_bugs.ts";
+import { archivedCatalogBugs } from "./archived_catalog_bugs.ts";
 import { backupBugs } from "./backup_bugs.ts";
 import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
@@ -577,6 +578,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...backupBugs,
   ...archiveBugs,
   ...standbyBugs,
+  ...archivedCatalogBugs,
   ...accessBugs,
   ...apiBugs,
   ...partitionBugs,

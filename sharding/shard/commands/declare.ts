@@ -80,7 +80,8 @@ export const declare: CommandKind<Declare> & {
   },
 };
 
-function whyInvalid(declaration: Declaration): string | undefined {
+/** Says why no catalog can have a declaration; undefined if one can. */
+export function whyInvalid(declaration: Declaration): string | undefined {
   const sizeBytesMax = declaration.action === "drop" ? keySizeBytesMax : rulePrefixSizeBytesMax;
   if (declaration.prefix.length > sizeBytesMax) return `a prefix has up to ${sizeBytesMax} bytes`;
   if (declaration.action === "set_partitions") {

@@ -2,12 +2,12 @@
  * The command `import`: brings writes of an archive into a shard that follows it, at their own versions.
  *
  * ```
- * u64 worker | u64 number | u64 from | u64 to | u8 end: 0 none, 1 cut, 2 step, 3 release
- * | each write, to the end: varint length, tree key | u64 version | u8 kind | varint length, value
+ * u64 worker | u64 number | u64 from | u64 to | u8 end: 0 none, 1 cut, 2 step, 3 release; + 128 with a catalog
+ * | [catalog] | each write, to the end: varint length, tree key | u64 version | u8 kind | varint length, value
  * ```
  *
  * Kind and value are those of the tree: an envelope or a tombstone. There are no change records of these writes, so
- * no watch begins before the cluster is released.
+ * no watch begins before the cluster is released. They have no entries in indexes either: builds wait until then.
  *
  * Invariants:
  *
@@ -19,7 +19,14 @@
  * @module
  */
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
-import { EntryKind, versionMax } from "../../../storage/mod.ts";
+import {
+  type Catalog,
+  decodeCatalog,
+  encodeCatalog,
+  EntryKind,
+  joinedChanges,
+  versionMax,
+} from "../../../storage/mod.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { expiryTreeKey } from "../expiry_index.ts";
@@ -60,12 +67,15 @@ export interface Import {
   /** No write of the step lies above it. */
   readonly to: number;
   readonly end: ImportEnd;
+  /** Takes the place of the shard's own. Its drops are added to those that the shard has. */
+  readonly catalog?: Catalog;
   /** Of each key in the order of versions. */
   readonly writes: readonly ImportedWrite[];
 }
 
 // On disk since format 1: never renumber.
 const ends = ["none", "cut", "step", "release"] as const;
+const catalogFlag = 0x80;
 const noBytes = new Uint8Array(0);
 /** The shard does not take it: it does not follow, or follows a later worker. */
 const refused: AppliedResult = { outcome: "condition_failed", current: undefined };
@@ -73,9 +83,10 @@ const refused: AppliedResult = { outcome: "condition_failed", current: undefined
 export const importing: CommandKind<Import> = {
   code: 12,
 
-  encode(out, { worker, number, from, to, end, writes }) {
+  encode(out, { worker, number, from, to, end, catalog, writes }) {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);
-    out.u8(ends.indexOf(end));
+    out.u8(ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag));
+    if (catalog !== undefined) encodeCatalog(catalog, out);
     for (const { key, version, kind, value } of writes) {
       encodeUserKey(out, key);
       encodeVersion(out, version);
@@ -89,8 +100,10 @@ export const importing: CommandKind<Import> = {
     const number = reader.u64();
     const from = reader.u64();
     const to = reader.u64();
-    const end = ends[reader.u8()];
+    const code = reader.u8();
+    const end = ends[code & ~catalogFlag];
     if (end === undefined) throw new MalformedBytesError("An import has an end that no import has");
+    const given = (code & catalogFlag) !== 0 && { catalog: decodeCatalog(reader) };
     const writes: ImportedWrite[] = [];
     while (reader.remaining > 0) {
       const key = decodeUserKey(reader);
@@ -101,7 +114,7 @@ export const importing: CommandKind<Import> = {
       if (kind === EntryKind.value) valueBodyStart(value, 0, value.length);
       writes.push({ key, version, kind, value });
     }
-    return { kind: "import", worker, number, from, to, end, writes };
+    return { kind: "import", worker, number, from, to, end, ...given, writes };
   },
 
   footprint: () => ({ reads: noKeys, writes: noKeys }),
@@ -122,11 +135,12 @@ export const importing: CommandKind<Import> = {
 };
 
 function take(
-  { worker, number, from, to, end, writes }: Import,
+  { worker, number, from, to, end, catalog, writes }: Import,
   following: Following,
   commit: Commit,
 ): AppliedResult {
   for (const write of writes) takeWrite(write, commit);
+  takeCatalog(catalog, commit);
   commit.following = {
     whole: Math.max(following.whole, from),
     position: end === "step" ? Math.max(following.position, to) : following.position,
@@ -143,16 +157,26 @@ function take(
   return commit.committed();
 }
 
-function release({ to }: Import, { position, target }: Following, commit: Commit): AppliedResult {
+function release(
+  { to, catalog }: Import,
+  { position, target }: Following,
+  commit: Commit,
+): AppliedResult {
   // A part of a step is here: it would show.
   if (target > position) return refused;
   commit.following = undefined;
   if (position === 0) return commit.committed();
+  takeCatalog(catalog, commit);
   commit.abandoned = { after: position, before: to + 1 };
   const { horizons } = commit;
   // Watches find no change records before it.
   commit.horizons = { ...horizons, userVersion: Math.max(horizons.userVersion, position) };
   return commit.committed();
+}
+
+function takeCatalog(catalog: Catalog | undefined, commit: Commit): void {
+  if (catalog === undefined) return;
+  commit.catalog = { ...catalog, drops: joinedChanges([commit.catalog, catalog])?.drops ?? [] };
 }
 
 function takeWrite({ key, version, kind, value }: ImportedWrite, commit: Commit): void {

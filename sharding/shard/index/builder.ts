@@ -19,7 +19,14 @@ import type { Replica } from "../replica.ts";
 export interface IndexBuilderConfig {
   readonly replica: Pick<
     Replica,
-    "catalog" | "store" | "lastVersion" | "isLeading" | "isServing" | "versionLimit" | "counts"
+    | "catalog"
+    | "store"
+    | "lastVersion"
+    | "isLeading"
+    | "isServing"
+    | "versionLimit"
+    | "counts"
+    | "isFollowing"
   >;
   readonly group: Pick<DataGroup, "propose">;
   readonly clock: Clock;
@@ -64,6 +71,8 @@ export class IndexBuilder {
 
   get #unbuilt(): DeclaredIndex | undefined {
     const { replica } = this.#config;
+    // Imports write no entries, and come below the version of a step.
+    if (replica.isFollowing) return undefined;
     if (!replica.isLeading || this.#stop.signal.aborted) return undefined;
     return replica.catalog.indexes.find(({ wholeVersion }) => wholeVersion === 0);
   }

@@ -7,10 +7,26 @@ import type { AppliedResult } from "../../../sharding/shard/command_result.ts";
 import { type Following, nothingFollowed } from "../../../sharding/shard/following.ts";
 import { ShardMap } from "../../../sharding/shard/partition.ts";
 import { ByteWriter } from "../../../storage/env/mod.ts";
-import { noHorizons } from "../../../storage/mod.ts";
+import { noHorizons, pieceName } from "../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import { type Power, SimMember, type SimWorld, simWorld } from "../cluster/sim_members.ts";
+import { ArchivedCluster } from "./archive_fixture.ts";
+import {
+  centuryMicros,
+  DeclaredHistory,
+  declaredIn,
+  hasMoment,
+  keysOf,
+  paused,
+  protect,
+} from "./declared_history.ts";
+import {
+  foundersOf,
+  type Power,
+  SimMember,
+  type SimWorld,
+  simWorld,
+} from "../cluster/sim_members.ts";
 import { folder, TestArchive, write } from "../../storage/backup/archive_fixture.ts";
 import { AppliedStore } from "../applied_store.ts";
 import { buildEntry } from "../entry_building.ts";
@@ -329,4 +345,142 @@ Deno.test("ArchiveFollower shows no history with holes in a step that another wo
       isBegun ? [["150 delete"], 200] : [["120 delete", "150 delete"], 0],
     );
   }
+});
+
+/** Opens a new cluster in the world of another one, with a way to its archive. */
+function openBeside(
+  { world, store }: ArchivedCluster,
+  { names = ["s"], image, isStandby = true, ...given }: {
+    readonly names?: readonly string[];
+    readonly image?: ReturnType<SimMember["kill"]>;
+    readonly isStandby?: boolean;
+    readonly shardCount?: number;
+    readonly protocolVersion?: number;
+  } = {},
+): Promise<SimMember[]> {
+  const follow = isStandby ? { url, delayMs: 0 } : undefined;
+  const standby = { openArchive: () => Promise.resolve({ store }), follow };
+  const options = { ...given, founders: foundersOf(names), standby, memtableSizeBytesMax: 2_048 };
+  return world.scheduler.until(
+    Promise.all(names.map((name) => SimMember.open(world, name, image, options))),
+  );
+}
+
+/** Reads until a standby has the end of a history. All that it shows before must have been true. */
+async function followsHistory(member: SimMember, history: DeclaredHistory): Promise<void> {
+  const { node, scheduler, clock } = member;
+  for (let count = 0; count < 2_000; count++) {
+    await scheduler.until(clock.sleep(50));
+    const { version = 0 } = await seen(member) ?? {};
+    if (version < history.moments[0].version) continue;
+    const found = await scheduler.until(keysOf(node));
+    deepEqual(found.keys, history.at(found.version).keys);
+    if (found.version >= history.last.version) return;
+  }
+  throw new Error("The node does not get to the end of the archive");
+}
+
+Deno.test(
+  "ArchiveFollower brings drops and declarations, and a promotion ends with whole indexes",
+  withShare(2, async (share) => {
+    for (const seed of share.of(numbersTo(200))) {
+      await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
+      const history = new DeclaredHistory(cluster, seed);
+      await history.go(15);
+      await history.job("full");
+      const shardCount = 1 + seed % 3;
+      let [member] = await openBeside(cluster, { shardCount });
+      const restart = async () =>
+        [member] = await openBeside(cluster, { shardCount, image: member.kill() });
+      for (let round = 0; round < 4; round++) {
+        await history.go(10);
+        await cluster.run(seed * 7 % 2_000);
+        if (round % 2 === 0) await restart();
+        await followsHistory(member, history);
+      }
+      await history.put("e/2026-11-01/last", { n: 1 });
+      await history.declare({ action: "create_index", prefix: "e/", fields: "n", isUnique: false });
+      await followsHistory(member, history);
+      done(await member.scheduler.until(standbyOf(member).promote(member.soon)));
+      if (seed % 2 === 0) {
+        while (member.node.database.abandoned === undefined) await cluster.run(1);
+        await restart();
+      }
+      equal(await ended(member), "the cluster is on its own");
+      await member.scheduler.until(hasMoment(member.node, history.last));
+      deepEqual(member.fatal, []);
+      member.kill();
+    }
+  }),
+);
+
+Deno.test("ArchiveFollower has a drop at its version, and the catalog of a full backup behind a gap", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { retentionMs: 0 }));
+  const history = new DeclaredHistory(cluster, 1);
+  const index = { prefix: "e/", fields: "n" };
+  await history.declare({ action: "create_index", ...index, isUnique: false });
+  await history.put("f/1", { n: 1 });
+  const [member] = await openBeside(cluster, { shardCount: 2 });
+  await followsHistory(member, history);
+  await history.put("e/1", { n: 1 });
+  await history.declare({ action: "drop", prefix: "e/" });
+  await history.put("e/2", { n: 1 });
+  await followsHistory(member, history);
+  for (const { version, keys } of history.moments.slice(2)) {
+    deepEqual((await member.scheduler.until(keysOf(member.node, version))).keys, keys);
+  }
+  const image = member.kill();
+  await history.declare({ action: "drop_index", ...index });
+  await history.declare({ action: "drop", prefix: "f/" });
+  for (const unit of ["day", "year"] as const) {
+    // So the journal forgets the index.
+    await cluster.run(15_000);
+    await history.declare({ action: "set_partitions", prefix: "e/", unit, keepMicros: 0 });
+  }
+  const { to } = await history.job("full") as { to: number };
+  for (const piece of await cluster.store.pieces(cluster.state().past)) {
+    if (piece.to < to) await cluster.store.delete(pieceName(piece));
+  }
+  const [again] = await openBeside(cluster, { shardCount: 2, image });
+  await followsHistory(again, history);
+  const catalog = await again.scheduler.until(again.node.database.catalog(again.soon));
+  deepEqual(declaredIn(catalog), { indexes: [], rules: history.last.rules });
+  again.kill();
+});
+
+Deno.test("ArchiveFollower ends a restore with whole indexes, and with rules that drop nothing", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const history = new DeclaredHistory(cluster, 1);
+  await history.declare({
+    action: "set_partitions",
+    prefix: "e/",
+    unit: "day",
+    keepMicros: centuryMicros,
+  });
+  await history.declare({ action: "create_index", prefix: "e/", fields: "n", isUnique: false });
+  for (let n = 0; n < 9; n++) await history.put(`e/2026-11-01/${n}`, { n });
+  const until = await history.declare({ action: "drop", prefix: "e/2026-11-01" }) - 1;
+  await history.declare({ action: "drop_index", prefix: "e/", fields: "n" });
+  await cluster.run(3_000);
+  const members = await openBeside(cluster, { names: ["s", "t"], shardCount: 3, isStandby: false });
+  const [member, { node, scheduler }] = members;
+  done(await scheduler.until(standbyOf(member).follow({ from: url, until }, member.soon)));
+  for (const one of members) {
+    match(String(await ended(one)), /own; old partitions of "e\/" stay .* 36500d$/);
+  }
+  await scheduler.until(hasMoment(node, paused(history.at(until))));
+  for (const one of members) one.kill();
+});
+
+Deno.test("ArchiveFollower brings no catalog to a member that runs an older version", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  await new DeclaredHistory(cluster, 1).declare({ action: "drop", prefix: "e/" });
+  await cluster.run(3_000);
+  const members = await openBeside(cluster, { names: ["s", "t"], protocolVersion: 10 });
+  const [member] = members;
+  await cluster.run(3_000);
+  const view = await member.scheduler.until(standbyOf(member).view(member.soon));
+  match(String(view?.waiting), /runs an older version/);
+  equal(view?.position, 0);
+  for (const one of members) one.kill();
 });

@@ -5,6 +5,7 @@ import { ShardError } from "../../../sharding/errors.ts";
 import { type Piece, pieceName } from "../../../storage/backup/piece.ts";
 import { writeLogPiece } from "../../../storage/backup/piece_table.ts";
 import { openScratch } from "../../../storage/backup/scratch.ts";
+import type { CatalogChanges } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
 import { putText } from "../entry_building.ts";
@@ -51,4 +52,33 @@ Deno.test("compareLog() tells whether the cluster has what the log has, and just
   const note = { clusterId: "c", rules: [] };
   await store.put(pieceName(short), await writeLogPiece(short, [], { scratch, clock, note }));
   match(String(await compareLog(work, { pieces: [short], from })), /^has other commits/);
+});
+
+Deno.test("compareLog() compares drops and declarations too", async () => {
+  const leader = new DrivenReplica(new SetClock(), undefined, { retentionMs: 600_000 });
+  const { replica, clock } = leader;
+  leader.run(putText("a", "1"));
+  const from = replica.lastVersion;
+  leader.run(
+    { kind: "declare", declaration: { action: "drop", prefix: "a" } },
+    {
+      kind: "declare",
+      declaration: { action: "create_index", prefix: "a", fields: "n", isUnique: false },
+    },
+  );
+  const piece = { folder, from, to: replica.lastVersion, job: undefined };
+  const part = await readLog({ replica, clock, owner: "" }, { after: from, through: piece.to });
+  const { drops = [], declarations = [] } = part?.changes ?? {};
+  const store = new TestStore();
+  const scratch = openScratch({ disk: new MemoryDisk(), directory: "/scratch" });
+  const { signal } = new AbortController();
+  const work = { target, store, scratch, clock, signal, replica, reach: () => Promise.resolve() };
+  const compared = async (changes: CatalogChanges) => {
+    const note = { clusterId: "c", rules: [], changes };
+    await store.put(pieceName(piece), await writeLogPiece(piece, [], { scratch, clock, note }));
+    return await compareLog(work, { pieces: [piece], from });
+  };
+  equal(await compared({ drops, declarations }), piece.to);
+  match(String(await compared({ drops, declarations: [] })), /^has other commits/);
+  match(String(await compared({ drops: [], declarations })), /^has other commits/);
 });

@@ -67,8 +67,8 @@ Deno.test("readLog() reads nothing up to a version at which a transaction may st
   clock.micros += 10;
   leader.run(putText("a", "1"));
   const through = replica.lastVersion;
-  const { store } = replica;
-  const held = { store, closedVersion: through - 1, hold: replica.hold.bind(replica) };
+  const { store, horizons } = replica;
+  const held = { store, horizons, closedVersion: through - 1, hold: replica.hold.bind(replica) };
   const part = await readLog({ replica: held, clock, owner: "" }, { after: 0, through });
   deepEqual(part, { writes: [], through: 0 });
 });
@@ -77,7 +77,7 @@ Deno.test("readLog() reads nothing, and finds no gap, where its hold has ended a
   const { leader, replica, clock } = driven();
   clock.micros += 10;
   leader.run(putText("a", "1"));
-  const { store, closedVersion: through } = replica;
+  const { store, horizons, closedVersion: through } = replica;
   let endedCount = 0;
   const hold = (...request: Parameters<typeof replica.hold>) => {
     const held = replica.hold(...request);
@@ -85,7 +85,7 @@ Deno.test("readLog() reads nothing, and finds no gap, where its hold has ended a
     if (endedCount++ === 0) replica.endHold(Number(held.id));
     return held;
   };
-  const reading = { replica: { store, closedVersion: through, hold }, clock, owner: "" };
+  const reading = { replica: { store, horizons, closedVersion: through, hold }, clock, owner: "" };
   deepEqual(await readLog(reading, { after: 0, through }), { writes: [], through: 0 });
   equal((await readLog(reading, { after: 0, through }))?.writes.length, 1);
 });

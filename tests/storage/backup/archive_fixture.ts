@@ -4,6 +4,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
+import type { CatalogChanges } from "../../../storage/backup/catalog_changes.ts";
 import { FolderStore } from "../../../storage/backup/folder_store.ts";
 import {
   type ArchivedCluster,
@@ -76,7 +77,12 @@ export class TestArchive {
 
   /** Puts a backup. In level 0 a later table is newer. */
   async backup(
-    { from, to, job = "j1" }: { from: number; to: number; job?: string },
+    { from, to, job = "j1", changes }: {
+      from: number;
+      to: number;
+      job?: string;
+      changes?: CatalogChanges;
+    },
     contents: readonly TableContent[],
   ): Promise<Piece> {
     const piece = { folder, from, to, job };
@@ -104,6 +110,7 @@ export class TestArchive {
       to,
       cluster,
       rules: [],
+      changes,
       tables,
       startedAtMs: 1,
       tookMs: 1,

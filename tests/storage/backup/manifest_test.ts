@@ -44,7 +44,7 @@ Deno.test("decodeManifest() calls a manifest damaged that has its checksum and l
 });
 
 Deno.test("decodeManifest() names a later format", () => {
-  const later = new TextEncoder().encode('{"format":2}');
+  const later = new TextEncoder().encode('{"format":3}');
   throws(() => decodeManifest("m", later), (error) => {
     equal((error as ArchiveError).code, "invalid_archive");
     return true;

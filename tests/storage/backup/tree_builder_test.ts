@@ -147,6 +147,39 @@ Deno.test("buildTrees() installs tables byte by byte only where all of them coun
   await engine.close();
 });
 
+Deno.test("buildTrees() leaves out what drops hide, also in the deep tables of a full backup", async () => {
+  const archive = new TestArchive();
+  const drops = [{ prefix: "k1", version: 4 }, { prefix: "k3", version: 3 }];
+  await archive.backup({ from: 0, to: 5, changes: { drops, declarations: [] } }, [
+    { level: 3, writes: [write("k0", 3, "a"), write("k10", 3, "dropped"), write("k2", 3, "b")] },
+    { level: 3, writes: [write("k30", 3, "dropped"), write("k32", 3, "dropped")] },
+    { level: 2, writes: [write("k12", 5, "later"), write("k14", 4, "dropped")] },
+    { level: 0, writes: [write("k16", 4, "dropped"), write("k34", 4, "later")] },
+  ]);
+  await build(archive, 5);
+  deepEqual(await shown(archive, 5), [["k0=a", "k12=later", "k2=b", "k34=later"], []]);
+});
+
+Deno.test("buildTrees() derives entries of all values, and takes none from the archive", async () => {
+  const archive = new TestArchive();
+  await archive.backup({ from: 0, to: 5 }, [
+    { level: 3, writes: [write("k0", 3, "a"), write("k2", 3, "b")] },
+    { level: 0, writes: [write("iold0", 3, ""), write("k2", 4), write("k3", 4, "c")] },
+  ]);
+  const entriesOf = (key: string, value: Uint8Array) => [{ key: `i${key}`, value: value.slice() }];
+  for (const [derived, wanted] of [[entriesOf, ["ik0=a", "ik3=c"]], [undefined, []]] as const) {
+    await build(archive, 5, { derive: () => derived });
+    for (const [tree, directory] of directories.entries()) {
+      const engine = await openEngine({ disk: archive.disk, directory, options });
+      deepEqual(
+        drain(engine.cursor({ start: "f", end: "k", version: 5 })),
+        wanted.slice(tree, tree + 1),
+      );
+      await engine.close();
+    }
+  }
+});
+
 /** An envelope that expires. */
 function expiring(key: string, version: number, due: number): PieceWrite {
   const value = new Uint8Array(10);

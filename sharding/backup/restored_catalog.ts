@@ -1,0 +1,84 @@
+/**
+ * The catalog of a restored folder: the indexes and partitions as of its moment.
+ *
+ * The entries of the indexes are made while the trees are built, each at the version of its key. So every index is
+ * whole from the start, also one that was still being built then.
+ *
+ * @module
+ */
+import {
+  type BuildRequest,
+  type Catalog,
+  type CatalogChanges,
+  type DerivedEntry,
+  emptyCatalog,
+} from "../../storage/mod.ts";
+import { documentIn, entriesOf, entryValue } from "../shard/index/entries.ts";
+import { catalogOf, type Keeping, keepingsAt, restoredJournal } from "../shard/journal.ts";
+import { userKeyOf } from "../shard/key_codec.ts";
+import { valueExpiry } from "../shard/value.ts";
+import { archivedJournal } from "./archived_journal.ts";
+
+/** Gathers the catalog of one restore. */
+export class RestoredCatalog {
+  /** The rules that dropped old partitions at that moment. */
+  paused: readonly Keeping[] = [];
+  readonly #to: number;
+  #unbuilt = emptyCatalog;
+  /** Those of each index, in their order. */
+  #arrayFields: number[] = [];
+
+  /** @param to The version that comes back. */
+  constructor(to: number) {
+    this.#to = to;
+  }
+
+  /** The catalog once all values have passed; undefined if nothing is declared. */
+  get catalog(): Catalog | undefined {
+    if (this.#unbuilt.declarations === undefined) return undefined;
+    const indexes = this.#unbuilt.indexes.map((index, place) => ({
+      ...index,
+      arrayFields: this.#arrayFields[place],
+      wholeVersion: this.#to,
+      position: "",
+    }));
+    return { ...this.#unbuilt, indexes };
+  }
+
+  /** See `BuildRequest.derive`. @throws {ArchiveError} `invalid_archive` */
+  begin(changes: CatalogChanges | undefined): ReturnType<Required<BuildRequest>["derive"]> {
+    const journal = archivedJournal(changes);
+    this.paused = keepingsAt(journal, this.#to);
+    this.#unbuilt = catalogOf(restoredJournal(journal, this.#to));
+    this.#arrayFields = this.#unbuilt.indexes.map(() => 0);
+    if (this.#arrayFields.length === 0) return undefined;
+    return (treeKey, envelope) => this.#entriesOf(treeKey, envelope);
+  }
+
+  #entriesOf(treeKey: string, envelope: Uint8Array): readonly DerivedEntry[] {
+    const { indexes } = this.#unbuilt;
+    const derived: DerivedEntry[] = [];
+    if (!indexes.some(({ prefix }) => treeKey.startsWith(prefix))) return derived;
+    const document = documentIn(envelope, 0, envelope.length);
+    const due = valueExpiry(envelope, 0, envelope.length);
+    for (const [place, index] of indexes.entries()) {
+      if (!treeKey.startsWith(index.prefix)) continue;
+      const entries = entriesOf(index, userKeyOf(treeKey), document);
+      const value = entryValue(entries, due);
+      for (const key of entries.keys) derived.push({ key, value });
+      this.#arrayFields[place] |= entries.arrayFields;
+    }
+    return derived;
+  }
+}
+
+/** Tells the operator of a rule that a restore has paused. */
+export function pausedText({ prefix, keepMicros }: Keeping): string {
+  const hours = keepMicros / 3_600_000_000;
+  const [count, unit] =
+    [[hours / 24, "d"], [hours, "h"]].find(([count]) => Number.isInteger(count)) ??
+      [keepMicros / 1_000_000, "s"];
+  return `old partitions of ${
+    JSON.stringify(prefix)
+  } stay until its rule is set again with --keep ${count}${unit}`;
+}

@@ -1,0 +1,134 @@
+/**
+ * Planted bugs of drops, indexes and partitions in archives.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const restored = ["tests/sharding/backup/restored_catalog_test.ts"];
+const follower = ["tests/sharding/backup/archive_follower_test.ts"];
+const builder = ["tests/storage/backup/tree_builder_test.ts"];
+const changes = ["tests/storage/backup/catalog_changes_test.ts"];
+
+/** Every one of them. */
+export const archivedCatalogBugs: readonly PlantedBug[] = [
+  {
+    name: "a drop waits for the next write before it is archived",
+    file: "sharding/backup/log_shipping.ts",
+    find: " && part.changes === undefined",
+    replace: "",
+    tests: restored,
+  },
+  {
+    name: "a full backup has no drops and no indexes",
+    file: "sharding/backup/full_backup.ts",
+    find: ", changes: changesOfTrees(snapshots, to)",
+    replace: "",
+    tests: restored,
+  },
+  {
+    name: "a full backup of placed shards has no drops",
+    file: "sharding/backup/placed_data.ts",
+    find: "{ ...facts, changes, tables:",
+    replace: "{ ...facts, tables:",
+    tests: restored,
+  },
+  {
+    name: "the log of placed shards has no drops",
+    file: "sharding/backup/placed_data.ts",
+    find: "through, ...changes && { changes } }",
+    replace: "through }",
+    tests: restored,
+  },
+  {
+    name: "an incremental backup has no drops",
+    file: "storage/backup/newer_backup.ts",
+    find: "rules, changes, tables",
+    replace: "rules, tables",
+    tests: restored,
+  },
+  {
+    name: "a gathered piece has the drops of its last part only",
+    file: "storage/backup/gatherer.ts",
+    find: "{ ...last.note, changes: changesOfSteps(steps) }",
+    replace: "last.note",
+    tests: changes,
+  },
+  {
+    name: "a restore to the moment of a drop misses it",
+    file: "storage/backup/catalog_changes.ts",
+    find: "version > after && version <= to",
+    replace: "version > after && version < to",
+    tests: changes,
+  },
+  {
+    name: "an older program restores what was dropped",
+    file: "storage/backup/piece_table.ts",
+    find: "note.changes === undefined ? archiveSpace : changesNoteKey",
+    replace: "archiveSpace",
+    tests: changes,
+  },
+  {
+    name: "a table that is installed as it is brings dropped keys back",
+    file: "storage/backup/tree_builder.ts",
+    find: "!mayHaveDropped && ",
+    replace: "",
+    tests: builder,
+  },
+  {
+    name: "keys in the deep tables of a backup get no entries",
+    file: "storage/backup/tree_builder.ts",
+    find: "  if (entriesOf !== undefined) return [];\n",
+    replace: "",
+    tests: builder,
+  },
+  {
+    name: "a restore of a prefix brings dropped keys back",
+    file: "sharding/backup/archived_keys.ts",
+    find: " || merge.isDropped",
+    replace: "",
+    tests: restored,
+  },
+  {
+    name: "a restored rule drops what was restored",
+    file: "sharding/backup/restored_catalog.ts",
+    find: "restoredJournal(journal, this.#to)",
+    replace: "journal",
+    tests: restored,
+  },
+  {
+    name: "restored entries outlive their keys",
+    file: "sharding/backup/restored_catalog.ts",
+    find: "entryValue(entries, due)",
+    replace: "entryValue(entries, Infinity)",
+    tests: restored,
+  },
+  {
+    name: "a standby builds an index that imports do not keep",
+    file: "sharding/shard/index/builder.ts",
+    find: "if (replica.isFollowing) return undefined;",
+    replace: "",
+    tests: follower,
+  },
+  {
+    name: "a promotion ends before its indexes are whole",
+    file: "sharding/backup/archive_follower.ts",
+    find: "while (shards.some(isBuilding))",
+    replace: "while (false)",
+    tests: follower,
+  },
+  {
+    name: "behind a gap a standby keeps an index that was dropped",
+    file: "sharding/backup/archive_follower.ts",
+    find: "isAnew ? [] : this.#journal",
+    replace: "this.#journal",
+    tests: follower,
+  },
+  {
+    name: "the next catalog of a standby takes back its drops",
+    file: "sharding/shard/commands/import.ts",
+    find: "joinedChanges([commit.catalog, catalog])",
+    replace: "joinedChanges([catalog])",
+    tests: follower,
+  },
+];

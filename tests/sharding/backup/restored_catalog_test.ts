@@ -1,0 +1,153 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { archivedKeys } from "../../../sharding/backup/archived_keys.ts";
+import { findWrites } from "../../../sharding/backup/archived_writes.ts";
+import type { DrillReport } from "../../../sharding/backup/drill.ts";
+import { pausedText } from "../../../sharding/backup/restored_catalog.ts";
+import { restoreFolder, type RestoreRequest } from "../../../sharding/backup/restored_folder.ts";
+import { prefixRange } from "../../../sharding/shard/key_codec.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
+import { Gatherer, openScratch, piecesIn } from "../../../storage/mod.ts";
+import { numbersTo, withShare } from "../../share.ts";
+import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { place, unplacedCluster } from "../router/placed_cluster.ts";
+import { dataDirectory, TestNode } from "../test_node.ts";
+import { ArchivedCluster, TestStore } from "./archive_fixture.ts";
+import { centuryMicros, DeclaredHistory, hasMoment, paused, protect } from "./declared_history.ts";
+
+const clock = new SystemClock();
+
+function readingOf(cluster: ArchivedCluster) {
+  const folder = `${cluster.state().past}/`;
+  return { store: cluster.store, folder, disk: new MemoryDisk(), scratchDirectory: "/s", clock };
+}
+
+async function restored(cluster: ArchivedCluster, to: number, given?: Partial<RestoreRequest>) {
+  const reading = readingOf(cluster);
+  const report = await restoreFolder({
+    ...{ ...reading, to, dataDirectory, nodeName: "node1" },
+    ...{ random: new SeededRandom(7), logger: silentLogger, ...given },
+  });
+  return { report, node: await TestNode.openOn(reading.disk, {}) };
+}
+
+/** Restores each moment of a history, into several layouts. */
+async function restoreAll(cluster: ArchivedCluster, history: DeclaredHistory): Promise<void> {
+  for (const [place, moment] of history.moments.entries()) {
+    // Just after its commit, or just before the next one.
+    const to = place % 2 === 0
+      ? moment.version
+      : (history.moments.at(place + 1)?.version ?? moment.version + 1) - 1;
+    await using node =
+      (await restored(cluster, to, { layout: { shardCount: 1 + place % 3 } })).node;
+    await hasMoment(node.node, paused(moment));
+  }
+}
+
+Deno.test(
+  "restoreFolder() brings back keys, indexes and partitions of every moment, by all kinds of pieces",
+  withShare(1, async (share) => {
+    for (const seed of share.of(numbersTo(200))) {
+      const options = { shardCount: 1 + seed % 3, retentionMs: 0, memtableSizeBytesMax: 1_024 };
+      await using cluster = await protect(await ArchivedCluster.open(["a"], options));
+      const history = new DeclaredHistory(cluster, seed);
+      for (const kind of ["full", "incremental", "differential", "drill"] as const) {
+        await history.go(12);
+        const { reason } = await history.job(kind) as DrillReport;
+        equal(reason, undefined);
+      }
+      if (seed % 2 === 0) {
+        const { store, folder, disk } = readingOf(cluster);
+        const scratch = openScratch({ disk, directory: "/s" });
+        const gathered = await new Gatherer({ store, folder, scratch, clock }).run({
+          position: Infinity,
+        });
+        equal(gathered.writtenCount, 1);
+      }
+      await restoreAll(cluster, history);
+    }
+  }),
+);
+
+Deno.test("restoreFolder() brings back the catalog and the drops of placed shards", async () => {
+  await using cluster = await protect(await unplacedCluster({ store: new TestStore() }));
+  const { name } = await cluster.shipping();
+  await place(cluster, cluster.names.filter((other) => other !== name));
+  const history = new DeclaredHistory(cluster, 1);
+  for (const [prefix, job] of [["e/", "full"], ["f/", "drill"]] as const) {
+    await history.put(`${prefix}2026-11-01/a`, { n: 1 });
+    await history.put(`${prefix}2026-11-02/a`, { n: 2 });
+    await history.declare({ action: "create_index", prefix, fields: "n", isUnique: false });
+    await history.declare({ action: "drop", prefix: `${prefix}2026-11-01` });
+    equal((await history.job(job) as DrillReport).reason, undefined);
+  }
+  await restoreAll(cluster, history);
+});
+
+Deno.test("A drop with no other write is archived at once, found, and taken back", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
+  const history = new DeclaredHistory(cluster, 1);
+  const rule = {
+    action: "set_partitions",
+    prefix: "e/",
+    unit: "day",
+    keepMicros: centuryMicros,
+  } as const;
+  await history.declare(rule);
+  await history.put("e/2026-11-01/a", { n: 1 });
+  await history.put("e/2026-11-02/a", { n: 2 });
+  await cluster.run(3_000);
+  const version = await history.declare({ action: "drop", prefix: "e/2026-11-01" });
+  await cluster.run(3_000);
+  const found = async (prefix: string, kind?: "put" | "delete" | "drop") => {
+    const search = { range: prefixRange(prefix), kind, after: 0, limit: 1 };
+    const { writes } = await findWrites(readingOf(cluster), search);
+    return writes.map((write) => `${write.kind} ${write.key} ${write.version === version}`);
+  };
+  for (const kind of [undefined, "delete", "drop"] as const) {
+    deepEqual(await found("e/", kind), ["drop e/2026-11-01 true"]);
+  }
+  deepEqual(await found("e/2026-11-01/a"), ["drop e/2026-11-01 true"]);
+  deepEqual(await found("e/2026-11-01", "put"), ["put e/2026-11-01/a false"]);
+  deepEqual(await found("e/2026-11-02", "delete"), []);
+  const keysAt = async (to: number) =>
+    (await Array.fromAsync(archivedKeys(readingOf(cluster), { to }))).map(({ key }) => key);
+  deepEqual(await keysAt(version - 1), ["e/2026-11-01/a", "e/2026-11-02/a"]);
+  deepEqual(await keysAt(version), ["e/2026-11-02/a"]);
+  const { node, report } = await restored(cluster, version - 1);
+  await using _ = node;
+  await hasMoment(node.node, paused(history.at(version - 1)));
+  deepEqual(report.paused.map(pausedText), [
+    'old partitions of "e/" stay until its rule is set again with --keep 36500d',
+  ]);
+});
+
+Deno.test("Backups alone give the catalog, and entries live as long as their renewed keys", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { retentionMs: 0 }));
+  const history = new DeclaredHistory(cluster, 1);
+  await history.declare({ action: "create_index", prefix: "e/", fields: "list", isUnique: false });
+  for (let count = 0; count < 60; count++) {
+    await history.put(`e/${count % 3}/${count}`, { list: [count, 99] });
+  }
+  await history.declare({ action: "drop", prefix: "e/0/" });
+  await history.job("full");
+  await history.declare({ action: "drop", prefix: "e/1/" });
+  await history.declare({ action: "set_partitions", prefix: "e/", unit: "segment", keepMicros: 0 });
+  const { node: { database }, scheduler, soon } = cluster.member();
+  const value = {
+    bytes: new TextEncoder().encode("{}"),
+    contentType: "application/json",
+    ttlMicros: 60_000_000,
+  };
+  await scheduler.until(database.run({ kind: "put", key: "e/short", value }, soon));
+  const { kind, to } = await history.job("incremental") as { kind: string; to: number };
+  equal(kind, "incremental");
+  const { store, folder } = readingOf(cluster);
+  const log = await store.list(`${folder}log/`);
+  ok(piecesIn(log.map(({ name }) => name)).length > 0);
+  for (const { name } of log) await store.delete(name);
+  await using node = (await restored(cluster, to, { renewsTtl: true })).node;
+  await hasMoment(node.node, { ...history.last, keys: [...history.last.keys, "e/short {}"] });
+  equal((await node.database.catalog(node.soon)).indexes[0].arrayFields, 1);
+  await node.passAnHour();
+  await hasMoment(node.node, history.last);
+});
