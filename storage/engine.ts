@@ -35,10 +35,11 @@ import { flushOnce } from "./flush_job.ts";
 import { type Horizons, indexSpace } from "./key_space.ts";
 import { type Lifecycle, repeated } from "./lifecycle.ts";
 import { MergeCursor } from "./lsm/merge_cursor.ts";
-import { SstableCursor } from "./lsm/sstable_cursor.ts";
+import { findTable, SstableCursor } from "./lsm/sstable_cursor.ts";
 import type { Memtables } from "./memtables.ts";
-import { dropsInside, hiddenThrough, hidesAll } from "./mvcc/drops.ts";
+import { dropsInside, hiddenThrough, hidesAll, isPassed } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
+import { LeapingCursor } from "./mvcc/leaping_cursor.ts";
 import {
   checkReadable,
   coveringRule,
@@ -462,13 +463,17 @@ export class Engine {
   content(request: ContentRequest): Uint8Array {
     this.#lifecycle.check();
     checkGiver(request, this);
-    const { inner, release } = this.#openCursor(request);
+    const { index, horizons } = request;
+    // The taker may have forgotten these.
+    const drops = this.#memtables.drops.filter((drop) => horizons && isPassed(drop, horizons));
+    const { inner, release } = this.#openCursor(request, 0, drops);
     try {
-      const { index } = request;
       return readPiece(
         inner,
         request,
-        (key, version) => this.#memtables.isLater(key, version, index),
+        (key, version) =>
+          this.#memtables.isLater(key, version, index) ||
+          (drops.length > 0 && version <= hiddenThrough(drops, key, versionMax)),
       );
     } finally {
       release();
@@ -695,12 +700,17 @@ export class Engine {
     drops: readonly Drop[] = [],
   ): { inner: Cursor; release: () => void } {
     const set = this.#files.current.hold();
-    const sources = this.#memtables.cursors();
+    const sources = this.#memtables.cursors(drops.length === 0 ? undefined : { drops, range });
     for (const { tables } of runsInside(set, range, after)) {
-      const shown = drops.length === 0
-        ? tables
-        : tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
-      if (shown.length > 0) sources.push(new SstableCursor(shown, { end: range.end }));
+      if (drops.length === 0) {
+        sources.push(new SstableCursor(tables, { end: range.end }));
+        continue;
+      }
+      const shown = tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
+      if (shown.length === 0) continue;
+      const partOf = (key: string) => shown[findTable(shown, key)].meta;
+      const cursor = new SstableCursor(shown, { end: range.end });
+      sources.push(new LeapingCursor(cursor, { drops, range, partOf }));
     }
     const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);
     return { inner, release: () => set.release() };

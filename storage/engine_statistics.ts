@@ -35,7 +35,7 @@ export interface EngineStatistics extends Readonly<EngineCounters> {
   readonly blockCacheBytes: number;
   readonly blockCacheHitCount: number;
   readonly blockCacheMissCount: number;
-  /** Estimate of superseded entries and tombstones in tables, and of records whose time is over. */
+  /** Estimate of superseded and dropped entries and tombstones in tables, and of records whose time is over. */
   readonly deadEntryCount: number;
   /** Bytes of keys and values of those, before compression. */
   readonly deadBytes: number;
@@ -70,7 +70,7 @@ export function engineStatistics(
   const { metas } = files;
   // User entries are dead once superseded, although somebody may still read them.
   const horizons = { ...applied.horizons, rules: [], userVersion: Number.MAX_SAFE_INTEGER };
-  const dead = estimateDead(metas.flat(), horizons);
+  const dead = estimateDead(metas.flat(), horizons, compactor.merger.memory);
   return {
     ...counters,
     levels: metas.map(levelStatistics),

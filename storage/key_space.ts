@@ -18,6 +18,7 @@
  * | index | as of its user key, but no rule keeps a number of them |
  * | lock | all but the newest; that one too if it is a tombstone and no deeper file may hold the key |
  * | user, under a rule that counts | the same, but the rule's number of newest entries always stays |
+ * | user, index, under a drop | also all that it hides, once it is at or below the key's horizon |
  * | change, request | all at or below the horizon of their space |
  * | expiry | all that expire at or below the horizon of expiries |
  *
@@ -89,6 +90,11 @@ export function indexPrefix(version: number): string {
 /** Returns the user key that an entry of an index is for. */
 export function indexedKeyOf(entryKey: string): string {
   return entryKey.slice(entryKey.indexOf("\0", indexSpace.length + versionSizeBytes) + 1);
+}
+
+/** Returns the tree key whose horizon a tree key has: for an entry of an index its user key, else itself. */
+export function keyOfOwner(treeKey: string): string {
+  return treeKey[0] === indexSpace ? userSpace + indexedKeyOf(treeKey) : treeKey;
 }
 
 /** Returns the tree key of a user key. */

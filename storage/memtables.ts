@@ -19,7 +19,10 @@ import { buggify, invariant } from "./env/mod.ts";
 import { Memtable } from "./lsm/memtable.ts";
 import type { MemoryBudget, MemoryShare } from "./memory_budget.ts";
 import { dropsOf } from "./mvcc/drops.ts";
+import { LeapingCursor, type LeapOptions } from "./mvcc/leaping_cursor.ts";
 import { largestHorizon, withCounts } from "./mvcc/retention.ts";
+
+const allKeys = { smallestKey: "", largestKey: "\xff" };
 
 /** A memtable that waits for its flush. */
 export interface FrozenMemtable {
@@ -93,12 +96,16 @@ export class Memtables {
     return this.#frozen.reduce((total, { memtable }) => total + memtable.sizeBytes, 0);
   }
 
-  /** Returns cursors over all memtables, newest first. */
-  cursors(): Cursor[] {
+  /** Returns cursors over all memtables, newest first. They may leave out what the drops of a read hide. */
+  cursors(read?: Omit<LeapOptions, "partOf">): Cursor[] {
     return [this.#active, ...this.#frozen.map(({ memtable }) => memtable)]
       // One that is empty now gets only entries that are too new for these cursors.
       .filter(({ entryCount }) => entryCount > 0)
-      .map((memtable) => memtable.cursor());
+      .map((memtable) => {
+        if (read === undefined) return memtable.cursor();
+        const part = { ...allKeys, newestVersion: memtable.newestKeyVersion };
+        return new LeapingCursor(memtable.cursor(), { ...read, partOf: () => part });
+      });
   }
 
   write(
@@ -200,6 +207,15 @@ export class Memtables {
       this.#late.delete(name);
     }
     this.#report();
+  }
+
+  /** Takes drops that hide nothing any more out of the applied state. Between two entries. */
+  forget(spent: ReadonlySet<Drop>): void {
+    const { horizons } = this.#applied;
+    invariant(horizons.catalog?.drops === this.drops, "Drops are forgotten between two entries");
+    this.drops = this.drops.filter((drop) => !spent.has(drop));
+    const catalog = { ...horizons.catalog, drops: this.drops };
+    this.#applied = { ...this.#applied, horizons: { ...horizons, catalog } };
   }
 
   /** Forgets everything: another tree takes the place of this one. */

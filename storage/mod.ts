@@ -135,7 +135,7 @@ export {
 } from "./key_space.ts";
 export { BlockCache } from "./lsm/block_cache.ts";
 export { MemoryBudget } from "./memory_budget.ts";
-export { dropsOf, dropsOver, hiddenThrough } from "./mvcc/drops.ts";
+export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";
 export {
   endOfPrefix,
   horizonOf,

@@ -4,7 +4,8 @@
  * Replicas flush and merge at different times, so a table of one is of no use to another. The entries are:
  * what the giver has dropped, the taker might have dropped as well, if the giver's last flush is not after
  * the entry. VACUUM goes by the horizons of the last flush, so no version is missing that the taker still
- * promises to its readers. The giver filters out what is newer.
+ * promises to its readers. The giver filters out what is newer. It also leaves out what is hidden by drops that the
+ * taker's horizons have passed: the taker may have forgotten them.
  *
  * Entries come in pieces. A piece holds no state at the giver, and each may come from another giver.
  *
@@ -20,6 +21,7 @@ import type { AppliedState } from "./applied_state.ts";
 import { type Cursor, EntryKind } from "./cursor.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "./env/mod.ts";
 import { StorageError } from "./errors.ts";
+import type { Horizons } from "./key_space.ts";
 
 /** A question for a piece. Plain data: it crosses to another node. */
 export interface ContentRequest {
@@ -31,6 +33,8 @@ export interface ContentRequest {
   readonly startVersion: number;
   /** The first key after the range. */
   readonly end: string;
+  /** Those of the taker as of the entry, if it has a catalog. */
+  readonly horizons?: Pick<Horizons, "userVersion" | "rules">;
 }
 
 /** One entry of a piece. */
@@ -65,13 +69,13 @@ export function checkGiver(
  * Reads a piece.
  *
  * @param cursor Over all entries of the range.
- * @param isLater Tells whether a write came after the entry though its version is no larger.
+ * @param isLeftOut Tells whether a write is hidden, or came after the entry though its version is no larger.
  * @throws {StorageError} As the cursor.
  */
 export function readPiece(
   cursor: Cursor,
   request: ContentRequest,
-  isLater: (key: string, version: number) => boolean = () => false,
+  isLeftOut: (key: string, version: number) => boolean = () => false,
 ): Uint8Array {
   const { start, startVersion, end, lastVersion } = request;
   const out = new ByteWriter(4_096);
@@ -83,7 +87,7 @@ export function readPiece(
       cursor.seek(key, lastVersion);
       continue;
     }
-    if (isLater(key, version)) {
+    if (isLeftOut(key, version)) {
       cursor.next();
       continue;
     }

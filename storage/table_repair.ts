@@ -24,6 +24,7 @@
  *
  * @module
  */
+import type { AppliedState } from "./applied_state.ts";
 import { runInSlices } from "./background.ts";
 import type { CompactionJob, LeftOut, LeftOutRange } from "./compaction/compaction.ts";
 import type { Merger } from "./compaction/merger.ts";
@@ -105,9 +106,9 @@ async function findRefused(
   let refusal: unknown;
   for (const table of damagedTables(files)) {
     try {
-      const { index, lastVersion } = memtables.applied;
+      const wanted = wantedOf(memtables.applied);
       for (const { start, end } of rangesOf(table)) {
-        await ask({ index, lastVersion, start, startVersion: versionMax, end });
+        await ask({ ...wanted, start, startVersion: versionMax, end });
       }
     } catch (error) {
       refusal = error;
@@ -220,16 +221,15 @@ class ContentTable {
   readonly #ask: ContentSource;
   readonly #number: number;
   /** The state that the content is of. */
-  readonly #wanted: Pick<ContentRequest, "index" | "lastVersion">;
+  readonly #wanted: Pick<ContentRequest, "index" | "lastVersion" | "horizons">;
   #writer: SstableWriter | undefined;
   fetchedBytes = 0;
 
   constructor(tree: Tree, ask: ContentSource) {
-    const { index, lastVersion } = tree.files.applied;
     this.#tree = tree;
     this.#ask = ask;
     this.#number = tree.files.reserveTableNumbers(1);
-    this.#wanted = { index, lastVersion };
+    this.#wanted = wantedOf(tree.files.applied);
   }
 
   /** Fetches a range, which lies after those before. */
@@ -271,6 +271,11 @@ class ContentTable {
     this.#writer?.abandon();
     this.#tree.files.removeTables(this.#number, 1);
   }
+}
+
+/** Returns the part of a request that names a state. */
+function wantedOf({ index, lastVersion, horizons: { userVersion, rules, catalog } }: AppliedState) {
+  return { index, lastVersion, ...(catalog && { horizons: { userVersion, rules } }) };
 }
 
 /** Sorts ranges, and joins those that touch. */

@@ -10,7 +10,12 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import type { Command, CommandResult, RequestIdentity } from "../../sharding/mod.ts";
+import {
+  type Command,
+  type CommandResult,
+  dropCountMax,
+  type RequestIdentity,
+} from "../../sharding/mod.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { keyDetails } from "../wire/keys.ts";
@@ -120,7 +125,9 @@ export function refusalOf(result: Exclude<CommandResult, Committed>, key?: strin
       return refusal("key_not_found", message, keyDetails(result.key));
     }
     case "too_many_rules": {
-      const message = `Cannot set a retention: ${result.limit} prefixes have one already`;
+      const message = result.limit === dropCountMax
+        ? `Cannot drop it: ${result.limit} drops are within the retention; try again once it has passed some`
+        : `Cannot set a retention: ${result.limit} prefixes have one already`;
       return refusal("invalid_request", message, { limit: result.limit });
     }
     case "request_mismatch":

@@ -15,6 +15,7 @@
  *  1. A round reads one state of each tree, whatever is merged or replaced meanwhile.
  *  2. A hold keeps VACUUM from all that this round and the next have to copy. If it ends, the copy fails.
  *  3. No attempt goes on within a key: another tree may have lost the tombstone of a value that was copied.
+ *  4. A target gets each drop that hides one of its entries, though the sources may forget it meanwhile.
  *
  * @module
  */
@@ -215,6 +216,7 @@ class ShardCopy implements Disposable {
     this.#checkHolds();
     // An empty target needs only the state at the end of the round.
     if (!isLast) this.#hold(this.#copied || through);
+    if (!isLast) await this.#tellDrops();
     const span = { after: this.#copied, through, start: starts.toSorted()[0] };
     for (const feed of this.#feeds) feed.span = isLast ? undefined : span;
     const slices = new Slices(clock, { threadShare, signal });
@@ -236,6 +238,16 @@ class ShardCopy implements Disposable {
     if (!isLast) await Promise.all(this.#feeds.map((feed) => feed.flush()));
     this.#copied = through;
     return sizeBytes;
+  }
+
+  /** Gives the targets the drops that a round may meet. The hold keeps later ones in the sources until the end. */
+  async #tellDrops(): Promise<void> {
+    const { sources, targets } = this.#config;
+    const drops = joinedCatalog(sources.map(({ replica }) => replica.catalog))?.drops ?? [];
+    if (drops.length === 0) return;
+    const command = { kind: "reshard", step: "heed", number: 0, drops } as const;
+    await Promise.all(targets.map(({ leader }) => this.#send(leader, command)));
+    this.#checkHolds();
   }
 
   /** Has the sources cede, and waits until that is applied here. */

@@ -21,6 +21,7 @@ import {
   type Catalog,
   type DeclaredIndex,
   decodePartitionUnit,
+  type Drop,
   emptyCatalog,
   indexPrefix,
   joinedChanges,
@@ -50,6 +51,14 @@ export type Declaration =
 
 /** Most indexes, and most partitioned prefixes. */
 export const declaredCountMax = 64;
+
+/** Most drops that the horizons have not passed. Each flush records them all. */
+export const dropCountMax = 4_096;
+
+/** Returns the number of drops for their limit: each counts once for every 64 bytes of its prefix. */
+export function countDrops(drops: readonly Drop[]): number {
+  return drops.reduce((count, { prefix }) => count + Math.ceil(prefix.length / 64), 0);
+}
 
 /** Version of the peers' protocol from which on a program knows catalogs. */
 export const catalogSince = 11;

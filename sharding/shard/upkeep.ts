@@ -5,6 +5,7 @@
  * ```
  * a key expires  ─▶ has an entry passed that version?             no ─▶ `advance`
  * every upkeepMs ─▶ would higher horizons free enough space?     yes ─▶ `advance`, then a flush
+ *                ─▶ would they pass a drop?                      yes ─▶ `advance`, then a flush on each replica
  *                ─▶ does a watch wait while nothing happens?     yes ─▶ `advance`
  * ```
  *
@@ -23,7 +24,7 @@
  * @module
  */
 import type { ByteWriter, Clock, Logger, Timer } from "../../storage/env/mod.ts";
-import type { Engine, Horizons } from "../../storage/mod.ts";
+import { type Engine, type Horizons, isPassed, standingDrops } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { encodeCommand, type UpkeepCommand } from "./command.ts";
 import type { AppliedResult } from "./command_result.ts";
@@ -193,9 +194,10 @@ export class Upkeep {
 
   /** Raises the horizons if that helps. Never rejects. */
   async #moveHorizons(): Promise<void> {
-    const { replica, logger } = this.#config;
+    const { engine, replica, logger } = this.#config;
     try {
       if (replica.isLeading) await this.#advanceWhereOfUse();
+      else if (this.#passesDrop(engine.applied.horizons)) await engine.flush();
       else if (this.#isTimeDue()) await this.#reach();
     } catch (error) {
       if (!this.#isStopped) logger.log("warn", "upkeep_failed", { error: String(error) });
@@ -218,13 +220,17 @@ export class Upkeep {
     // While keys are written, full memtables cause flushes anyway.
     const isIdle = durableIndex === this.#flushedIndex;
     this.#flushedIndex = durableIndex;
-    const gain = this.#gain();
+    const wanted = withAdvancedRules(
+      { ...engine.applied.horizons, userVersion: replica.wantedWatermark() },
+      replica.wantedRuleHorizons(),
+    );
+    const isOfUse = this.#gain(wanted) > 0 || this.#passesDrop(wanted);
     // Without new entries, raising the rules would only make an idle log grow.
     const isWritten = engine.applied.index > this.#advancedIndex;
     // On a full disk, the versions that may be dropped now make room.
     const isStuck = engine.failure?.code === "disk_full" &&
       replica.wantedWatermark() > engine.durableHorizons.userVersion;
-    if (isStuck || (gain > 0 && isIdle)) await this.advance();
+    if (isStuck || (isOfUse && isIdle)) await this.advance();
     else if (this.#isTimeDue()) {
       // Among several shards a version is closed without an entry.
       if (replica.isShared) await this.#reach();
@@ -233,6 +239,12 @@ export class Upkeep {
       await this.#propose({ kind: "advance", horizons: replica.drawRuleHorizons() });
     }
     this.#advancedIndex = engine.applied.index;
+  }
+
+  /** Tells whether horizons have passed a drop that those of the last flush have not. Its files go at no cost. */
+  #passesDrop(horizons: Horizons): boolean {
+    const durable = { ...this.#config.engine.durableHorizons, catalog: horizons.catalog };
+    return standingDrops(durable).some((drop) => isPassed(drop, horizons));
   }
 
   #isTimeDue(): boolean {
@@ -250,13 +262,9 @@ export class Upkeep {
    * Returns the bytes that VACUUM could free after a flush with higher horizons, or 0 if they are too few.
    * The memtable may hide as many bytes in the tables as it has itself.
    */
-  #gain(): number {
+  #gain(wanted: Horizons): number {
     const { engine, replica } = this.#config;
-    const userVersion = replica.wantedWatermark();
-    const wanted: Horizons = withAdvancedRules(
-      { ...engine.applied.horizons, userVersion },
-      replica.wantedRuleHorizons(),
-    );
+    const { userVersion } = wanted;
     const hiding = userVersion >= replica.lastVersion ? engine.memtableSizeBytes : 0;
     const gain = hiding + engine.reclaimableBytes(wanted) -
       engine.reclaimableBytes(engine.durableHorizons);

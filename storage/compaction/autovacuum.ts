@@ -23,7 +23,7 @@
  * @module
  */
 import { StorageError } from "../errors.ts";
-import { type Horizons, userSpace } from "../key_space.ts";
+import { type Horizons, indexSpace, userSpace } from "../key_space.ts";
 import { BlockCursor } from "../lsm/block_reader.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import { findTable } from "../lsm/sstable_cursor.ts";
@@ -74,13 +74,18 @@ export class Autovacuum {
     this.#isHeld = false;
   }
 
-  /** Does one merge, if one is worth it. @returns Whether there was one. */
-  async step(): Promise<boolean> {
+  /**
+   * Does one merge, if one is worth it.
+   *
+   * @param overdue Is done even if autovacuum is off: it keeps the catalog small.
+   * @returns Whether there was one.
+   */
+  async step(overdue?: CompactionPlan): Promise<boolean> {
     const { files, disk, directory, options, logger } = this.#tree;
-    if (this.#isHeld || !options.isAutovacuumOn) return false;
+    if (this.#isHeld || (!options.isAutovacuumOn && overdue === undefined)) return false;
     try {
       if (await this.#merger.dropDead() !== undefined) return true;
-      const plan = pickReclaim({
+      const plan = overdue ?? pickReclaim({
         ...this.#merger.state,
         horizons: files.applied.horizons,
         memory: this.#merger.memory,
@@ -212,7 +217,8 @@ function payloadOf(tables: readonly TableMeta[]): number {
 }
 
 /**
- * Estimates the part of a table's entries, from 0 to 1, that are user keys which older tables may hold.
+ * Estimates the part of a table's entries, from 0 to 1, that are user keys or entries of indexes which older
+ * tables may hold.
  *
  * @param set Held or current.
  * @throws {StorageError} `corruption`, `io`.
@@ -242,7 +248,9 @@ export function shadowShare(
     for (let taken = 0; taken < keysPerBlock && cursor.isValid; taken++, cursor.next()) {
       const { key } = cursor;
       entryCount++;
-      if (key !== lastKey && key[0] === userSpace && mayLieBelow(key)) shadowingCount++;
+      if (key !== lastKey && (key[0] === userSpace || key[0] === indexSpace) && mayLieBelow(key)) {
+        shadowingCount++;
+      }
       lastKey = key;
     }
   }

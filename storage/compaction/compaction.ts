@@ -4,6 +4,9 @@
  * It knows nothing of the manifest: the caller installs the outcome or removes the files. It runs in a
  * Worker or in the calling thread, and waits only for syncs and for its pacer.
  *
+ * An output ends when it is full, at a split key of the plan, and at the border of a local partition if both sides are
+ * worth a file. So the drop of a partition leaves whole files to remove.
+ *
  * Invariants:
  *
  *  1. All versions of one key are in one output, so that outputs of a level never share a key.
@@ -12,6 +15,7 @@
  *
  * @module
  */
+import { versionMax } from "../cursor.ts";
 import { type Clock, type Disk, invariant } from "../env/mod.ts";
 import { StorageError } from "../errors.ts";
 import type { Horizons } from "../key_space.ts";
@@ -22,7 +26,9 @@ import { SstableWriter } from "../lsm/sstable_writer.ts";
 import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
 import { Collector } from "../mvcc/collect.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
+import { endOfPrefix } from "../mvcc/retention.ts";
 import type { TreeOptions } from "../options.ts";
+import { localPartitionOf } from "../partition.ts";
 import type { CompactionPlan } from "./picker.ts";
 import { RunMerge } from "./run_merge.ts";
 
@@ -30,6 +36,8 @@ import { RunMerge } from "./run_merge.ts";
 const stepEntryCount = 4_096;
 /** Bytes of keys and values that are moved between two pauses, if entries are large. */
 const stepBytesMax = 1_048_576;
+/** The part of a full file that is worth a file. */
+const worthwhilePart = 1 / 8;
 /** The longest single wait: timers of the host overflow at 25 days. */
 const delayMsMax = 3_600_000;
 
@@ -167,6 +175,8 @@ class Compaction {
   #droppedBytes = 0;
   #splitSlot = 0;
   #leftOutSlot = 0;
+  /** For each partitioning the prefix of the last key's partition, if it has one. */
+  readonly #partitions: (string | undefined)[] = [];
   /** Bytes of the input files per byte of keys and values. */
   readonly #storedShare: number;
   /** Bytes of keys and values read and written since they were last taken. */
@@ -270,9 +280,30 @@ class Compaction {
     while (this.#splitSlot < splitKeys.length && splitKeys[this.#splitSlot] <= key) {
       this.#splitSlot++;
     }
+    const sideEnd = this.#crossBorders(key);
     if (this.#writer === undefined || this.#outputs.length + 1 >= tableNumbers.count) return false;
-    return this.#splitSlot > slot ||
-      this.#writer.sizeBytesEstimate >= options.tableSizeBytesTarget;
+    const sizeBytes = this.#writer.sizeBytesEstimate;
+    if (this.#splitSlot > slot || sizeBytes >= options.tableSizeBytesTarget) return true;
+    const worthBytes = worthwhilePart * options.tableSizeBytesTarget;
+    return sideEnd !== undefined && sizeBytes >= worthBytes &&
+      this.#merge.sizeBytesOf(key, sideEnd) >= worthBytes;
+  }
+
+  /** Returns the end of what follows a border before a key: of its partition, or of all. Undefined without a border. */
+  #crossBorders(key: string): string | undefined {
+    const partitionings = this.#job.horizons.catalog?.partitionings;
+    if (partitionings === undefined) return undefined;
+    let sideEnd: string | undefined;
+    for (let slot = 0; slot < partitionings.length; slot++) {
+      const last = this.#partitions[slot];
+      if (last !== undefined && key.startsWith(last)) continue;
+      const prefix = localPartitionOf(partitionings[slot], key)?.prefix;
+      if (prefix === last) continue;
+      this.#partitions[slot] = prefix;
+      // Of nested partitions the outer one comes first.
+      sideEnd ??= prefix === undefined ? "\xff" : endOfPrefix(prefix);
+    }
+    return sideEnd;
   }
 
   #begin(): SstableWriter {
@@ -296,6 +327,17 @@ export class CompactionMerge extends RunMerge {
     const readers: SstableReader[] = [];
     super(openRuns(inputs, { ...place, readers }));
     this.#readers = readers;
+  }
+
+  /** Estimates the bytes that the inputs have in a range, from their indexes. */
+  sizeBytesOf(start: string, end: string): number {
+    let sizeBytes = 0;
+    for (const { index, meta } of this.#readers) {
+      if (meta.largestKey < start || meta.smallestKey >= end) continue;
+      const blockCount = index.find(end, versionMax) - index.find(start, versionMax);
+      sizeBytes += meta.sizeBytes * blockCount / index.blockCount;
+    }
+    return sizeBytes;
   }
 
   close(): void {

@@ -40,8 +40,11 @@ export class Compactor {
 
   /** Carries out one compaction if one is due. @returns Whether there was one. @throws {StorageError} */
   async step(): Promise<boolean> {
+    const overdue = this.merger.forgetDrops();
     const urgent = pickCompaction(this.merger.state);
-    if (urgent === undefined) return await this.vacuum.step() || await this.#autovacuum.step();
+    if (urgent === undefined) {
+      return await this.vacuum.step() || await this.#autovacuum.step(overdue);
+    }
     await this.merger.run(urgent, 0);
     return true;
   }

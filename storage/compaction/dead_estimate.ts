@@ -7,16 +7,35 @@
  * {@linkcode ReclaimMemory} prevents that: it remembers the merges that made the tables. It lives in
  * memory: after a restart each table may be merged once more for nothing.
  *
+ * Entries of indexes count as user keys, under the rules of their index's prefix. The part that drops hide comes from
+ * `dropped.ts`.
+ *
  * Invariant: at unchanged horizons the result of a merge to the deepest level is never worth another
  * one. With rising horizons only later deaths count, each once, so that reclaiming ends.
  *
  * @module
  */
+import type { Drop } from "../catalog.ts";
 import { type Horizons, type RetentionRule, userSpace } from "../key_space.ts";
 import { deadShare, DeathCause, type DeathSketch } from "../lsm/death_sketch.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import type { KeyRange } from "../mvcc/collect.ts";
-import { coveringRule, touchesPrefix } from "../mvcc/retention.ts";
+import {
+  dropsInside,
+  dropsOf,
+  dropsOver,
+  hidesAll,
+  indexesOf,
+  isPassed,
+  mayLieOver,
+} from "../mvcc/drops.ts";
+import {
+  coveringRule,
+  endOfPrefix,
+  largestHorizon,
+  touchesPrefix,
+  type TreeRange,
+} from "../mvcc/retention.ts";
 
 /** Estimated entries, and bytes of their keys and values. */
 export interface DeadEstimate {
@@ -38,6 +57,12 @@ interface MergeMark {
 /** Remembers the merges that made the live tables. */
 export class ReclaimMemory {
   readonly #marks = new WeakMap<TableMeta, MergeMark>();
+  readonly #droppedShareOf: (table: TableMeta, horizons: Horizons) => number;
+
+  /** @param droppedShareOf Estimates the part of a table that drops give to VACUUM. It may read. */
+  constructor(droppedShareOf: (table: TableMeta, horizons: Horizons) => number = () => 0) {
+    this.#droppedShareOf = droppedShareOf;
+  }
 
   note(
     outputs: readonly TableMeta[],
@@ -63,7 +88,23 @@ export class ReclaimMemory {
         const isKept = mark.keptTombstones && table.deaths[slot].cause === DeathCause.tombstone;
         return isKept ? share : Math.max(0, share - sharesThen[slot]);
       });
-    });
+    }, (table) => this.droppedShare(table, horizons));
+  }
+
+  /** Estimates the part of a table, from 0 to 1, that drops give to VACUUM. */
+  droppedShare(table: TableMeta, horizons: Horizons): number {
+    if (!this.#mayHaveDropped(table, horizons)) return 0;
+    return isWhollyDead(table, horizons) ? 1 : this.#droppedShareOf(table, horizons);
+  }
+
+  /** Tells whether a table may have an entry that a drop hides. "No" is certain. */
+  mayHave(table: TableMeta, drop: Drop, horizons: Horizons): boolean {
+    if (table.oldestVersion > drop.version) return false;
+    if (!mayLieOver(drop, rangeOf(table), horizons)) return false;
+    const then = this.#marks.get(table)?.horizons;
+    const isSwept = then !== undefined && isPassed(drop, then) &&
+      dropsOver(dropsOf(then), drop.prefix).includes(drop);
+    return !isSwept;
   }
 
   /**
@@ -75,16 +116,33 @@ export class ReclaimMemory {
     const isDone = mark?.keptTombstones === false &&
       JSON.stringify(mark.horizons) === JSON.stringify(horizons);
     if (isDone) return false;
+    if (this.#mayHaveDropped(table, horizons)) return true;
     const userHorizon = Math.max(0, ...governingRules(table, horizons).map((one) => one.version));
     return table.deaths.some(({ cause, points }) =>
       points[0] <= (recordHorizon(cause, horizons) ?? userHorizon)
     );
   }
+
+  #mayHaveDropped(table: TableMeta, horizons: Horizons): boolean {
+    const drops = dropsOf(horizons);
+    if (drops.length === 0) return false;
+    const horizon = largestHorizon(horizons);
+    return dropsInside(drops, rangeOf(table))
+      .some((drop) => drop.version <= horizon && this.mayHave(table, drop, horizons));
+  }
 }
 
-/** Estimates how much of some tables is dead at the horizons. */
-export function estimateDead(tables: readonly TableMeta[], horizons: Horizons): DeadEstimate {
-  return estimate(tables, (table) => deadShares(table, horizons));
+/** Estimates how much of some tables is dead at the horizons. Drops count only with a memory. */
+export function estimateDead(
+  tables: readonly TableMeta[],
+  horizons: Horizons,
+  memory?: ReclaimMemory,
+): DeadEstimate {
+  return estimate(
+    tables,
+    (table) => deadShares(table, horizons),
+    (table) => memory?.droppedShare(table, horizons) ?? 0,
+  );
 }
 
 /** Returns true if VACUUM may drop all older entries, in tables below, of a table's user keys. */
@@ -97,10 +155,15 @@ export function isSettled(table: TableMeta, horizons: Horizons): boolean {
 }
 
 /**
- * Tells whether all entries of a table are records whose time is over. It may go without being read:
- * such records are never asked for any more, so an older one that comes to light does no harm.
+ * Tells whether all entries of a table are records whose time is over, or hidden by one drop. It may go without
+ * being read: such entries are never asked for any more, so an older one that comes to light does no harm.
  */
 export function isWhollyDead(table: TableMeta, horizons: Horizons): boolean {
+  const drops = dropsOf(horizons);
+  if (hidesAll(drops, table, Infinity)) {
+    const versions = governingRules(table, horizons).map(({ version }) => version);
+    return hidesAll(drops, table, Math.min(...versions));
+  }
   let deadCount = 0;
   for (const { cause, entryCount, points } of table.deaths) {
     const horizon = recordHorizon(cause, horizons);
@@ -112,9 +175,26 @@ export function isWhollyDead(table: TableMeta, horizons: Horizons): boolean {
 /** The part of a rule that estimates look at. The watermark counts as a rule for all keys. */
 type GoverningRule = Pick<RetentionRule, "prefix" | "version" | "versionCount">;
 
-/** Returns the rules of the user keys in a table's range: the one that covers it first. */
+/** Returns the rules of the user keys in a table's range: the one that covers it first. Then those of its indexes. */
 export function governingRules(table: TableMeta, horizons: Horizons): GoverningRule[] {
-  const range = { start: table.smallestKey, end: `${table.largestKey}\0` };
+  const range = rangeOf(table);
+  const rules = rulesOver(range, horizons);
+  for (const { start, prefix } of indexesOf(horizons)) {
+    if (!touchesPrefix(range, start)) continue;
+    for (const rule of rulesOver({ start: prefix, end: endOfPrefix(prefix) }, horizons)) {
+      if (!rules.some((one) => one.prefix === rule.prefix)) {
+        rules.push({ ...rule, versionCount: 0 });
+      }
+    }
+  }
+  return rules;
+}
+
+function rangeOf({ smallestKey, largestKey }: TableMeta): TreeRange & { end: string } {
+  return { start: smallestKey, end: `${largestKey}\0` };
+}
+
+function rulesOver(range: TreeRange & { end: string }, horizons: Horizons): GoverningRule[] {
   if (range.end <= userSpace || range.start[0] > userSpace) return [];
   const outer = coveringRule(horizons, range) ??
     { prefix: "", version: horizons.userVersion, versionCount: 0 };
@@ -166,14 +246,19 @@ function deadShares(table: TableMeta, horizons: Horizons): number[] {
   });
 }
 
-/** Adds up the dead part of each sketch of each table. */
+/** Adds up the dead part of each sketch of each table, and the dropped part of the rest. */
 function estimate(
   tables: readonly TableMeta[],
   sharesOf: (table: TableMeta) => readonly number[],
+  droppedShareOf: (table: TableMeta) => number,
 ): DeadEstimate {
   const dead = { entryCount: 0, sizeBytes: 0, tombstoneCount: 0, tombstoneBytes: 0 };
   for (const table of tables) {
-    for (const [slot, share] of sharesOf(table).entries()) {
+    const dropped = droppedShareOf(table);
+    dead.entryCount += table.entryCount * dropped;
+    dead.sizeBytes += table.payloadBytes * dropped;
+    for (const [slot, whole] of sharesOf(table).entries()) {
+      const share = whole * (1 - dropped);
       const { cause, entryCount, sizeBytes } = table.deaths[slot];
       dead.entryCount += entryCount * share;
       dead.sizeBytes += sizeBytes * share;

@@ -13,6 +13,7 @@ import type { TableMeta } from "../lsm/table_footer.ts";
 import type { Tree } from "../tree.ts";
 import type { CompactionJob, CompactionOutcome } from "./compaction.ts";
 import { isWhollyDead, ReclaimMemory } from "./dead_estimate.ts";
+import { DroppedEntries } from "./dropped.ts";
 import type { CompactionPlan, CompactionState } from "./picker.ts";
 
 /** Sums over some merges. */
@@ -37,14 +38,17 @@ export const noFigures: Readonly<MergeFigures> = {
 
 /** Merges tables of one tree, one plan at a time. */
 export class Merger {
-  readonly memory = new ReclaimMemory();
+  readonly memory: ReclaimMemory;
   /** The inputs of the last merge that could not read one of them. */
   suspects: readonly number[] = [];
   readonly #tree: Tree;
+  readonly #dropped: DroppedEntries;
   #job: CompactionJob | undefined;
 
   constructor(tree: Tree) {
     this.#tree = tree;
+    this.#dropped = new DroppedEntries(tree);
+    this.memory = new ReclaimMemory((table, horizons) => this.#dropped.shareOf(table, horizons));
   }
 
   get state(): CompactionState {
@@ -98,6 +102,11 @@ export class Merger {
     counters.droppedBytes += figures.droppedBytes;
     logger.log("info", "tables_dropped", { ...figures });
     return figures;
+  }
+
+  /** Forgets the drops that hide nothing any more. @returns A merge that is due because too many are left. */
+  forgetDrops(): CompactionPlan | undefined {
+    return this.#dropped.forget(this.state, this.memory);
   }
 
   /** Lifts the limit of the running merge. */

@@ -1,6 +1,6 @@
 /**
  * VACUUM by request: one sweep over a range of a tree, a merge at a time, between the urgent ones of the
- * compaction lane. Flushes, writes and reads go on beside it.
+ * compaction lane. Flushes, writes and reads go on beside it. The indexes of its keys are swept afterwards.
  *
  * A tree runs one request at a time; the others wait for their turn. What was merged stays merged: a
  * request that met a full disk, or ended with the process, is taken up by the next one, which finds less
@@ -18,6 +18,8 @@ import { isBearable, type WorkLane } from "../background.ts";
 import { StorageError } from "../errors.ts";
 import type { Horizons } from "../key_space.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
+import { indexesOf } from "../mvcc/drops.ts";
+import { endOfPrefix, touchesPrefix, type TreeRange } from "../mvcc/retention.ts";
 import type { Tree } from "../tree.ts";
 import type { ReclaimMemory } from "./dead_estimate.ts";
 import { type MergeFigures, type Merger, noFigures } from "./merger.ts";
@@ -57,7 +59,8 @@ export type VacuumOutcome = Readonly<MergeFigures>;
 
 interface Run {
   readonly request: VacuumRequest;
-  readonly sweep: VacuumSweep;
+  /** Those that have not ended. */
+  readonly sweeps: VacuumSweep[];
   readonly figures: MergeFigures;
   isEnded: boolean;
   failure?: StorageError;
@@ -82,14 +85,15 @@ export class Vacuum {
   async run(request: VacuumRequest, lane: WorkLane): Promise<VacuumOutcome> {
     while (this.#run !== undefined) await this.#progress(lane);
     const { metas, applied } = this.#tree.files;
-    const sweep = new VacuumSweep({
-      start: request.start ?? "",
-      end: request.end,
-      lastFlushed: Math.max(0, ...metas[0].map(({ number }) => number)),
-      horizons: applied.horizons,
-      memory: this.#merger.memory,
-    });
-    const run: Run = { request, sweep, figures: { ...noFigures }, isEnded: false };
+    const sweeps = rangesOf(request, applied.horizons).map((range) =>
+      new VacuumSweep({
+        ...range,
+        lastFlushed: Math.max(0, ...metas[0].map(({ number }) => number)),
+        horizons: applied.horizons,
+        memory: this.#merger.memory,
+      })
+    );
+    const run: Run = { request, sweeps, figures: { ...noFigures }, isEnded: false };
     this.#run = run;
     try {
       lane.retry();
@@ -117,7 +121,7 @@ export class Vacuum {
     return true;
   }
 
-  async #merge({ request, sweep, figures }: Run): Promise<boolean> {
+  async #merge({ request, sweeps, figures }: Run): Promise<boolean> {
     const merger = this.#merger;
     const add = (merged: MergeFigures) => {
       for (const name of Object.keys(merged) as (keyof MergeFigures)[]) {
@@ -125,16 +129,17 @@ export class Vacuum {
       }
     };
     add(await merger.dropDead() ?? noFigures);
+    const [sweep] = sweeps;
     const plan = sweep.next(merger.state);
     if (plan !== undefined) {
       const { vacuumIoBytesPerSecond } = this.#tree.options;
       add(await merger.run(plan, request.ioBytesPerSecond ?? vacuumIoBytesPerSecond));
       sweep.done(plan);
-    }
+    } else sweeps.shift();
     const doneBytes = figures.readBytes;
-    const remainingBytes = plan === undefined ? 0 : sweep.remainingBytes(merger.state);
+    const remainingBytes = sweeps.reduce((sum, one) => sum + one.remainingBytes(merger.state), 0);
     request.onProgress?.({ doneBytes, totalBytes: doneBytes + remainingBytes });
-    return plan !== undefined;
+    return sweeps.length > 0;
   }
 
   /** Resolves once the lane has got on. Rejects if it waits after an urgent merge that failed. */
@@ -149,6 +154,14 @@ export class Vacuum {
     run.isEnded = true;
     if (this.#run === run) this.#run = undefined;
   }
+}
+
+/** Returns the range of a request, and those of the indexes that may have entries of its keys. */
+function rangesOf({ start = "", end }: VacuumRequest, horizons: Horizons): TreeRange[] {
+  const range = { start, end };
+  const indexes = indexesOf(horizons)
+    .filter((index) => touchesPrefix(range, index.prefix) && !touchesPrefix(range, index.start));
+  return [range, ...indexes.map(({ start }) => ({ start, end: endOfPrefix(start) }))];
 }
 
 /** Several callers may meet one failure: each gets an error with a stack of its own. */

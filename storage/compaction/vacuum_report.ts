@@ -5,7 +5,7 @@
  * | an entry is | where |
  * | --- | --- |
  * | dead | VACUUM may drop it, at the horizons as of now and with all versions of its key in one merge |
- * | held | it is superseded, expired or a tombstone, and a horizon still keeps it |
+ * | held | it is superseded, expired, dropped or a tombstone, and a horizon still keeps it |
  * | live | it is none of these |
  *
  * It reads every byte of the range, past the block cache, in slices that let requests in between.
@@ -16,15 +16,17 @@
  */
 import type { AppliedState } from "../applied_state.ts";
 import { runInSlices } from "../background.ts";
+import type { Drop } from "../catalog.ts";
 import { type Cursor, EntryKind, versionMax } from "../cursor.ts";
 import { runsInside } from "../engine_reads.ts";
 import { type Disk, DiskError } from "../env/mod.ts";
 import { asStorageError } from "../errors.ts";
-import { type Horizons, userSpace } from "../key_space.ts";
+import { type Horizons, indexSpace, userSpace } from "../key_space.ts";
 import { MergeCursor } from "../lsm/merge_cursor.ts";
 import { SstableCursor } from "../lsm/sstable_cursor.ts";
 import type { SstableReader } from "../lsm/sstable_reader.ts";
 import { Collector } from "../mvcc/collect.ts";
+import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
 import type { Tree } from "../tree.ts";
 
@@ -65,7 +67,7 @@ export interface VacuumReport {
   /** Entries that are not in a table yet. */
   readonly memory: VacuumFigures;
   readonly levels: readonly VacuumLevelReport[];
-  /** User keys by prefix, at most a hundred and the rest, in order. */
+  /** User keys by prefix, without their entries in indexes: at most a hundred and the rest, in order. */
   readonly prefixes: readonly VacuumPrefixReport[];
   /** Memory and levels together. */
   readonly totals: VacuumFigures;
@@ -182,11 +184,13 @@ class Tally {
   /** Those of the prefix of the key. */
   #prefixFigures = new Figures();
 
+  readonly #drops: readonly Drop[];
   readonly #lastVersion: number;
   readonly #expiryFlag: number | undefined;
 
   constructor({ horizons, lastVersion }: AppliedState, expiryFlag: number | undefined) {
     this.#collector = new Collector({ horizons, deeperRanges: [] });
+    this.#drops = dropsOf(horizons);
     this.#lastVersion = lastVersion;
     this.#expiryFlag = expiryFlag;
   }
@@ -198,8 +202,9 @@ class Tally {
     this.#key = key;
     const sizeBytes = key.length + valueEnd - valueStart;
     const expiry = expiryOf(key, kind, source, valueStart, valueEnd, this.#expiryFlag);
-    const isOver = kind === EntryKind.tombstone || expiry <= this.#lastVersion;
-    const isHeld = isUser && (!isNewest || isOver);
+    const isOver = kind === EntryKind.tombstone || expiry <= this.#lastVersion ||
+      version <= hiddenThrough(this.#drops, key, versionMax);
+    const isHeld = (isUser || key[0] === indexSpace) && (!isNewest || isOver);
     const isDead = this.#collector.drops(key, version, kind, expiry);
     const state = isDead ? "dead" : isHeld ? "held" : "live";
     figures.add(state, sizeBytes);

@@ -17,7 +17,7 @@
 import { EntryKind } from "../cursor.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { MalformedBytesError } from "../env/mod.ts";
-import { changeSpace, expirySpace, requestSpace, userSpace } from "../key_space.ts";
+import { changeSpace, expirySpace, indexSpace, requestSpace, userSpace } from "../key_space.ts";
 import { dueOf } from "../mvcc/expiry.ts";
 
 /** The causes of death. On disk since table format 2: never renumber. */
@@ -133,6 +133,7 @@ export class DeathTally {
   ): void {
     switch (key[0]) {
       case userSpace:
+      case indexSpace:
         // A tombstone can go at its own version, shadowed or not.
         if (kind === EntryKind.tombstone) {
           this.#tally(DeathCause.tombstone).add(key, version, sizeBytes);

@@ -29,6 +29,7 @@
  */
 import { type Cursor, EntryKind, type FoundEntry } from "../cursor.ts";
 import { invariant } from "../env/mod.ts";
+import { indexSpace, userSpace } from "../key_space.ts";
 import { EntryColumns, none } from "./entry_columns.ts";
 import { type KeyLeaf, KeyTree } from "./key_tree.ts";
 
@@ -46,6 +47,12 @@ export class Memtable {
   readonly #tree = new KeyTree();
   readonly #rows = new EntryColumns();
   #keyBytes = 0;
+  #newestKeyVersion = 0;
+
+  /** The largest version of user keys and of entries of indexes: a drop from then on hides all that it lies over. */
+  get newestKeyVersion(): number {
+    return this.#newestKeyVersion;
+  }
 
   /** The number of entries, tombstones included. */
   get entryCount(): number {
@@ -68,6 +75,9 @@ export class Memtable {
   ): void {
     const tree = this.#tree;
     const rows = this.#rows;
+    if (version > this.#newestKeyVersion && (key[0] === userSpace || key[0] === indexSpace)) {
+      this.#newestKeyVersion = version;
+    }
     if (!tree.find(key)) {
       tree.insertFound(key, rows.add(version, kind, source, start, end));
       this.#keyBytes += key.length;

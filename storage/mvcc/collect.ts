@@ -9,6 +9,7 @@
  * come newest first. The newest entry at or below the horizon is its **base**. A lock is read at the newest
  * version only: all its entries are below its horizon. An entry of an index has the horizon of its user key, and n is 1.
  *
+ *  - An entry is dropped if a drop at or below the horizon hides it, whatever n is. That drop hides the older ones too.
  *  - An entry after the base is dropped if n newer entries are kept.
  *  - The base itself is dropped only if it is a tombstone, all entries after it are dropped
  *    too, and no deeper level may hold the key.
@@ -23,7 +24,7 @@
  *
  *  1. A read at the horizon of its key or above returns the same before and after.
  *  2. Of the n newest entries of a key only a tombstone without entries after it is dropped, or the
- *     only one if it has expired.
+ *     only one if it has expired, or those that a drop hides.
  *
  * @module
  */
@@ -32,13 +33,13 @@ import type { Horizons } from "../key_space.ts";
 import {
   changeSpace,
   expirySpace,
-  indexedKeyOf,
   indexSpace,
+  keyOfOwner,
   lockSpace,
   requestSpace,
   userSpace,
-  userTreeKey,
 } from "../key_space.ts";
+import { dropsOf, hiddenThrough } from "./drops.ts";
 import { dueOf } from "./expiry.ts";
 import { ruleOf } from "./retention.ts";
 
@@ -57,6 +58,8 @@ export class Collector {
   #key: string | undefined;
   #horizon = 0;
   #keptCount = 1;
+  /** The version up to which drops hide its entries at its horizon; 0 if none does. */
+  #hiddenVersion = 0;
   /** The entries of the key before the current one. */
   #newerCount = 0;
   /** True after the base of the key. */
@@ -93,6 +96,7 @@ export class Collector {
   /** @param end The version from which on readers find no value in the entry. */
   #dropsUser(key: string, version: number, end: number): boolean {
     if (key !== this.#key) this.#begin(key);
+    if (this.#hiddenVersion > 0 && version <= this.#hiddenVersion) return true;
     const newerCount = this.#newerCount++;
     if (this.#hasBase) return newerCount >= this.#keptCount;
     if (version > this.#horizon) return false;
@@ -107,11 +111,12 @@ export class Collector {
   #begin(key: string): void {
     const isEntry = key[0] === indexSpace;
     const hasOwner = isEntry && this.#horizons.rules.length > 0;
-    const rule = ruleOf(this.#horizons, hasOwner ? userTreeKey(indexedKeyOf(key)) : key);
+    const rule = ruleOf(this.#horizons, hasOwner ? keyOfOwner(key) : key);
     this.#key = key;
     this.#horizon = rule?.version ?? this.#horizons.userVersion;
     if (key[0] === lockSpace) this.#horizon = versionMax;
     this.#keptCount = isEntry ? 1 : Math.max(1, rule?.versionCount ?? 1);
+    this.#hiddenVersion = hiddenThrough(dropsOf(this.#horizons), key, this.#horizon);
     this.#newerCount = 0;
     this.#hasBase = false;
   }

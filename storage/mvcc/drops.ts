@@ -3,19 +3,76 @@
  * entries of indexes whose user key does. For reads at or above its version it **hides** their entries at or below
  * its version, as a tombstone for each of them would.
  *
+ * Once the horizon of a key has reached a drop, merges remove what it hides there. No rule keeps a number of those
+ * versions. Once the horizons have **passed** a drop, a tree may forget it (`compaction/dropped.ts`). Replicas do so
+ * at different times: **no decision may depend on a drop that is passed**.
+ *
  * All lists of drops are in the order of their prefixes, then of their versions.
  *
  * @module
  */
-import type { Drop } from "../catalog.ts";
-import { type Horizons, indexedKeyOf, indexSpace, userTreeKey } from "../key_space.ts";
-import { countAtOrBefore, type TreeRange } from "./retention.ts";
+import type { Catalog, Drop } from "../catalog.ts";
+import { type Horizons, indexPrefix, indexSpace, keyOfOwner, userSpace } from "../key_space.ts";
+import { countAtOrBefore, horizonOf, touchesPrefix, type TreeRange } from "./retention.ts";
+
+/** The keys of a table, with both ends, and their newest version. */
+export interface KeySpan {
+  readonly smallestKey: string;
+  readonly largestKey: string;
+  readonly newestVersion: number;
+}
+
+interface IndexedPrefix {
+  readonly start: string;
+  readonly prefix: string;
+}
 
 const noDrops: readonly Drop[] = [];
+const knownIndexes = new WeakMap<Catalog, readonly IndexedPrefix[]>();
 
 /** Returns the drops of horizons. */
 export function dropsOf({ catalog }: Horizons): readonly Drop[] {
   return catalog?.drops ?? noDrops;
+}
+
+/** Tells whether the watermark, and the horizons of all keys under a drop, have reached it. */
+export function isPassed(
+  { prefix, version }: Drop,
+  horizons: Pick<Horizons, "userVersion" | "rules">,
+): boolean {
+  if (version > horizons.userVersion) return false;
+  // The catalog has forgotten the prefix of a dropped index.
+  const keys = prefix[0] === indexSpace ? userSpace : prefix;
+  return version <= horizonOf(horizons, keys) &&
+    horizons.rules.every((rule) => version <= rule.version || !rule.prefix.startsWith(keys));
+}
+
+/** Returns the drops that are not passed. These are the same on all replicas. */
+export function standingDrops(horizons: Horizons): readonly Drop[] {
+  return dropsOf(horizons).filter((drop) => !isPassed(drop, horizons));
+}
+
+/** Returns the indexes, dropped ones too: the start of their entries, and a prefix of their user keys. */
+export function indexesOf({ catalog }: Horizons): readonly IndexedPrefix[] {
+  if (catalog === undefined) return [];
+  let known = knownIndexes.get(catalog);
+  if (known !== undefined) return known;
+  known = [
+    ...catalog.indexes.map(({ version, prefix }) => ({ start: indexPrefix(version), prefix })),
+    ...catalog.drops.filter(({ prefix }) => prefix[0] === indexSpace)
+      .map(({ prefix }) => ({ start: prefix, prefix: userSpace })),
+  ];
+  knownIndexes.set(catalog, known);
+  return known;
+}
+
+/** Tells whether a drop may lie over keys of a range. */
+export function mayLieOver({ prefix }: Drop, range: TreeRange, horizons: Horizons): boolean {
+  return touchesPrefix(range, prefix) ||
+    indexesOf(horizons).some((index) =>
+      touchesPrefix(range, index.start) &&
+      (prefix.startsWith(index.prefix) || index.prefix.startsWith(prefix))
+    );
 }
 
 /** Returns the drops over a tree key, newest first. */
@@ -23,7 +80,7 @@ export function dropsOver(drops: readonly Drop[], treeKey: string): readonly Dro
   if (drops.length === 0) return noDrops;
   const found = withPrefixOf(drops, treeKey);
   if (treeKey[0] === indexSpace) {
-    found.push(...withPrefixOf(drops, userTreeKey(indexedKeyOf(treeKey))));
+    found.push(...withPrefixOf(drops, keyOfOwner(treeKey)));
   }
   return found.length > 1 ? found.sort((left, right) => right.version - left.version) : found;
 }
@@ -48,7 +105,7 @@ export function dropsInside(drops: readonly Drop[], { start, end }: TreeRange): 
 /** Tells whether one drop hides all entries of a table from a read. */
 export function hidesAll(
   drops: readonly Drop[],
-  table: { smallestKey: string; largestKey: string; newestVersion: number },
+  table: KeySpan,
   version: number,
 ): boolean {
   return withPrefixOf(drops, table.smallestKey).some((drop) =>

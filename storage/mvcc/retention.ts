@@ -36,7 +36,10 @@ export const noHorizons: Horizons = {
 };
 
 /** Returns the rule of a tree key: the one with the longest prefix, or undefined. */
-export function ruleOf(horizons: Horizons, treeKey: string): RetentionRule | undefined {
+export function ruleOf(
+  horizons: Pick<Horizons, "rules">,
+  treeKey: string,
+): RetentionRule | undefined {
   const { rules } = horizons;
   if (rules.length === 0) return undefined;
   // All prefixes of a key sort before it, the longest one last.
@@ -47,7 +50,10 @@ export function ruleOf(horizons: Horizons, treeKey: string): RetentionRule | und
 }
 
 /** Returns the oldest version at which a tree key can be read. */
-export function horizonOf(horizons: Horizons, treeKey: string): number {
+export function horizonOf(
+  horizons: Pick<Horizons, "userVersion" | "rules">,
+  treeKey: string,
+): number {
   return ruleOf(horizons, treeKey)?.version ?? horizons.userVersion;
 }
 

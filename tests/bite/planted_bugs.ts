@@ -13,6 +13,7 @@ import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
+import { dropBugs } from "./drop_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
@@ -583,6 +584,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...apiBugs,
   ...partitionBugs,
   ...queryBugs,
+  ...dropBugs,
   ...clientBugs,
   ...indexBugs,
   ...indexAdminBugs,

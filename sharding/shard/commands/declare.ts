@@ -6,11 +6,13 @@
  *
  * @module
  */
-import { keySizeBytesMax } from "../../../storage/mod.ts";
+import { keySizeBytesMax, standingDrops } from "../../../storage/mod.ts";
 import {
+  countDrops,
   type Declaration,
   declaredCountMax,
   decodeDeclaration,
+  dropCountMax,
   encodeDeclaration,
   isDropDue,
   withDeclaration,
@@ -60,11 +62,15 @@ export const declare: CommandKind<Declare> & {
   }),
 
   evaluate({ declaration }, commit) {
-    const { catalog } = commit;
+    // Some replicas may have forgotten the other drops.
+    const catalog = { ...commit.catalog, drops: standingDrops(commit.horizons) };
     if (declaration.action === "drop" && !isDropDue(catalog, declaration, commit.version)) {
       return { result: { outcome: "condition_failed", current: undefined }, writes: noWrites };
     }
     const changed = withDeclaration(catalog, declaration, commit.version);
+    if (changed.drops !== catalog.drops && countDrops(changed.drops) > dropCountMax) {
+      return { result: { outcome: "too_many_rules", limit: dropCountMax }, writes: noWrites };
+    }
     const isTooMany =
       Math.max(changed.indexes.length, changed.partitionings.length) > declaredCountMax;
     const result = isTooMany

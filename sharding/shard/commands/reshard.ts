@@ -7,6 +7,7 @@
  * 1 complete:  horizons as in the applied state of a tree | varint, varint versions given up by a restore, or 0, 0
  * 2 cede, 3 reclaim, 4 open: nothing
  * 5 copy with a place: varint after | varint through | varint length, start | entries as above
+ * 6 heed:      0 for a number | drops, as a catalog in horizons that are 0
  * ```
  *
  * Invariants:
@@ -22,13 +23,18 @@ import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import {
   type ContentEntry,
   decodeHorizons,
+  type Drop,
+  dropsOf,
+  emptyCatalog,
   encodeHorizons,
   EntryKind,
   type Horizons,
+  noHorizons,
 } from "../../../storage/mod.ts";
 import type { AbandonedSpan } from "../abandoned_span.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
+import { joinedCatalog } from "../declarations.ts";
 import { type Footprint, noKeys } from "../footprint.ts";
 import { type CopyPlace, decodePlace, encodePlace, placeAt } from "../tenure.ts";
 import type { CommandKind } from "./kind.ts";
@@ -58,6 +64,13 @@ interface Complete {
   readonly abandoned: AbandonedSpan | undefined;
 }
 
+/** Tells a target of drops, before it gets entries that they hide: the sources may forget them before the end. */
+interface Heed {
+  readonly step: "heed";
+  readonly number: 0;
+  readonly drops: readonly Drop[];
+}
+
 /** Has a source take no more commands, or take them again because all attempts before `epoch` were given up. */
 interface Turn {
   readonly step: "cede" | "reclaim";
@@ -65,10 +78,10 @@ interface Turn {
 }
 
 /** A step of a split or a merge. */
-export type Reshard = { readonly kind: "reshard" } & (Open | Copy | Complete | Turn);
+export type Reshard = { readonly kind: "reshard" } & (Open | Copy | Complete | Heed | Turn);
 
 // On disk: never renumber.
-const steps = ["copy", "complete", "cede", "reclaim", "open", "copy"] as const;
+const steps = ["copy", "complete", "cede", "reclaim", "open", "copy", "heed"] as const;
 const copyWithPlace = 5;
 const blocked: AppliedResult = { outcome: "blocked" };
 const refused: AppliedResult = { outcome: "condition_failed", current: undefined };
@@ -83,6 +96,9 @@ export const reshard: CommandKind<Reshard> = {
     const place = command.step === "copy" ? command.place : undefined;
     out.u8(place === undefined ? steps.indexOf(command.step) : copyWithPlace);
     out.varint("number" in command ? command.number : command.epoch);
+    if (command.step === "heed") {
+      encodeHorizons({ ...noHorizons, catalog: { ...emptyCatalog, drops: command.drops } }, out);
+    }
     if (command.step === "complete") {
       encodeHorizons(command.horizons, out);
       out.varint(command.abandoned?.after ?? 0);
@@ -105,6 +121,9 @@ export const reshard: CommandKind<Reshard> = {
     const number = reader.varint();
     if (step === "cede" || step === "reclaim") return { kind: "reshard", step, epoch: number };
     if (step === "open") return { kind: "reshard", step, number };
+    if (step === "heed") {
+      return { kind: "reshard", step, number: 0, drops: dropsOf(decodeHorizons(reader)) };
+    }
     if (step === "complete") {
       const horizons = decodeHorizons(reader);
       const span = { after: reader.varint(), before: reader.varint() };
@@ -124,8 +143,20 @@ export const reshard: CommandKind<Reshard> = {
 
   footprint: ({ step }) => step === "cede" ? everything : nothing,
 
-  apply: (command, commit) => "number" in command ? take(command, commit) : turn(command, commit),
+  apply(command, commit) {
+    if (command.step !== "heed") {
+      return "number" in command ? take(command, commit) : turn(command, commit);
+    }
+    if (!commit.tenure.isWhole) addDrops(commit, command.drops);
+    return commit.committed();
+  },
 };
+
+function addDrops(commit: Commit, added: readonly Drop[]): void {
+  if (added.length === 0) return;
+  const both = [commit.catalog.drops, added].map((drops) => ({ ...emptyCatalog, drops }));
+  commit.catalog = { ...commit.catalog, drops: joinedCatalog(both)?.drops ?? added };
+}
 
 function take(piece: Open | Copy | Complete, commit: Commit): AppliedResult {
   const { tenure, store } = commit;
@@ -145,7 +176,9 @@ function take(piece: Open | Copy | Complete, commit: Commit): AppliedResult {
   } else {
     // This one has risen with the versions of the pieces.
     const requestVersion = Math.max(commit.horizons.requestVersion, piece.horizons.requestVersion);
+    const { drops } = commit.catalog;
     commit.horizons = { ...piece.horizons, requestVersion };
+    addDrops(commit, drops);
     commit.abandoned = piece.abandoned;
     // The leader looks into the index of expiries.
     commit.earliestDue = commit.version;

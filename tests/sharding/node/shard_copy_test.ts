@@ -3,7 +3,7 @@ import { restoreFolder } from "../../../sharding/backup/restored_folder.ts";
 import { joinedHorizons } from "../../../sharding/node/shard_copy.ts";
 import type { Watch } from "../../../sharding/shard/database.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
-import { noHorizons } from "../../../storage/mod.ts";
+import { Engine, noHorizons } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { countRule, timeRule } from "../../storage/mvcc/rule_fixture.ts";
 import { ArchivedCluster, target } from "../backup/archive_fixture.ts";
@@ -167,6 +167,25 @@ Deno.test("Targets have the rules of their sources, and refuse what VACUUM may h
   const { node, soon } = cluster.member();
   const { value } = await node.database.get("kept", { ...soon, at: version });
   equal(new TextDecoder().decode(value?.bytes), "old");
+});
+
+Deno.test("Dropped keys stay hidden after a split whose source forgets the drop during the copy", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  const version = await setAll(cluster, "old");
+  await run(cluster, { kind: "declare", declaration: { action: "drop", prefix: "key" } });
+  await run(cluster, putText("key07", "new"));
+  const { entries } = Engine.prototype;
+  Engine.prototype.entries = function* (span) {
+    yield* entries.call(this, span);
+    Object.assign(this.applied.horizons.catalog ?? {}, { drops: [] });
+  };
+  try {
+    await reshard(cluster, split);
+  } finally {
+    Engine.prototype.entries = entries;
+  }
+  deepEqual(await textsAt(cluster), ["new"]);
+  deepEqual(await textsAt(cluster, "a", version), all("old"));
 });
 
 Deno.test("An archive gives back the moments before, between and after splits and merges", async () => {

@@ -293,3 +293,21 @@ Deno.test("Upkeep.advance() proposes the horizons of all rules, and flushes", as
   equal(kept.engine.durableHorizons.userVersion >= lastVersion - 1, true);
   await kept.upkeep.stop();
 });
+
+Deno.test("Upkeep flushes once when the horizons can pass a drop, on the leader and on a follower", async () => {
+  for (const isLeading of [true, false]) {
+    const kept = await KeptReplica.started();
+    kept.run({ kind: "declare", declaration: { action: "drop", prefix: "a" } });
+    await kept.pass(1);
+    if (!isLeading) {
+      kept.run({ kind: "delete", key: "b" });
+      kept.replica.lead(false);
+    }
+    for (let count = 0; count < 3; count++) {
+      kept.clock.advance(upkeepMs);
+      await kept.pass(1);
+    }
+    deepEqual([kept.takeKinds(), kept.engine.flushCount], [isLeading ? ["advance"] : [], 1]);
+    await kept.upkeep.stop();
+  }
+});

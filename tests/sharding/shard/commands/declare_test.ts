@@ -1,8 +1,11 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { Applier } from "../../../../sharding/shard/apply.ts";
 import { refusalOf } from "../../../../sharding/shard/command.ts";
-import { declaredCountMax } from "../../../../sharding/shard/declarations.ts";
-import { createIndex, putJson, transaction } from "../../entry_building.ts";
+import { declaredCountMax, dropCountMax } from "../../../../sharding/shard/declarations.ts";
+import { emptyCatalog, noHorizons } from "../../../../storage/mod.ts";
+import { buildEntry, createIndex, putJson, transaction } from "../../entry_building.ts";
 import { IndexedShard } from "../../indexed_shard.ts";
+import { ModelStore } from "../../model_store.ts";
 import { TestNode } from "../../test_node.ts";
 
 Deno.test("A declaration says if it has changed the catalog, and has a limit", () => {
@@ -68,4 +71,28 @@ Deno.test("All shards take a declaration at one version, and orders that race ke
   equal(outcomes.filter((outcome) => outcome === "committed").length, 63);
   const { indexes } = await node.database.catalog(node.soon);
   deepEqual([indexes.length, indexes[0].version], [64, version]);
+});
+
+function dropOf(prefix: string) {
+  return { kind: "declare", declaration: { action: "drop", prefix } } as const;
+}
+
+Deno.test("The commands behind a drop in one entry see it", () => {
+  const shard = new IndexedShard();
+  shard.run(putJson("c/1", {}));
+  const [, result] = shard.run(dropOf("c/"), { kind: "delete", key: "c/1" });
+  equal(result.outcome === "committed" && result.deletedCount, 0);
+});
+
+Deno.test("Drops have a limit until the horizons have passed them, and a long prefix counts as several", () => {
+  const applier = new Applier(new ModelStore());
+  const prefix = "k".repeat(64 * 32);
+  const drops = Array.from({ length: dropCountMax / 32 }, (_, at) => ({ prefix, version: at + 1 }));
+  const resultAt = (userVersion: number) => {
+    const horizons = { ...noHorizons, userVersion, catalog: { ...emptyCatalog, drops } };
+    const payload = buildEntry({ base: 1_000 }, [{ command: dropOf("c/") }]);
+    return applier.apply(payload, { base: 1_000, horizons }).results[0];
+  };
+  deepEqual(resultAt(0), { outcome: "too_many_rules", limit: 4_096 });
+  equal(resultAt(1).outcome, "committed");
 });

@@ -1,0 +1,4 @@
+import { testBugs } from "./bite.ts";
+import { dropBugs } from "./drop_bugs.ts";
+
+testBugs("drop", dropBugs);
