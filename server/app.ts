@@ -35,6 +35,7 @@ import { rangeRoutes } from "./routes/range.ts";
 import { retentionRoutes } from "./routes/retention.ts";
 import { shardRoutes } from "./routes/shards.ts";
 import { standbyRoutes } from "./routes/standby.ts";
+import { statisticsRoutes } from "./routes/statistics.ts";
 import { statusRoutes } from "./routes/status.ts";
 import { transactionRoutes } from "./routes/transaction.ts";
 import { vacuumRoutes } from "./routes/vacuum.ts";
@@ -85,6 +86,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...retentionRoutes,
     ...indexRoutes(context, jobs),
     ...partitionRoutes,
+    ...statisticsRoutes(context, jobs),
     ...vacuumRoutes(jobs),
     ...jobRoutes(jobs, proxy),
     ...standbyRoutes(jobs),

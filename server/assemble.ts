@@ -220,6 +220,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),
+      analyze: (prefix) => node.analyze(prefix),
+      prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
     },
     clock,
     logger,

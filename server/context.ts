@@ -49,6 +49,10 @@ export interface NodeView {
   vacuum(request: VacuumRequest): Promise<object>;
   /** Reports what a vacuum would drop. */
   vacuumReport(request: VacuumRequest): Promise<VacuumReport>;
+  /** Draws samples of a prefix in the shards on this node. */
+  readonly analyze: Node["analyze"];
+  /** Returns the statistics of a prefix over all shards. */
+  readonly prefixStatistics: Node["prefixStatistics"];
 }
 
 /** Nodes that answer bounded and eventual reads: this one, or data nodes chosen by a rule. */

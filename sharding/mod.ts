@@ -100,7 +100,13 @@ export type { IndexCheckReport } from "./shard/index/check.ts";
 export { prefixRange, userKeyOf } from "./shard/key_codec.ts";
 export { partitionsOf } from "./shard/local_partitions.ts";
 export { pause } from "./shard/pause.ts";
-export { bytesOfText, utf8Text, type ValueForm, valueForm } from "./shard/query/fields.ts";
+export {
+  bytesOfText,
+  type Scalar,
+  utf8Text,
+  type ValueForm,
+  valueForm,
+} from "./shard/query/fields.ts";
 export {
   indexFieldsText,
   parseCondition,
@@ -114,6 +120,12 @@ export {
 export { restOf } from "./shard/query/run.ts";
 export { groupCountMax } from "./shard/query/step.ts";
 export { jsonDepthMax, jsonOfV8, v8OfJson } from "./shard/query/v8_values.ts";
+export type { Analysis } from "./shard/statistics/sampler.ts";
+export {
+  type FieldStatistics,
+  fieldTypes,
+  type PrefixStatistics,
+} from "./shard/statistics/summary.ts";
 export { rulePrefixSizeBytesMax } from "./shard/retention_rules.ts";
 export { type CallEffect, retry } from "./shard/retry.ts";
 export {

@@ -36,7 +36,7 @@ import { type Horizons, indexSpace } from "./key_space.ts";
 import { type Lifecycle, repeated } from "./lifecycle.ts";
 import { MergeCursor } from "./lsm/merge_cursor.ts";
 import { findTable, SstableCursor } from "./lsm/sstable_cursor.ts";
-import type { Memtables } from "./memtables.ts";
+import type { Memtables, WriteTally } from "./memtables.ts";
 import { dropsInside, hiddenThrough, hidesAll, isPassed } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
 import { LeapingCursor } from "./mvcc/leaping_cursor.ts";
@@ -57,6 +57,7 @@ import {
 import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
 import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
 import { passedCountMax, type RangeSize, rangeSize } from "./range_size.ts";
+import { bordersIn, type Bounds, type SampleRequest, sampleTree } from "./sampling.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.ts";
 import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
 import { type EngineConfig, openTree, type Tree } from "./tree.ts";
@@ -345,6 +346,27 @@ export class Engine {
         runsInside(this.#files.current, range)
           .map(({ tables }) => tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax))),
     });
+  }
+
+  /**
+   * Draws a sample of a range. Returns the number of blocks that could not be read.
+   *
+   * @throws {StorageError} `closed`. @throws The reason of the signal.
+   */
+  async sample(request: SampleRequest): Promise<number> {
+    this.#lifecycle.check();
+    return await sampleTree(this.#tree, request);
+  }
+
+  /** Returns keys that cut a range into small parts: the ends of up to so many blocks. */
+  async borders(range: Bounds, countMax: number): Promise<string[]> {
+    this.#lifecycle.check();
+    return await bordersIn(this.#tree, range, countMax);
+  }
+
+  /** Counts the writes under a prefix of tree keys from now on. */
+  tallyWrites(prefix: string): WriteTally {
+    return this.#memtables.tallyWrites(prefix);
   }
 
   /** Returns the oldest version at which a key can be read. */

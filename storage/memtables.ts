@@ -32,6 +32,13 @@ export interface FrozenMemtable {
   readonly applied: AppliedState;
 }
 
+/** Counts the writes of the tree keys with a prefix, until its end. */
+export interface WriteTally {
+  /** `Infinity` once another tree has taken the place of this one. */
+  readonly count: number;
+  end(): void;
+}
+
 /** All writes of a tree that are not in an sstable yet. */
 export class Memtables {
   /** Called for every memtable that waits for its flush from now on. */
@@ -50,6 +57,7 @@ export class Memtables {
   #largestHorizon: number;
   #newestVersion: number;
   #isMidEntry = false;
+  #tallies: { readonly prefix: string; count: number }[] = [];
 
   constructor(options: {
     applied: AppliedState;
@@ -152,6 +160,14 @@ export class Memtables {
     this.#isMidEntry = true;
     if (version > this.#newestVersion) this.#newestVersion = version;
     this.#active.put(key, version, kind, source, start, end);
+    for (const tally of this.#tallies) if (key.startsWith(tally.prefix)) tally.count++;
+  }
+
+  tallyWrites(prefix: string): WriteTally {
+    const end = () => void (this.#tallies = this.#tallies.filter((other) => other !== tally));
+    const tally = { prefix, count: 0, end };
+    this.#tallies.push(tally);
+    return tally;
   }
 
   /** Ends an entry, and completes its rules. Freezes a full memtable. */
@@ -224,6 +240,7 @@ export class Memtables {
     this.#active = new Memtable();
     this.#frozen = [];
     this.#late.clear();
+    for (const tally of this.#tallies) tally.count = Infinity;
     this.#applied = applied;
     this.drops = dropsOf(applied.horizons);
     this.#largestHorizon = largestHorizon(applied.horizons);

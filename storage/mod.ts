@@ -112,7 +112,7 @@ export {
   type Partitioning,
   partitionUnits,
 } from "./catalog.ts";
-export { EntryKind, versionMax } from "./cursor.ts";
+export { type Cursor, EntryKind, versionMax } from "./cursor.ts";
 export { Engine } from "./engine.ts";
 export type { EngineSnapshot } from "./engine_snapshot.ts";
 export type { EngineStatistics } from "./engine_statistics.ts";
@@ -166,3 +166,5 @@ export { type RangeSize, sumOfSizes } from "./range_size.ts";
 export { readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";
 export { EngineCounters } from "./tree.ts";
+export type { WriteTally } from "./memtables.ts";
+export type { SampleSink } from "./sampling.ts";

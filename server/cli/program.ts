@@ -42,6 +42,7 @@ import { addShards } from "./shards_verb.ts";
 import { addGiveUp } from "./give_up_verb.ts";
 import { addMove } from "./move_verb.ts";
 import { addSplit } from "./split_verb.ts";
+import { addStatisticsVerbs } from "./statistics_verbs.ts";
 import { addStatus } from "./status_verb.ts";
 import { addTransaction } from "./transaction_verb.ts";
 import { addUndelete } from "./undelete_verb.ts";
@@ -118,6 +119,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addIndex(program, io);
   addRetention(program, io);
   addPartition(program, io);
+  addStatisticsVerbs(program, io);
   addVacuum(program, io);
   addCheck(program, io);
   addReserve(program, io);
@@ -127,7 +129,6 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addGen(program, io);
   addCompletions(program, io);
   addComplete(program, io);
-  addLaterVerbs(program);
   addHelp(program, io);
   return program;
 }
@@ -200,23 +201,4 @@ function codeOf(error: unknown): string {
   if (error instanceof Deno.errors.NotCapable) return "not_permitted";
   const code = (error as { code?: unknown } | null)?.code;
   return typeof code === "string" ? code : "failed";
-}
-
-/** Verbs of later features, with their descriptions. */
-export const laterVerbs: Readonly<Record<string, string>> = {
-  analyze: "gather statistics",
-  stats: "show statistics",
-};
-
-function addLaterVerbs(program: Command): void {
-  for (const [name, description] of Object.entries(laterVerbs)) {
-    program
-      .command(name)
-      .description(`${description} (not implemented yet)`)
-      .argument("[anything...]")
-      .allowUnknownOption()
-      .action(() => {
-        throw new CliError("not_implemented", `Cannot run ${name}: it is not implemented yet`);
-      });
-  }
 }

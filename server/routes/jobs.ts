@@ -6,7 +6,7 @@
  *
  * Invariants:
  *
- *  1. A node runs one job of a kind at a time, and of backups and indexes one with the same parameters.
+ *  1. A node runs one job of a kind at a time, and of backups, indexes and analyses one with the same parameters.
  *  2. A node remembers its last `jobCountMax` jobs, and all that run.
  *  3. An id never names two jobs, even after a restart.
  *
@@ -29,6 +29,7 @@ const jobKinds = [
   "restore",
   "promotion",
   "index",
+  "analyze",
   "indexCheck",
 ] as const;
 type JobKind = typeof jobKinds[number];
@@ -121,7 +122,7 @@ export class Jobs {
   /** Answers with the running job of the same work. Starts one if there is none. */
   start(exchange: Exchange, work: Work): Response {
     const workOf = ({ kind, parameters }: Pick<Work, "kind" | "parameters">) =>
-      kind === "backup" || kind === "index" ? JSON.stringify(parameters) : kind;
+      ["backup", "index", "analyze"].includes(kind) ? JSON.stringify(parameters) : kind;
     const running = [...this.#jobs.values()]
       .find((job) => job.state === "running" && workOf(job) === workOf(work));
     const job = running ?? this.#start(work);

@@ -120,7 +120,7 @@ export function vacuumRoutes(jobs: Jobs): readonly Route[] {
 }
 
 /** Returns the prefix; `undefined` if it is empty: all keys then. */
-function readPrefix(
+export function readPrefix(
   prefix: string | undefined,
   prefixBase64: string | undefined,
 ): string | undefined {
@@ -203,6 +203,6 @@ function holderId({ id, kind }: Holder): string {
 }
 
 /** Returns an age in whole seconds, in milliseconds below one second. */
-function ageText(ageMs: number): string {
+export function ageText(ageMs: number): string {
   return durationText(ageMs < 1_000 ? ageMs : Math.floor(ageMs / 1_000) * 1_000);
 }

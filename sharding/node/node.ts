@@ -24,6 +24,8 @@ import { toShardError } from "../shard/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
 import { PartitionKeeper } from "../shard/partition_keeper.ts";
 import { StandbyGate } from "../shard/standby_gate.ts";
+import type { Analysis } from "../shard/statistics/sampler.ts";
+import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
@@ -186,6 +188,19 @@ export class Node {
     request: Pick<VacuumRequest, "prefix" | "onProgress"> = {},
   ): Promise<VacuumReport> {
     return vacuumReport(this.#parts.shards, request);
+  }
+
+  /** Draws samples of a prefix in the shards on this node, and keeps them fresh from now on. */
+  analyze(prefix: string): Promise<Analysis> {
+    return this.#parts.sampler.analyze(prefix);
+  }
+
+  /** Returns the statistics of a prefix, over all shards of the cluster. @throws {ShardError} */
+  prefixStatistics(
+    prefix: string,
+    options: { readonly deadlineMs: number },
+  ): Promise<PrefixStatistics> {
+    return this.#parts.router.placed.statistics(prefix, options);
   }
 
   /**

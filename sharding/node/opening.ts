@@ -61,6 +61,7 @@ import {
   type StoresConfig,
 } from "./stores.ts";
 import type { StateDifference } from "../shard/state_comparison.ts";
+import { Sampler } from "../shard/statistics/sampler.ts";
 import { WriteRates } from "./write_rates.ts";
 
 /** A node's way into its cluster. */
@@ -108,6 +109,7 @@ export interface NodeParts extends StatisticsSources {
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
   readonly archives: Archives;
+  readonly sampler: Sampler;
   /** Undefined without data. */
   readonly standby: Standby | undefined;
 }
@@ -137,7 +139,7 @@ export async function openParts(
   archived.start({ machine, group: metaGroup, calls, clock });
   opened.defer(() => archived.stop());
   const formerShards = new FormerShards();
-  const { router, control, shards, placed } = openShards(config, {
+  const { router, control, shards, placed, sampler } = openShards(config, {
     ...held,
     formerShards,
     calls,
@@ -238,7 +240,7 @@ export async function openParts(
       identity,
       channel,
     },
-    ...{ clock, time, startedMs, holdsData, router, control, archives, standby },
+    ...{ clock, time, startedMs, holdsData, router, control, archives, standby, sampler },
     get shards() {
       return shards.serving;
     },
@@ -262,6 +264,7 @@ function openShards(
   readonly control: ClusterControl;
   readonly shards: ShardSet;
   readonly placed: PlacedData;
+  readonly sampler: Sampler;
 } {
   const { clock, logger, disk, dataDirectory: directory } = config;
   const { stores, groups, identity, calls, holdsData, options, opened } = given;
@@ -410,6 +413,13 @@ function openShards(
     await shards.stop();
     for (const stack of [...work.values()].reverse()) await stack.disposeAsync();
   });
+  const sampler = new Sampler({
+    ...{ clock, logger },
+    lookMs: options.sampleLookMs,
+    entryCount: options.sampleEntryCount,
+    memoryBytes: options.sampleMemoryBytes,
+  });
+  opened.defer(() => sampler.stop());
   const start = (shard: ShardGroup): ShardParts => {
     const { groupId, replica } = shard;
     const about = replica.isShared ? `${groupTitle(groupId, identity)}: ` : "";
@@ -428,6 +438,7 @@ function openShards(
       watches: router.watchesOf(replica),
       successor: () => replica.isServing || shardOf(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),
+      sampler,
       opened: stack,
       onDamage: (what) => {
         control.damage = allShards().find(({ repair }) => repair.damage !== undefined)?.repair
@@ -442,7 +453,7 @@ function openShards(
     });
   };
   shards.adopt(groups.shards.map(start));
-  return { router, control, shards, placed };
+  return { router, control, shards, placed, sampler };
 }
 
 interface Membered {

@@ -46,6 +46,12 @@ export interface NodeOptions {
   readonly buildKeyCount: number;
   /** Pause after each such step while clients write. */
   readonly buildPauseMs: number;
+  /** Time between two looks for samples that are missing or stale; 0 draws them by request only. */
+  readonly sampleLookMs: number;
+  /** Entries of a sample. */
+  readonly sampleEntryCount: number;
+  /** Memory of all samples. */
+  readonly sampleMemoryBytes: number;
   /** Time that a closing node waits for another node to take its leaderships. */
   readonly handOverMs: number;
 }
@@ -70,6 +76,9 @@ export const nodeOptionsDefault: NodeOptions = {
   comparePauseMs: 18,
   buildKeyCount: 256,
   buildPauseMs: 20,
+  sampleLookMs: 1_000,
+  sampleEntryCount: 4_096,
+  sampleMemoryBytes: 64 * mebibyte,
   handOverMs: 2_000,
 };
 
@@ -91,6 +100,9 @@ export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   within("comparePauseMs", options.comparePauseMs, [0, 60_000]);
   within("buildKeyCount", options.buildKeyCount, [1, 65_536]);
   within("buildPauseMs", options.buildPauseMs, [0, 60_000]);
+  within("sampleLookMs", options.sampleLookMs, [0, 2 ** 31 - 1]);
+  within("sampleEntryCount", options.sampleEntryCount, [1, 65_536]);
+  within("sampleMemoryBytes", options.sampleMemoryBytes, [1, 2 ** 50]);
   within("handOverMs", options.handOverMs, [0, 600_000]);
   within("blockCacheBytes", options.blockCacheBytes, [0, 2 ** 50]);
   return options;

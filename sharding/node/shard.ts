@@ -22,6 +22,7 @@ import { hashOfKey, type PartitionRule } from "../shard/partition.ts";
 import { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
 import { StateComparison, type StateDifference } from "../shard/state_comparison.ts";
+import type { Sampler } from "../shard/statistics/sampler.ts";
 import { Upkeep } from "../shard/upkeep.ts";
 import type { WatchHub } from "../shard/watch/hub.ts";
 import { ContentExchange } from "./content_exchange.ts";
@@ -44,7 +45,7 @@ export interface ShardGroup extends ShardTree {
 }
 
 /** One open shard. */
-export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has"> {
+export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has" | "sampleOf"> {
   readonly leader: Leader;
   readonly gate: ReadGate;
   readonly upkeep: Upkeep;
@@ -72,6 +73,7 @@ export interface ShardConfig {
   /** False on a witness and a router, whose groups do not use the replica. */
   readonly holdsData: boolean;
   readonly watches: Pick<WatchHub, "isWatched" | "applied" | "restored">;
+  readonly sampler: Sampler;
   /** Reports to operators that the replica is damaged, or is whole again. */
   onDamage(what: string): void;
   /** Reports a replica with another state. */
@@ -120,7 +122,11 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     const hash = hashOfKey(key, config.partition);
     return shard.record.start <= hash && hash < shard.record.end;
   };
-  return { ...shard, leader, gate, upkeep, comparison, repair, reads, has };
+  if (holdsData) config.sampler.add(shard);
+  opened.defer(() => config.sampler.remove(shard));
+  const sampleOf = (prefix: string, deadlineMs: number) =>
+    config.sampler.sampleOf(shard, prefix, deadlineMs);
+  return { ...shard, leader, gate, upkeep, comparison, repair, reads, has, sampleOf };
 }
 
 /** Returns the reads of one shard alone. */
@@ -158,7 +164,7 @@ function openReads(
 
 function openUpkeep(
   { engine, replica, group, gate, repair }: ShardGroup & Pick<ShardParts, "gate" | "repair">,
-  { watches, clock, logger, options, oracle, opened, onFilled, shardCount }: ShardConfig,
+  { watches, clock, logger, options, oracle, opened, onFilled, shardCount, sampler }: ShardConfig,
 ): Upkeep {
   const upkeep = new Upkeep({
     replica,
@@ -194,11 +200,13 @@ function openUpkeep(
     applied: (entry) => {
       if (entry.earliestDue < Infinity) upkeep.written(entry.earliestDue);
       builder.wake();
+      sampler.applied();
       watches.applied(entry);
       if (!replica.isServing && replica.tenure.isWhole) onFilled();
     },
     restored: () => {
       gate.restored();
+      sampler.applied();
       watches.restored();
       if (!replica.isServing && replica.tenure.isWhole) onFilled();
     },

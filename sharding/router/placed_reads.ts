@@ -277,7 +277,7 @@ export class PlacedReads implements DistantReads {
 }
 
 /** An older program does not know the call. So it cannot answer without the conditions. */
-function refuseOlderHolder(error: unknown): never {
+export function refuseOlderHolder(error: unknown): never {
   if (!(error instanceof PeerCallError) || error.code !== "not_implemented") throw error;
   const message = "Cannot answer: a node that holds a shard runs an older version; " +
     "upgrade it first";

@@ -20,12 +20,15 @@ import type { KeyRange } from "../shard/database.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import type { ArchivedLog } from "../shard/horizon_drawing.ts";
 import type { HashRange, ShardMap } from "../shard/partition.ts";
+import { prefixRange } from "../shard/key_codec.ts";
+import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import type { Replica } from "../shard/replica.ts";
 import { HolderCalls } from "./holder_calls.ts";
 import { Neighbours, type NeighboursConfig, type NodeReport } from "./neighbours.ts";
 import { PlacedHolds } from "./placed_holds.ts";
-import { PlacedReads, readKinds } from "./placed_reads.ts";
+import { PlacedReads, readKinds, refuseOlderHolder } from "./placed_reads.ts";
 import { PlacedShard, type PlacedShardConfig, reachKind, versionKind } from "./placed_shard.ts";
+import { type AskShard, prefixStatistics, statisticsKinds } from "./prefix_statistics.ts";
 import { changesKind, PulledChanges } from "./pulled_changes.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
@@ -94,6 +97,7 @@ export class PlacedShards {
     for (const kind of [...readKinds, this.reads.queryKind, versionKind, reachKind, changesKind]) {
       this.holders.serve<never, unknown>(kind);
     }
+    for (const kind of statisticsKinds) this.holders.serve<never, unknown>(kind);
     this.changes = new PulledChanges({
       ...config,
       shardsOf,
@@ -160,6 +164,24 @@ export class PlacedShards {
     this.neighbours.stop();
     this.holders.stop();
     await this.changes.stop();
+  }
+
+  /** Returns the statistics of a prefix: from the shards on this node, until they are placed. @throws {ShardError} */
+  statistics(
+    prefix: string,
+    { deadlineMs }: { readonly deadlineMs: number },
+  ): Promise<PrefixStatistics> {
+    const { calls, clock } = this.#config;
+    const here = (shard: RoutedShard): AskShard => async (kind, question) =>
+      await kind.answer(question, { shard, clock, deadlineMs });
+    const placed = (shard: PlacedShard): AskShard => (kind, question) =>
+      shard.ask(kind, question, { deadlineMs }).catch(refuseOlderHolder);
+    return calls.retry(() => {
+      const shards = this.#map === undefined
+        ? this.#locals.map(here)
+        : this.#shardsOf(prefixRange(prefix)).map(placed);
+      return prefixStatistics(prefix, { shards, clock, deadlineMs });
+    }, { deadlineMs, effect: "read" });
   }
 
   #use(shard: PlacedShard, record: ShardRecord): void {

@@ -9,6 +9,7 @@ import type { LocalDatabase } from "../shard/database_local.ts";
 import type { Leader } from "../shard/leader.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
+import type { Sample } from "../shard/statistics/sample.ts";
 import type { TransactionShard } from "./transactions.ts";
 
 /** An open shard. */
@@ -27,6 +28,8 @@ export interface RoutedShard extends TransactionShard {
     LocalDatabase,
     "get" | "getNow" | "scan" | "count" | "queryStep" | "history" | "reach"
   >;
+  /** Returns a sample that tells enough of a prefix; draws one if it must. */
+  sampleOf(prefix: string, deadlineMs: number): Promise<Sample>;
   /** Tells whether a key is one of this shard. */
   has(key: string): boolean;
 }

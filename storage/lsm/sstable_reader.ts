@@ -175,6 +175,16 @@ export class SstableReader {
     return fillCache ? this.#loadIntoCache(block) : this.#loadFromDisk(block);
   }
 
+  /** Returns a data block from the disk; undefined if it cannot be read. Leaves no trace, not of damage either. */
+  peekBlock(block: number): Block | undefined {
+    try {
+      return this.damage ? undefined : this.#readDataBlock(this.index.handleOf(block));
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error;
+      return undefined;
+    }
+  }
+
   /** True if no block can be read. */
   get isLost(): boolean {
     return this.damagedBlocks.size === this.index.blockCount;

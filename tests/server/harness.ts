@@ -107,6 +107,16 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     checkVacuum() {},
     vacuum: nothing,
     vacuumReport: () => Promise.resolve(emptyReport()),
+    analyze: () => Promise.resolve({ shardCount: 1, sampledCount: 0 }),
+    prefixStatistics: () =>
+      Promise.resolve({
+        entryCount: 0,
+        sizeBytes: 0,
+        sampledCount: 0,
+        ageMs: 0,
+        changed: 0,
+        fields: [],
+      }),
     ...work,
   };
 }

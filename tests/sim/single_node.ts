@@ -106,6 +106,7 @@ export class SimNode {
         ...nodeOptionsDefault,
         retentionMs: config.retentionMs ?? 20,
         blockCacheBytes: 16_384,
+        sampleLookMs: 0,
         ...config.options,
         tree: { ...tinyTree, ...config.tree },
         log: tinyLog,

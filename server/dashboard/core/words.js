@@ -106,6 +106,7 @@ const jobTitles = {
   indexCheck: "Check of the indexes",
   vacuum: "VACUUM",
   vacuumReport: "Count of all keys",
+  analyze: "Drawing of samples",
 };
 const backupTitles = {
   drill: "Test restore",

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { buildProgram, laterVerbs } from "../../../server/cli/program.ts";
+import { buildProgram } from "../../../server/cli/program.ts";
 import { cli, fakeIo, withNode } from "./harness.ts";
 
 const program = buildProgram(fakeIo().io, () => {});
@@ -60,11 +60,3 @@ Deno.test("runCli() does not print what a reader that has gone cannot read", asy
   deepEqual([found.exitCode, found.stderr], [1, ""]);
   equal(found.stdout, "");
 });
-
-for (const name of Object.keys(laterVerbs)) {
-  Deno.test(`ankylo ${name} says that it is not implemented yet`, async () => {
-    const { exitCode, stdout, stderr } = await cli([name, "a", "--from", "b"]);
-    deepEqual([exitCode, stdout], [1, ""]);
-    match(stderr, new RegExp(`^ankylo: not_implemented: Cannot run ${name}: [^\\n]+\\n$`));
-  });
-}

@@ -76,6 +76,8 @@ const answers: [string, string, string, unknown?][] = [
   ["Holders", "GET", "/v1/admin/holders"],
   ["Job", "POST", "/v1/admin/vacuum", { prefix: "a" }],
   ["Job", "POST", "/v1/admin/vacuum", { report: true }],
+  ["Job", "POST", "/v1/admin/analyze", { prefix: "a" }],
+  ["Statistics", "GET", "/v1/admin/statistics?prefix=a"],
   ["Status", "GET", "/v1/status"],
   ["Cluster", "GET", "/v1/cluster"],
   ["Overview", "GET", "/v1/overview"],

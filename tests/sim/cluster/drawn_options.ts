@@ -36,6 +36,7 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
   return {
     retentionMs: common.retentionMs * one([1, 1, 3]),
     upkeepMs: one([500, 1_500, 5_000]),
+    sampleLookMs: 0,
     blockCacheBytes: one([0, 16, 1_024]) * kibibyte,
     handOverMs: one([0, 500, 2_000]),
     watch: common.isNarrow

@@ -51,6 +51,8 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),
+      analyze: (prefix) => node.analyze(prefix),
+      prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
     },
     config: appConfig({ nodeName, readPolicy, slowRequestMs: Infinity }),
   });

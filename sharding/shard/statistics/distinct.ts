@@ -1,0 +1,108 @@
+/**
+ * Counts the distinct values of the first field of an index. A sample cannot tell their number; sorted entries can.
+ *
+ *  1. The ends of the blocks of one shard cut the index into **stretches**. Each cut is moved to the start of its
+ *     value. So a value is in one stretch however common it is, and a stretch has few values.
+ *  2. All shards list their values in some stretches, jumping over the entries of common ones.
+ *  3. That is repeated until all stretches are done: then the count is exact. After 50,000 values, or at the end of
+ *     its time, it is scaled up instead.
+ *
+ * @module
+ */
+import type { Clock } from "../../../storage/env/mod.ts";
+import { type Engine, indexPrefix, type Slices } from "../../../storage/mod.ts";
+import type { ReadStore } from "../replica_store.ts";
+
+/** Entries of an index from one tree key up to before another. On the wire. */
+export type Stretch = readonly [start: string, end: string];
+
+/** The shards of an index. */
+export interface DistinctSources {
+  readonly clock: Pick<Clock, "monotonicMs">;
+  /** No further stretches are begun from this time on. */
+  readonly endMs: number;
+  /** Returns the result of {@linkcode cutsOf} on one of them. */
+  cuts(): Promise<readonly string[]>;
+  /** Returns the results of {@linkcode valuesIn} on all. */
+  values(stretches: readonly Stretch[]): Promise<readonly (readonly string[])[]>;
+}
+
+const exactCountMax = 50_000;
+const blockCountMax = 32_768;
+const stretchesPerCall = 64;
+/** To pass so many entries takes as long as to jump. */
+const passedCountMax = 64;
+const prefixLength = indexPrefix(0).length;
+/** A whole value at the start of an entry; see `index/entries.ts`. */
+// deno-lint-ignore no-control-regex
+const valuePattern = /^(?:[12]|3.{10}|4(?:\x02.|[^\x01\x02])*\x01)/s;
+const goldenRatio = (Math.sqrt(5) - 1) / 2;
+
+/** Returns the number of distinct values. */
+export async function countDistinct(sources: DistinctSources): Promise<number> {
+  const cuts = await sources.cuts();
+  // In this order, the first stretches are spread evenly however many are taken.
+  const places = [...Array(cuts.length - 1).keys()]
+    .sort((left, right) => left * goldenRatio % 1 - right * goldenRatio % 1);
+  let doneCount = 0;
+  let valueCount = 0;
+  do {
+    const next = places.slice(doneCount, doneCount + stretchesPerCall);
+    const values = await sources.values(next.map((place) => [cuts[place], cuts[place + 1]]));
+    valueCount += new Set(values.flat()).size;
+    doneCount += next.length;
+  } while (
+    doneCount < places.length && valueCount < exactCountMax &&
+    sources.clock.monotonicMs() < sources.endMs
+  );
+  return Math.round(valueCount * places.length / doneCount);
+}
+
+/** Returns the ends of all stretches of an index, in order. Odd keys and keys without the field are in none. */
+export async function cutsOf(engine: Pick<Engine, "borders">, version: number): Promise<string[]> {
+  const [start, end] = ["1", "5"].map((tag) => indexPrefix(version) + tag);
+  const borders = await engine.borders({ start, end }, blockCountMax);
+  return [...new Set([start, end, ...borders.map(upToValue)])].sort();
+}
+
+/** Returns the start of the entries of each value in some stretches. @throws {StorageError} */
+export async function valuesIn(
+  stretches: readonly Stretch[],
+  { store, version, slices }: { store: ReadStore; version: number; slices: Slices },
+): Promise<string[]> {
+  const values: string[] = [];
+  for (const [first, end] of stretches) {
+    for (let start: string | undefined = first; start !== undefined;) {
+      const cursor = store.cursor({ start, end, version, pauseAfterCount: 1_024 });
+      start = undefined;
+      try {
+        let value: string | undefined;
+        for (let passedCount = 0; start === undefined && (cursor.isValid || cursor.isPaused);) {
+          if (cursor.isPaused) {
+            await slices.next();
+            cursor.resume();
+          } else if (value === undefined || !cursor.key.startsWith(value)) {
+            values.push(value = upToValue(cursor.key));
+            passedCount = 0;
+            if (values.length % passedCountMax === 0) await slices.next();
+          } else if (++passedCount < passedCountMax) {
+            cursor.next();
+          } else {
+            // A digit or a zero byte follows a value.
+            start = `${value}\xff`;
+          }
+        }
+      } finally {
+        cursor.close();
+      }
+      await slices.next();
+    }
+  }
+  return values;
+}
+
+/** Returns a key up to the end of its first value; all of it if it ends earlier. */
+function upToValue(key: string): string {
+  const [value] = valuePattern.exec(key.slice(prefixLength)) ?? [];
+  return value === undefined ? key : key.slice(0, prefixLength + value.length);
+}

@@ -1,0 +1,109 @@
+/**
+ * The entries of a sample while it is drawn and kept: those of the lowest ranks (`storage/sampling.ts`).
+ *
+ * Of a value only the scalars are kept, and of a large one only some. Taking out the highest ranks leaves a sample
+ * that is as uniform as before: so it can always be made to fit.
+ *
+ * @module
+ */
+import type { Cursor, SampleSink } from "../../../storage/mod.ts";
+import { documentIn, textSizeBytesMax } from "../index/entries.ts";
+import { userKeyOf } from "../key_codec.ts";
+import { valueBodyStart, valueExpiry } from "../value.ts";
+import type { SampledEntry } from "./sample.ts";
+
+/** An entry with all that its reservoir knows of it. */
+export interface KeptEntry extends SampledEntry {
+  readonly rank: number;
+  readonly version: number;
+  /** Its expiry; `Infinity` if it stays. */
+  readonly due: number;
+  /** An estimate that is rather too high. */
+  readonly memoryBytes: number;
+}
+
+/** The most that a reservoir keeps. */
+export interface ReservoirLimits {
+  readonly count: number;
+  readonly memoryBytes: number;
+}
+
+/** JSON up to this length is kept whole. */
+const wholeLengthMax = 1_024;
+/** Of longer JSON: the scalars that are kept, and the elements of each array. */
+const scalarCountMax = 256;
+const elementCountMax = 16;
+const entryOverheadBytes = 192;
+const itemOverheadBytes = 56;
+/** To cut takes a sort. So a reservoir grows by this factor first. */
+const slack = 4 / 3;
+
+/** Keeps the entries of the lowest ranks. */
+export class Reservoir implements SampleSink {
+  limit = 1;
+  /** After `cut`, in the order of their keys. Replaced by it, never changed. */
+  entries: KeptEntry[] = [];
+  memoryBytes = 0;
+  readonly #limits: ReservoirLimits;
+
+  constructor(limits: ReservoirLimits) {
+    this.#limits = limits;
+  }
+
+  add({ key, version, source, valueStart, valueEnd }: Readonly<Cursor>, rank: number): void {
+    let { json, object } = documentIn(source, valueStart, valueEnd) ?? { json: "" };
+    if (json.length > wholeLengthMax) {
+      // Parsed anew: a part of a text would keep all of it in memory.
+      json = JSON.stringify(pruned(object, scalarCountMax));
+      object = JSON.parse(json);
+    }
+    const memoryBytes = entryOverheadBytes + key.length + 2 * json.length +
+      itemOverheadBytes * (json.match(/[,[{]/g)?.length ?? 0);
+    this.entries.push({
+      key: userKeyOf(key),
+      document: object && { json: "", object },
+      sizeBytes: userKeyOf(key).length + valueEnd - valueBodyStart(source, valueStart, valueEnd),
+      rank,
+      version,
+      due: valueExpiry(source, valueStart, valueEnd),
+      memoryBytes,
+    });
+    this.memoryBytes += memoryBytes;
+    const { count, memoryBytes: memoryBytesMax } = this.#limits;
+    if (this.entries.length > slack * count || this.memoryBytes > slack * memoryBytesMax) {
+      this.#keepLowest(memoryBytesMax);
+    }
+  }
+
+  /** Lowers the limit until the entries fit. */
+  cut(memoryBytesMax = this.#limits.memoryBytes): void {
+    this.#keepLowest(memoryBytesMax);
+    this.entries.sort((left, right) => left.key < right.key ? -1 : 1);
+  }
+
+  #keepLowest(memoryBytesMax: number): void {
+    const ranked = this.entries.toSorted((left, right) => left.rank - right.rank);
+    this.entries = [];
+    this.memoryBytes = 0;
+    for (const entry of ranked) {
+      const isFull = this.entries.length === this.#limits.count ||
+        this.memoryBytes + entry.memoryBytes > memoryBytesMax;
+      if (isFull) return void (this.limit = entry.rank);
+      this.entries.push(entry);
+      this.memoryBytes += entry.memoryBytes;
+    }
+  }
+}
+
+/** Returns JSON with at most so many scalars. Its parts share them evenly, so that a large one hides no other. */
+function pruned(item: unknown, count: number): unknown {
+  if (typeof item === "string") return item.slice(0, textSizeBytesMax);
+  if (typeof item !== "object" || item === null) return item;
+  const isArray = Array.isArray(item);
+  const names = isArray
+    ? [...item.slice(0, Math.min(count, elementCountMax)).keys()]
+    : Object.keys(item).filter(({ length }) => length <= textSizeBytesMax).slice(0, count);
+  const each = Math.floor((count - 1) / names.length);
+  const parts = names.map((name) => [name, pruned(Reflect.get(item, name), each)]);
+  return isArray ? parts.map(([, part]) => part) : Object.fromEntries(parts);
+}

@@ -1,0 +1,225 @@
+/**
+ * Samples of a tree: some live values of a range, each as likely as any other, for a bounded number of reads.
+ *
+ * Each entry has a random **rank** from 0 to 1. The sample is the live values whose ranks are below a limit.
+ *
+ *  1. The limit begins as the share of the range's blocks that may be read.
+ *  2. So many blocks are read, at even distances from a random start. Their entries get ranks below that share. The
+ *     entries of all other blocks count as above it.
+ *  3. The memtables are walked in full: their size is bounded.
+ *  4. An entry below the limit goes to the sink if it is the newest of its key, and a value that has neither expired
+ *     nor been dropped. The sink lowers the limit whenever it is full.
+ *
+ * Nobody else notices: the block cache is not used, and a block that cannot be read is passed over.
+ *
+ * Source: Cohen and Kaplan, "Summarizing data using bottom-k sketches" (PODC 2007).
+ *
+ * @module
+ */
+import { Slices } from "./background.ts";
+import { type Cursor, EntryKind, versionMax } from "./cursor.ts";
+import { runsInside } from "./engine_reads.ts";
+import type { Random } from "./env/mod.ts";
+import { BlockCursor } from "./lsm/block_reader.ts";
+import type { Memtable } from "./lsm/memtable.ts";
+import { findTable } from "./lsm/sstable_cursor.ts";
+import type { SstableReader } from "./lsm/sstable_reader.ts";
+import { hiddenThrough, hidesAll } from "./mvcc/drops.ts";
+import { expiryOf } from "./mvcc/expiry.ts";
+import type { Tree } from "./tree.ts";
+
+/** Takes the values of a sample. */
+export interface SampleSink {
+  /** Ranks from this one on are not wanted. It only falls. In the end it is each value's chance to be in the sample. */
+  limit: number;
+  /** @param entry Valid only during the call. */
+  add(entry: Readonly<Cursor>, rank: number): void;
+}
+
+/** Tree keys from `start` up to before `end`. */
+export interface Bounds {
+  readonly start: string;
+  readonly end: string;
+}
+
+/** A request for a sample. */
+export interface SampleRequest extends Bounds {
+  /** Values that have expired at this version are left out. */
+  readonly version: number;
+  readonly random: Random;
+  /** Most blocks to take entries from, and their bytes. */
+  readonly blockCountMax: number;
+  readonly sizeBytesMax: number;
+  readonly sink: SampleSink;
+  /** The part of the thread that it may take. */
+  readonly threadShare?: number;
+  readonly signal?: AbortSignal;
+}
+
+/** The blocks of one table that may have keys of a range. */
+interface Span {
+  readonly table: SstableReader;
+  /** The place of its run: those before it are newer. */
+  readonly run: number;
+  readonly first: number;
+  readonly count: number;
+}
+
+const entriesPerLook = 256;
+const sizeBytesPerLook = 16_384;
+/** About as many entries as a block of an index has. */
+const entriesPerBorder = 128;
+
+/** Draws a sample of the tree as it is now. Returns the number of blocks that could not be read. */
+export async function sampleTree(tree: Tree, request: SampleRequest): Promise<number> {
+  const { start, end, random, sink } = request;
+  const { drops, newestVersion } = tree.memtables;
+  const memtables = memtablesOf(tree);
+  const slices = new Slices(tree.clock, request);
+  const set = tree.files.current.hold();
+  try {
+    const runs = runsInside(set, request).map(({ tables }) => new RunReader(tables));
+    const spans = spansOf(runs, request)
+      .filter(({ table }) => !hidesAll(drops, table.meta, versionMax));
+    const share = Math.min(
+      1,
+      request.blockCountMax / sumOf(spans, ({ count }) => count),
+      request.sizeBytesMax / sumOf(spans, sizeBytesOf),
+    );
+    sink.limit = Math.min(sink.limit, share);
+    const offer = (entry: Cursor, rank: number, newer: readonly Memtable[], run: number) => {
+      const { key, kind, source, valueStart, valueEnd } = entry;
+      if (rank >= sink.limit || kind !== EntryKind.value) return;
+      const due = expiryOf(key, kind, source, valueStart, valueEnd, tree.options.table.expiryFlag);
+      if (due <= request.version || entry.version <= hiddenThrough(drops, key, versionMax)) return;
+      if (newer.some((memtable) => memtable.get(key, newestVersion) !== undefined)) return;
+      if (!runs.some((reader, place) => place < run && reader.mayHave(key))) sink.add(entry, rank);
+    };
+    for (const [place, memtable] of memtables.entries()) {
+      const newer = memtables.slice(0, place);
+      const cursor = memtable.cursor();
+      let last: string | undefined;
+      cursor.seek(start, versionMax);
+      for (let count = 1, sizeBytes = 0; cursor.isValid && cursor.key < end; cursor.next()) {
+        if (cursor.key !== last && cursor.version <= newestVersion) {
+          last = cursor.key;
+          offer(cursor, random.fraction(), newer, 0);
+        }
+        sizeBytes += cursor.valueEnd - cursor.valueStart;
+        if (++count < entriesPerLook && sizeBytes < sizeBytesPerLook) continue;
+        count = sizeBytes = 0;
+        await slices.next();
+      }
+    }
+    for (const { table, run, block } of evenlyOf(spans, share, random.fraction())) {
+      const cursor = runs[run].read(table, block);
+      let last: string | undefined;
+      for (cursor?.seek(start, versionMax); cursor?.isValid && cursor.key < end; cursor.next()) {
+        const { key } = cursor;
+        // The newer versions of a block's first key may be in the block before.
+        const isNewest = last === undefined
+          ? table.index.find(key, versionMax) === block
+          : key !== last;
+        last = key;
+        if (isNewest) offer(cursor, share * random.fraction(), memtables, run);
+      }
+      await slices.next();
+      tree.lifecycle.check();
+    }
+    return sumOf(runs, ({ unreadCount }) => unreadCount);
+  } finally {
+    set.release();
+  }
+}
+
+/**
+ * Returns keys that cut a range into parts of a block or less, in no order. Above `countMax` blocks the parts are
+ * larger. Reads nothing from the disk.
+ */
+export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Promise<string[]> {
+  const spans = spansOf(runsInside(tree.files.current, range), range);
+  const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
+  const slices = new Slices(tree.clock);
+  const borders: string[] = [];
+  for (const memtable of memtablesOf(tree)) {
+    const cursor = memtable.cursor();
+    cursor.seek(range.start, versionMax);
+    for (let count = 1; cursor.isValid && cursor.key < range.end; count++, cursor.next()) {
+      if (count % entriesPerBorder !== 0) continue;
+      borders.push(cursor.key);
+      await slices.next();
+    }
+  }
+  for (const { table, block } of evenlyOf(spans, share, 0)) {
+    const border = table.index.rangeOf(block, "").end;
+    if (border > range.start && border < range.end) borders.push(border);
+    if (borders.length % entriesPerLook === 0) await slices.next();
+  }
+  return borders;
+}
+
+/** Reads the blocks of tables that share no key. Keeps the last one: keys are mostly asked for in order. */
+class RunReader {
+  readonly tables: readonly SstableReader[];
+  unreadCount = 0;
+  readonly #cursor = new BlockCursor();
+  #last: { table: SstableReader; block: number; isRead: boolean } | undefined;
+
+  constructor(tables: readonly SstableReader[]) {
+    this.tables = tables;
+  }
+
+  /** Returns a cursor over a block, valid until the next call; undefined if it cannot be read. */
+  read(table: SstableReader, block: number): BlockCursor | undefined {
+    if (this.#last?.table !== table || this.#last.block !== block) {
+      const found = table.peekBlock(block);
+      if (found === undefined) this.unreadCount++;
+      else this.#cursor.setBlock(found);
+      this.#last = { table, block, isRead: found !== undefined };
+    }
+    return this.#last.isRead ? this.#cursor : undefined;
+  }
+
+  /** Tells whether the tables have an entry of a key, or its block cannot be read. */
+  mayHave(key: string): boolean {
+    const table = this.tables.at(findTable(this.tables, key));
+    if (table?.mayContain(key) !== true) return false;
+    const cursor = this.read(table, table.index.find(key, versionMax));
+    cursor?.seek(key, versionMax);
+    return cursor === undefined || (cursor.isValid && cursor.key === key);
+  }
+}
+
+/** Returns the memtables, newest first. */
+function memtablesOf({ memtables }: Tree): Memtable[] {
+  return [memtables.active, ...memtables.frozen.map(({ memtable }) => memtable)];
+}
+
+function spansOf(runs: readonly Pick<RunReader, "tables">[], { start, end }: Bounds): Span[] {
+  return runs.flatMap(({ tables }, run) =>
+    tables.map((table) => {
+      const { index } = table;
+      const first = index.find(start, versionMax);
+      const last = Math.min(index.find(end, versionMax), index.blockCount - 1);
+      return { table, run, first, count: last - first + 1 };
+    })
+  );
+}
+
+function sizeBytesOf({ table: { index }, first, count }: Span): number {
+  const last = index.handleOf(first + count - 1);
+  return last.offset + last.sizeBytes - index.handleOf(first).offset;
+}
+
+/** Yields a share of the blocks, at even distances. @param phase From 0 to 1: the place of the first. */
+function* evenlyOf(spans: readonly Span[], share: number, phase: number) {
+  let at = phase / share;
+  for (const { table, run, first, count } of spans) {
+    for (; at < count; at += 1 / share) yield { table, run, block: first + Math.floor(at) };
+    at -= count;
+  }
+}
+
+function sumOf<Item>(items: readonly Item[], numberOf: (item: Item) => number): number {
+  return items.reduce((sum, item) => sum + numberOf(item), 0);
+}
