@@ -18,6 +18,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: " && part.changes === undefined",
     replace: "",
     tests: restored,
+    filter: "no other write",
   },
   {
     name: "a full backup has no drops and no indexes",
@@ -25,6 +26,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: ", changes: changesOfTrees(snapshots, to)",
     replace: "",
     tests: restored,
+    filter: "Backups alone",
   },
   {
     name: "a full backup of placed shards has no drops",
@@ -32,6 +34,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "{ ...facts, changes, tables:",
     replace: "{ ...facts, tables:",
     tests: restored,
+    filter: "placed shards",
   },
   {
     name: "the log of placed shards has no drops",
@@ -39,6 +42,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "through, ...changes && { changes } }",
     replace: "through }",
     tests: restored,
+    filter: "placed shards",
   },
   {
     name: "an incremental backup has no drops",
@@ -46,6 +50,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "rules, changes, tables",
     replace: "rules, tables",
     tests: restored,
+    filter: "Backups alone",
   },
   {
     name: "a gathered piece has the drops of its last part only",
@@ -88,6 +93,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: " || merge.isDropped",
     replace: "",
     tests: restored,
+    filter: "no other write",
   },
   {
     name: "a restored rule drops what was restored",
@@ -95,6 +101,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "restoredJournal(journal, this.#to)",
     replace: "journal",
     tests: restored,
+    filter: "no other write",
   },
   {
     name: "restored entries outlive their keys",
@@ -102,6 +109,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "entryValue(entries, due)",
     replace: "entryValue(entries, Infinity)",
     tests: restored,
+    filter: "Backups alone",
   },
   {
     name: "a standby builds an index that imports do not keep",
@@ -109,6 +117,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "if (replica.isFollowing) return undefined;",
     replace: "",
     tests: follower,
+    filter: "brings drops",
   },
   {
     name: "a promotion ends before its indexes are whole",
@@ -116,6 +125,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "while (shards.some(isBuilding))",
     replace: "while (false)",
     tests: follower,
+    filter: "brings drops",
   },
   {
     name: "behind a gap a standby keeps an index that was dropped",
@@ -123,6 +133,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "isAnew ? [] : this.#journal",
     replace: "this.#journal",
     tests: follower,
+    filter: "has a drop",
   },
   {
     name: "the next catalog of a standby takes back its drops",
@@ -130,5 +141,6 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
     find: "joinedChanges([commit.catalog, catalog])",
     replace: "joinedChanges([catalog])",
     tests: follower,
+    filter: "brings drops",
   },
 ];

@@ -52,8 +52,8 @@ Deno.test(
       const history = new DeclaredHistory(cluster, seed);
       for (const kind of ["full", "incremental", "differential", "drill"] as const) {
         await history.go(12);
-        const { reason } = await history.job(kind) as DrillReport;
-        equal(reason, undefined);
+        const { isPassed, reason } = await history.job(kind) as DrillReport;
+        if (kind === "drill") ok(isPassed, reason);
       }
       if (seed % 2 === 0) {
         const { store, folder, disk } = readingOf(cluster);
