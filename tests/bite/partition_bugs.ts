@@ -66,7 +66,7 @@ export const partitionBugs: readonly PlantedBug[] = [
     file: "sharding/shard/history.ts",
     find: "if (entry.version <= goneVersion) return;",
     replace: "",
-    tests: routes,
+    tests: ["tests/sharding/shard/history_test.ts"],
   },
   {
     name: "the repeated drop of a partition takes later writes",

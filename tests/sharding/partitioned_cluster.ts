@@ -10,8 +10,8 @@ import { text } from "./node/resharded_cluster.ts";
 import { commit, placedCluster, unplacedCluster } from "./router/placed_cluster.ts";
 
 /** Opens one node, without an archive. */
-export async function loneCluster(shardCount = 1, retentionMs?: number): Promise<ArchivedCluster> {
-  const cluster = ArchivedCluster.closed(["a"], { shardCount, ...retentionMs && { retentionMs } });
+export async function loneCluster(shardCount = 1): Promise<ArchivedCluster> {
+  const cluster = ArchivedCluster.closed(["a"], { shardCount });
   await cluster.start([["a", undefined]], { isArchiving: false });
   return cluster;
 }

@@ -19,6 +19,24 @@ Deno.test("watch tells all keys first, and then what has changed", async () => {
   });
 });
 
+Deno.test("watch tells that a key has gone with its partition", async () => {
+  await withKv(async (kv, { url }) => {
+    const send = async (method: string, fields: object) => {
+      const init = { method, headers: { "content-type": "application/json" } };
+      const path = `${url}/v1/admin/partitions?prefix=%02`;
+      const answer = await fetch(path, { ...init, body: JSON.stringify(fields) });
+      equal(answer.status, 200, await answer.text());
+    };
+    await kv.set(["2026-11-01", "a"], 1);
+    const reader = kv.watch<number[]>([["2026-11-01", "a"]]).getReader();
+    equal((await reader.read()).value?.[0].value, 1);
+    await send("PUT", { by: "day" });
+    await send("POST", { drop: "2026-11-01" });
+    equal((await reader.read()).value?.[0].value, null);
+    await reader.cancel();
+  });
+});
+
 Deno.test("watch merges quick changes, and each frame has one version", async () => {
   await withKv(async (kv) => {
     const reader = kv.watch<number[]>([["left"], ["right"]]).getReader();

@@ -132,20 +132,6 @@ Deno.test("the history of a key shows the drop that has ended its value, and a r
   deepEqual(await ops(deleted), ["delete", "set"]);
 });
 
-Deno.test("after the retention no history shows a dropped value, whatever a rule counts", async () => {
-  await using cluster = await loneCluster(1, 1_000);
-  const { send, drop, ops } = await byDay(cluster);
-  await send("PUT", "/v1/admin/retention?prefix=e/", json({ versions: 5 }));
-  const key = "e/2026-11-01/a";
-  await putAll(cluster, [key, key]);
-  await drop("2026-11-01");
-  await putAll(cluster, [key]);
-  await cluster.run(2_000);
-  await putAll(cluster, ["other"]);
-  await cluster.run(5_000);
-  deepEqual(await ops(key), ["set"]);
-});
-
 Deno.test("a drop is one event with a prefix, and ends only the wait for a key that has a value", async () => {
   await using cluster = await loneCluster();
   const { send, drop } = await byDay(cluster);

@@ -156,6 +156,18 @@ Deno.test("readHistory() shows as many as a rule counts, whatever the horizon", 
   deepEqual(shown(await read(store)), ["90 set 90", "50 set 50"]);
 });
 
+Deno.test("readHistory() shows a dropped value until the horizon reaches the drop, whatever a rule counts", async () => {
+  const store = new AppliedStore();
+  store.setRule(1, "a", { kind: "versions", versionCount: 3 });
+  for (const version of [10, 20]) store.run(version, putText("a", String(version)));
+  store.run(30, { kind: "declare", declaration: { action: "drop", prefix: "a" } });
+  store.run(40, putText("a", "40"));
+  store.advance(50, "a", 29);
+  deepEqual(shown(await read(store)), ["40 set 40", "30 drop", "20 set 20", "10 set 10"]);
+  store.advance(60, "a", 30);
+  deepEqual(shown(await read(store)), ["40 set 40"]);
+});
+
 Deno.test("readHistory() shows the same where VACUUM has been and where it has not", async () => {
   const step = fc.record({
     action: fc.constantFrom("put", "put", "delete", "brief", "brief", "count", "advance", "move"),
