@@ -19,6 +19,8 @@ import { userKeyOf } from "../shard/key_codec.ts";
 import { valueExpiry } from "../shard/value.ts";
 import { archivedJournal } from "./archived_journal.ts";
 
+const units = [["d", 864e8], ["h", 36e8], ["m", 6e7], ["s", 1e6]] as const;
+
 /** Gathers the catalog of one restore. */
 export class RestoredCatalog {
   /** The rules that dropped old partitions at that moment. */
@@ -74,10 +76,8 @@ export class RestoredCatalog {
 
 /** Tells the operator of a rule that a restore has paused. */
 export function pausedText({ prefix, keepMicros }: Keeping): string {
-  const hours = keepMicros / 3_600_000_000;
-  const [count, unit] =
-    [[hours / 24, "d"], [hours, "h"]].find(([count]) => Number.isInteger(count)) ??
-      [keepMicros / 1_000_000, "s"];
+  const [unit, micros] = units.find(([, micros]) => keepMicros % micros === 0) ?? ["ms", 1_000];
+  const count = keepMicros / micros;
   return `old partitions of ${
     JSON.stringify(prefix)
   } stay until its rule is set again with --keep ${count}${unit}`;

@@ -1,9 +1,10 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { localTimeText } from "../../../server/cli/moment_argument.ts";
 import { createServer, readConfig } from "../../../server/mod.ts";
+import { declaredAt } from "../../../sharding/shard/journal.ts";
 import { DenoDisk, silentLogger } from "../../../storage/env/mod.ts";
 import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
-import { cli, type CliOutcome, smallNode } from "./harness.ts";
+import { cli, type CliOutcome, smallNode, withNode } from "./harness.ts";
 
 /** Two hours ago, to the second. */
 const start = (Math.floor(Date.now() / 1_000) - 7_200) * 1_000_000;
@@ -106,5 +107,33 @@ Deno.test("restore --to latest says so if newer writes lie behind a gap", async 
     const archive = new HandArchive({ disk: new DenoDisk(), directory: folder });
     await archive.log([write("a", end, "3")], start + 4 * minute, end);
     equal((await told()).includes(`until ${localTimeText(end)}, but the log has a gap`), true);
+  });
+});
+
+Deno.test("restore brings back the partition before its drop, and names the rule that it has paused", async () => {
+  await withNode(async (run, _server, folder) => {
+    const rule = {
+      action: "set_partitions",
+      prefix: "e/",
+      unit: "day",
+      keepMicros: 90 * minute,
+    } as const;
+    const changes = {
+      drops: [{ prefix: "ke/2020-01-01", version: start + minute }],
+      declarations: [declaredAt(rule, start - 1)],
+    };
+    const archive = new HandArchive({ disk: new DenoDisk(), directory: folder, changes });
+    const writes = [write("e/2020-01-01/a", start, "1")];
+    await archive.full(writes, start);
+    await archive.log(writes, start, start + 3 * minute);
+    const from = ["--from", `file://${folder}/archive`];
+    const { stdout } = await run(["archive", "find", ...from, "--prefix", "e/", "--op", "drop"]);
+    match(stdout, /drop .* e\/2020-01-01 /);
+    const restore = ["restore", ...from, "--to", /--to (\w+)/.exec(stdout)?.[1] ?? ""];
+    for (const args of [[...restore, "--data-dir", `${folder}/restored`], restore]) {
+      const { stderr } = await run(args);
+      match(stderr, /^old partitions of "e\/" stay until its rule is set again with --keep 90m$/m);
+    }
+    equal((await run(["get", "e/2020-01-01/a"])).stdout.trim(), "1");
   });
 });

@@ -4,8 +4,13 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { ArchivedCluster, ObjectStore, RetentionRule } from "../../../storage/mod.ts";
-import { EntryKind } from "../../../storage/mod.ts";
+import type {
+  ArchivedCluster,
+  CatalogChanges,
+  ObjectStore,
+  RetentionRule,
+} from "../../../storage/mod.ts";
+import { changesWithin, EntryKind } from "../../../storage/mod.ts";
 import { FolderStore } from "../../../storage/backup/folder_store.ts";
 import { encodeManifest } from "../../../storage/backup/manifest.ts";
 import { type Piece, pieceName } from "../../../storage/backup/piece.ts";
@@ -50,18 +55,22 @@ export class HandArchive {
   readonly #scratch: Scratch;
   readonly #note: { readonly clusterId: string; readonly rules: readonly RetentionRule[] };
   readonly #cluster: ArchivedCluster;
+  readonly #changes: CatalogChanges | undefined;
 
   constructor(
-    { disk = new MemoryDisk(), directory = "", shardCount = 1, rules = [] }: {
+    { disk = new MemoryDisk(), directory = "", shardCount = 1, rules = [], changes }: {
       readonly disk?: Disk;
       readonly directory?: string;
       readonly shardCount?: number;
       readonly rules?: readonly RetentionRule[];
+      /** Each piece gets those of its span. */
+      readonly changes?: CatalogChanges;
     } = {},
   ) {
     const clusterId = "c".repeat(32);
     this.store = new FolderStore(disk, `${directory}/archive`);
     this.#scratch = openScratch({ disk, directory: `${directory}/scratch` });
+    this.#changes = changes;
     this.#note = { clusterId, rules };
     this.#cluster = { clusterId, shardCount, partition: { kind: "tag" } };
   }
@@ -75,7 +84,8 @@ export class HandArchive {
   ): Promise<Piece> {
     const piece: Piece = { folder: past, from, to, job: undefined };
     const inside = writes.filter(({ version }) => version > from && version <= to);
-    const options = { scratch: this.#scratch, note: this.#note, clock: new SystemClock() };
+    const note = { ...this.#note, changes: changesWithin(this.#changes, { after: from, to }) };
+    const options = { scratch: this.#scratch, note, clock: new SystemClock() };
     await this.store.put(pieceName(piece), await writeLogPiece(piece, inside, options));
     return piece;
   }
@@ -110,6 +120,7 @@ export class HandArchive {
       to,
       cluster: this.#cluster,
       rules: this.#note.rules,
+      changes: changesWithin(this.#changes, { after: 0, to }),
       tables,
       startedAtMs: 0,
       tookMs: 1,

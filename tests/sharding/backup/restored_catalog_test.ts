@@ -151,3 +151,34 @@ Deno.test("Backups alone give the catalog, and entries live as long as their ren
   await node.passAnHour();
   await hasMoment(node.node, history.last);
 });
+
+Deno.test("restoreFolder() heeds a drop and has an index that the cluster has long forgotten", async () => {
+  await using cluster = await protect(
+    await ArchivedCluster.open(["a"], { shardCount: 2, retentionMs: 0 }),
+  );
+  const history = new DeclaredHistory(cluster, 1);
+  const index = { prefix: "e/", fields: "n" };
+  const { node, scheduler } = cluster.member();
+  const forget = async () => {
+    await cluster.run(15_000);
+    await history.put("other", { n: history.moments.length });
+    await scheduler.until(node.vacuum());
+    await history.declare({ action: "set_partitions", prefix: "e/", unit: "day", keepMicros: 0 });
+    await scheduler.until(node.vacuum());
+    return await scheduler.until(node.database.catalog(cluster.member().soon));
+  };
+  await history.declare({ action: "create_index", ...index, isUnique: false });
+  for (let n = 1; n <= 4; n++) await history.put(`e/2026-11-0${1 + n % 2}/${n}`, { n });
+  await history.job("full");
+  // The log waits in the trees, and so do its drops and declarations.
+  cluster.store.isAway = true;
+  await history.declare({ action: "drop", prefix: "e/2026-11-01" });
+  await history.declare({ action: "drop_index", ...index });
+  equal((await forget()).drops.length, 2);
+  cluster.store.isAway = false;
+  await history.job("verify");
+  const { drops, declarations } = await forget();
+  deepEqual([drops, declarations?.length], [[], 2]);
+  await history.job("full");
+  await restoreAll(cluster, history);
+});
