@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { etcdGrpc, oneShard, undisturbed } from "./samples.ts";
+import { etcdGrpc, oneShard, tenthOfKeys, undisturbed } from "./samples.ts";
 
 /** A goal for one metric. */
 export interface Goal {
@@ -85,6 +85,7 @@ export const goals: readonly Goal[] = [
   ...["text", "numbers"].map((what) =>
     atMost(`filter on ${what}, no index`, `filter on ${what} over all places`, "SQLite", 1.5)
   ),
+  atMost("analyze of ten times the keys", "analyze", tenthOfKeys, 1.5),
   atMost("space over live bytes after VACUUM", "space after VACUUM", undefined, 1.3),
   ...[64, 256].flatMap((count) => {
     const rate = `three nodes, puts, ${count} connections: rate`;

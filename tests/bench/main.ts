@@ -2,7 +2,7 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER]`.
  *
- * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, cluster, shards, split, move, oracle,
+ * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, cluster, shards, split, move, oracle,
  * failover, groups and backup, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -12,6 +12,7 @@
  */
 import os from "node:os";
 import { parseArgs } from "node:util";
+import { runAnalyzePart } from "./analyze_part.ts";
 import { runBackupPart } from "./backup_part.ts";
 import { runClientPart } from "./client_part.ts";
 import { runClusterPart } from "./cluster_part.ts";
@@ -45,6 +46,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     expiry: runExpiryPart,
     watch: runWatchPart,
     queries: runQueriesPart,
+    analyze: runAnalyzePart,
     cluster: runClusterPart,
     shards: runShardsPart,
     split: runSplitPart,

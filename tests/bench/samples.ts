@@ -16,6 +16,9 @@ export const oneShard = "one shard";
 /** A cluster of ours whose nodes all hold all shards, beside one whose shards are placed. */
 export const allOnAll = "all on all";
 
+/** A node of ours with a tenth of the keys. */
+export const tenthOfKeys = "a tenth of the keys";
+
 /** One figure of one repetition. */
 export interface Sample {
   /** The measured figure, such as `puts/s, 64 connections`. */

@@ -20,6 +20,7 @@ import { partitionBugs } from "./partition_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { queryBugs } from "./query_bugs.ts";
+import { statisticsBugs } from "./statistics_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
@@ -584,6 +585,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...apiBugs,
   ...partitionBugs,
   ...queryBugs,
+  ...statisticsBugs,
   ...dropBugs,
   ...clientBugs,
   ...indexBugs,

@@ -58,6 +58,8 @@ const targets: readonly [string, string][] = [
   ["DELETE", "/v1/admin/retention?prefix=city%2F"],
   ["POST", "/v1/admin/vacuum"],
   ["GET", "/v1/admin/holders"],
+  ["POST", "/v1/admin/analyze"],
+  ["GET", "/v1/admin/statistics?prefix=city%2F"],
   ["GET", "/v1/cluster"],
   ["POST", "/v1/txn"],
   ["POST", "/v1/txn"],
