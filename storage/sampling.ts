@@ -1,5 +1,5 @@
 /**
- * Samples of a tree: some live values of a range, each as likely as any other, for a bounded number of reads.
+ * Samples of a tree: some live values of a range, all with the same chance, for a bounded number of reads.
  *
  * Each entry has a random **rank** from 0 to 1. The sample is the live values whose ranks are below a limit.
  *

@@ -32,16 +32,17 @@ interface StatisticsAnswer {
 }
 
 export function addStatisticsVerbs(program: Command, io: CliIo): void {
-  const verb = (name: string, description: string) => {
-    const command = program.command(name).description(description)
+  const verb = (command: Command, description: string) => {
+    const name = command.name();
+    command.description(description)
       .argument("[prefix]", "only keys with this prefix")
       .option("--key-base64", "the prefix is given as base64");
     withExamples(withServer(command), [name, `${name} city/`]);
     return command;
   };
-  verb("analyze", "draw the samples for the planner anew, on all nodes")
+  verb(program.command("analyze"), "draw the samples for the planner anew, on all nodes")
     .action((prefix = "", options: PrefixOptions) => runAnalyze(io, prefix, options));
-  verb("stats", "show the number of entries, and the values of their fields")
+  verb(program.command("stats"), "show the number of entries, and the values of their fields")
     .action((prefix = "", options: PrefixOptions) => runStats(io, prefix, options));
 }
 

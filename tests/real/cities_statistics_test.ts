@@ -28,10 +28,8 @@ Deno.test({
       }
       await test.node.analyze("city/");
       const { entryCount, fields } = await test.node.prefixStatistics("city/", test.soon);
-      const near = (name: string, found = 0, wanted: number) => {
-        console.log(`${shardCount} shards, ${name}: ${found} for ${wanted}`);
-        ok(Math.abs(found / wanted - 1) <= 0.1, name);
-      };
+      const near = (name: string, found = 0, wanted: number) =>
+        ok(Math.abs(found / wanted - 1) <= 0.1, `${name}: ${found} for ${wanted}`);
       near("entries", entryCount, all.length);
       for (const name of indexed) {
         const { distinctCount } = fields.find(({ field }) => field === name) ?? {};

@@ -11,6 +11,7 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import { type Engine, indexPrefix, type Slices } from "../../../storage/mod.ts";
+import { encodeFieldValue } from "../index/entries.ts";
 import type { ReadStore } from "../replica_store.ts";
 
 /** Entries of an index from one tree key up to before another. On the wire. */
@@ -33,9 +34,7 @@ const stretchesPerCall = 64;
 /** To pass so many entries takes as long as to jump. */
 const passedCountMax = 64;
 const prefixLength = indexPrefix(0).length;
-/** A whole value at the start of an entry; see `index/entries.ts`. */
-// deno-lint-ignore no-control-regex
-const valuePattern = /^(?:[12]|3.{10}|4(?:\x02.|[^\x01\x02])*\x01)/s;
+const numberLength = encodeFieldValue(0).length;
 const goldenRatio = (Math.sqrt(5) - 1) / 2;
 
 /** Returns the number of distinct values. */
@@ -101,8 +100,11 @@ export async function valuesIn(
   return values;
 }
 
-/** Returns a key up to the end of its first value; all of it if it ends earlier. */
+/** Returns a key up to the end of its first value (`index/entries.ts`); all of it if it ends earlier. */
 function upToValue(key: string): string {
-  const [value] = valuePattern.exec(key.slice(prefixLength)) ?? [];
-  return value === undefined ? key : key.slice(0, prefixLength + value.length);
+  const tag = key[prefixLength];
+  if (tag !== "4") return key.slice(0, prefixLength + (tag === "3" ? numberLength : 1));
+  let at = prefixLength + 1;
+  while (at < key.length && key[at] !== "\x01") at += key[at] === "\x02" ? 2 : 1;
+  return key.slice(0, at + 1);
 }

@@ -34,7 +34,10 @@ const wholeLengthMax = 1_024;
 const scalarCountMax = 256;
 const elementCountMax = 16;
 const entryOverheadBytes = 192;
-const itemOverheadBytes = 56;
+const itemOverheadBytes = 48;
+/** The runtime describes each new list of names once. So many lists are remembered. */
+const newItemOverheadBytes = 208;
+const shapeCountMax = 64;
 /** To cut takes a sort. So a reservoir grows by this factor first. */
 const slack = 4 / 3;
 
@@ -45,6 +48,7 @@ export class Reservoir implements SampleSink {
   entries: KeptEntry[] = [];
   memoryBytes = 0;
   readonly #limits: ReservoirLimits;
+  readonly #shapes = new Set<string>();
 
   constructor(limits: ReservoirLimits) {
     this.#limits = limits;
@@ -57,8 +61,7 @@ export class Reservoir implements SampleSink {
       json = JSON.stringify(pruned(object, scalarCountMax));
       object = JSON.parse(json);
     }
-    const memoryBytes = entryOverheadBytes + key.length + 2 * json.length +
-      itemOverheadBytes * (json.match(/[,[{]/g)?.length ?? 0);
+    const memoryBytes = entryOverheadBytes + key.length + this.#memoryOf(json);
     this.entries.push({
       key: userKeyOf(key),
       document: object && { json: "", object },
@@ -77,8 +80,16 @@ export class Reservoir implements SampleSink {
 
   /** Lowers the limit until the entries fit. */
   cut(memoryBytesMax = this.#limits.memoryBytes): void {
+    this.#shapes.clear();
     this.#keepLowest(memoryBytesMax);
     this.entries.sort((left, right) => left.key < right.key ? -1 : 1);
+  }
+
+  #memoryOf(json: string): number {
+    const shape = json.match(/"[^"]*"\s*:/g)?.join() ?? "";
+    const eachBytes = this.#shapes.has(shape) ? itemOverheadBytes : newItemOverheadBytes;
+    if (this.#shapes.size < shapeCountMax && shape.length < wholeLengthMax) this.#shapes.add(shape);
+    return 2 * json.length + eachBytes * (json.match(/[,[{]/g)?.length ?? 0);
   }
 
   #keepLowest(memoryBytesMax: number): void {

@@ -1,5 +1,5 @@
 /**
- * Samples of a shard: some of the live entries under a prefix, each as likely as any other.
+ * Samples of a shard: some of the live entries under a prefix, all with the same chance.
  *
  * They are in memory only. Every replica draws its own (`sampler.ts`), so nothing of them is on disk or in the log.
  *
