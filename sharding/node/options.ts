@@ -44,7 +44,7 @@ export interface NodeOptions {
   readonly comparePauseMs: number;
   /** Most keys of a step in the build of an index. */
   readonly buildKeyCount: number;
-  /** Pause after each such step while clients write. */
+  /** Pause after each such step while clients read or write. */
   readonly buildPauseMs: number;
   /** Time between two looks for samples that are missing or stale; 0 draws them by request only. */
   readonly sampleLookMs: number;

@@ -186,7 +186,7 @@ function openUpkeep(
   });
   opened.defer(() => upkeep.stop());
   const builder = new IndexBuilder({
-    ...{ replica, group, clock, logger },
+    ...{ replica, group, gate, clock, logger },
     stepKeyCount: options.buildKeyCount,
     // All shards together take as much of the thread as one.
     pauseMs: options.buildPauseMs * shardCount,

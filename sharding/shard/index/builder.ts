@@ -13,6 +13,7 @@ import { encodeCommand } from "../command.ts";
 import type { Build } from "../commands/build.ts";
 import type { DataGroup } from "../leader.ts";
 import { pause } from "../pause.ts";
+import type { ReadGate } from "../read_gate.ts";
 import type { Replica } from "../replica.ts";
 
 /** Dependencies of an {@linkcode IndexBuilder}. */
@@ -29,11 +30,12 @@ export interface IndexBuilderConfig {
     | "isFollowing"
   >;
   readonly group: Pick<DataGroup, "propose">;
+  readonly gate: Pick<ReadGate, "counts">;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Most keys of a step. */
   readonly stepKeyCount: number;
-  /** Time between two steps while clients write. */
+  /** Time between two steps while clients read or write. */
   readonly pauseMs: number;
   /** Is told what reading failed with. */
   met(error: unknown): void;
@@ -77,6 +79,13 @@ export class IndexBuilder {
     return replica.catalog.indexes.find(({ wholeVersion }) => wholeVersion === 0);
   }
 
+  /** Reads and writes of clients so far. */
+  get #requestCount(): number {
+    const { put, delete: removal, transaction, prepare, decide } = this.#config.replica.counts;
+    const { localCount, confirmedCount } = this.#config.gate.counts;
+    return put + removal + transaction + prepare + decide + localCount + confirmedCount;
+  }
+
   /** Never rejects. */
   async #run(): Promise<void> {
     const { clock, logger, met } = this.#config;
@@ -100,11 +109,7 @@ export class IndexBuilder {
   async #step(index: DeclaredIndex): Promise<number> {
     const { replica, group, clock, pauseMs } = this.#config;
     if (!replica.isServing || replica.versionLimit < Infinity) return lockedMs;
-    const writeCount = () => {
-      const { counts } = replica;
-      return counts.put + counts.delete + counts.transaction + counts.prepare + counts.decide;
-    };
-    const writeCountBefore = writeCount();
+    const requestCountBefore = this.#requestCount;
     const step = await this.#readAhead(index);
     if (step === undefined) return 0;
     const { promise: stopped, resolve } = Promise.withResolvers<unknown>();
@@ -118,7 +123,7 @@ export class IndexBuilder {
     ]);
     const now = replica.catalog.indexes.find(({ version }) => version === index.version);
     if (now?.position === index.position) return lockedMs;
-    return writeCount() > writeCountBefore ? pauseMs : 0;
+    return this.#requestCount > requestCountBefore ? pauseMs : 0;
   }
 
   /** Returns the next step; undefined if the builder has stopped. @throws {StorageError} */

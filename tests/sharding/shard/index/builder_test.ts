@@ -13,6 +13,7 @@ class Site {
   readonly shard = new IndexedShard();
   readonly scheduler = new Scheduler();
   readonly met: unknown[] = [];
+  readonly reads = { localCount: 0, confirmedCount: 0, askedCount: 0 };
   readonly builder: IndexBuilder;
   /** Runs while a step is on its way. */
   meanwhile: () => void | Promise<void> = () => {};
@@ -32,6 +33,7 @@ class Site {
     this.builder = new IndexBuilder({
       replica: shard.replica,
       group: { propose },
+      gate: { counts: this.reads },
       clock: new MemberClock(this.scheduler, { rate: 1, jumpMicros: 0, yieldMs: () => 1 }),
       logger: { log: () => {} },
       stepKeyCount: 4,
@@ -47,7 +49,7 @@ class Site {
   }
 }
 
-Deno.test("A leader builds in steps, without a pause while nobody writes", async () => {
+Deno.test("A leader builds in steps, without a pause while nobody reads or writes", async () => {
   const site = new Site();
   equal(await site.run(500), 5);
   site.shard.checkEntries();
@@ -59,6 +61,14 @@ Deno.test("A build pauses after each step while clients write", async () => {
   site.meanwhile = () => void site.shard.run(putJson("other", {}));
   deepEqual([await site.run(500), await site.run(1_000), await site.run(9_000)], [1, 2, 5]);
   site.shard.checkEntries();
+});
+
+Deno.test("A build pauses after each step while clients read", async () => {
+  for (const kind of ["localCount", "confirmedCount"] as const) {
+    const site = new Site();
+    site.meanwhile = () => void site.reads[kind]++;
+    deepEqual([await site.run(500), await site.run(1_000), await site.run(9_000)], [1, 2, 5]);
+  }
 });
 
 Deno.test("A key that comes where the leader has found none has its entry", async () => {
