@@ -46,9 +46,13 @@ export class AnkyloNode {
   }
 
   /** Starts a node in an empty folder. */
-  static async start(directory: string, serveArguments: readonly string[]): Promise<AnkyloNode> {
+  static async start(
+    directory: string,
+    serveArguments: readonly string[],
+    { sourceDirectory }: { readonly sourceDirectory?: string } = {},
+  ): Promise<AnkyloNode> {
     return new AnkyloNode(
-      await startPeer("ankylo", directory, { arguments: serveArguments }),
+      await startPeer("ankylo", directory, { arguments: serveArguments, sourceDirectory }),
       directory,
     );
   }
@@ -62,6 +66,36 @@ export class AnkyloNode {
   /** Writes every key once, in batches. @returns How long it took. */
   fill(options: FillOptions): Promise<number> {
     return fillByBatches(this.api, options);
+  }
+
+  /** Gives the keys from 0 on a value each, in batches. */
+  async fillWith(
+    keyCount: number,
+    entryOf: (keyNumber: number) => { key: string; value: unknown },
+  ): Promise<void> {
+    await inPieces(Array.from({ length: keyCount }, (_, index) => index), {
+      sizeOfPiece: batchKeyCountMax,
+      workerCount: 4,
+      work: async (piece) => {
+        await this.api.batch(piece.map((number) => ({ op: "set", ...entryOf(number) })));
+      },
+    });
+    await this.settle();
+  }
+
+  /** Declares an index, whose build begins. */
+  async declareIndex(prefix: string, fields: string): Promise<void> {
+    const path = `/v1/admin/indexes?prefix=${prefix}&fields=${fields}`;
+    await this.api.json("PUT", path, { status: 202 });
+  }
+
+  /** Tells whether all indexes are whole. */
+  async isBuilt(): Promise<boolean> {
+    const { indexes } = await this.api.json<{ indexes: { state: string }[] }>(
+      "GET",
+      "/v1/admin/indexes",
+    );
+    return indexes.every(({ state }) => state === "ready");
   }
 
   /** Returns what the node tells about itself. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { etcdGrpc, oneShard, tenthOfKeys, undisturbed } from "./samples.ts";
+import { etcdGrpc, noIndex, oneShard, tenthOfKeys, undisturbed } from "./samples.ts";
 
 /** A goal for one metric. */
 export interface Goal {
@@ -86,6 +86,23 @@ export const goals: readonly Goal[] = [
     atMost(`filter on ${what}, no index`, `filter on ${what} over all places`, "SQLite", 1.5)
   ),
   atMost("analyze of ten times the keys", "analyze", tenthOfKeys, 1.5),
+  ...["text", "numbers"].flatMap((what) =>
+    Object.entries({ PostgreSQL: 0.7, "Deno KV": 3, "Deno KV, copies": 3 }).map(([peer, goal]) =>
+      atLeast(`100 entries by an index on ${what}`, `100 by an index on ${what}: rate`, peer, goal)
+    )
+  ),
+  ...["new", "changed"].flatMap((kind) => [
+    atLeast(
+      `puts/s of ${kind} places, two indexes`,
+      `puts of ${kind} places, indexed: rate`,
+      noIndex,
+      0.7,
+    ),
+    atLeast(`puts/s of ${kind} places, no index`, `puts of ${kind} places: rate`, "before", 0.98),
+  ]),
+  atLeast("puts/s during a build", "puts beside a build: rate", undisturbed, 0.85),
+  atMost("put p99 during a build", "puts beside a build: p99", undisturbed, 2),
+  atMost("drop of a partition", "drop of a partition", "txn", 1),
   atMost("space over live bytes after VACUUM", "space after VACUUM", undefined, 1.3),
   ...[64, 256].flatMap((count) => {
     const rate = `three nodes, puts, ${count} connections: rate`;

@@ -7,7 +7,13 @@
  * @module
  */
 import process from "node:process";
-import { answerReader, type Operation, type PeerName, requestMaker } from "./protocols.ts";
+import {
+  answerReader,
+  greetings,
+  type Operation,
+  type PeerName,
+  requestMaker,
+} from "./protocols.ts";
 import { percentile } from "./statistics.ts";
 
 /** Options of a load. */
@@ -97,12 +103,14 @@ async function runConnection(
   const makeRequest = requestMaker(options.peer, options.operation);
   const reader = answerReader(options.peer, options.operation);
   const buffer = new Uint8Array(65_536);
+  // They fall into the warm-up.
+  const first = greetings(options.peer, options.operation);
   for (;;) {
     const key = options.isFill ? progress.nextKey++ : Math.floor(Math.random() * options.keyCount);
     if (key >= options.keyCount) return;
     const sentMs = performance.now();
     if (sentMs >= progress.endMs) return;
-    await writeAll(connection, makeRequest(options.firstKey + key));
+    await writeAll(connection, first.shift() ?? makeRequest(options.firstKey + key));
     let isWhole = false;
     while (!isWhole) {
       const sizeBytes = await connection.read(buffer);

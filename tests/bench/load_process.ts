@@ -7,6 +7,7 @@ import type { LoadOptions, LoadResult } from "./load_generator.ts";
 import type { Peer } from "./peers.ts";
 import { cpuSeconds } from "./process_meter.ts";
 import { valueSizeBytes } from "./protocols.ts";
+import type { Samples } from "./samples.ts";
 
 /** The peer under load. */
 export interface Loaded extends Pick<Peer, "name" | "output"> {
@@ -48,6 +49,8 @@ export async function runMeteredLoad(
 ): Promise<MeteredLoad> {
   const cpuBefore = cpuSeconds(peer.pid);
   const result = await runLoadProcess(peer, options);
+  // It has a process for each connection, whose time counts once it has ended.
+  if (peer.name === "postgres") await new Promise((resolve) => setTimeout(resolve, 500));
   const cpu = cpuSeconds(peer.pid) - cpuBefore;
   if (result.errorCount > 0 || result.requestCount === 0) {
     throw new Error(`Cannot load ${peer.name}: ${JSON.stringify(result)}`);
@@ -55,6 +58,23 @@ export async function runMeteredLoad(
   // The server's seconds include the warm-up, whose requests are not counted: scale by the time.
   const share = options.durationMs / (options.durationMs + options.warmUpMs);
   return { ...result, cpuSeconds: cpu, perCpuSecond: result.requestCount / (cpu * share) };
+}
+
+/** Keeps the figures of a load. @returns A line that tells them. */
+export function addLoad(
+  samples: Samples,
+  result: MeteredLoad,
+  { load, system }: { readonly load: string; readonly system: string },
+): string {
+  const add = (metric: string, value: number, unit: string) =>
+    samples.add({ metric: `${load}: ${metric}`, system, value, unit });
+  add("rate", result.perSecond, "1/s");
+  add("per CPU-second of the server", result.perCpuSecond, "1/s");
+  add("p99", result.p99Ms, "ms");
+  return `${load}: ${system} ${Math.round(result.perSecond)}/s, p99 ${
+    result.p99Ms.toFixed(2)
+  } ms, ` +
+    `${(1e6 / result.perCpuSecond).toFixed(1)} µs of CPU each`;
 }
 
 /** Puts every key once, in order. */

@@ -2,8 +2,8 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER]`.
  *
- * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, cluster, shards, split, move, oracle,
- * failover, groups and backup, separated by commas.
+ * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
+ * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups and backup, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `tests/bench/results/`. Peers that are not installed are left out.
@@ -14,16 +14,21 @@ import os from "node:os";
 import { parseArgs } from "node:util";
 import { runAnalyzePart } from "./analyze_part.ts";
 import { runBackupPart } from "./backup_part.ts";
+import { runBuildPart } from "./build_part.ts";
 import { runClientPart } from "./client_part.ts";
 import { runClusterPart } from "./cluster_part.ts";
+import { runDropPart } from "./drop_part.ts";
 import { runExpiryPart } from "./expiry_part.ts";
 import { runFailoverPart } from "./failover_part.ts";
 import { runGroupsPart } from "./groups_part.ts";
 import { runHttpPart } from "./http_part.ts";
+import { runIndexedPutsPart } from "./indexed_puts_part.ts";
+import { runLookupsPart } from "./lookups_part.ts";
 import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runMovePart } from "./move_part.ts";
 import { runOraclePart } from "./oracle_part.ts";
+import { postgresProgram } from "./peers.ts";
 import { runQueriesPart } from "./queries_part.ts";
 import { runReplayPart } from "./replay_part.ts";
 import { type RunSettings, Samples } from "./samples.ts";
@@ -47,6 +52,10 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     watch: runWatchPart,
     queries: runQueriesPart,
     analyze: runAnalyzePart,
+    lookups: runLookupsPart,
+    indexed: runIndexedPutsPart,
+    build: runBuildPart,
+    drop: runDropPart,
     cluster: runClusterPart,
     shards: runShardsPart,
     split: runSplitPart,
@@ -126,6 +135,7 @@ async function infoOf(settings: RunSettings): Promise<RunInfo> {
     const [name, program, argument] of [
       ["etcd", "etcd", "--version"],
       ["Redis", "redis-server", "--version"],
+      ["PostgreSQL", postgresProgram("postgres"), "--version"],
       ["RocksDB", "db_bench", "--version"],
     ]
   ) {

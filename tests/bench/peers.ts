@@ -8,6 +8,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { existsSync, readdirSync } from "node:fs";
 import { freePorts } from "../free_ports.ts";
 import { ServerProcess, type ServerProcessOptions } from "../server_process.ts";
 import type { PeerName } from "./protocols.ts";
@@ -30,12 +31,21 @@ const programs: Record<PeerName, string | undefined> = {
   bare: undefined,
   etcd: "etcd",
   redis: "redis-server",
+  postgres: postgresProgram("postgres"),
 };
+
+/** Returns the path of a program of the newest PostgreSQL. Debian keeps them off the PATH. */
+export function postgresProgram(name: string): string {
+  const folder = "/usr/lib/postgresql";
+  const versions = existsSync(folder) ? readdirSync(folder).map(Number) : [];
+  return `${folder}/${Math.max(0, ...versions)}/bin/${name}`;
+}
 
 /** Tells whether a server can be started here. */
 export function isInstalled(name: PeerName): boolean {
   const program = programs[name];
   if (program === undefined) return true;
+  if (program.startsWith("/")) return existsSync(program);
   return (Deno.env.get("PATH") ?? "").split(":").some((folder) => {
     try {
       return Deno.statSync(`${folder}/${program}`).isFile;
@@ -77,6 +87,14 @@ export async function startPeer(
       : bareArguments(port, dataDirectory),
     { stdio: "ignore" },
   );
+  return await peerOf(child, { name, port });
+}
+
+/** Resolves once a server that has just been started takes connections. */
+export async function peerOf(
+  child: ChildProcess,
+  { name, port }: Pick<Peer, "name" | "port">,
+): Promise<Peer> {
   const ended = once(child, "exit");
   await answers(child, port);
   return {
@@ -85,7 +103,8 @@ export async function startPeer(
     pid: child.pid ?? 0,
     output: () => "",
     async kill() {
-      child.kill("SIGKILL");
+      // So it ends its other processes, and gives its shared memory back.
+      child.kill(name === "postgres" ? "SIGQUIT" : "SIGKILL");
       await ended;
     },
   };

@@ -7,7 +7,7 @@
 /** Ticks a second, on every Linux that Deno runs on. */
 const ticksPerSecond = 100;
 
-/** Returns the seconds of CPU that all threads of a process have used. */
+/** Returns the seconds of CPU that all threads of a process have used, and its children that have ended. */
 export function cpuSeconds(pid: number): number {
   return parseCpuSeconds(Deno.readTextFileSync(`/proc/${pid}/stat`));
 }
@@ -16,7 +16,7 @@ export function cpuSeconds(pid: number): number {
 export function parseCpuSeconds(stat: string): number {
   // The name in parentheses may hold spaces: count from behind it. utime is field 14 of all.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
+  return fields.slice(11, 15).reduce((sum, ticks) => sum + Number(ticks), 0) / ticksPerSecond;
 }
 
 /** Returns the memory that a process has resident, in MiB. */

@@ -6,6 +6,10 @@ Deno.test("parseCpuSeconds() is not misled by a name with spaces", () => {
   equal(parseCpuSeconds(`7 (a) name) ${rest}`), 3);
 });
 
+Deno.test("parseCpuSeconds() adds the children", () => {
+  equal(parseCpuSeconds("7 (a) S 1 1 1 0 -1 4194560 1 0 0 0 250 50 75 25 20 0 1 0 100"), 4);
+});
+
 Deno.test("residentMebibytes() and cpuSeconds() see this process", () => {
   ok(residentMebibytes(Deno.pid) > 10);
   ok(cpuSeconds(Deno.pid) >= 0);

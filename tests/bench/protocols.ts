@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { latin1Bytes } from "../../storage/env/mod.ts";
 
 /** Servers that can be a cluster. */
 export type ClusterName = "ankylo" | "etcd" | "redis";
@@ -14,7 +15,7 @@ export type ClusterName = "ankylo" | "etcd" | "redis";
  * The servers that can be loaded. `before` is an older version of ours, `bare` the least that does a
  * durable put over HTTP.
  */
-export type PeerName = ClusterName | "before" | "bare";
+export type PeerName = ClusterName | "before" | "bare" | "postgres";
 
 /** An operation that a connection repeats. */
 export type Operation =
@@ -24,9 +25,13 @@ export type Operation =
     /** Of Redis: the answer waits until a replica has it too. */
     readonly waitsForReplica?: boolean;
   }
+  /** Of ours: puts a place as JSON, each time with another `country` and `lat`. */
+  | { readonly kind: "place" }
   /** @param query Of ours: `?consistency=...`. */
   | { readonly kind: "get"; readonly query?: string }
   | { readonly kind: "scan"; readonly limit: number }
+  /** Asks with one of the arguments, by the number of the key. The text is the start of a URL, or SQL with `$1`. */
+  | { readonly kind: "query"; readonly text: string; readonly arguments: readonly string[] }
   /** Sets several keys at once. */
   | { readonly kind: "transaction"; readonly keyCount: number; readonly valueSizeBytes: number };
 
@@ -55,6 +60,8 @@ export function requestMaker(peer: PeerName, operation: Operation): RequestMaker
       return etcdRequests(operation);
     case "redis":
       return redisRequests(operation);
+    case "postgres":
+      return postgresRequests(operation);
   }
 }
 
@@ -69,8 +76,46 @@ export function valueText(sizeBytes: number): string {
   return text.slice(0, sizeBytes);
 }
 
+/** Returns a value like those of the real places, in one of 260 countries. All have one size. */
+export function randomPlace(): Record<string, string | number> {
+  const below = (end: number) => Math.floor(Math.random() * end);
+  // A last digit of 0 would not be written.
+  const lat = (1_000_001 + 10 * below(800_000)) / 100_000;
+  const country = String.fromCharCode(65 + below(26), 65 + below(10));
+  return { name: "Saint-Martin", lat, lng: 11.39454, country, admin1: "07", admin2: "701" };
+}
+
+/** Places that all connections draw from: to make one would take as long as to send it. */
+let placeBodies: readonly Uint8Array[] | undefined;
+
+function placeRequests(): RequestMaker {
+  const bodies = placeBodies ??= Array.from(
+    { length: 16_384 },
+    () => encoder.encode(JSON.stringify(randomPlace())),
+  );
+  const { length } = bodies[0];
+  const withKey = patched((key) =>
+    `PUT /v1/kv/${key} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n` +
+    `Content-Length: ${length}\r\n\r\n${" ".repeat(length)}`
+  );
+  return (keyNumber) => {
+    const bytes = withKey(keyNumber);
+    bytes.set(bodies[Math.floor(Math.random() * bodies.length)], bytes.length - length);
+    return bytes;
+  };
+}
+
 function ankyloRequests(operation: Operation): RequestMaker {
   switch (operation.kind) {
+    case "place":
+      return placeRequests();
+    case "query":
+      return (keyNumber) =>
+        encoder.encode(
+          `GET ${operation.text}${
+            operation.arguments[keyNumber]
+          } HTTP/1.1\r\nHost: localhost\r\n\r\n`,
+        );
     case "put": {
       const value = valueText(operation.valueSizeBytes);
       return patched(
@@ -140,6 +185,8 @@ function etcdRequests(operation: Operation): RequestMaker {
         return encoder.encode(post("/v3/kv/txn", JSON.stringify({ success })));
       };
     }
+    default:
+      throw new Error("etcd has no indexes");
   }
 }
 
@@ -158,7 +205,40 @@ function redisRequests(operation: Operation): RequestMaker {
       throw new Error("Cannot scan Redis: it has no ordered keys");
     case "transaction":
       throw new Error("Redis is not loaded with transactions");
+    default:
+      throw new Error("Redis has no indexes");
   }
+}
+
+/** Returns the requests with which a connection begins. */
+export function greetings(peer: PeerName, operation: Operation): Uint8Array[] {
+  if (peer !== "postgres" || operation.kind !== "query") return [];
+  return [
+    // Protocol 3.0.
+    postgresMessage("", "\0\x03\0\0user\0postgres\0\0"),
+    // Prepares the statement `q`.
+    postgresMessage("P", `q\0${operation.text}\0\0\0`) + postgresMessage("S", ""),
+  ].map(latin1Bytes);
+}
+
+/** Bind, Execute and Sync, with argument and rows as text. */
+function postgresRequests(operation: Operation): RequestMaker {
+  if (operation.kind !== "query") throw new Error("PostgreSQL is loaded with queries only");
+  return (keyNumber) => {
+    const argument = operation.arguments[keyNumber];
+    return latin1Bytes(
+      postgresMessage("B", `\0q\0\0\0\0\x01${u32Text(argument.length)}${argument}\0\0`) +
+        postgresMessage("E", `\0${u32Text(0)}`) + postgresMessage("S", ""),
+    );
+  };
+}
+
+function postgresMessage(type: string, body: string): string {
+  return type + u32Text(4 + body.length) + body;
+}
+
+function u32Text(number: number): string {
+  return String.fromCharCode(...[24, 16, 8, 0].map((shift) => number >>> shift & 0xff));
 }
 
 /** Encodes a request once and writes only the digits of the key anew. */
@@ -188,6 +268,7 @@ export interface AnswerReader {
 
 /** Returns a reader of answers in the server's own protocol. */
 export function answerReader(peer: PeerName, operation: Operation): AnswerReader {
+  if (peer === "postgres") return new PostgresReader();
   if (peer !== "redis") return new HttpReader();
   return operation.kind === "put" && operation.waitsForReplica === true
     ? new RedisWaitReader()
@@ -228,6 +309,40 @@ class HttpReader implements AnswerReader {
     this.isSuccess = this.#head.startsWith("200", 9);
     const length = /\r\ncontent-length: *(\d+)/i.exec(this.#head)?.[1];
     this.#sizeBytesWanted = length === undefined ? Infinity : end + 4 + Number(length);
+    return true;
+  }
+}
+
+/** Messages of a type, a length of 4 bytes and a body, up to ReadyForQuery. */
+class PostgresReader implements AnswerReader {
+  isSuccess = false;
+  sizeBytes = 0;
+  #taken = 0;
+  #hasFailed = false;
+  #type = "";
+  /** Bytes of type and length that have come. */
+  #headCount = 0;
+  /** The length while it comes; then the bytes of the body that are still to come. */
+  #rest = 0;
+
+  take(bytes: Uint8Array): boolean {
+    this.#taken += bytes.length;
+    for (let at = 0; at < bytes.length;) {
+      if (this.#headCount === 5) {
+        const count = Math.min(this.#rest, bytes.length - at);
+        this.#rest -= count;
+        at += count;
+      } else if (this.#headCount++ === 0) this.#type = String.fromCharCode(bytes[at++]);
+      else this.#rest = this.#rest * 256 + bytes[at++] - (this.#headCount === 5 ? 4 : 0);
+      if (this.#headCount < 5 || this.#rest > 0) continue;
+      this.#headCount = 0;
+      this.#hasFailed ||= this.#type === "E";
+    }
+    if (this.#type !== "Z" || this.#headCount > 0) return false;
+    this.isSuccess = !this.#hasFailed;
+    this.sizeBytes = this.#taken;
+    this.#taken = 0;
+    this.#hasFailed = false;
     return true;
   }
 }

@@ -77,3 +77,31 @@ Deno.test("answerReader() takes what a replica has acknowledged for a success, a
   equal(reader.take(bytes("+OK\r\n:0\r\n")), true);
   equal(reader.isSuccess, false);
 });
+
+Deno.test("requestMaker() puts places that fill their body exactly", () => {
+  const put = requestMaker("ankylo", { kind: "place" });
+  const lats = new Set<number>();
+  for (let key = 0; key < 200; key++) {
+    const [head, body] = text(put(key)).split("\r\n\r\n");
+    equal(head.split(" ")[1], `/v1/kv/${keyText(key)}`);
+    equal(head.endsWith(`Content-Length: ${body.length}`), true);
+    lats.add(JSON.parse(body).lat);
+  }
+  equal(lats.size > 100, true);
+});
+
+Deno.test("answerReader() finds the end of an answer of PostgreSQL, wherever it is cut", () => {
+  const reader = answerReader("postgres", { kind: "get" });
+  const ready = "Z\0\0\0\x05I";
+  for (const [type, isSuccess] of [["E", false], ["D", true]] as const) {
+    // The body of 260 bytes looks like an end.
+    const answer = bytes(`2\0\0\0\x04${type}\0\0\x01\x08${ready.padStart(260)}${ready}`);
+    for (let cut = 1; cut < answer.length; cut++) {
+      deepEqual([answer.subarray(0, cut), answer.subarray(cut)].map((one) => reader.take(one)), [
+        false,
+        true,
+      ]);
+      deepEqual([reader.isSuccess, reader.sizeBytes], [isSuccess, answer.length]);
+    }
+  }
+});

@@ -19,6 +19,9 @@ export const allOnAll = "all on all";
 /** A node of ours with a tenth of the keys. */
 export const tenthOfKeys = "a tenth of the keys";
 
+/** A node of ours without indexes, beside one with some. */
+export const noIndex = "no index";
+
 /** One figure of one repetition. */
 export interface Sample {
   /** The measured figure, such as `puts/s, 64 connections`. */
