@@ -121,7 +121,9 @@ class MemoryStore {
   }
 
   #list(query: Fields): Fields {
-    const parameter = ["where", "order", "select", "group"].find((name) => name in query);
+    const parameter = ["where", "order", "select", "group", "explain"].find((name) =>
+      name in query
+    );
     if (parameter !== undefined) {
       const detail = `Cannot answer ${parameter} from memory: test queries with openServer()`;
       throw new RefusalError(400, "invalid_request", detail, { parameter });

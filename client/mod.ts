@@ -18,7 +18,7 @@ import { batchPath, CallQueue } from "./call_queue.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { holdLock } from "./lock.ts";
-import { ask, pagesOf, queryOf, type Selecting } from "./range.ts";
+import { ask, listQueryOf, pagesOf, queryOf, type Selecting } from "./range.ts";
 import { pauseBefore } from "./time.ts";
 import { changesOver, transact } from "./transaction.ts";
 import type { Client, ConnectOptions, Entry, Keys, Range, StandardSchemaV1 } from "./types.ts";
@@ -37,6 +37,7 @@ export type {
   Duration,
   Entries,
   Entry,
+  Explanation,
   Filtering,
   HeldLock,
   Input,
@@ -45,6 +46,7 @@ export type {
   Keys,
   Listing,
   Mirror,
+  Plan,
   Range,
   Reading,
   Scalar,
@@ -118,6 +120,11 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       connection.during(async () =>
         (await ask(connection, { ...queryOf(range, options), group }, options)).groups
       ),
+    explain: (range, options = {}) =>
+      connection.during(async () => {
+        const query = { ...listQueryOf(range, options), limit: options.limit, explain: true };
+        return await ask(connection, query, options);
+      }),
     deleteAll: (range, options = {}) =>
       connection.during(async () => {
         refuseWhere(range, options);

@@ -25,12 +25,12 @@ interface RangeAnswer {
 }
 
 /** Sends a request about a range. */
-export function ask(
+export function ask<Answer = RangeAnswer>(
   connection: Connection,
   query: Record<string, unknown>,
   options: Call,
   method?: string,
-): Promise<RangeAnswer> {
+): Promise<Answer> {
   return connection.send({
     path: pathOf("/v1/kv", query),
     method,
@@ -40,7 +40,10 @@ export function ask(
 }
 
 /** Returns the query for the entries of a range that meet conditions. Values go as JSON, so they stay values. */
-export function queryOf(range: Range, { maxStaleness, where }: Filtering): Record<string, unknown> {
+export function queryOf(
+  range: Range,
+  { maxStaleness, where, index }: Filtering,
+): Record<string, unknown> {
   refuseWhere(range);
   const conditions = where?.map(([field, operator, value]) => {
     if (!operator) return field;
@@ -52,18 +55,16 @@ export function queryOf(range: Range, { maxStaleness, where }: Filtering): Recor
     }
     throw new AnkyloError("invalid", `Cannot compare ${field} with ${JSON.stringify(value)}`);
   });
-  return { ...range, maxStaleness, where: conditions };
+  // A field of that name is no word of the API.
+  const fields = index?.join().replace(/^none$/, '"none"');
+  return { ...range, maxStaleness, where: conditions, index: fields === "" ? "none" : fields };
 }
 
-/** Lists a range page by page. All pages show one version. */
-export async function* pagesOf(
-  connection: Connection,
-  range: Range,
-  options: Selecting,
-): AsyncGenerator<RangeAnswer> {
-  const { limit = Infinity, reverse, after, select } = options;
+/** Returns the query for the first page of a list. */
+export function listQueryOf(range: Range, options: Selecting): Record<string, unknown> {
+  const { reverse, after, select } = options;
   const order = options.order?.length ? options.order.join() : undefined;
-  let query: Record<string, unknown> = {
+  const query: Record<string, unknown> = {
     ...queryOf(range, options),
     reverse,
     order,
@@ -75,7 +76,17 @@ export async function* pagesOf(
     const [name, bound, way] = reverse ? ["end", after, -1] : ["start", `${after}\0`, 1];
     if (inOrder(bound, `${query[name] ?? bound}`) * way >= 0) query[name] = bound;
   }
-  let left = limit;
+  return query;
+}
+
+/** Lists a range page by page. All pages show one version. */
+export async function* pagesOf(
+  connection: Connection,
+  range: Range,
+  options: Selecting,
+): AsyncGenerator<RangeAnswer> {
+  let query = listQueryOf(range, options);
+  let left = options.limit ?? Infinity;
   let size = 100;
   while (left > 0) {
     const page = await ask(connection, { ...query, limit: Math.min(left, size) }, options);

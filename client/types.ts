@@ -83,6 +83,8 @@ export type Condition =
 export interface Filtering extends Reading {
   /** All must hold. */
   readonly where?: readonly Condition[];
+  /** The fields of the index to read through; empty for none. Left out, the planner chooses. */
+  readonly index?: readonly string[];
 }
 
 /** Options of a list. */
@@ -93,6 +95,23 @@ export interface Listing extends Filtering {
   readonly after?: string;
   /** Up to four fields, such as `["-lat", "name"]`; `-` is falling. */
   readonly order?: readonly string[];
+}
+
+/** A way to run a query, with the entries that it should examine and their cost. */
+export interface Plan {
+  readonly plan: string;
+  readonly estimated: number;
+  readonly cost: number;
+}
+
+/** The way in which a query has run. */
+export interface Explanation extends Plan {
+  readonly rivals: readonly Plan[];
+  readonly examined: number;
+  readonly matched: number;
+  readonly partitions: { readonly read: number; readonly of: number } | null;
+  readonly statistics: { readonly age: string; readonly changed: number } | null;
+  readonly advice: string | null;
 }
 
 /** A stored value. */
@@ -192,6 +211,8 @@ export interface Client extends AsyncDisposable {
     field: string,
     options?: Filtering,
   ): Promise<{ readonly value: Scalar | null; readonly count: number }[]>;
+  /** Runs the first page of a list, of `limit` or 100 entries, and tells how it was served. */
+  explain(range: Range, options?: Listing): Promise<Explanation>;
   /** Returns the number of keys that were deleted. */
   deleteAll(range: Range, options?: Call): Promise<number>;
   /** Tells of every change after the version `from`; left out, from now on. */

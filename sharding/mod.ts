@@ -97,9 +97,10 @@ export { declaredCountMax, dropCountMax, findIndex } from "./shard/declarations.
 export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
 export type { IndexCheckReport } from "./shard/index/check.ts";
-export { prefixRange, userKeyOf } from "./shard/key_codec.ts";
+export { prefixRange, treeRange, userKeyOf } from "./shard/key_codec.ts";
 export { partitionsOf } from "./shard/local_partitions.ts";
 export { pause } from "./shard/pause.ts";
+export { helpfulIndex } from "./shard/query/advice.ts";
 export {
   bytesOfText,
   type Scalar,
@@ -107,7 +108,9 @@ export {
   type ValueForm,
   valueForm,
 } from "./shard/query/fields.ts";
+export { keySpansOf, shared } from "./shard/query/key_spans.ts";
 export {
+  fieldText,
   indexFieldsText,
   parseCondition,
   parseField,
@@ -117,6 +120,8 @@ export {
   type Query,
   QuerySyntaxError,
 } from "./shard/query/language.ts";
+export { isUnder } from "./shard/query/path.ts";
+export type { Estimate } from "./shard/query/planner.ts";
 export { restOf } from "./shard/query/run.ts";
 export { groupCountMax } from "./shard/query/step.ts";
 export { jsonDepthMax, jsonOfV8, v8OfJson } from "./shard/query/v8_values.ts";
@@ -131,6 +136,7 @@ export { type CallEffect, retry } from "./shard/retry.ts";
 export {
   ArchiveError,
   archiveKeySizeBytes,
+  type Catalog,
   checkStore,
   type DeclaredIndex,
   deletePoint,

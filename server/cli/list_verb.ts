@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import type { Explanation } from "../../client/mod.ts";
 import type { CliIo } from "./cli_io.ts";
 import { keyBytes, queryOf } from "./key_argument.ts";
 import { printJson, printTable, shorten } from "./output.ts";
@@ -86,7 +87,7 @@ function withListOptions(command: Command): Command {
     .option("--order <fields>", "by up to 4 fields, such as -lat,name; - is falling")
     .option("--select <fields>", "only these fields of each value, such as name,address.city")
     .option("--group <field>", "only the number of keys for each value of this field")
-    .option("--index <name>", "none: read the whole range, which is the only way there is");
+    .option("--index <fields>", "read through this index, such as country,lat, or through none");
 }
 
 /** Returns the path of a list. */
@@ -111,8 +112,19 @@ async function runExplain(
 ): Promise<void> {
   const answer = await clientOf(io, options).json(pathOf(prefix, options, "true"));
   if (options.output === "json") return await printJson(io, answer);
-  const names = ["plan", "examined", "matched", "advice"].filter((name) => answer[name] !== null);
-  await printTable(io, names, [names.map((name) => String(answer[name]))]);
+  const { plan, estimated, cost, examined, matched, rivals, partitions, statistics, advice } =
+    answer as unknown as Explanation;
+  await printTable(io, ["plan", "estimated", "cost", "examined", "matched"], [
+    [plan, estimated, cost, examined, matched].map(String),
+    ...rivals.map((rival) => [`or ${rival.plan}`, `${rival.estimated}`, `${rival.cost}`, "", ""]),
+  ]);
+  const lines = [
+    partitions && `partitions: ${partitions.read} of ${partitions.of} read`,
+    statistics &&
+    `statistics: ${statistics.age} old, ${Math.round(100 * statistics.changed)} % changed since`,
+    advice,
+  ];
+  for (const line of lines) if (line) await io.write(`${line}\n`);
 }
 
 async function runList(

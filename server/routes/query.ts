@@ -2,15 +2,17 @@
  * Queries on `/v1/kv`: lists with conditions, an order or some fields; their counts, groups and explanations.
  *
  * The shards do the work (`sharding/shard/query/`). Here are the parameters, the bounds and the answers. Pages and
- * streams are those of all lists: `range.ts` and `range_stream.ts`.
+ * streams are those of all lists: `range.ts` and `range_stream.ts`. `query_plans.ts` tells of plans.
  *
  * @module
  */
 import {
   groupCountMax,
+  indexFieldsText,
   type KeyRange,
   parseCondition,
   parseField,
+  parseIndexFields,
   parseOrder,
   parseSelection,
   type Query,
@@ -25,7 +27,7 @@ import { latin1Bytes } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { QueryText } from "../wire/cursor_token.ts";
-import { flag, repeatedText, text, textField, unreadable, type ValuesOf } from "../wire/fields.ts";
+import { flag, repeatedText, text, unreadable, type ValuesOf } from "../wire/fields.ts";
 import { keyText } from "../wire/keys.ts";
 import {
   conditionCountMax,
@@ -38,11 +40,13 @@ import {
 import { described, listSchema, objectSchema, versionstamp } from "../wire/schemas.ts";
 import { versionstampText } from "../wire/times.ts";
 import {
-  type ListRequest,
-  pieceEntryCountMax,
-  type Pieces,
-  pieceSizeBytesMax,
-} from "./range_stream.ts";
+  catalogOf,
+  explanationOf,
+  indexAdvice,
+  narrowAdvice,
+  type QueryRequest,
+} from "./query_plans.ts";
+import { pieceEntryCountMax, type Pieces, pieceSizeBytesMax } from "./range_stream.ts";
 
 /** Parameters of a query. */
 export const queryParameters = {
@@ -50,9 +54,7 @@ export const queryParameters = {
   order: { ...text, rule: "up to 4 fields such as -lat,name" },
   select: { ...text, rule: "fields such as name,address.city" },
   group: { ...text, rule: "a field such as country" },
-  index: textField("none: there is no index", (given) => given === "none" ? given : undefined, {
-    enum: ["none"],
-  }),
+  index: { ...text, rule: "the fields of an index such as country,lat, or none" },
   explain: flag,
 };
 
@@ -69,35 +71,32 @@ export const groupsSchema = objectSchema("Groups", {
   versionstamp,
 });
 
-/** Answer to `explain`. */
-export const explanationSchema = objectSchema("Explanation", {
-  plan: { type: "string", enum: ["scan", "scan and sort"] },
-  examined: described("integer", "Entries that were read"),
-  matched: described("integer", "Those of them that met the conditions"),
-  advice: "string|null",
-  versionstamp,
-});
-
-/** A list with a query. */
-export interface QueryRequest extends ListRequest {
-  readonly query: Query;
-  /** With an order: the last key of the page before, and the number of results up to it. */
-  readonly before?: { readonly key: string; readonly count: number };
-}
-
 /** Entries that a piece of a stream examines at most: it has to be there within a deadline. */
 const pieceExaminedCountMax = 65_536;
 /** Each piece of an ordered stream reads the whole range again, so they are large. */
 const orderedPieceSizeBytesMax = 4_194_304;
 /** Entries in which `explain` looks for the type of a field. */
 const sampleCount = 1_000;
-const narrowAdvice = "Narrow the range with prefix, start or end";
 
 /** Returns the text of the query that parameters state; undefined for a plain list. */
 export function queryTextOf(given: ValuesOf<typeof queryParameters>): QueryText | undefined {
-  const { where, order, select } = given;
-  if (where === undefined && order === undefined && select === undefined) return undefined;
-  return { where: where ?? [], order, select };
+  const { where, order, select, index } = given;
+  const isPlain = (where ?? order ?? select) === undefined && (index ?? "none") === "none";
+  return isPlain ? undefined : { where: where ?? [], order, select, index };
+}
+
+/** Reads the name of an index; empty for none. @throws {RequestError} `invalid_request`. */
+export function parseIndex(name: string | undefined): string | undefined {
+  try {
+    return name === undefined
+      ? name
+      : name === "none"
+      ? ""
+      : indexFieldsText(parseIndexFields(name));
+  } catch (error) {
+    if (!(error instanceof QuerySyntaxError)) throw error;
+    throw unreadable({ parameter: "index" }, error.message);
+  }
 }
 
 /** Reads a query. @throws {RequestError} `invalid_request`. */
@@ -128,21 +127,23 @@ export function parseQuery(
 }
 
 /** Reads a page. @throws {RequestError} `query_too_large`, `overloaded`. @throws {ShardError} */
-export function queryPage(
+export async function queryPage(
   exchange: Exchange,
   request: QueryRequest,
-  snapshot?: SnapshotHold,
+  { snapshot, isExplained }: Pick<QueryOptions, "snapshot" | "isExplained">,
 ): Promise<QueryResult> {
   const { limit = pageEntryCountDefault, before } = request;
+  const page = { limit, isExplained, afterKey: before?.key, snapshot };
+  const found = await runWhole(exchange, request, page);
   const leftCount = orderedCountMax - (before?.count ?? 0);
-  if (leftCount <= 0) throw tooManyOrdered();
-  const page = { limit: Math.min(limit, leftCount), afterKey: before?.key, snapshot };
-  return runWhole(exchange, request, page);
+  if (found.entries.length <= leftCount || isOrderGiven(found)) return found;
+  if (leftCount <= 0) throw await tooManyOrdered(exchange, request);
+  return { ...found, entries: found.entries.slice(0, leftCount), hasMore: true };
 }
 
 /** Answers with the number of matches, or with those of each group. */
 export async function answerCounts(exchange: Exchange, request: QueryRequest): Promise<Response> {
-  const { groups, matchedCount, version } = await runCounts(exchange, request);
+  const { groups, matchedCount, version } = await runCounts(exchange, request, {});
   exchange.sawVersion(version, request.range);
   const versionstamp = versionstampText(version);
   if (request.query.group === undefined) {
@@ -165,21 +166,12 @@ export async function answerExplanation(
   request: QueryRequest,
   isCount: boolean,
 ): Promise<Response> {
-  const { examinedCount, matchedCount, version } = await (isCount ? runCounts : queryPage)(
-    exchange,
-    request,
-  );
+  const found = await (isCount ? runCounts : queryPage)(exchange, request, { isExplained: true });
+  const { matchedCount, version } = found;
   exchange.sawVersion(version, request.range);
-  const isMistyped = matchedCount === 0 && examinedCount > 0;
-  const isWasteful = examinedCount > sampleCount && examinedCount > 10 * matchedCount;
-  return exchange.answerObject({
-    plan: isCount || request.query.order.length === 0 ? "scan" : "scan and sort",
-    examined: examinedCount,
-    matched: matchedCount,
-    advice: (isMistyped ? await typeAdvice(exchange, request, version) : undefined) ??
-      (isWasteful ? `${narrowAdvice}: most entries were read in vain` : null),
-    versionstamp: versionstampText(version),
-  });
+  const advice = matchedCount === 0 ? await typeAdvice(exchange, request, version) : undefined;
+  const asked = isCount ? countOf(request) : request;
+  return exchange.answerObject(await explanationOf(exchange, asked, { found, advice }));
 }
 
 /** Names a field that is compared with a number, true or false, while the first entries have text there. */
@@ -212,6 +204,9 @@ export class QueryPieces implements Pieces {
   #leftCount: number;
   /** The last key that was returned or, in the order of keys, examined. */
   #last: string | undefined;
+  /** In the order of keys: the bound of a piece, and its index. They change if a piece gets nowhere. */
+  #examinedCountMax = pieceExaminedCountMax;
+  #index: string | undefined;
   #first: readonly StoredEntry[] | undefined;
   isOver = false;
 
@@ -221,6 +216,7 @@ export class QueryPieces implements Pieces {
     this.#snapshot = snapshot;
     this.#memory = exchange.queryMemory();
     this.#leftCount = request.limit ?? Infinity;
+    this.#index = request.index;
   }
 
   /** Reads the first piece of an order, so that its bounds are met before the answer begins. */
@@ -244,19 +240,26 @@ export class QueryPieces implements Pieces {
         clock.monotonicMs() + Math.max(deadlineMs - startedAtMs, timeoutMsDefault),
       limit: Math.min(this.#leftCount, isOrdered ? orderedCountMax : pieceEntryCountMax),
       sizeBytesMax: isOrdered ? orderedPieceSizeBytesMax : pieceSizeBytesMax,
-      examinedCountMax: isOrdered ? config.queryEntryCountMax : pieceExaminedCountMax,
+      examinedCountMax: isOrdered ? config.queryEntryCountMax : this.#examinedCountMax,
+      index: this.#index,
       afterKey: isOrdered ? last : undefined,
       onStep: this.#memory.need,
     });
     const { entries, hasMore, reached, matchedCount } = found;
-    if (isOrdered) checkWhole(this.#exchange, found);
-    if (isOrdered && Math.min(matchedCount, this.#leftCount) > orderedCountMax) {
-      throw tooManyOrdered();
+    if (isOrdered) await checkWhole(this.#exchange, this.#request, found);
+    const isTooMany = Math.min(matchedCount, this.#leftCount) > orderedCountMax;
+    if (isOrdered && isTooMany && !isOrderGiven(found)) {
+      throw await tooManyOrdered(this.#exchange, this.#request);
+    }
+    if (hasMore && entries.length === 0 && reached === undefined) {
+      // An index without the order of keys has to be read to its end. If that is too far, a scan goes on.
+      if (this.#examinedCountMax >= config.queryEntryCountMax) this.#index = "";
+      else this.#examinedCountMax = config.queryEntryCountMax;
     }
     // The piece is in memory until the client has read it.
     this.#memory.need(entries.reduce((sum, { key, bytes }) => sum + key.length + bytes.length, 0));
     this.#leftCount -= entries.length;
-    this.#last = reached ?? entries.at(-1)?.key;
+    this.#last = reached ?? entries.at(-1)?.key ?? last;
     this.isOver = !hasMore || this.#leftCount === 0;
     return entries;
   }
@@ -266,23 +269,37 @@ export class QueryPieces implements Pieces {
   }
 }
 
-function runCounts(exchange: Exchange, request: QueryRequest): Promise<QueryResult> {
+function runCounts(
+  exchange: Exchange,
+  request: QueryRequest,
+  { isExplained }: Pick<QueryOptions, "isExplained">,
+): Promise<QueryResult> {
+  return runWhole(exchange, countOf(request), { limit: 0, isExplained });
+}
+
+function countOf(request: QueryRequest): QueryRequest {
   const { where, group } = request.query;
-  return runWhole(exchange, { ...request, query: { where, group, order: [] } }, { limit: 0 });
+  return { ...request, query: { where, group, order: [] } };
+}
+
+function isOrderGiven({ plans }: QueryResult): boolean {
+  return plans.every(({ isOrderGiven }) => isOrderGiven);
 }
 
 /** Runs a query that may not stop before its end. */
 async function runWhole(
   exchange: Exchange,
-  { range, query, isReverse, isKeysOnly, at, freshness }: QueryRequest,
-  part: Pick<QueryOptions, "limit" | "afterKey" | "snapshot">,
+  request: QueryRequest,
+  part: Pick<QueryOptions, "limit" | "afterKey" | "snapshot" | "isExplained">,
 ): Promise<QueryResult> {
-  const isBounded = query.where.length > 0 || query.order.length > 0 || query.group !== undefined;
+  const { range, query, index, isReverse, isKeysOnly, at, freshness } = request;
+  const isBounded = query.where.length > 0 || query.order.length > 0 || query.group !== undefined ||
+    !!index;
   const found = await run(exchange, range, {
-    ...{ ...part, query, reverse: isReverse, keysOnly: isKeysOnly, at, freshness },
+    ...{ ...part, query, index, reverse: isReverse, keysOnly: isKeysOnly, at, freshness },
     examinedCountMax: isBounded ? exchange.context.config.queryEntryCountMax : Infinity,
   });
-  checkWhole(exchange, found);
+  if (found.stoppedBy !== undefined) await checkWhole(exchange, request, found);
   return found;
 }
 
@@ -301,13 +318,18 @@ async function run(
   }
 }
 
-function checkWhole({ context }: Exchange, { stoppedBy, examinedCount }: QueryResult): void {
+async function checkWhole(
+  exchange: Exchange,
+  request: QueryRequest,
+  { stoppedBy, examinedCount }: QueryResult,
+): Promise<void> {
   if (stoppedBy === "examined") {
-    const limit = context.config.queryEntryCountMax;
+    const limit = exchange.context.config.queryEntryCountMax;
     throw tooLarge(`it examines more than ${limit} entries`, {
       examined: examinedCount,
       limit,
-      advice: `${narrowAdvice}, or ask for a stream without an order`,
+      advice: indexAdvice(request, await catalogOf(exchange)) ??
+        `${narrowAdvice}, or ask for a stream without an order`,
     });
   }
   if (stoppedBy === "groups") {
@@ -320,11 +342,12 @@ function checkWhole({ context }: Exchange, { stoppedBy, examinedCount }: QueryRe
   }
 }
 
-function tooManyOrdered(): RequestError {
-  return tooLarge(`an order gives at most ${orderedCountMax} results`, {
+async function tooManyOrdered(exchange: Exchange, request: QueryRequest): Promise<RequestError> {
+  return tooLarge(`an order without an index gives at most ${orderedCountMax} results`, {
     parameter: "order",
     limit: orderedCountMax,
-    advice: "Give a limit, or go on with a condition on the first field of the order",
+    advice: indexAdvice(request, await catalogOf(exchange)) ??
+      "Give a limit, or go on with a condition on the first field of the order",
   });
 }
 

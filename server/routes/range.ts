@@ -63,15 +63,15 @@ import { cursorEnded, CursorLeases } from "./cursor_leases.ts";
 import {
   answerCounts,
   answerExplanation,
-  explanationSchema,
   groupsSchema,
+  parseIndex,
   parseQuery,
   queryPage,
   queryParameters,
   QueryPieces,
-  type QueryRequest,
   queryTextOf,
 } from "./query.ts";
+import { checkIndex, explanationSchema, type QueryRequest } from "./query_plans.ts";
 import { type ListRequest, openStream } from "./range_stream.ts";
 
 const listQuery = {
@@ -99,6 +99,7 @@ const clashes: readonly (readonly [keyof ListQuery, readonly (keyof ListQuery)[]
   ["order", ["delimiter", "reverse"]],
   ["select", ["delimiter", "keys_only"]],
   ["group", ["delimiter", "order", "select", "limit", "cursor", "reverse", "count_only"]],
+  ["index", ["delimiter"]],
   ["explain", ["delimiter", "cursor"]],
 ];
 
@@ -144,6 +145,10 @@ export function rangeRoutes(context: AppContext, timeouts: Timeouts): readonly R
         const { cursor, count_only, group, explain } = query;
         const request = readList(exchange, query);
         if (query.delimiter !== undefined) return await answerFolders(exchange, query, request);
+        // The later pages of a list outlast its index.
+        if (request.index && hasQuery(request) && cursor === undefined) {
+          await checkIndex(exchange, request);
+        }
         if (hasQuery(request) && (explain || group !== undefined)) {
           if (exchange.form === "ndjson") {
             throw unreadable({ parameter: explain ? "explain" : "group" }, "it is no stream");
@@ -260,6 +265,7 @@ function readList(exchange: Exchange, query: ListQuery): PageRequest {
   return {
     text,
     query: isQuery ? parseQuery(query) : undefined,
+    index: parseIndex(query.index),
     range: readRange(query),
     isReverse: reverse,
     isKeysOnly: keys_only,
@@ -388,13 +394,14 @@ function restoredAt({ context: { database } }: Exchange): number {
   return database.abandoned?.before ?? 0;
 }
 
-function nextPage({ isExact, limit }: ListRequest, token: CursorToken): PageRequest {
+function nextPage({ isExact, limit, index }: PageRequest, token: CursorToken): PageRequest {
   const { range, isReverse, isKeysOnly, lastKey, query: text } = token;
   const isOrdered = text?.order !== undefined;
   return {
     range: isOrdered ? range : orderedRange(restOf(range, { last: lastKey, isReverse })),
     text,
     query: text && parseQuery(text),
+    index: index ?? parseIndex(text?.index),
     before: isOrdered ? { key: lastKey, count: text.resultCount } : undefined,
     isReverse,
     isKeysOnly,
@@ -414,7 +421,7 @@ async function scan(
   const { deadlineMs } = exchange;
   try {
     const page = hasQuery(request)
-      ? await queryPage(exchange, request, snapshot)
+      ? await queryPage(exchange, request, { snapshot })
       : await exchange.context.database.scan(range, {
         deadlineMs,
         limit,

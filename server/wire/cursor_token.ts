@@ -5,7 +5,7 @@
  * ```
  * u8 format | u8 flags | u64 version | u64 expiry (ms since 1970) | u64 lease
  * start | end | last key, each after its length | [varint limit] | [query] | u32 checksum of everything before
- * query   varint results so far | order | select | varint number of conditions | each of them
+ * query   varint results so far | order | select | varint number of conditions | each of them | [index]
  * ```
  *
  * in base64url. A token is no secret and grants nothing: its content is checked like that of a new
@@ -30,6 +30,7 @@ export interface QueryText {
   readonly where: readonly string[];
   readonly order: string | undefined;
   readonly select: string | undefined;
+  readonly index?: string;
 }
 
 /** Content of a cursor. */
@@ -59,7 +60,8 @@ const flagStart = 4;
 const flagEnd = 8;
 const flagLimit = 16;
 const flagQuery = 32;
-const tokenLengthMax = 20_480;
+const flagIndex = 64;
+const tokenLengthMax = 21_504;
 
 /** Returns a cursor as a token. @param restoredAt The first version of a cluster that was restored, else 0. */
 export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
@@ -69,7 +71,8 @@ export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
   out.u8(
     (cursor.isReverse ? flagReverse : 0) | (cursor.isKeysOnly ? flagKeysOnly : 0) |
       (start === undefined ? 0 : flagStart) | (end === undefined ? 0 : flagEnd) |
-      (limit === undefined ? 0 : flagLimit) | (query === undefined ? 0 : flagQuery),
+      (limit === undefined ? 0 : flagLimit) | (query === undefined ? 0 : flagQuery) |
+      (query?.index === undefined ? 0 : flagIndex),
   );
   out.u64(cursor.version);
   out.u64(cursor.expiresAtMs);
@@ -84,6 +87,7 @@ export function encodeCursor(cursor: CursorToken, restoredAt = 0): string {
     out.latin1Prefixed(query.select ?? "");
     out.varint(query.where.length);
     for (const condition of query.where) out.latin1Prefixed(condition);
+    if (query.index !== undefined) out.latin1Prefixed(query.index);
   }
   out.u32(crc32(out.view(), restoredAt >>> 0));
   return out.view().toBase64({ alphabet: "base64url", omitPadding: true });
@@ -109,7 +113,7 @@ export function decodeCursor(text: string, restoredAt = 0): CursorToken {
     const end = reader.latin1Prefixed();
     const lastKey = reader.latin1Prefixed();
     const limit = (flags & flagLimit) === 0 ? undefined : reader.varint();
-    const query = (flags & flagQuery) === 0 ? undefined : readQuery(reader);
+    const query = (flags & flagQuery) === 0 ? undefined : readQuery(reader, flags);
     const covered = bytes.subarray(0, reader.position);
     const checksum = reader.u32();
     if (checksum !== crc32(covered, restoredAt >>> 0)) {
@@ -139,14 +143,15 @@ export function decodeCursor(text: string, restoredAt = 0): CursorToken {
   }
 }
 
-function readQuery(reader: ByteReader): CursorToken["query"] {
+function readQuery(reader: ByteReader, flags: number): CursorToken["query"] {
   const resultCount = reader.varint();
   const order = reader.latin1Prefixed() || undefined;
   const select = reader.latin1Prefixed() || undefined;
   const length = reader.varint();
   if (length > conditionCountMax) throw malformed();
   const where = Array.from({ length }, () => reader.latin1Prefixed());
-  return { where, order, select, resultCount };
+  const index = (flags & flagIndex) === 0 ? {} : { index: reader.latin1Prefixed() };
+  return { where, order, select, ...index, resultCount };
 }
 
 function tokenBytes(text: string): Uint8Array {

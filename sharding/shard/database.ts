@@ -18,6 +18,7 @@ import type { Mutation } from "./commands/mutation.ts";
 import type { KeyRange } from "./key_codec.ts";
 import type { FieldValue } from "./query/fields.ts";
 import type { Query } from "./query/language.ts";
+import type { Plan, PlanWishes } from "./query/planner.ts";
 import type { RequestIdentity } from "./request_memory.ts";
 import type { RetentionTerm } from "./retention_rules.ts";
 import type { NewValue, StoredValue } from "./value.ts";
@@ -182,7 +183,7 @@ export interface ScanResult {
 }
 
 /** Options of a query. */
-export interface QueryOptions extends ReadOptions {
+export interface QueryOptions extends ReadOptions, Pick<PlanWishes, "index" | "isExplained"> {
   readonly query: Query;
   /** Most entries to return; 0 only counts. */
   readonly limit: number;
@@ -208,8 +209,10 @@ export interface QueryResult extends ScanResult {
   readonly matchedCount: number;
   /** The bound that has stopped it; undefined if the answer is whole. */
   readonly stoppedBy: "examined" | "groups" | undefined;
-  /** If it was stopped, in the order of keys: the entries are all matches up to this key, or to the end. */
+  /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */
   readonly reached: string | undefined;
+  /** One for each lane. */
+  readonly plans: readonly Plan[];
 }
 
 /** A value with its key. */

@@ -535,8 +535,8 @@ export class LocalDatabase implements Database {
 
   #walkStep(step: QueryStep, deadlineMs: number): Promise<StepResult> {
     if (this.#config.distant?.() !== undefined) throw resharding();
-    const { range, at: version, isReverse: reverse } = step;
-    return walkStep(this.#walk(range, { version, deadlineMs, reverse }), step);
+    const { clock, hold } = this.#walk(step.range, { version: step.at, deadlineMs });
+    return walkStep({ replica: this.#replica, clock, deadlineMs, hold }, step);
   }
 
   #heldVersion(snapshot: SnapshotHold): number {

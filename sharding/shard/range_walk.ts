@@ -18,7 +18,7 @@ const passedPerLook = 2_048;
 
 /** Options of a walk. */
 export interface WalkOptions {
-  readonly store: ReadStore;
+  readonly store: Pick<ReadStore, "cursor">;
   readonly clock: Pick<Clock, "monotonicMs" | "yield">;
   readonly range: TreeRange;
   readonly version: number;

@@ -56,7 +56,7 @@ export const queryBugs: readonly PlantedBug[] = [
   {
     name: "a query returns entries before a slower shard has come as far",
     file: "sharding/shard/query/run.ts",
-    find: "if (!isBefore(last, bar.key)) open.delete(lane);",
+    find: "if (isPast(bar, progress)) open.delete(lane);",
     replace: "open.delete(lane);",
     tests: ["tests/sharding/shard/query/run_test.ts"],
   },
@@ -70,7 +70,7 @@ export const queryBugs: readonly PlantedBug[] = [
   {
     name: "a query that was stopped answers with a part",
     file: "server/routes/query.ts",
-    find: "  checkWhole(exchange, found);\n",
+    find: "  if (found.stoppedBy !== undefined) await checkWhole(exchange, request, found);\n",
     replace: "",
     tests: routes,
   },

@@ -23,6 +23,10 @@ Deno.test("list(), count() and group() take conditions whose values stay values"
   deepEqual(first.value, { lat: 0 });
   for (const zip of zips) equal(await db.count(city, { where: [["zip", "=", zip]] }), 50);
   deepEqual(await db.group(city, "zip", { where }), zips.map((value) => ({ value, count: 40 })));
+  const { plan, examined } = await db.explain(city, { order: ["lat"], index: [], limit: 1 });
+  deepEqual([plan, examined], ["scan and sort", 150]);
+  equal((await db.explain(city, { limit: 7 })).examined, 8);
+  for (const index of [["zip"], ["none"]]) await rejects(db.count(city, { index }), /no index/);
   for (const value of [undefined, null, NaN, {}, ["1"]]) {
     await rejects(db.count(city, { where: [["zip", "=", value as string]] }), { code: "invalid" });
   }

@@ -160,6 +160,44 @@ function encodeNumber(number: number): string {
   );
 }
 
+/** Returns the values of an entry that is not odd as it has them, then its 0 and key. @param head Of its index. */
+export function partsOf(entryKey: string, head: string): string[] {
+  const parts: string[] = [];
+  let start = head.length;
+  while (entryKey[start] > "\0") {
+    let end = start + (entryKey[start] === "3" ? 11 : 1);
+    if (entryKey[start] === "4") {
+      while (entryKey[end] > "\x01") end += entryKey[end] === "\x02" ? 2 : 1;
+      end++;
+    }
+    parts.push(entryKey.slice(start, end));
+    start = end;
+  }
+  parts.push(entryKey.slice(start));
+  return parts;
+}
+
+/** Reads a value of an entry. */
+export function decodeFieldValue(part: string): FieldValue {
+  if (part[0] === "4") {
+    let text = "";
+    for (let at = 1; at < part.length - 1; at++) {
+      text += part[at] === "\x02" ? String.fromCharCode(part.charCodeAt(++at) - 1) : part[at];
+    }
+    return text;
+  }
+  if (part[0] !== "3") return part === "5" ? null : part === "2";
+  const [high, low] = [1, 6].map((start) => {
+    let word = 0;
+    for (let at = start; at < start + 5; at++) word = word << 7 | part.charCodeAt(at) & 0x7f;
+    return word;
+  });
+  const isNegative = high >= 0;
+  bits.setInt32(0, isNegative ? ~high : high & 0x7fff_ffff);
+  bits.setInt32(4, isNegative ? ~low : low);
+  return bits.getFloat64(0);
+}
+
 /** Returns the value of each entry of a key. @param due The expiry of the key's value; `Infinity` if it stays. */
 export function entryValue({ keys }: KeyEntries, due: number): Uint8Array {
   const flags = keys.length > 1 ? severalFlag : 0;

@@ -49,8 +49,9 @@ export class QuerySyntaxError extends Error {
 }
 
 const orderFieldCountMax = 4;
-const indexFieldCountMax = 4;
-const indexFieldsSizeBytesMax = 512;
+/** Most fields of an index, and most bytes of their text. */
+export const indexFieldCountMax = 4;
+export const indexFieldsSizeBytesMax = 512;
 const quoted = String.raw`"(?:[^"\\]|\\.)*"`;
 const name = String.raw`(?:[\w$@\u0080-\uffff][\w$@\u0080-\uffff-]*|${quoted})`;
 const field = String.raw`/[1-9]\d{0,3}|${name}(?:\.${name})*`;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { StoredEntry } from "../database.ts";
+import type { StoredValue } from "../value.ts";
 import { compareValues, type Document, type FieldValue, valuesOf } from "./fields.ts";
 import type { OrderField } from "./language.ts";
 
@@ -16,7 +16,16 @@ export interface Rank {
 
 /** An entry with its place. */
 export interface Ranked extends Rank {
-  readonly entry: StoredEntry;
+  readonly entry: StoredValue & { readonly key: string };
+}
+
+/**
+ * The place up to which a walk has found all matches. With a key, that place is among them. Without one it may have
+ * only the first values, and all that come before those are found.
+ */
+export interface Frontier {
+  readonly key?: string;
+  readonly values: readonly FieldValue[];
 }
 
 /** An order of entries. */
@@ -52,6 +61,13 @@ export function compareRanks({ order, isReverse }: Ordering, left: Rank, right: 
     if (sign !== 0) return sign;
   }
   return compareIn(isReverse, left.key, right.key);
+}
+
+/** Tells whether a walk has come past a place. */
+export function hasPassed(ordering: Ordering, { key, values }: Frontier, rank: Rank): boolean {
+  if (key !== undefined) return compareRanks(ordering, rank, { key, values }) <= 0;
+  const order = ordering.order.slice(0, values.length);
+  return compareRanks({ ...ordering, order }, rank, { key: rank.key, values }) < 0;
 }
 
 /** Entries without a value come last, in both directions. */

@@ -7,7 +7,8 @@
  * Invariants:
  *
  *  1. All steps read one version.
- *  2. In the order of keys, no entry is returned before every lane has come as far as its key.
+ *  2. No entry is returned before every lane has come past its place.
+ *  3. A lane keeps its plan. If that loses its index, the query begins again.
  *
  * @module
  */
@@ -17,7 +18,8 @@ import type { QueryOptions, QueryResult } from "../database.ts";
 import { checkDeadline } from "../failures.ts";
 import type { KeyRange } from "../key_codec.ts";
 import { compareValues, type FieldValue } from "./fields.ts";
-import { itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
+import type { Plan } from "./planner.ts";
+import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
 import { groupCountMax, type QueryStep, type StepResult } from "./step.ts";
 
 /** A query at its version. */
@@ -28,6 +30,15 @@ export type VersionedQuery = QueryOptions & {
 
 /** Takes a step on a part of the data. */
 export type Lane = (step: QueryStep) => Promise<StepResult>;
+
+/** The way that a lane has come. */
+interface Progress {
+  /** Undefined before the first step, and on a holder that does not plan. */
+  plan?: Plan;
+  /** The last key or entry of an index that was examined. */
+  last?: string;
+  frontier?: Frontier;
+}
 
 const stepCountMax = 4_096;
 /** Bytes that the steps of one round examine together. */
@@ -44,7 +55,8 @@ export async function runQuery(
   const { query, at, after, limit, sizeBytesMax, examinedCountMax } = options;
   const { reverse: isReverse = false, keysOnly: isKeysOnly = false } = options;
   const isByKey = limit > 0 && query.order.length === 0;
-  const ranking = new Ranking({ order: query.order, isReverse }, options);
+  const ordering = { order: query.order, isReverse };
+  const ranking = new Ranking(ordering, options);
   const groups = new Map<FieldValue, number>();
   let groupsSizeBytes = 0;
   let examinedCount = 0;
@@ -62,45 +74,68 @@ export async function runQuery(
       groups.set(value, (groups.get(value) ?? 0) + count);
     }
   };
-  /** The lanes that may add something, with the last key that each has examined. */
-  const open = new Map<Lane, string | undefined>(lanes.map((lane) => [lane, undefined]));
+  const all = lanes.map((lane): [Lane, Progress] => [lane, {}]);
+  /** The lanes that may add something. */
+  const open = new Map(all);
+  const isPast = (rank: Rank, { frontier }: Progress) =>
+    frontier !== undefined && hasPassed(ordering, frontier, rank);
+  const sureOnes = () =>
+    ranking.kept.filter((rank) => open.values().every((progress) => isPast(rank, progress)));
+  const { index, isExplained } = options;
+  const wishes = { index, isExplained, examinedCountMax: examinedCountMax / lanes.length };
   for (let roundCount = 0; open.size > 0; roundCount++) {
     if (examinedCount > examinedCountMax || hasTooManyGroups()) break;
     if (roundCount > 0) await clock.yield();
     // One more than a page tells that there is another one.
     const share = lanes.length === 1
-      ? limit + 1 - ranking.kept.length
+      ? limit + 1 - sureOnes().length
       : Math.min(limit + 1, Math.ceil(limit / open.size) + spareCount);
     const leftCount = examinedCountMax + 1 - examinedCount;
     const step = {
-      ...{ query, at, after, isReverse, isKeysOnly },
-      limit: isByKey ? share : limit && limit + 1,
+      ...{ query, at, after, isReverse, isKeysOnly, share, wishes },
+      limit: limit && limit + 1,
       examinedCountMax: Math.min(stepCountMax, Math.ceil(leftCount / open.size)),
       examinedSizeBytesMax: Math.ceil(Math.min(roundSizeBytesMax, sizeBytesMax) / open.size),
     };
-    await Promise.all([...open].map(async ([lane, last]) => {
-      const result = await lane({ ...step, range: restOf(range, { last, isReverse }) });
+    let isIndexLost = false;
+    await Promise.all([...open].map(async ([lane, progress]) => {
+      const { plan, last } = progress;
+      const result = await lane(
+        plan?.index === undefined
+          ? {
+            ...step,
+            range: restOf(range, { last, isReverse }),
+            course: roundCount > 0 ? {} : undefined,
+          }
+          : { ...step, range, course: { index: plan.index, last } },
+      );
+      isIndexLost ||= result.isIndexLost === true;
       take(result);
+      progress.plan ??= result.plan;
+      progress.last = result.reached;
+      const isKeyWalk = isByKey && progress.plan?.index === undefined;
+      progress.frontier = isKeyWalk ? { key: result.reached, values: [] } : result.frontier;
       if (result.reached === undefined) open.delete(lane);
-      else open.set(lane, result.reached);
       const itemsSizeBytes = (ranking.kept.length + groups.size) * itemSizeBytes;
       // A long query counts with room for its next round. That also bounds the number of them.
       const roomBytes = roundCount > 0 ? roundSizeBytesMax : 0;
       options.onStep?.(ranking.sizeBytes + groupsSizeBytes + itemsSizeBytes + roomBytes);
     }));
+    if (isIndexLost) return await runQuery(range, options, { lanes, clock });
     const { bar } = ranking;
-    if (!isByKey || bar === undefined) continue;
-    for (const [lane, last = ""] of open) if (!isBefore(last, bar.key)) open.delete(lane);
+    if (bar === undefined) continue;
+    for (const [lane, progress] of open) if (isPast(bar, progress)) open.delete(lane);
   }
-  let reached: string | undefined;
-  for (const last of isByKey ? open.values() : []) {
-    if (reached === undefined || isBefore(last ?? "", reached)) reached = last;
-  }
-  const entries = ranking.kept.map(({ entry }) => entry)
-    .filter(({ key }) => reached === undefined || !isBefore(reached, key));
+  const lasts = isByKey ? [...open.values()].map(({ frontier }) => frontier?.key) : [];
+  const reached = lasts.length > 0 && lasts.every((last) => last !== undefined)
+    ? lasts.reduce((left, right) => isBefore(right, left) ? right : left)
+    : undefined;
+  const entries = sureOnes().map(({ entry }) => entry);
   const hasMore = ranking.bar !== undefined || open.size > 0;
   // A page that is full is not refused for the search of the entry behind it.
-  const isFull = isByKey && hasMore && (open.size === 0 || entries.length === limit);
+  const hasOrderedWalk = isByKey || all.some(([, { frontier }]) => frontier !== undefined);
+  const isFull = limit > 0 && hasOrderedWalk && hasMore &&
+    (open.size === 0 || entries.length === limit);
   const isStopped = examinedCount > examinedCountMax && !isFull;
   return {
     ...{ entries, hasMore, version: at, examinedCount, matchedCount },
@@ -108,6 +143,7 @@ export async function runQuery(
       .map(([value, count]) => ({ value, count })),
     stoppedBy: hasTooManyGroups() ? "groups" : isStopped ? "examined" : undefined,
     reached: isStopped ? reached : undefined,
+    plans: all.map(([, { plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
   };
 }
 

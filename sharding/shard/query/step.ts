@@ -1,26 +1,55 @@
 /**
- * One step of a query, where the data is: a walk over the next entries of a range.
+ * One step of a query, where the data is: a walk over the next entries of a path (`path.ts`).
  *
  * `walkStep` is the one place at which a query reads a tree. A step ends after some entries or bytes, so it takes
  * little time and its result little memory, whatever the query is. `run.ts` puts the steps together.
  *
+ * The first step of a lane makes its plan. Through an index, each value is fetched and tried like any other. A key with
+ * several entries counts at the first.
+ *
  * @module
  */
 import { latin1Decode } from "../../../storage/env/mod.ts";
-import { type KeyRange, userKeyOf } from "../key_codec.ts";
+import { type DeclaredIndex, emptyCatalog, indexedKeyOf } from "../../../storage/mod.ts";
+import {
+  decodeFieldValue,
+  documentIn,
+  encodeFieldValue,
+  entriesOf,
+  oddValues,
+  partsOf,
+  severalFlag,
+} from "../index/entries.ts";
+import { type KeyRange, treeKeyOf, type TreeRange, treeRange, userKeyOf } from "../key_codec.ts";
 import { type WalkOptions, walkRange } from "../range_walk.ts";
-import type { StoreCursor } from "../replica_store.ts";
+import type { ReadStore, StoreRange } from "../replica_store.ts";
+import type { ReplicaView } from "../replica_view.ts";
 import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../value.ts";
 import { type Document, documentOf, type FieldValue, valueForm, valuesOf } from "./fields.ts";
 import { Filter } from "./filter.ts";
+import { keySpansOf } from "./key_spans.ts";
 import type { Query } from "./language.ts";
-import { compareRanks, type Ordering, type Rank, type Ranked, Ranking, rankOf } from "./ranking.ts";
+import { compareParts, indexPath, isInOrder, type Path, scanPath } from "./path.ts";
+import { oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
+import { isCovered, isWholeAt, type Plan, planOf, type PlanWishes } from "./planner.ts";
+import {
+  compareRanks,
+  type Frontier,
+  type Ordering,
+  type Rank,
+  type Ranked,
+  Ranking,
+  rankOf,
+} from "./ranking.ts";
 import { selector } from "./selection.ts";
 
 /** Most groups of a query. */
 export const groupCountMax = 10_000;
 
-/** A step. On the wire: a holder would pass over a field that it does not know, so that takes a new kind of call. */
+/**
+ * A step. On the wire: a holder would pass over a field that it does not know, so that takes a new kind of call. Older
+ * nodes do pass over the optional ones and scan. That is right, for no cluster with such a member has an index.
+ */
 export interface QueryStep {
   readonly query: Query;
   readonly range: KeyRange;
@@ -28,8 +57,14 @@ export interface QueryStep {
   readonly isReverse: boolean;
   /** Leaves `bytes` empty. */
   readonly isKeysOnly: boolean;
-  /** Most entries to return; 0 only counts. In the order of keys, the step ends with so many. */
+  /** Most entries to return; 0 only counts. */
   readonly limit: number;
+  /** A walk in the order of the results ends with so many matches; `limit` by default. */
+  readonly share?: number;
+  /** For the plan, which a step without a course makes. */
+  readonly wishes?: PlanWishes;
+  /** The index of the plan, and its last entry that was examined. A scan has neither: its range shrinks. */
+  readonly course?: { readonly index?: DeclaredIndex; readonly last?: string };
   /** Only entries behind this place match. */
   readonly after: Rank | undefined;
   /** The step ends once it has examined so many entries, or so many bytes. */
@@ -44,8 +79,14 @@ export interface StepResult {
   readonly groups: readonly (readonly [value: FieldValue, count: number])[];
   readonly examinedCount: number;
   readonly matchedCount: number;
-  /** The last key that was examined; undefined if the range has no more. */
+  /** The last key or entry of an index that was examined; undefined if the path has no more. */
   readonly reached: string | undefined;
+  /** Of a walk through an index in the order of the results. */
+  readonly frontier?: Frontier;
+  /** Of a step without a course. */
+  readonly plan?: Plan;
+  /** Set if the index is gone. Entries may have been missing, so all the rest is void. */
+  readonly isIndexLost?: boolean;
 }
 
 /** A walk looks at the clock after so many bytes: one large value takes as long as many small ones. */
@@ -53,54 +94,151 @@ const sizeBytesPerLook = 16_384;
 const noBytes = new Uint8Array(0);
 const encoder = new TextEncoder();
 
-/** Runs a step on a tree. @throws {ShardError} `deadline_exceeded`. */
-export async function walkStep(walk: WalkOptions, step: QueryStep): Promise<StepResult> {
-  const examiner = new Examiner(step);
-  await walkRange(
-    { ...walk, isLookDue: () => examiner.isLookDue() },
-    (cursor) => examiner.visit(cursor),
-  );
-  return examiner.result();
+/** The data that a step reads. */
+export interface StepSource extends Pick<WalkOptions, "clock" | "deadlineMs" | "hold"> {
+  readonly replica: Pick<ReplicaView, "store" | "horizons" | "samplesOf" | "noteIndexUse">;
+}
+
+/** Runs a step on a tree. @throws {ShardError} `deadline_exceeded`, `version_vacuumed`. */
+export async function walkStep(source: StepSource, step: QueryStep): Promise<StepResult> {
+  const { replica, clock, deadlineMs, hold } = source;
+  const { store } = replica;
+  const { query, range, at, isReverse, after, course, limit, share = limit } = step;
+  const asked = { query, isReverse, keySpans: keySpansOf(range, query.where) };
+  const catalogNow = () => replica.horizons.catalog ?? emptyCatalog;
+  let plan: Plan | undefined;
+  let path: Path;
+  if (course === undefined) {
+    ({ path, ...plan } = planOf(
+      { ...asked, ...step.wishes, at, after, wantedCount: limit && share },
+      { store, catalog: catalogNow(), samplesOf: (keys) => replica.samplesOf(keys) },
+    ));
+    if (path.index !== undefined) replica.noteIndexUse(path.index.version);
+  } else {
+    path = course.index === undefined ? scanPath(asked) : indexPath(course.index, asked);
+  }
+  const { index, spans } = path;
+  const examiner = new Examiner(step, path, store);
+  const isLookDue = () => examiner.isLookDue();
+  const walk = { clock, deadlineMs, hold, version: at, isLookDue, range: treeRange(range) };
+  const visit = (entry: WalkedEntry) => examiner.visit(entry);
+  if (index === undefined && spans.length === 1) {
+    await walkRange({ ...walk, store, range: spans[0], reverse: isReverse }, visit);
+    return { ...examiner.result(), plan };
+  }
+  const cursor = ({ pauseAfterCount }: StoreRange) =>
+    new PathCursor({
+      store,
+      path,
+      version: at,
+      pauseAfterCount,
+      ...startOf(path, asked.keySpans, step),
+    });
+  // No cursor of an index checks that the version is still kept, and none of these is open all the time.
+  const held = hold();
+  try {
+    await walkRange({ ...walk, store: { cursor } }, visit);
+    // An operator has ended it: this fails if entries may be gone since.
+    if (held.isEnded) hold().release();
+  } finally {
+    held.release();
+  }
+  const isIndexLost = index !== undefined &&
+    !catalogNow().indexes.some((now) => now.version === index.version && isWholeAt(now, at));
+  return { ...examiner.result(), plan, isIndexLost };
+}
+
+/** Returns the place at which a step goes on: behind the step before it, or behind the page before it. */
+function startOf(
+  path: Path,
+  keySpans: readonly TreeRange[],
+  { course, after }: QueryStep,
+): { readonly odd: TreeRange | undefined; readonly from: readonly string[] } {
+  const { index, head, given, constants, orderedCount } = path;
+  const last = course?.last;
+  if (index === undefined) return { odd: undefined, from: [] };
+  if (last !== undefined && !isOdd(path, last)) {
+    return { odd: undefined, from: partsOf(last, head) };
+  }
+  const whole = oddSpanOf(path, keySpans);
+  const odd = whole && last !== undefined ? { start: `${last}\0`, end: whole.end } : whole;
+  if (after === undefined) return { odd, from: [] };
+  const parts = [...constants.map((value) => value ?? ""), `\0${after.key}`];
+  for (const [orderPlace, place] of given.entries()) {
+    parts[place] = encodeFieldValue(after.values[orderPlace]);
+    // An odd key may have an array there, and so any rank.
+    if ((constants[place] ?? parts[place]) !== parts[place]) return { odd, from: [] };
+  }
+  return { odd, from: parts.slice(0, orderedCount) };
+}
+
+function isOdd({ head }: Path, entryKey: string): boolean {
+  return entryKey[head.length] === oddValues;
 }
 
 /** Examines the entries of a step, one by one. */
 class Examiner {
   readonly #step: QueryStep;
+  readonly #path: Path;
+  readonly #store: Pick<ReadStore, "get">;
+  readonly #keys: TreeRange;
   readonly #filter: Filter;
   readonly #ordering: Ordering;
   readonly #ranking: Ranking;
   readonly #select: ((json: string) => string) | undefined;
   readonly #needsDocument: boolean;
+  readonly #isCovered: boolean;
   readonly #groups = new Map<FieldValue, number>();
   #examinedCount = 0;
   #matchedCount = 0;
+  /** Matches that a walk in their order has still to find. */
+  #wantedCount: number;
   #sizeBytes = 0;
   #lookedSizeBytes = 0;
   #lastKey = "";
+  /** The entry before which the step has ended. */
+  #nextKey: string | undefined;
   #isFull = false;
-  #hasMore = false;
+  /** The step ends behind the entries that begin so: they tie with its last match, as far as the path tells. */
+  #lastTies: string | undefined;
 
-  constructor(step: QueryStep) {
-    const { query: { where, order, select, group }, isReverse, limit } = step;
+  constructor(step: QueryStep, path: Path, store: Pick<ReadStore, "get">) {
+    const { query, isReverse, limit, share = limit } = step;
+    const { where, order, select, group } = query;
     this.#step = step;
+    this.#path = path;
+    this.#store = store;
+    this.#keys = treeRange(step.range);
     this.#filter = new Filter(where);
     this.#ordering = { order, isReverse };
     this.#ranking = new Ranking(this.#ordering, { limit, sizeBytesMax: Infinity });
     this.#select = select && selector(select);
     this.#needsDocument = this.#filter.needsValue || select !== undefined ||
       [group, ...order.map(({ field }) => field)].some(Array.isArray);
+    this.#isCovered = isCovered(path, { query, wantedCount: limit });
+    this.#wantedCount = limit > 0 && path.orderedCount > 0 ? share : Infinity;
   }
 
   /** Examines an entry. Returns false, and does not, once the step is over. */
-  visit(cursor: StoreCursor): boolean {
-    this.#hasMore = this.#isFull;
-    if (this.#isFull) return false;
+  visit(entry: WalkedEntry): boolean {
+    if (this.#isFull || (this.#lastTies !== undefined && !entry.key.startsWith(this.#lastTies))) {
+      this.#nextKey = entry.key;
+      return false;
+    }
     const { examinedCountMax, examinedSizeBytesMax } = this.#step;
-    this.#lastKey = cursor.key;
-    this.#sizeBytes += cursor.key.length + cursor.valueEnd - cursor.valueStart;
-    this.#isFull = ++this.#examinedCount >= examinedCountMax ||
-      this.#sizeBytes >= examinedSizeBytesMax;
-    this.#examine(cursor);
+    const path = this.#path;
+    this.#lastKey = entry.key;
+    this.#sizeBytes += entry.key.length + entry.valueEnd - entry.valueStart;
+    if (path.index === undefined) {
+      const key = userKeyOf(entry.key);
+      const isMatch = this.#filter.takesKey(key) && this.#examine(key, entry);
+      if (isMatch && --this.#wantedCount === 0) this.#isFull = true;
+    } else if (this.#follow(entry, path.index) && !isOdd(path, entry.key)) {
+      if (--this.#wantedCount === 0) this.#endWithTies(entry.key);
+    }
+    if (++this.#examinedCount >= examinedCountMax || this.#sizeBytes >= examinedSizeBytesMax) {
+      this.#isFull = true;
+    }
     return true;
   }
 
@@ -112,42 +250,89 @@ class Examiner {
 
   result(): StepResult {
     this.#ranking.trim();
+    const isScan = this.#path.index === undefined;
+    const last = isScan ? userKeyOf(this.#lastKey) : this.#lastKey;
     return {
       found: this.#ranking.kept,
       groups: [...this.#groups],
       examinedCount: this.#examinedCount,
       matchedCount: this.#matchedCount,
-      reached: this.#hasMore ? userKeyOf(this.#lastKey) : undefined,
+      reached: this.#nextKey === undefined ? undefined : last,
+      frontier: isScan ? undefined : this.#frontier(),
     };
   }
 
-  #examine(cursor: StoreCursor): void {
-    const filter = this.#filter;
-    const key = userKeyOf(cursor.key);
-    if (!filter.takesKey(key)) return;
-    let document: Document | undefined;
-    if (this.#needsDocument) {
-      const { source, valueStart, valueEnd } = cursor;
-      const start = valueBodyStart(source, valueStart, valueEnd);
-      const form = valueForm(valueContentType(source, valueStart, valueEnd));
-      if (form === "json" && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) return;
-      document = documentOf(source.subarray(start, valueEnd), form);
-      if (!filter.takesValue(document)) return;
-    }
-    const { query: { order, group }, limit, after } = this.#step;
-    const rank = rankOf(order, key, document);
-    if (after !== undefined && compareRanks(this.#ordering, rank, after) <= 0) return;
-    this.#matchedCount++;
-    if (group !== undefined) this.#count(valuesOf(group, key, document));
-    if (limit === 0 || !this.#ranking.takes(rank)) return;
-    this.#ranking.add({ key, values: rank.values, entry: this.#entry(cursor, key, document) });
-    if (order.length === 0 && this.#matchedCount === limit) this.#isFull = true;
+  #frontier(): Frontier | undefined {
+    const path = this.#path;
+    if (this.#nextKey === undefined || path.orderedCount === 0) return undefined;
+    const entryKey = isInOrder(path) ? this.#lastKey : this.#nextKey;
+    if (isOdd(path, entryKey)) return undefined;
+    const parts = partsOf(entryKey, path.head);
+    const values = path.given.map((place) => decodeFieldValue(parts[place]));
+    return isInOrder(path) ? { values, key: indexedKeyOf(entryKey) } : { values };
   }
 
-  /** Counts an entry once for each of its values, or as one without. */
-  #count(values: readonly FieldValue[]): void {
+  #endWithTies(entryKey: string): void {
+    const { head, orderedCount } = this.#path;
+    if (isInOrder(this.#path)) this.#isFull = true;
+    else this.#lastTies = head + partsOf(entryKey, head).slice(0, orderedCount).join("");
+  }
+
+  /** Examines the key of an entry of an index. Returns true for a match. */
+  #follow(entry: WalkedEntry, index: DeclaredIndex): boolean {
+    const path = this.#path;
+    const key = indexedKeyOf(entry.key);
+    const treeKey = treeKeyOf(key);
+    // Other keys may be of shards that have not closed the version.
+    if (treeKey < this.#keys.start || treeKey >= this.#keys.end) return false;
+    if (!this.#filter.takesKey(key)) return false;
+    const mayRepeat = path.mayRepeat && (entry.source[entry.valueStart] & severalFlag) !== 0;
+    if (this.#isCovered && !mayRepeat && !isOdd(path, entry.key)) {
+      this.#count(key, undefined);
+      return true;
+    }
+    const found = this.#store.get(treeKey, this.#step.at);
+    if (found === undefined) return false;
+    const { bytes: source, version } = found;
+    this.#sizeBytes += source.length;
+    if (mayRepeat) {
+      const { keys } = entriesOf(index, key, documentIn(source, 0, source.length));
+      if (!isFirstOf(path, entry.key, keys)) return false;
+    }
+    return this.#examine(key, { key, version, source, valueStart: 0, valueEnd: source.length });
+  }
+
+  /** Examines the value of a key that meets the conditions on keys. Returns true for a match. */
+  #examine(key: string, value: WalkedEntry): boolean {
+    const filter = this.#filter;
+    let document: Document | undefined;
+    if (this.#needsDocument) {
+      const { source, valueStart, valueEnd } = value;
+      const start = valueBodyStart(source, valueStart, valueEnd);
+      const form = valueForm(valueContentType(source, valueStart, valueEnd));
+      if (form === "json" && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) {
+        return false;
+      }
+      document = documentOf(source.subarray(start, valueEnd), form);
+      if (!filter.takesValue(document)) return false;
+    }
+    const { query: { order }, limit, after } = this.#step;
+    const rank = rankOf(order, key, document);
+    if (after !== undefined && compareRanks(this.#ordering, rank, after) <= 0) return false;
+    this.#count(key, document);
+    if (limit > 0 && this.#ranking.takes(rank)) {
+      this.#ranking.add({ key, values: rank.values, entry: this.#entry(value, key, document) });
+    }
+    return true;
+  }
+
+  /** Counts a match. Groups have it once for each of its values, or as one without. */
+  #count(key: string, document: Document | undefined): void {
+    const { group } = this.#step.query;
+    this.#matchedCount++;
+    if (group === undefined) return;
     const groups = this.#groups;
-    const distinct = new Set(values);
+    const distinct = new Set(valuesOf(group, key, document));
     distinct.delete(null);
     for (const value of distinct.size === 0 ? [null] : distinct) {
       groups.set(value, (groups.get(value) ?? 0) + 1);
@@ -157,8 +342,8 @@ class Examiner {
     }
   }
 
-  #entry(cursor: StoreCursor, key: string, document: Document | undefined): Ranked["entry"] {
-    const { source, valueStart, valueEnd, version } = cursor;
+  #entry(value: WalkedEntry, key: string, document: Document | undefined): Ranked["entry"] {
+    const { source, valueStart, valueEnd, version } = value;
     const expiresAt = expiresAtOf(source, valueStart, valueEnd);
     if (this.#select !== undefined) {
       const bytes = encoder.encode(this.#select(document?.json ?? "{}"));
@@ -171,4 +356,14 @@ class Examiner {
     const contentType = valueContentType(source, valueStart, valueEnd);
     return { key, bytes, contentType, version, expiresAt };
   }
+}
+
+/** Tells whether no other entry of a key comes before one in the walk. */
+function isFirstOf(path: Path, entryKey: string, all: readonly string[]): boolean {
+  const { head, falling, spans } = path;
+  const parts = partsOf(entryKey, head);
+  return !all.some((other) =>
+    compareParts(falling, partsOf(other, head), parts) < 0 &&
+    spans.some(({ start, end }) => start <= other && other < end)
+  );
 }

@@ -57,7 +57,10 @@ Deno.test("list and explain take conditions, an order, fields and groups", async
     deepEqual(values, [{ lat: 47.1 }, { lat: 48.2 }]);
     equal((await run(["list", ...query, "--count"])).stdout, "2\n");
     match((await run(["list", "--group", "country"])).stdout, /"AT" +│ 3 .*"DE" +│ 1 /s);
-    match((await run(["explain", ...query, "--order", "-lat"])).stdout, /scan and sort │ 4 +│ 2 /);
+    match(
+      (await run(["explain", ...query, "--order", "-lat"])).stdout,
+      /scan and sort │ 4 +│ 4 +│ 4 +│ 2 /,
+    );
     match((await run(["list", "--index", "lat"])).stderr, /^ankylo: invalid_request: .*index/);
     await run(["put", "one more", "1"]);
     match((await run(["list", "--where", "a"])).stderr, /query_too_large: .* 4 entries. Narrow/);

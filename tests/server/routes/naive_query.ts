@@ -8,7 +8,8 @@ import { serialize } from "node:v8";
 import type { SeededRandom } from "../../../storage/env/mod.ts";
 
 type Plain = string | number | boolean;
-type Path = readonly string[] | number;
+/** Names of a field, or the number of a segment. */
+export type Path = readonly string[] | number;
 
 /** A value as it is written, and the object that it is to a query. */
 export interface Written {
@@ -36,9 +37,14 @@ const texts = [
   ...["", "a", "ab", "b", "1", "true", "null", "a,b", 'say "a":1', "\\", "é", "a&b=c"],
   // In UTF-16 these two have the other order.
   ...["\uffee", "😀"],
+  // Entries of indexes escape the first, and have no room for the second.
+  ...["a\0\x01\x02", "a".repeat(300)],
 ];
 const plains: Plain[] = [...texts, true, false, 0, 1, 1, 2, -1, 1.5, 10, 1e21];
-const segments = ["a", "ab", "1", "10", "2", "é", ""];
+const segments = ["a", "ab", "1", "10", "2", "é", "", "a-1"];
+/** Fields that never have arrays, with few values: so indexes have many ties, and give orders. */
+const flatNames = ["p", "q"];
+const flatPlains: Plain[] = [0, 1, 1, 1, 2, "a", "ab", true];
 const signs = ["=", "=", "!=", "<", "<=", ">", ">=", "^=", ":", "there", "absent"];
 
 /** Draws entries and queries. */
@@ -62,7 +68,8 @@ export class Drawer {
   }
 
   written(): Written {
-    const object = this.#object(0);
+    const flat = this.some(0, 6, () => [this.pick(flatNames), this.pick(flatPlains)]);
+    const object = { ...this.#object(0), ...Object.fromEntries(flat) };
     const json = JSON.stringify(object, null, this.pick([0, 0, 1]));
     const of = (text: string, contentType = "application/json") => (
       { bytes: new TextEncoder().encode(text), contentType }
@@ -86,17 +93,45 @@ export class Drawer {
   }
 
   asked(): Asked {
-    const where = this.some(0, this.pick([1, 1, 3]), () => {
-      const [path, sign] = [this.path(), this.pick(signs)];
-      const pool = typeof path === "number" ? segments : sign === "^=" ? texts : plains;
-      const operands = this.some(1, sign === ":" ? 4 : 1, () => this.pick<Plain>(pool));
-      return { path, sign, operands };
-    });
+    const where = this.some(0, this.pick([1, 1, 3]), () => this.#condition(this.path()));
     const order = this.some(0, this.pick([0, 1, 4]), () => (
       { path: this.path(), isFalling: this.pick([true, false]) }
     ));
     const select = this.pick([0, 0, 1]) ? this.some(1, 3, () => this.#names()) : undefined;
     return { where, order, select };
+  }
+
+  /** Returns the fields of an index. */
+  indexPaths(): Path[] {
+    const common = () =>
+      this.pick<Path>([["a"], ["a"], ["b"], ["p"], ["p"], ["q"], 2, this.path()]);
+    return [
+      ...new Map(this.some(1, this.pick([1, 2, 4]), common).map((one) => [`${one}`, one])).values(),
+    ];
+  }
+
+  /** Returns a query that an index over some fields can serve, more or less. */
+  askedOf(paths: readonly Path[]): Asked {
+    const count = this.random.below(paths.length + 1);
+    const { where, order, select } = this.asked();
+    const own = paths.slice(count - this.pick([0, 0, Math.min(1, count)]));
+    return {
+      where: [
+        ...paths.slice(0, count).map((path) => this.#condition(path, ["=", "=", ":", "absent"])),
+        ...this.some(
+          0,
+          this.pick([0, 2]),
+          () => this.#condition(paths[count] ?? this.pick([2, paths[0]])),
+        ),
+        ...where.slice(0, this.pick([0, 0, 1])),
+      ],
+      order: [
+        ...own.slice(0, this.pick([0, 1, 4, 4]))
+          .map((path) => ({ path, isFalling: this.pick([true, false]) })),
+        ...order.slice(0, this.pick([0, 0, 1])),
+      ].slice(0, 4),
+      select,
+    };
   }
 
   path(): Path {
@@ -105,27 +140,33 @@ export class Drawer {
 
   /** Returns the parameters of a query. Text has quotes where it needs them, and sometimes elsewhere. */
   parameters({ where, order, select, group }: Asked): string[][] {
-    const field = (path: Path) =>
-      typeof path === "number"
-        ? `/${path}`
-        : path.map((name) => /[ .]/.test(name) ? `"${name}"` : name).join(".");
     const conditions = where.map(({ path, sign, operands }) => {
-      if (sign === "there" || sign === "absent") return (sign === "there" ? "" : "!") + field(path);
+      if (sign === "there" || sign === "absent") {
+        return (sign === "there" ? "" : "!") + fieldOf(path);
+      }
       const isAlwaysText = sign === "^=" || typeof path === "number";
       const written = operands.map((one) => {
         const isBare = typeof one === "string" && (isAlwaysText || !/^(\d+|true)$/.test(one)) &&
           !(sign === ":" && one.includes(","));
         return isBare && this.pick([true, false]) ? one : JSON.stringify(one);
       });
-      return field(path) + sign + written.join(",");
+      return fieldOf(path) + sign + written.join(",");
     });
-    const orderText = order.map(({ path, isFalling }) => (isFalling ? "-" : "") + field(path));
+    const orderText = order.map(({ path, isFalling }) => (isFalling ? "-" : "") + fieldOf(path));
     return [
       ...conditions.map((condition) => ["where", condition]),
       ...order.length > 0 ? [["order", orderText.join(",")]] : [],
-      ...select ? [["select", select.map(field).join(",")]] : [],
-      ...group === undefined ? [] : [["group", field(group)]],
+      ...select ? [["select", select.map(fieldOf).join(",")]] : [],
+      ...group === undefined ? [] : [["group", fieldOf(group)]],
     ];
+  }
+
+  #condition(path: Path, among = signs): Asked["where"][number] {
+    const sign = this.pick(among);
+    const values = flatNames.includes(`${path}`) ? flatPlains : plains;
+    const pool = typeof path === "number" ? segments : sign === "^=" ? texts : values;
+    const operands = this.some(1, sign === ":" ? 4 : 1, () => this.pick<Plain>(pool));
+    return { path, sign, operands };
   }
 
   #names(): string[] {
@@ -141,6 +182,12 @@ export class Drawer {
     if (kind < 6) return kind === 0 ? null : this.pick(plains);
     return kind < 8 ? this.#object(depth) : this.some(0, 3, () => this.#item(depth + 1));
   }
+}
+
+/** Returns the text of a field. */
+export function fieldOf(path: Path): string {
+  if (typeof path === "number") return `/${path}`;
+  return path.map((name) => /[ .]/.test(name) ? `"${name}"` : name).join(".");
 }
 
 function isObject(item: unknown): item is Record<string, unknown> {

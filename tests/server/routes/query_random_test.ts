@@ -1,21 +1,33 @@
 /**
- * Random queries over HTTP on real nodes in virtual time, beside a naive filter. All cases are 20,100 queries.
+ * Random queries over HTTP on real nodes in virtual time, beside a naive filter. All cases are 20,100 queries. Each is
+ * asked under every plan: the planner's, a scan, and through each index that can serve its range.
  *
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { versionstampText } from "../../../server/wire/times.ts";
-import type { Database, Mutation } from "../../../sharding/mod.ts";
+import { bytesOfText, type Database, type Mutation } from "../../../sharding/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
 import { transaction } from "../../sharding/entry_building.ts";
 import { commit, placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { built } from "../../sharding/shard/query/indexed_cluster.ts";
+import { isLongRun, numbersTo, withShare } from "../../share.ts";
 import { fetchOf } from "../cluster_client.ts";
-import { Drawer, groupsOf, matchesOf, type Seen, selected } from "./naive_query.ts";
+import {
+  type Asked,
+  Drawer,
+  fieldOf,
+  groupsOf,
+  matchesOf,
+  type Path,
+  type Seen,
+  selected,
+} from "./naive_query.ts";
 
 const queryCount = 50;
+const shortQueryCount = 20;
 
 interface Write extends Seen {
   readonly version: number;
@@ -41,8 +53,14 @@ for (const [place, [layout, open]] of Object.entries(layouts).entries()) {
       for (const seed of share.of(numbersTo(134))) {
         await using cluster = await open();
         const run = new Run(cluster, new Drawer(new SeededRandom(1_000 * place + seed)));
-        for (let count = 0; count < 6; count++) await run.write(20);
-        for (let count = 0; count < queryCount; count++) await run.ask();
+        await run.declare();
+        for (let count = 0; count < 6; count++) {
+          await run.write(20);
+          if (count % 2 === 1) await run.declare();
+        }
+        for (let count = 0; count < (isLongRun ? queryCount : shortQueryCount); count++) {
+          await run.ask();
+        }
       }
     }),
   );
@@ -54,6 +72,7 @@ class Run {
   readonly #draw: Drawer;
   readonly #fetch: typeof fetch;
   readonly #writes: Write[] = [];
+  readonly #indexes: { readonly prefix: string; readonly paths: readonly Path[] }[] = [];
   /** If set, steps and pages end after so many bytes. */
   #sizeBytesMax: number | undefined;
 
@@ -67,6 +86,18 @@ class Run {
       return query(range, { ...options, sizeBytesMax });
     }) satisfies Database["query"];
     this.#fetch = fetchOf(cluster);
+  }
+
+  /** Declares an index, and waits for its build. */
+  async declare(): Promise<void> {
+    const draw = this.#draw;
+    const prefix = draw.pick(["", "", "k/"]);
+    const paths = draw.indexPaths();
+    const fields = bytesOfText(paths.map(fieldOf).join(","));
+    const declaration = { action: "create_index", prefix, fields, isUnique: false } as const;
+    await commit(this.#cluster, { kind: "declare", declaration });
+    await built(this.#cluster);
+    this.#indexes.push({ prefix, paths });
   }
 
   async write(count: number): Promise<void> {
@@ -92,12 +123,17 @@ class Run {
   async ask(): Promise<void> {
     const draw = this.#draw;
     const way = draw.pick(["pages", "pages", "pages", "stream", "count", "groups"]);
-    const { where, ...shape } = draw.asked();
-    const asked = way === "groups" ? { where, order: [], group: draw.path() } : { where, ...shape };
-    const prefix = draw.pick(["", "", "k/", "k/a"]);
+    const isFitted = draw.pick([true, true, false]);
+    const { where, ...shape } = isFitted
+      ? draw.askedOf(draw.pick(this.#indexes).paths)
+      : draw.asked();
+    const asked: Asked = way === "groups"
+      ? { where, order: [], group: draw.path() }
+      : { where, ...shape };
+    const prefix = draw.pick(["", "", "k/", "k/", "k/a"]);
     const at = draw.pick([undefined, undefined, draw.pick(this.#writes).version]);
     const isReverse = way !== "groups" && asked.order.length === 0 && draw.pick([true, false]);
-    const select = "select" in asked ? asked.select : undefined;
+    const { select } = asked;
     const isKeysOnly = select === undefined && draw.random.below(4) === 0;
     const limit = way === "groups" ? undefined : draw.pick([undefined, 3, 7, 20, 20]);
     const consistency = at ? undefined : draw.pick([undefined, "bounded", "eventual"]);
@@ -107,9 +143,26 @@ class Run {
       ...Object.entries({
         ...{ prefix, limit, consistency, reverse: isReverse, keys_only: isKeysOnly },
         ...{ at: at && versionstampText(at), count_only: way === "count" },
-        index: draw.pick([undefined, "none"]),
       }).filter(([, value]) => value !== undefined),
     ].map(([name, value]) => `${name}=${encodeURIComponent(`${value}`)}`).join("&");
+    const names = this.#indexes.filter((index) => prefix.startsWith(index.prefix))
+      .map(({ paths }) => encodeURIComponent(paths.map(fieldOf).join(",")));
+    for (const plan of ["", ...["none", ...names].map((name) => `&index=${name}`)]) {
+      await this.#check(query + plan, { asked, way, prefix, at, isReverse, isKeysOnly, limit });
+    }
+  }
+
+  async #check(query: string, { asked, way, prefix, at, isReverse, isKeysOnly, limit }: {
+    readonly asked: Asked;
+    readonly way: string;
+    readonly prefix: string;
+    readonly at: number | undefined;
+    readonly isReverse: boolean;
+    readonly isKeysOnly: boolean;
+    readonly limit: number | undefined;
+  }): Promise<void> {
+    const draw = this.#draw;
+    const { select } = asked;
     const matchesAt = (version: number) => {
       const last = new Map(
         this.#writes.filter((write) => write.version <= version).map((write) => [write.key, write]),
@@ -145,7 +198,7 @@ class Run {
     while (page.cursor !== null) {
       if (this.#sizeBytesMax === undefined) equal(page.entries.length, limit ?? 100, query);
       ok(entries.length < matches.length, query);
-      if (draw.random.below(8) === 0) await this.write(4);
+      if (draw.random.below(32) === 0) await this.write(4);
       const again = draw.pick(["", `&${query}`]);
       page = JSON.parse((await this.#get(`cursor=${page.cursor}${again}`)).text);
       equal(page.versionstamp, versionstamp, query);

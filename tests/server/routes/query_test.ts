@@ -46,7 +46,7 @@ Deno.test("a query that cannot be read is refused with its parameter", async () 
     order: ["order=a,b,c,d,e", "order=a&reverse", "order=a&order=b", "order="],
     select: ["select=/1", "select=a&keys_only", `where=${"a".repeat(8_192)}&select=a`],
     group: ["group=a,b", "group=a&limit=1", "group=a&count_only", "group=a&order=a"],
-    index: ["index=country,lat", "index="],
+    index: ["index=country,lat", "index=", "index=-n", "index=n&delimiter=/"],
     explain: [`explain&cursor=${own}`],
     cursor: [`cursor=${plain}&where=n`, `cursor=${own}&where=m`, `cursor=${own}&order=-n`],
   };
@@ -120,10 +120,13 @@ Deno.test("explain tells what was read, and that a field has text", async () => 
     const { versionstamp: _, ...figures } = await ask(h, `explain&${query}`);
     return figures;
   };
-  const figures = { plan: "scan", examined: 3, matched: 2, advice: null };
+  const figures = {
+    ...{ plan: "scan", estimated: 3, cost: 3, rivals: [], examined: 3, matched: 2 },
+    ...{ partitions: null, statistics: null, advice: null },
+  };
   deepEqual(await explain('where=zip="1010"&count_only'), figures);
   deepEqual(await explain('where=zip="1010"&order=zip'), { ...figures, plan: "scan and sort" });
-  deepEqual(await explain("limit=1"), { ...figures, examined: 2 });
+  deepEqual(await explain("limit=1"), { ...figures, estimated: 2, cost: 2, examined: 2 });
   match((await explain("where=zip=1010")).advice, /zip has text.*"1010"/);
   equal((await explain("where=size=1010")).advice, null);
 });

@@ -4,13 +4,14 @@
  * @module
  */
 import type { StoredEntry } from "../../../../sharding/mod.ts";
-import { treeKeyOf, treeRange } from "../../../../sharding/shard/key_codec.ts";
+import { treeKeyOf } from "../../../../sharding/shard/key_codec.ts";
 import type { Lane } from "../../../../sharding/shard/query/run.ts";
 import { walkStep } from "../../../../sharding/shard/query/step.ts";
 import type { WalkOptions } from "../../../../sharding/shard/range_walk.ts";
 import type { ReadStore, StoreRange } from "../../../../sharding/shard/replica_store.ts";
 import { encodeHead } from "../../../../sharding/shard/value.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
+import { noHorizons } from "../../../../storage/mod.ts";
 
 /** A clock that stands still, and lets nothing wait. */
 export const stillClock = { monotonicMs: () => 0, yield: () => Promise.resolve() };
@@ -45,11 +46,9 @@ export function laneOver(
     const walk: object = { isPaused: false, next, close() {} };
     return next();
   };
-  const store = { cursor } as unknown as ReadStore;
+  const sizeOf = () => ({ count: stored.length, sizeBytes: 0 });
+  const store = { cursor, sizeOf } as unknown as ReadStore;
+  const replica = { store, horizons: noHorizons, samplesOf: () => undefined, noteIndexUse() {} };
   const hold = () => ({ id: "", version: 1, isEnded: false, release() {} });
-  return (step) => {
-    const { range, at: version, isReverse: reverse } = step;
-    const walk = { store, clock, hold, version, reverse, deadlineMs: Infinity };
-    return walkStep({ ...walk, range: treeRange(range) }, step);
-  };
+  return (step) => walkStep({ replica, clock, hold, deadlineMs: Infinity }, step);
 }

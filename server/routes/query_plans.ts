@@ -1,0 +1,180 @@
+/**
+ * Plans of queries as clients see them: the check of `index=`, the answer to `explain`, and advice.
+ *
+ * @module
+ */
+import {
+  type Catalog,
+  type Estimate,
+  fieldText,
+  helpfulIndex,
+  isUnder,
+  type KeyRange,
+  keySpansOf,
+  parseIndexFields,
+  partitionsOf,
+  prefixRange,
+  type Query,
+  type QueryResult,
+  shared,
+  treeRange,
+  userKeyOf,
+} from "../../sharding/mod.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import { unreadable } from "../wire/fields.ts";
+import { keyText } from "../wire/keys.ts";
+import {
+  described,
+  durationSchema,
+  listSchema,
+  nullable,
+  objectSchema,
+  versionstamp,
+} from "../wire/schemas.ts";
+import { versionstampText } from "../wire/times.ts";
+import type { ListRequest } from "./range_stream.ts";
+import { ageText } from "./vacuum.ts";
+
+/** A list with a query. */
+export interface QueryRequest extends ListRequest {
+  readonly query: Query;
+  /** The fields of the index to take; empty for none. */
+  readonly index?: string;
+  /** With an order: the last key of the page before, and the number of results up to it. */
+  readonly before?: { readonly key: string; readonly count: number };
+}
+
+const planProperties = {
+  plan: described("string", "scan, or index and its fields; with 'and sort' if it reads all"),
+  estimated: described("integer", "Entries that it was expected to examine"),
+  cost: described("integer", "Of those: 1 for each, or 3 if its value is fetched through an index"),
+};
+
+/** Answer to `explain`. */
+export const explanationSchema = objectSchema("Explanation", {
+  ...planProperties,
+  rivals: listSchema(objectSchema("Rival", planProperties)),
+  examined: described("integer", "Entries that were read"),
+  matched: described("integer", "Those of them that met the conditions"),
+  partitions: nullable(objectSchema("PartitionsRead", { read: "integer", of: "integer" })),
+  statistics: nullable(objectSchema("SampleState", { age: durationSchema, changed: "number" })),
+  advice: "string|null",
+  versionstamp,
+});
+
+/** Advice for a query that no index helps. */
+export const narrowAdvice = "Narrow the range with prefix, start or end";
+
+/** Each takes a seek. */
+const partitionCountMax = 10_000;
+/** Advice and partitions need not be of the version of the query. */
+const freshness = { kind: "eventual" } as const;
+
+/** Checks that the index of a request is there. @throws {RequestError} `invalid_request`. */
+export async function checkIndex(
+  { context, deadlineMs }: Exchange,
+  { index: fields, range, query, freshness }: QueryRequest,
+): Promise<void> {
+  if (!fields) return;
+  const { indexes } = await context.database.catalog({ deadlineMs, freshness });
+  const named = indexes.filter((index) => index.fields === fields);
+  if (named.some((index) => isUnder(index, keySpansOf(range, query.where)))) return;
+  const reason = named.length === 0
+    ? "there is no index over these fields"
+    : "the range is not inside the prefix of that index";
+  throw unreadable({ parameter: "index" }, reason);
+}
+
+/** Returns the answer to `explain`. @param advice Goes before any other. */
+export async function explanationOf(
+  exchange: Exchange,
+  request: QueryRequest,
+  { found, advice }: { readonly found: QueryResult; readonly advice: string | undefined },
+): Promise<object> {
+  const { plans, examinedCount, matchedCount, entries, version } = found;
+  const lists = plans.map(({ estimates = [] }) => estimates);
+  const chosen = lists.flatMap((estimates) => estimates.slice(0, 1));
+  const plan = shown(chosen);
+  const rivals = [...Map.groupBy(lists.flat(), planText).values()].map(shown)
+    .filter((rival) => rival.plan !== plan.plan).sort((left, right) => left.cost - right.cost);
+  const samples = plans.flatMap(({ statistics }) => statistics ?? []);
+  const usefulCount = entries.length > 0 ? entries.length : matchedCount;
+  const isWasteful = examinedCount > 1_000 && examinedCount > 10 * usefulCount;
+  const catalog = await catalogOf(exchange);
+  return {
+    ...plan,
+    rivals,
+    examined: examinedCount,
+    matched: matchedCount,
+    partitions: await partitionsRead(exchange, request, catalog),
+    statistics: samples.length < plans.length ? null : {
+      age: ageText(Math.max(...samples.map(({ ageMs }) => ageMs))),
+      changed: Math.round(1_000 * Math.max(...samples.map(({ changed }) => changed))) / 1_000,
+    },
+    advice: advice ??
+      (isWasteful
+        ? indexAdvice(request, catalog) ?? `${narrowAdvice}: most entries were read in vain`
+        : null),
+    versionstamp: versionstampText(version),
+  };
+}
+
+/** Returns the catalog for advice. */
+export function catalogOf({ context, deadlineMs }: Exchange): Promise<Catalog> {
+  return context.database.catalog({ deadlineMs, freshness });
+}
+
+/** Names the index that would help; undefined if none would, or if the query may use it already. */
+export function indexAdvice(request: QueryRequest, catalog: Catalog): string | undefined {
+  const { query, range, at = Infinity, index: forced } = request;
+  const index = helpfulIndex(query, { range, catalog });
+  const prefix = index && keyText(userKeyOf(index.prefix));
+  if (index === undefined || prefix === undefined) return undefined;
+  if (index.version === 0) {
+    const words = [prefix, ...parseIndexFields(index.fields).map(fieldText)].map(shellWord);
+    return `An index would help: ankylo index create ${words.join(" ")}`;
+  }
+  const name = `The index ${keyText(index.fields)} would help`;
+  if (index.wholeVersion === 0) return `${name}, but it is still being built`;
+  if (index.wholeVersion > at) return `${name}, but it was not built at that version`;
+  return forced === undefined || forced === index.fields ? undefined : `${name}: leave out index=`;
+}
+
+function shellWord(text: string): string {
+  return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+/** Returns the plans of several lanes as one. A holder of an older version tells none, and scans. */
+function shown(estimates: readonly Estimate[]): { plan: string; estimated: number; cost: number } {
+  return {
+    plan: [...new Set(estimates.map(planText))].join("; ") || "scan",
+    estimated: estimates.reduce((sum, { examinedCount }) => sum + examinedCount, 0),
+    cost: estimates.reduce((sum, { cost }) => sum + cost, 0),
+  };
+}
+
+function planText({ index, isSorting }: Estimate): string {
+  const way = index === undefined ? "scan" : `index ${keyText(index.fields)}`;
+  return isSorting ? `${way} and sort` : way;
+}
+
+/** Counts the partitions of the rules that a range touches, and those that the query does not leave out. */
+async function partitionsRead(
+  { context, deadlineMs }: Exchange,
+  { range, query }: QueryRequest,
+  { partitionings }: Catalog,
+): Promise<{ read: number; of: number } | null> {
+  const touches = (spans: Parameters<typeof shared>[0], keys: KeyRange) =>
+    shared(spans, [treeRange(keys)]).length > 0;
+  const rules = partitionings.map((rule) => ({ ...rule, prefix: userKeyOf(rule.prefix) }))
+    .filter(({ prefix }) => touches([treeRange(range)], prefixRange(prefix)));
+  const spans = keySpansOf(range, query.where);
+  const counts = { read: 0, of: 0 };
+  for (const rule of rules) {
+    for await (const one of partitionsOf(context.database, rule, { deadlineMs, freshness })) {
+      if (touches(spans, prefixRange(one.prefix))) counts.read++;
+      if (++counts.of === partitionCountMax) return counts;
+    }
+  }
+  return rules.length === 0 ? null : counts;
+}

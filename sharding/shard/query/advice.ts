@@ -1,0 +1,64 @@
+/**
+ * The index that would help a query: over the fields with `=`, then those of the order, or else one with a range.
+ *
+ * @module
+ */
+import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
+import { type KeyRange, treeRange } from "../key_codec.ts";
+import { rulePrefixSizeBytesMax } from "../retention_rules.ts";
+import { keySpansOf } from "./key_spans.ts";
+import {
+  type FieldCondition,
+  fieldText,
+  indexFieldCountMax,
+  indexFieldsSizeBytesMax,
+  indexFieldsText,
+  type Query,
+} from "./language.ts";
+import { canNarrow, indexPath, isUnder } from "./path.ts";
+
+/** Returns the best index: one of the catalog, or else a new one of version 0. Undefined if none helps. */
+export function helpfulIndex(
+  query: Query,
+  { range, catalog }: { readonly range: KeyRange; readonly catalog: Catalog },
+): DeclaredIndex | undefined {
+  const { where, order } = query;
+  const keySpans = keySpansOf(range, where);
+  const isInSpans = (condition: FieldCondition) =>
+    JSON.stringify(keySpansOf(range, where.filter((one) => one !== condition))) !==
+      JSON.stringify(keySpans);
+  const narrowing = where.filter((one) => canNarrow(one) && !isInSpans(one));
+  const isEqual = ({ operator }: FieldCondition) => operator === "=" || operator === "there";
+  const listed = [
+    ...narrowing.filter((one) => isEqual(one) && one.operands.length <= 1),
+    ...order,
+    ...order.length > 0 ? [] : [
+      ...narrowing.filter(isEqual),
+      ...narrowing.filter((one) => !isEqual(one)).slice(0, 1),
+    ],
+  ];
+  const each = [...new Map(listed.map(({ field }) => [fieldText(field), field])).values()];
+  const fields = indexFieldsText(each.slice(0, indexFieldCountMax));
+  if (fields === "" || fields.length > indexFieldsSizeBytesMax) return undefined;
+  const wanted = {
+    ...{ version: 0, prefix: folderOf(range), fields, isUnique: false },
+    ...{ arrayFields: 0, wholeVersion: 0, position: "" },
+  };
+  const asked = { query, keySpans, isReverse: false };
+  const best = indexPath(wanted, asked);
+  return catalog.indexes.find((index) => {
+    if (!isUnder(index, keySpans)) return false;
+    const { met, given } = indexPath({ ...index, arrayFields: 0 }, asked);
+    return met.length >= best.met.length && given.length >= best.given.length;
+  }) ?? wanted;
+}
+
+/** Returns the longest prefix of the tree keys of a range that ends in a slash; the tag of keys if there is none. */
+function folderOf(range: KeyRange): string {
+  const { start, end } = treeRange(range);
+  for (let length = Math.min(start.length, rulePrefixSizeBytesMax); length > 1; length--) {
+    const prefix = start.slice(0, length);
+    if (prefix.endsWith("/") && end <= endOfPrefix(prefix)) return prefix;
+  }
+  return start[0];
+}

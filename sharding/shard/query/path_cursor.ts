@@ -1,0 +1,156 @@
+/**
+ * A cursor over the entries of a path, in the order of its walk. The odd keys of an index come first.
+ *
+ * A tree has all fields and the key rising, but a falling order has its ties by rising key. So wherever directions
+ * differ, the walk takes a few entries and sorts them. The last value among them may have any number of entries more:
+ * it walks those by themselves, field by field. So no large group of ties is read before its first entry is shown.
+ *
+ * @module
+ */
+import { oddValues, partsOf } from "../index/entries.ts";
+import type { TreeRange } from "../key_codec.ts";
+import type { ReadStore, StoreCursor, StoreRange } from "../replica_store.ts";
+import { overlap } from "./key_spans.ts";
+import { behindValue, compareParts, noValue, type Path, tailOfKeys } from "./path.ts";
+
+/** An entry of a tree. */
+export type WalkedEntry = Pick<
+  StoreCursor,
+  "key" | "version" | "source" | "valueStart" | "valueEnd"
+>;
+
+/** A walk over a path. */
+export interface PathWalk extends Pick<StoreRange, "version" | "pauseAfterCount"> {
+  readonly store: Pick<ReadStore, "cursor">;
+  readonly path: Path;
+  /** The entries of odd keys that are left; undefined for none. */
+  readonly odd: TreeRange | undefined;
+  /** The parts of the entry behind which the walk begins. With fewer parts it begins at the first that has them. */
+  readonly from: readonly string[];
+}
+
+/** Undefined is a pause. */
+type Entries = Generator<WalkedEntry | undefined, void, undefined>;
+
+const sortedCountMax = 64;
+
+/** Returns the entries of the odd keys in an index, from the first to the last of some spans of keys. */
+export function oddSpanOf({ head }: Path, keySpans: readonly TreeRange[]): TreeRange | undefined {
+  if (keySpans.length === 0) return undefined;
+  const { start, end } = tailOfKeys({ ...keySpans[keySpans.length - 1], start: keySpans[0].start });
+  return { start: head + oddValues + start, end: head + oddValues + end };
+}
+
+/** The entries of a path. It begins with a pause. */
+export class PathCursor implements StoreCursor {
+  isValid = false;
+  isPaused = true;
+  key = "";
+  version = 0;
+  source: Uint8Array = new Uint8Array(0);
+  valueStart = 0;
+  valueEnd = 0;
+  readonly #walk: PathWalk;
+  readonly #entries: Entries;
+
+  constructor(walk: PathWalk) {
+    this.#walk = walk;
+    this.#entries = this.#all();
+  }
+
+  next(): void {
+    const { done = false, value } = this.#entries.next();
+    this.isValid = value !== undefined;
+    this.isPaused = !done && value === undefined;
+    if (value === undefined) return;
+    this.key = value.key;
+    this.version = value.version;
+    this.source = value.source;
+    this.valueStart = value.valueStart;
+    this.valueEnd = value.valueEnd;
+  }
+
+  resume(): void {
+    this.next();
+  }
+
+  close(): void {
+    this.isValid = this.isPaused = false;
+    this.#entries.return();
+  }
+
+  *#all(): Entries {
+    const { path: { head, spans, falling }, odd, from } = this.#walk;
+    if (odd !== undefined) yield* this.#plain(odd, false);
+    for (const { values, start, end } of spans) {
+      const sign = compareParts(falling, values, from);
+      if (sign < 0) continue;
+      const group = { head: head + values.join(""), place: values.length };
+      yield* this.#ordered({ start, end }, group, sign === 0 ? from : []);
+      // Many spans may be empty.
+      yield undefined;
+    }
+  }
+
+  /** Walks entries that all begin with a head, behind which the field at a place follows. */
+  *#ordered(
+    span: TreeRange,
+    { head, place }: { readonly head: string; readonly place: number },
+    from: readonly string[],
+  ): Entries {
+    const { path } = this.#walk;
+    const { falling } = path;
+    const isFalling = falling[place];
+    if (place === falling.length - 1 || !falling.includes(true, place)) {
+      const bound = head + from.slice(place).join("");
+      const start = from.length === falling.length ? `${bound}\0` : bound;
+      const rest = isFalling ? { start: span.start, end: bound } : { start, end: span.end };
+      return yield* this.#plain(from.length > place ? overlap(span, rest) : span, isFalling);
+    }
+    const withValue = (value: string) =>
+      this.#ordered(
+        overlap(span, { start: head + value, end: head + value + behindValue }),
+        { head: head + value, place: place + 1 },
+        value === from[place] ? from : [],
+      );
+    let rest = overlap(span, { start: head, end: head + noValue });
+    for (let value = from.at(place); value !== noValue;) {
+      if (value !== undefined) {
+        yield* withValue(value);
+        const start = isFalling ? head : head + value + behindValue;
+        rest = overlap(rest, { start, end: isFalling ? head + value : rest.end });
+      }
+      const taken: (WalkedEntry & { readonly parts: readonly string[] })[] = [];
+      for (const entry of this.#plain(rest, isFalling)) {
+        if (entry === undefined) {
+          yield entry;
+          continue;
+        }
+        const { key, version, source, valueStart, valueEnd } = entry;
+        const parts = partsOf(key, path.head);
+        if (taken.push({ key, version, source, valueStart, valueEnd, parts }) === sortedCountMax) {
+          break;
+        }
+      }
+      value = taken.at(sortedCountMax - 1)?.parts[place] ?? noValue;
+      yield* taken.filter(({ parts }) => parts[place] !== value)
+        .sort((left, right) => compareParts(falling, left.parts, right.parts));
+    }
+    yield* withValue(noValue);
+  }
+
+  *#plain({ start, end }: TreeRange, reverse: boolean): Entries {
+    if (start >= end) return;
+    const { store, version, pauseAfterCount } = this.#walk;
+    const cursor = store.cursor({ start, end, version, reverse, pauseAfterCount });
+    try {
+      while (cursor.isValid || cursor.isPaused) {
+        yield cursor.isValid ? cursor : undefined;
+        if (cursor.isValid) cursor.next();
+        else cursor.resume();
+      }
+    } finally {
+      cursor.close();
+    }
+  }
+}

@@ -1,0 +1,335 @@
+/**
+ * The planner: chooses the path of a lane, before its first step. No answer depends on the choice.
+ *
+ * An entry that is only walked costs 1, and one whose value is fetched 3. The entries of each path are counted in the
+ * tree as it is now. That decides, unless a path has the order of the results and so ends with the page. The length
+ * of such a walk depends on the place of the first matches in it. The sample shows that, also where fields go
+ * together.
+ *
+ * Planning stays cheaper than the query. A path that surely costs little is taken at once, and a part of the sample
+ * is tried before the whole.
+ *
+ * Source: Larson et al., "Cardinality Estimation Using Sample Views with Quality Assurance" (SIGMOD 2007).
+ *
+ * @module
+ */
+import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
+import { type KeyRange, type TreeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
+import type { ReadStore } from "../replica_store.ts";
+import type { Sample, SampledEntry } from "../statistics/sample.ts";
+import { Filter } from "./filter.ts";
+import type { FieldCondition } from "./language.ts";
+import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
+import { oddSpanOf } from "./path_cursor.ts";
+import { compareRanks, type Rank, rankOf } from "./ranking.ts";
+
+/** The wishes of a query for its plan. */
+export interface PlanWishes {
+  /** The fields of the index to take, as the catalog has them; empty for none. The planner chooses if it cannot. */
+  readonly index?: string;
+  /** Asks for the estimates of all paths. */
+  readonly isExplained?: boolean;
+  /** A plan that stays below this bound is better than any other. */
+  readonly examinedCountMax?: number;
+}
+
+/** A query that needs a plan. */
+export interface PlanRequest extends PathQuery, PlanWishes {
+  readonly at: number;
+  /** Matches at which a walk in their order ends; 0 if it counts all. */
+  readonly wantedCount: number;
+  readonly after: Rank | undefined;
+}
+
+/** The data as the planner sees it. */
+export interface PlanSource {
+  readonly store: Pick<ReadStore, "sizeOf">;
+  readonly catalog: Catalog;
+  samplesOf(range: KeyRange): readonly Sample[] | undefined;
+}
+
+/** The work that a path is expected to take. */
+export interface Estimate {
+  readonly index: DeclaredIndex | undefined;
+  /** Set if it reads all of its entries, to find the first results. */
+  readonly isSorting: boolean;
+  readonly examinedCount: number;
+  readonly cost: number;
+}
+
+/** The plan of a lane. */
+export interface Plan {
+  /** As it was when the plan was made; undefined for a scan. */
+  readonly index: DeclaredIndex | undefined;
+  /** Set if an index that might have been chosen gives the order. */
+  readonly isOrderGiven: boolean;
+  /** If asked for: those of the plan, then of its rivals from the best on. */
+  readonly estimates?: readonly Estimate[];
+  /** If asked for: those of the oldest and of the most changed sample, if there are samples. */
+  readonly statistics?: Pick<Sample, "ageMs" | "changed">;
+}
+
+/** A path with the numbers of its entries. */
+interface Counted {
+  readonly path: Path;
+  readonly count: number;
+  readonly oddCount: number;
+  /** The share of its entries that are of the spans of keys. */
+  readonly keyShare: number;
+}
+
+const fetchCost = 2;
+/** To look for a better plan would take longer than so much work. */
+const plainCostMax = 1_000;
+/** Entries of the samples that are tried: the second number only if the first shows no plain choice. */
+const triedCounts = [512, 4_096];
+/** Spans that are counted for all paths together. They stand for the others. */
+const countedSpanCountMax = 64;
+/** So many more matches of the sample tell the distance between matches. */
+const gapCount = 4;
+/** The share of the other entries that is expected before the first match, if no sample shows one. */
+const blindShare = 0.25;
+
+/** Tells whether an index has the entries of all keys at a version. */
+export function isWholeAt({ wholeVersion }: DeclaredIndex, version: number): boolean {
+  return wholeVersion > 0 && wholeVersion <= version;
+}
+
+/** Tells whether a query only counts, and the entries of a path tell all that it asks of values. */
+export function isCovered(path: Path, asked: Pick<PlanRequest, "query" | "wantedCount">): boolean {
+  const { query: { where, group }, wantedCount } = asked;
+  // The entries without a value are also those of objects, which do not meet `!`.
+  const isTold = (one: FieldCondition) => path.met.includes(one) && !one.isNegated;
+  return wantedCount === 0 && !Array.isArray(group) &&
+    where.every((one) => typeof one.field === "number" || isTold(one));
+}
+
+/** Plans a query. @throws {StorageError} */
+export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
+  const { query, keySpans, at, isExplained = false } = request;
+  const scan = scanPath(request);
+  const ofIndexes = source.catalog.indexes
+    .filter((index) => isWholeAt(index, at) && isUnder(index, keySpans))
+    // Of two with the same fields, that with the longer prefix has fewer entries.
+    .sort((left, right) => right.prefix.length - left.prefix.length)
+    .map((index) => indexPath(index, request));
+  const forced = [scan, ...ofIndexes].find(({ index }) => (index?.fields ?? "") === request.index);
+  const paths = [
+    scan,
+    ...ofIndexes.filter((path) => path === forced || path.met.length + path.orderedCount > 0),
+  ];
+  const isOrderGiven = query.order.length > 0 &&
+    (forced ? [forced] : paths).some(({ orderedCount }) => orderedCount > 0);
+  const costing = new Costing(request, source, paths);
+  const path = forced ?? (paths.length === 1 ? scan : costing.plainPath() ?? costing.bestPath());
+  const plan = { path, index: path.index, isOrderGiven };
+  if (!isExplained) return plan;
+  const all = costing.estimates();
+  const samples = samplesOver(source, keySpans);
+  const isChosen = ({ index }: Estimate) => index === path.index;
+  return {
+    ...plan,
+    estimates: [...all.filter(isChosen), ...all.filter((one) => !isChosen(one))],
+    statistics: samples.length === 0 ? undefined : {
+      ageMs: Math.max(...samples.map(({ ageMs }) => ageMs)),
+      changed: Math.max(...samples.map(({ changed }) => changed)),
+    },
+  };
+}
+
+/** The costs of the paths of one query. */
+class Costing {
+  readonly #request: PlanRequest;
+  readonly #source: PlanSource;
+  /** The scan is first. */
+  readonly #paths: readonly Path[];
+  readonly #counts = new Map<Path | string, number>();
+  #estimates: readonly Estimate[] | undefined;
+
+  constructor(request: PlanRequest, source: PlanSource, paths: readonly Path[]) {
+    this.#request = request;
+    this.#source = source;
+    this.#paths = paths;
+  }
+
+  /** Returns a path that surely costs little; undefined if there is none. */
+  plainPath(): Path | undefined {
+    const { wantedCount } = this.#request;
+    const isLittle = (path: Path, count: number) =>
+      (1 + fetchCost) * count <= plainCostMax &&
+      (1 + fetchCost) * (count + this.#oddCount(path)) <= plainCostMax;
+    return this.#paths.find((path) =>
+      wantedCount > 0 && isInOrder(path) && this.#isAllMet(path) && isLittle(path, wantedCount)
+    );
+  }
+
+  bestPath(): Path {
+    const [{ index }] = this.estimates();
+    return this.#paths.find((path) => path.index === index) ?? this.#paths[0];
+  }
+
+  /** Returns the estimates of all paths, the best first. */
+  estimates(): readonly Estimate[] {
+    if (this.#estimates !== undefined) return this.#estimates;
+    const { keySpans, wantedCount } = this.#request;
+    const all = this.#paths.map((path) => this.#counted(path));
+    const isOpen = wantedCount > 0 &&
+      all.some(({ path }) => path.orderedCount > 0 && !this.#isAllMet(path)) &&
+      all.every((one) => this.#estimate(one, one.count).cost > plainCostMax);
+    const samples = isOpen ? samplesOver(this.#source, keySpans) : [];
+    const sampledCount = samples.reduce((sum, { entries }) => sum + entries.length, 0);
+    let estimates: Estimate[] = [];
+    for (const triedCount of triedCounts) {
+      estimates = this.#estimatesBy(all, thinned(samples, triedCount));
+      if (estimates[0].cost <= plainCostMax || sampledCount <= triedCount) break;
+    }
+    return this.#estimates = estimates;
+  }
+
+  #estimatesBy(all: readonly Counted[], tried: readonly SampledEntry[]): Estimate[] {
+    const { query: { where, order }, isReverse, after, wantedCount } = this.#request;
+    const { examinedCountMax = Infinity } = this.#request;
+    const compare = (left: Rank, right: Rank) => compareRanks({ order, isReverse }, left, right);
+    const ranksOf = (entries: readonly SampledEntry[]) =>
+      entries.map(({ key, document }) => rankOf(order, key, document));
+    const isAhead = (rank: Rank) => after === undefined || compare(rank, after) > 0;
+    const narrowest = all.reduce((best, one) => inKeys(one) < inKeys(best) ? one : best);
+    const candidates = meeting(narrowest.path.met, tried);
+    const matches = meeting(where.filter((one) => !narrowest.path.met.includes(one)), candidates);
+    // The guess counts as one more entry of the sample.
+    const matchCount = inKeys(narrowest) * (matches.length + guessedShare(where, narrowest, all)) /
+      (candidates.length + 1);
+    const first = ranksOf(matches).filter(isAhead).sort(compare);
+    /** The wanted matches, in matches of the sample. */
+    const wanted = wantedCount * matches.length / matchCount;
+    const walkedCount = ({ path, count, keyShare }: Counted): number => {
+      if (wantedCount === 0 || path.orderedCount === 0 || matchCount <= wantedCount) return count;
+      const evenCount = count * wantedCount / matchCount;
+      if (this.#isAllMet(path)) return wantedCount;
+      if (matches.length === 0) {
+        return evenCount + blindShare * Math.max(0, count - matchCount / keyShare);
+      }
+      const members = ranksOf(path === narrowest.path ? candidates : meeting(path.met, tried));
+      const ahead = after === undefined ? members : members.filter(isAhead);
+      const placeOf = (number: number) =>
+        count / members.length *
+        ahead.reduce((sum, rank) => sum + Number(compare(rank, first[number - 1]) <= 0), 0);
+      if (wanted > first.length) return count * ahead.length / members.length;
+      const [near, far] = [Math.ceil(wanted), Math.min(Math.ceil(wanted) + gapCount, first.length)];
+      const place = placeOf(near);
+      const gap = far > near ? (placeOf(far) - place) / (far - near) : count / members.length;
+      return Math.max(place - (near - wanted) * gap, Math.min(place, wanted * gap));
+    };
+    const isOver = ({ examinedCount }: Estimate) => Number(examinedCount > examinedCountMax);
+    return all.map((one) => this.#estimate(one, Math.min(one.count, walkedCount(one))))
+      .sort((left, right) => isOver(left) - isOver(right) || left.cost - right.cost);
+  }
+
+  #estimate({ path, oddCount, keyShare }: Counted, walkedCount: number): Estimate {
+    const { index, orderedCount } = path;
+    const isFetching = index !== undefined && !isCovered(path, this.#request);
+    const fetchedCount = oddCount + (isFetching ? walkedCount * keyShare : 0);
+    return {
+      index,
+      isSorting: this.#request.wantedCount > 0 && orderedCount === 0,
+      examinedCount: Math.round(walkedCount + oddCount),
+      cost: Math.round(walkedCount + oddCount + fetchCost * fetchedCount),
+    };
+  }
+
+  /** Tells whether every entry of a path is a match. */
+  #isAllMet({ index, met, isInKeySpans }: Path): boolean {
+    const { query, keySpans } = this.#request;
+    return met.length === query.where.length &&
+      (isInKeySpans || isWholePrefix(index?.prefix ?? "", keySpans));
+  }
+
+  #counted(path: Path): Counted {
+    const { keySpans } = this.#request;
+    const prefix = path.index?.prefix ?? "";
+    const count = this.#countOf(path, path.spans);
+    const keyShare = path.isInKeySpans || isWholePrefix(prefix, keySpans)
+      ? 1
+      : (1 + this.#countOf(this.#paths[0], keySpans)) /
+        (1 + this.#countOf(prefix, [{ start: prefix, end: endOfPrefix(prefix) }]));
+    return { path, count, oddCount: this.#oddCount(path), keyShare: Math.min(1, keyShare) };
+  }
+
+  #oddCount(path: Path): number {
+    const span = path.index && oddSpanOf(path, this.#request.keySpans);
+    return span === undefined ? 0 : this.#countOf(path.head, [span]);
+  }
+
+  /** Counts the entries of some spans, once for each name. */
+  #countOf(name: Path | string, spans: readonly TreeRange[]): number {
+    let count = this.#counts.get(name);
+    if (count !== undefined) return count;
+    const some = evenly(spans, Math.ceil(countedSpanCountMax / this.#paths.length));
+    count = some.reduce((sum, span) => sum + this.#source.store.sizeOf(span).count, 0);
+    count *= spans.length / Math.max(1, some.length);
+    this.#counts.set(name, count);
+    return count;
+  }
+}
+
+/** Returns the samples from the first to the last of some spans of keys; none unless all shards have one. */
+function samplesOver(source: PlanSource, keySpans: readonly TreeRange[]): readonly Sample[] {
+  if (keySpans.length === 0) return [];
+  const [{ start }, { end }] = [keySpans[0], keySpans[keySpans.length - 1]];
+  const range = { start: userKeyOf(start), end: end === userSpaceEnd ? undefined : userKeyOf(end) };
+  return source.samplesOf(range) ?? [];
+}
+
+function isWholePrefix(prefix: string, keySpans: readonly TreeRange[]): boolean {
+  return keySpans[0]?.start === prefix && keySpans[0].end === endOfPrefix(prefix);
+}
+
+function inKeys({ count, keyShare }: Counted): number {
+  return count * keyShare;
+}
+
+/** Returns the share of matches in a path, if fields had nothing to do with each other. */
+function guessedShare(
+  where: readonly FieldCondition[],
+  { path }: Counted,
+  all: readonly Counted[],
+): number {
+  let share = 1;
+  let left = where.filter((one) => !path.met.includes(one));
+  for (const other of all) {
+    const { met } = other.path;
+    if (met.length === 0 || !met.every((one) => left.includes(one))) continue;
+    share *= Math.min(1, inKeys(other) / Math.max(1, all[0].count));
+    left = left.filter((one) => !met.includes(one));
+  }
+  for (const { field, operator, isNegated } of left) {
+    // The spans of keys have mostly seen to those on the key.
+    if (typeof field !== "number") share *= operator === "=" && !isNegated ? 0.1 : 0.5;
+  }
+  return share;
+}
+
+function meeting(
+  conditions: readonly FieldCondition[],
+  entries: readonly SampledEntry[],
+): readonly SampledEntry[] {
+  if (conditions.length === 0) return entries;
+  const filter = new Filter(conditions);
+  return entries.filter(({ key, document }) => filter.takesKey(key) && filter.takesValue(document));
+}
+
+/** Returns about so many entries of samples at most, all of the same weight. */
+function thinned(samples: readonly Sample[], countMax: number): readonly SampledEntry[] {
+  const liveCount = samples.reduce((sum, { entries, weight }) => sum + entries.length * weight, 0);
+  const heaviest = Math.max(liveCount / countMax, ...samples.map(({ weight }) => weight));
+  return samples.flatMap(({ entries, weight }) =>
+    evenly(entries, Math.round(entries.length * weight / heaviest))
+  );
+}
+
+function evenly<Item>(items: readonly Item[], count: number): readonly Item[] {
+  if (items.length <= count) return items;
+  const some: Item[] = [];
+  for (let at = 0.5; at < count; at++) some.push(items[Math.floor(at * items.length / count)]);
+  return some;
+}
