@@ -50,6 +50,7 @@ export const dropBugs: readonly PlantedBug[] = [
     file: "storage/mvcc/collect.ts",
     find: "hasOwner ? keyOfOwner(key) : key",
     replace: "key",
+    filter: "An entry stays",
     tests: merges,
   },
   {
@@ -71,12 +72,14 @@ export const dropBugs: readonly PlantedBug[] = [
     file: "storage/engine.ts",
     find: "horizons && isPassed(drop, horizons)",
     replace: "false",
+    filter: "A repair",
     tests: merges,
   },
   {
     name: "a split brings dropped keys back",
     file: "sharding/node/shard_copy.ts",
     find: "if (!isLast) await this.#tellDrops();",
+    filter: "Dropped keys",
     replace: "",
     tests: ["tests/sharding/node/shard_copy_test.ts"],
   },

@@ -306,8 +306,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "a rule that counts keeps one too few",
     file: "storage/mvcc/collect.ts",
-    find: "this.#keptCount = Math.max(1, rule?.versionCount ?? 1);",
-    replace: "this.#keptCount = Math.max(1, (rule?.versionCount ?? 1) - 1);",
+    find: "Math.max(1, rule?.versionCount ?? 1);",
+    replace: "Math.max(1, (rule?.versionCount ?? 1) - 1);",
     tests: simulation,
   },
   {

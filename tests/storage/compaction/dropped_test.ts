@@ -248,3 +248,20 @@ Deno.test("A repair brings back no key whose drop the taker has forgotten, and a
   deepEqual(storedKeys(taker), ["ka", "kc", "kd"]);
   await Promise.all([taker.close(), giver.close()]);
 });
+
+Deno.test("An entry stays as long as the rule of its key says, longer or shorter than the watermark", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options: byHand });
+  const entries = ["ka", "kb", "kc"].map((key) => entryOf(key));
+  fill(engine, entries);
+  applyEntry(engine, entries.map((key) => ({ key, value: undefined })));
+  const vacuumAt = async (watermark: number) => {
+    const rules = [timeRule("ka", 1), countRule("kb", 2, 3)];
+    applyEntry(engine, [], watermark, { ...indexed, rules });
+    await engine.flush();
+    await engine.vacuum();
+    return [...new Set(storedKeys(engine))];
+  };
+  deepEqual(await vacuumAt(1), [entries[0], entries[2]]);
+  deepEqual(await vacuumAt(2), [entries[0]]);
+  await engine.close();
+});
