@@ -176,7 +176,7 @@ Deno.test("restoreFolder() heeds a drop and has an index that the cluster has lo
   await history.declare({ action: "drop_index", ...index });
   equal((await forget()).drops.length, 2);
   cluster.store.isAway = false;
-  await history.job("verify");
+  await history.job("drill");
   const { drops, declarations } = await forget();
   deepEqual([drops, declarations?.length], [[], 2]);
   await history.job("full");
