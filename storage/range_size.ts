@@ -12,7 +12,7 @@
  * @module
  */
 import { EntryKind, versionMax } from "./cursor.ts";
-import { BlockCursor } from "./lsm/block_reader.ts";
+import { type Block, BlockCursor } from "./lsm/block_reader.ts";
 import type { Memtable } from "./lsm/memtable.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import type { VisibleCursor } from "./mvcc/visible_cursor.ts";
@@ -31,12 +31,17 @@ interface Bounds {
   readonly end: string;
 }
 
+/** The part of a block in a range, and the bytes of the whole block. */
+type BlockSize = RangeSize & { readonly storedBytes: number };
+
 /** A range with up to so many live keys is counted exactly, unless far more dead ones lie between them. */
 export const exactCountMax = 100;
 /** Dead keys in a row at which the exact count gives up. */
 export const passedCountMax = 256;
 
 const probedBlockCount = 2;
+/** The sizes of cached blocks that lay wholly in a range. A planner asks for the same ones again and again. */
+const wholeSizes = new WeakMap<Block, BlockSize>();
 
 /**
  * Returns the size of a range.
@@ -92,7 +97,8 @@ function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
   });
   const read = (place: number) => {
     const { table, last, endPlace } = pieces.find((piece) => place < piece.endPlace) ?? pieces[0];
-    return sizeInBlock(table, last + 1 + place - endPlace, range);
+    const isInner = place > 0 && place < blockCount - 1;
+    return sizeInBlock(table, last + 1 + place - endPlace, isInner ? undefined : range);
   };
   if (blockCount <= 2 + probedBlockCount) {
     return sumOfSizes(Array.from({ length: blockCount }, (_, place) => read(place)));
@@ -109,13 +115,13 @@ function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
   }]);
 }
 
-function sizeInBlock(
-  table: SstableReader,
-  block: number,
-  { start, end }: Bounds,
-): RangeSize & { readonly storedBytes: number } {
-  const cursor = new BlockCursor();
+/** @param range Undefined for the whole block. */
+function sizeInBlock(table: SstableReader, block: number, range: Bounds | undefined): BlockSize {
   const loaded = table.loadBlock(block, true);
+  const known = range === undefined ? wholeSizes.get(loaded) : undefined;
+  if (known !== undefined) return known;
+  const { start = "", end = "\uffff" } = range ?? {};
+  const cursor = new BlockCursor();
   cursor.setBlock(loaded);
   let count = 0;
   let firstAt: number | undefined;
@@ -134,5 +140,7 @@ function sizeInBlock(
   }
   const storedBytes = table.index.handleOf(block).sizeBytes;
   const share = (lastAt - (firstAt ?? 0)) / loaded.entriesEnd;
-  return { count, sizeBytes: share * storedBytes, storedBytes };
+  const size = { count, sizeBytes: share * storedBytes, storedBytes };
+  if (range === undefined) wholeSizes.set(loaded, size);
+  return size;
 }

@@ -19,6 +19,7 @@ import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
+import { plannerBugs } from "./planner_bugs.ts";
 import { queryBugs } from "./query_bugs.ts";
 import { statisticsBugs } from "./statistics_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
@@ -585,6 +586,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...apiBugs,
   ...partitionBugs,
   ...queryBugs,
+  ...plannerBugs,
   ...statisticsBugs,
   ...dropBugs,
   ...clientBugs,

@@ -82,7 +82,7 @@ const fetchCost = 2;
 /** To look for a better plan would take longer than so much work. */
 const plainCostMax = 1_000;
 /** Entries of the samples that are tried: the second number only if the first shows no plain choice. */
-const triedCounts = [512, 4_096];
+const triedCounts = [256, 4_096];
 /** Spans that are counted for all paths together. They stand for the others. */
 const countedSpanCountMax = 64;
 /** So many more matches of the sample tell the distance between matches. */

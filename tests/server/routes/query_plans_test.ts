@@ -73,6 +73,30 @@ for (const [layout, open] of [["one node", loneNode], ["placed shards", placedCl
   });
 }
 
+Deno.test("an index answers as a scan does for arrays, objects, long text, and writes between pages", async () => {
+  await using cluster = await loneNode();
+  const { ask } = listsOf(cluster);
+  const long = "x".repeat(300);
+  const values = [[1, 9], 5, [2, 3], {}, null, long, `${long}y`, `${long}z`, [0, long], 4, "x", 4];
+  await createIndexes(cluster, "", "n");
+  const keyed = values.map((n, at) => [`c/${10 + at}`, { n }] as const);
+  const queries = ["where=n>4&where=n<2", "where=n>2&order=n", "order=n", "order=-n", "where=n^=x"];
+  for (const query of [...queries, "where=n:2,3,4", "where=!n"]) {
+    const answerBy = async (index: string) => {
+      await putAll(cluster, [...keyed, ["d", { n: 4 }]]);
+      const { count } = await ask(`${query}&index=${index}&count_only`);
+      const keys: string[] = [];
+      let page = await ask(`${query}&index=${index}&limit=1`);
+      await putAll(cluster, [["c/21", { n: 7 }]]);
+      for (;; page = await ask(`cursor=${page.cursor}`)) {
+        keys.push(...page.entries.map(({ key }: { key: string }) => key));
+        if (page.cursor === null) return { count, keys };
+      }
+    };
+    deepEqual(await answerBy("n"), await answerBy("none"), query);
+  }
+});
+
 Deno.test("advice names the index that would help, and the query passes with it", async () => {
   await using cluster = await loneNode();
   const { ask } = listsOf(cluster, { queryEntryCountMax: 10 });

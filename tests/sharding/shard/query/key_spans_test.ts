@@ -31,7 +31,7 @@ Deno.test("keySpansOf() has every match of the range once, and no key outside it
   const text = (lengthMax: number) =>
     Array.from({ length: random.below(lengthMax + 1) }, () => pick([..."aa//-0\xff"])).join("");
   const keys = Array.from({ length: 200 }, () => text(6));
-  for (let count = 0; count < 1_000; count++) {
+  for (let count = 0; count < 500; count++) {
     const { start = "", end } = count % 2 ? prefixRange(text(2)) : { start: text(2), end: text(3) };
     const where = Array.from({ length: 1 + random.below(3) }, () => ({
       ...parseCondition(

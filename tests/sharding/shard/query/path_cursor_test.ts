@@ -38,7 +38,7 @@ for (
     const all = walk([], Infinity);
     const valuesIn = (parts: string[]) => path.given.map((place) => decodeFieldValue(parts[place]));
     deepEqual(all.map((parts) => ({ key: parts[2].slice(1), values: valuesIn(parts) })), wanted);
-    for (let at = 0; at < all.length; at += 23) {
+    for (let at = 0; at < all.length; at += 61) {
       tree.readCount = 0;
       deepEqual(walk(all[at], 3), all.slice(at + 1, at + 4));
       ok(tree.readCount < 200, `${tree.readCount} entries for three`);

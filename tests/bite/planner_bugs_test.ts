@@ -1,0 +1,4 @@
+import { testBugs } from "./bite.ts";
+import { plannerBugs } from "./planner_bugs.ts";
+
+testBugs("planner", plannerBugs);
