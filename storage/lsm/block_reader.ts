@@ -286,10 +286,11 @@ export class BlockCursor implements Cursor {
     const first = bytes[this.#at++];
     if (first < 0x80) return first;
     let value = first & 0x7f;
-    for (let shift = 7; shift <= 28; shift += 7) {
+    // A power would cost more than the rest of the header, and make every position a float.
+    for (let factor = 0x80; factor <= 0x1000_0000; factor *= 0x80) {
       if (this.#at >= this.#entriesEnd) break;
       const byte = bytes[this.#at++];
-      value += (byte & 0x7f) * 2 ** shift;
+      value += (byte & 0x7f) * factor;
       if (byte < 0x80) return value;
     }
     throw this.#malformed(position, "a size does not end");
