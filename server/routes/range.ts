@@ -31,7 +31,7 @@ import {
   encodeCursor,
   type QueryText,
 } from "../wire/cursor_token.ts";
-import { entryJson, entryObject } from "../wire/entries.ts";
+import { entryObject } from "../wire/entries.ts";
 import { flag, integerText, moment, text, unreadable, type ValuesOf } from "../wire/fields.ts";
 import { escapedBytes, keyDetails, prefixDetails } from "../wire/keys.ts";
 import {
@@ -39,6 +39,7 @@ import {
   pageEntryCountMax,
   rangeDeleteKeyCountMax,
 } from "../wire/limits.ts";
+import { pageJson } from "../wire/page_json.ts";
 import {
   freshnessQuery,
   hasRange,
@@ -453,13 +454,6 @@ function answerEntries(
     const objects = entries.map((entry) => entryObject(entry.key, entry, shape));
     return exchange.answerObject({ entries: objects, cursor, versionstamp });
   }
-  // Appending leaves all copying to the moment when the answer is sent.
-  let texts = "";
-  for (const entry of entries) {
-    if (texts !== "") texts += ",";
-    texts += entryJson(entry.key, entry, shape);
-  }
-  return exchange.answerJson(
-    `{"entries":[${texts}],"cursor":${JSON.stringify(cursor)},"versionstamp":"${versionstamp}"}`,
-  );
+  const rest = `"cursor":${JSON.stringify(cursor)},"versionstamp":"${versionstamp}"`;
+  return exchange.answer(200, "application/json", pageJson(entries, shape, rest));
 }

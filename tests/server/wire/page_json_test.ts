@@ -1,0 +1,51 @@
+import { equal } from "node:assert/strict";
+import fc from "fast-check";
+import { entryJson, type EntryShape } from "../../../server/wire/entries.ts";
+import { pageJson } from "../../../server/wire/page_json.ts";
+import type { StoredEntry } from "../../../sharding/mod.ts";
+import { latin1Bytes } from "../../../storage/env/mod.ts";
+
+const encoder = new TextEncoder();
+
+/** @param value One character a byte. */
+function entryOf(value: string, more: Partial<StoredEntry> = {}): StoredEntry {
+  const stored = { contentType: "application/json", version: 77, expiresAt: undefined };
+  return { key: "a", bytes: latin1Bytes(value), ...stored, ...more };
+}
+
+function check(entries: readonly StoredEntry[], shape: EntryShape = {}): void {
+  const page = pageJson(entries, shape, '"cursor":null');
+  const texts = entries.map((entry) => entryJson(entry.key, entry, shape));
+  equal(
+    typeof page === "string" ? page : new TextDecoder("utf-8", { fatal: true }).decode(page),
+    `{"entries":[${texts.join(",")}],"cursor":null}`,
+  );
+}
+
+Deno.test("pageJson() is as entryJson() for JSON with any one byte changed, added or left out", () => {
+  const whole = '{"a" : [-0.5e+1,10E2,true,false,null,{},[ ]],"\xc3\xa9\\n\\u00aF":{"b":"\\\\"}}';
+  equal(typeof pageJson([entryOf(whole)], {}, '"a":1'), "object");
+  for (let at = 0; at <= whole.length; at++) {
+    check([entryOf(whole.slice(0, at)), entryOf(whole.slice(at))]);
+    for (const other of ["", ...'\0\n\t "\\/,:{}[]01-+.eux\x7f\xa9']) {
+      const start = whole.slice(0, at) + other;
+      check([entryOf(start + whole.slice(at)), entryOf(start + whole.slice(at + 1))]);
+    }
+  }
+});
+
+Deno.test("pageJson() is as entryJson() for any keys, types and shapes", () => {
+  const entry = fc.record({
+    key: fc.constantFrom("", "a/b", 'a"', "a\\", "a\n", "\x7f", "\xc3\xa9", "\xc3", "\xa9"),
+    bytes: fc.json({ maxDepth: 2 }).map((json) => encoder.encode(json)),
+    contentType: fc.constantFrom(...Array(5).fill("application/json"), "text/plain"),
+    expiresAt: fc.constantFrom(undefined, 1_790_000_000_000_001),
+  }).map((more) => entryOf("", more));
+  const shape = fc.constantFrom<EntryShape>({}, { isExact: true }, { isKeysOnly: true });
+  fc.assert(fc.property(fc.array(entry, { maxLength: 3 }), shape, check), { numRuns: 300 });
+  check([entryOf("[1,\n2]")], { isExact: true });
+});
+
+Deno.test("pageJson() takes any depth", () => {
+  for (const end of ["", "]".repeat(50_000)]) check([entryOf("[".repeat(50_000) + end)]);
+});
