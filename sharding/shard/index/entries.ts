@@ -187,11 +187,11 @@ export function decodeFieldValue(part: string): FieldValue {
     return text;
   }
   if (part[0] !== "3") return part === "5" ? null : part === "2";
-  const [high, low] = [1, 6].map((start) => {
-    let word = 0;
-    for (let at = start; at < start + 5; at++) word = word << 7 | part.charCodeAt(at) & 0x7f;
-    return word;
-  });
+  let [high, low] = [0, 0];
+  for (let at = 1; at <= 5; at++) {
+    high = high << 7 | part.charCodeAt(at) & 0x7f;
+    low = low << 7 | part.charCodeAt(at + 5) & 0x7f;
+  }
   const isNegative = high >= 0;
   bits.setInt32(0, isNegative ? ~high : high & 0x7fff_ffff);
   bits.setInt32(4, isNegative ? ~low : low);

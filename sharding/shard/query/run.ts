@@ -79,8 +79,8 @@ export async function runQuery(
   const open = new Map(all);
   const isPast = (rank: Rank, { frontier }: Progress) =>
     frontier !== undefined && hasPassed(ordering, frontier, rank);
-  const sureOnes = () =>
-    ranking.kept.filter((rank) => open.values().every((progress) => isPast(rank, progress)));
+  const isSure = (rank: Rank) => open.values().every((progress) => isPast(rank, progress));
+  const sureOnes = () => ranking.kept.slice(0, ranking.kept.findLastIndex(isSure) + 1);
   const { index, isExplained } = options;
   const wishes = { index, isExplained, examinedCountMax: examinedCountMax / lanes.length };
   for (let roundCount = 0; open.size > 0; roundCount++) {

@@ -4,8 +4,8 @@
  * `walkStep` is the one place at which a query reads a tree. A step ends after some entries or bytes, so it takes
  * little time and its result little memory, whatever the query is. `run.ts` puts the steps together.
  *
- * The first step of a lane makes its plan. Through an index, each value is fetched and tried like any other. A key with
- * several entries counts at the first.
+ * The first step of a lane makes its plan. Through an index, each value is fetched. It is tried like any other, unless
+ * the entry tells all that the query asks of it. A key with several entries counts at the first.
  *
  * @module
  */
@@ -91,6 +91,7 @@ export interface StepResult {
 
 /** A walk looks at the clock after so many bytes: one large value takes as long as many small ones. */
 const sizeBytesPerLook = 16_384;
+const slabSizeBytes = 4_096;
 const noBytes = new Uint8Array(0);
 const encoder = new TextEncoder();
 
@@ -176,6 +177,13 @@ function isOdd({ head }: Path, entryKey: string): boolean {
   return entryKey[head.length] === oddValues;
 }
 
+/** Returns the values that an entry has in the first fields of the order. */
+function givenValues({ given, head }: Path, entryKey: string): FieldValue[] {
+  if (given.length === 0) return [];
+  const parts = partsOf(entryKey, head);
+  return given.map((place) => decodeFieldValue(parts[place]));
+}
+
 /** Examines the entries of a step, one by one. */
 class Examiner {
   readonly #step: QueryStep;
@@ -188,6 +196,8 @@ class Examiner {
   readonly #select: ((json: string) => string) | undefined;
   readonly #needsDocument: boolean;
   readonly #isCovered: boolean;
+  /** Set if an entry of the path tells that its value matches, and its rank. */
+  readonly #isTold: boolean;
   readonly #groups = new Map<FieldValue, number>();
   #examinedCount = 0;
   #matchedCount = 0;
@@ -199,6 +209,9 @@ class Examiner {
   /** The entry before which the step has ended. */
   #nextKey: string | undefined;
   #isFull = false;
+  /** The memory that copies of values share, and the end of the last one. */
+  #slab = noBytes;
+  #slabEnd = 0;
   /** The step ends behind the entries that begin so: they tie with its last match, as far as the path tells. */
   #lastTies: string | undefined;
 
@@ -216,6 +229,8 @@ class Examiner {
     this.#needsDocument = this.#filter.needsValue || select !== undefined ||
       [group, ...order.map(({ field }) => field)].some(Array.isArray);
     this.#isCovered = isCovered(path, { query, wantedCount: limit });
+    this.#isTold = isCovered(path, { query, wantedCount: 0 }) && select === undefined &&
+      path.given.length === order.length;
     this.#wantedCount = limit > 0 && path.orderedCount > 0 ? share : Infinity;
   }
 
@@ -267,8 +282,7 @@ class Examiner {
     if (this.#nextKey === undefined || path.orderedCount === 0) return undefined;
     const entryKey = isInOrder(path) ? this.#lastKey : this.#nextKey;
     if (isOdd(path, entryKey)) return undefined;
-    const parts = partsOf(entryKey, path.head);
-    const values = path.given.map((place) => decodeFieldValue(parts[place]));
+    const values = givenValues(path, entryKey);
     return isInOrder(path) ? { values, key: indexedKeyOf(entryKey) } : { values };
   }
 
@@ -299,7 +313,9 @@ class Examiner {
       const { keys } = entriesOf(index, key, documentIn(source, 0, source.length));
       if (!isFirstOf(path, entry.key, keys)) return false;
     }
-    return this.#examine(key, { key, version, source, valueStart: 0, valueEnd: source.length });
+    const value = { key, version, source, valueStart: 0, valueEnd: source.length };
+    if (!this.#isTold || isOdd(path, entry.key)) return this.#examine(key, value);
+    return this.#take({ key, values: givenValues(path, entry.key) }, value, undefined);
   }
 
   /** Examines the value of a key that meets the conditions on keys. Returns true for a match. */
@@ -316,8 +332,13 @@ class Examiner {
       document = documentOf(source.subarray(start, valueEnd), form);
       if (!filter.takesValue(document)) return false;
     }
-    const { query: { order }, limit, after } = this.#step;
-    const rank = rankOf(order, key, document);
+    return this.#take(rankOf(this.#ordering.order, key, document), value, document);
+  }
+
+  /** Takes a value that meets all conditions. Returns false if it is of an earlier page. */
+  #take(rank: Rank, value: WalkedEntry, document: Document | undefined): boolean {
+    const { limit, after } = this.#step;
+    const { key } = rank;
     if (after !== undefined && compareRanks(this.#ordering, rank, after) <= 0) return false;
     this.#count(key, document);
     if (limit > 0 && this.#ranking.takes(rank)) {
@@ -349,12 +370,23 @@ class Examiner {
       const bytes = encoder.encode(this.#select(document?.json ?? "{}"));
       return { key, bytes, contentType: contentTypeJson, version, expiresAt };
     }
-    // A copy: a view would keep a whole block in memory for each match.
     const bytes = this.#step.isKeysOnly
       ? noBytes
-      : new Uint8Array(source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd));
+      : this.#copy(source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd));
     const contentType = valueContentType(source, valueStart, valueEnd);
     return { key, bytes, contentType, version, expiresAt };
+  }
+
+  /** Copies a value: a view would keep a whole block in memory for each match. */
+  #copy(bytes: Uint8Array): Uint8Array {
+    // Memory of its own costs more than to find it. But in a walk that sorts, a few matches would keep many slabs.
+    if (!isInOrder(this.#path) || bytes.length > slabSizeBytes / 8) return new Uint8Array(bytes);
+    if (this.#slabEnd + bytes.length > this.#slab.length) {
+      this.#slab = new Uint8Array(slabSizeBytes);
+      this.#slabEnd = 0;
+    }
+    this.#slab.set(bytes, this.#slabEnd);
+    return this.#slab.subarray(this.#slabEnd, this.#slabEnd += bytes.length);
   }
 }
 
