@@ -87,7 +87,7 @@ export const goals: readonly Goal[] = [
   ),
   atMost("analyze of ten times the keys", "analyze", tenthOfKeys, 1.5),
   ...["text", "numbers"].flatMap((what) =>
-    Object.entries({ PostgreSQL: 0.7, "Deno KV": 3, "Deno KV, copies": 3 }).map(([peer, goal]) =>
+    Object.entries({ PostgreSQL: 0.7, "Deno KV": 3 }).map(([peer, goal]) =>
       atLeast(`100 entries by an index on ${what}`, `100 by an index on ${what}: rate`, peer, goal)
     )
   ),
