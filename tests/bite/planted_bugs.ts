@@ -28,6 +28,7 @@ import { restoreBugs } from "./restore_bugs.ts";
 import { reshardBugs } from "./reshard_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
+import { speedBugs } from "./speed_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
 
 const crashPoints = ["tests/sim/crash_points_test.ts"];
@@ -587,6 +588,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...partitionBugs,
   ...queryBugs,
   ...plannerBugs,
+  ...speedBugs,
   ...statisticsBugs,
   ...dropBugs,
   ...clientBugs,
