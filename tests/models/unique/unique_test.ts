@@ -1,0 +1,28 @@
+import { equal } from "node:assert/strict";
+import { withShare } from "../../share.ts";
+import { explore } from "../shards/explore.ts";
+import { protocol } from "./protocol.ts";
+import { large, type Mistake, mistakes, type Scenario, small } from "./scenarios.ts";
+
+function assertHolds(scenario: Scenario): void {
+  const { violation, trace } = explore(protocol(scenario));
+  equal(violation, undefined, [...trace, violation].join("\n"));
+}
+
+for (const [about, scenario] of Object.entries(small)) {
+  Deno.test(`protocol() holds in ${about}`, () => assertHolds(scenario));
+}
+
+for (const [mistake, [about, scenario, expected]] of Object.entries(mistakes)) {
+  Deno.test(`protocol() breaks if ${about}`, () => {
+    const { violation, trace } = explore(protocol(scenario, mistake as Mistake));
+    equal(violation, expected, [...trace, violation].join("\n"));
+  });
+}
+
+Deno.test(
+  "protocol() holds in large scenarios",
+  withShare(0, (share) => {
+    for (const scenario of share.of(Object.values<Scenario>(large))) assertHolds(scenario);
+  }),
+);
