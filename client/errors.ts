@@ -8,6 +8,8 @@
 export type ErrorCode =
   /** A condition did not hold. */
   | "conflict"
+  /** Another key has the value in a unique index. It is `problem.key`. */
+  | "not_unique"
   /** The call can never work as it is. A schema's issues are in `problem`. */
   | "invalid"
   /** The token is missing, or may not do this. */
@@ -63,7 +65,9 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
     410: "gone",
     412: "conflict",
   };
-  const own = status < 500 && status !== 408 && status !== 429
+  const own = code === "not_unique"
+    ? code
+    : status < 500 && status !== 408 && status !== 429
     ? finalCodes[status] ?? "invalid"
     : isWrite && !retryable
     ? "unknown"
@@ -76,7 +80,7 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
 /** Tells whether another try would change nothing. */
 export function isFinal(error: unknown): boolean {
   return error instanceof AnkyloError &&
-    ["conflict", "invalid", "denied", "gone"].includes(error.code);
+    ["conflict", "not_unique", "invalid", "denied", "gone"].includes(error.code);
 }
 
 export function isConflict(error: unknown): error is AnkyloError {

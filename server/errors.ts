@@ -31,6 +31,7 @@ export const problemKinds = {
   not_acceptable: { status: 406, title: "The answer does not have this form" },
   request_timeout: { status: 408, title: "The body came too slowly", isRetryable: true },
   check_failed: { status: 409, title: "A check did not hold" },
+  not_unique: { status: 409, title: "Another key has this value" },
   refused: { status: 409, title: "The cluster refuses this change" },
   changing: { status: 409, title: "Another change has to end first", isRetryable: true },
   cursor_expired: { status: 410, title: "The cursor is too old" },

@@ -5,7 +5,8 @@
  * All prefixes are those of tree keys.
  *
  * ```
- * count varint, each index:        version varint | prefix | fields | u8 1 if unique | u8 fields with arrays
+ * count varint, each index:        version varint | prefix | fields | u8 1 if unique, 2 if that has failed
+ *                                  | 2: two user keys | u8 fields with arrays
  *                                  | whole version varint | if that is 0: first key without entries
  * count varint, each partitioning: prefix | u8 unit | time to keep in microseconds varint, or 0
  * count varint, each drop:         prefix | version varint
@@ -26,6 +27,8 @@ export interface DeclaredIndex {
   /** The text of its fields, as the state machine reads it. */
   readonly fields: string;
   readonly isUnique: boolean;
+  /** Two user keys with one value, at which the build of a unique index has failed. It never becomes whole then. */
+  readonly clash?: readonly [string, string];
   /** Bit n is set once a key has had several values in field n. */
   readonly arrayFields: number;
   /** From this version on all keys have their entries; 0 while it is being built. */
@@ -81,7 +84,8 @@ export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
     out.varint(index.version);
     out.latin1Prefixed(index.prefix);
     out.latin1Prefixed(index.fields);
-    out.u8(index.isUnique ? 1 : 0);
+    out.u8(index.clash !== undefined ? 2 : index.isUnique ? 1 : 0);
+    for (const key of index.clash ?? []) out.latin1Prefixed(key);
     out.u8(index.arrayFields);
     out.varint(index.wholeVersion);
     if (index.wholeVersion === 0) out.latin1Prefixed(index.position);
@@ -147,11 +151,13 @@ export function decodePartitionUnit(reader: ByteReader): Partitioning["unit"] {
 }
 
 function decodeIndex(reader: ByteReader): DeclaredIndex {
+  const text = () => reader.latin1Prefixed();
+  const name = { version: reader.varint(), prefix: text(), fields: text() };
+  const uniqueness = reader.u8();
   const index = {
-    version: reader.varint(),
-    prefix: reader.latin1Prefixed(),
-    fields: reader.latin1Prefixed(),
-    isUnique: reader.u8() === 1,
+    ...name,
+    isUnique: uniqueness > 0,
+    ...uniqueness === 2 && { clash: [text(), text()] as const },
     arrayFields: reader.u8(),
     wholeVersion: reader.varint(),
   };

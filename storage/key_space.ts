@@ -4,6 +4,7 @@
  * ```
  * "c" + version (8 bytes, big-endian)                      a change record
  * "e" + version (8 bytes, big-endian) + user key           a key whose value expires
+ * "h" + name                                               the claim on a value of a unique index
  * "i" + version (8 bytes, big-endian) + values + 0 + key   an entry of a declared index; the values have no 0
  * "k" + user key                                           the value of a client's key
  * "l" + attempt (16 bytes) + user key                      what a transaction over several trees holds
@@ -16,6 +17,7 @@
  * | --- | --- |
  * | user | of those at or below the key's horizon all but the newest; that one too if it is a tombstone or has expired at the horizon, and no deeper file may hold the key |
  * | index | as of its user key, but no rule keeps a number of them |
+ * | claim | as of a user key under no rule |
  * | lock | all but the newest; that one too if it is a tombstone and no deeper file may hold the key |
  * | user, under a rule that counts | the same, but the rule's number of newest entries always stays |
  * | user, index, under a drop | also all that it hides, once it is at or below the key's horizon |
@@ -34,6 +36,8 @@ export const archiveSpace = "a";
 export const changeSpace = "c";
 /** The tag of the index of expiries. */
 export const expirySpace = "e";
+/** The tag of the claims of unique indexes. */
+export const claimSpace = "h";
 /** The tag of the entries of declared indexes. */
 export const indexSpace = "i";
 /** The tag of user keys. */
@@ -85,6 +89,12 @@ export function indexPrefix(version: number): string {
   const bytes = new Uint8Array(versionSizeBytes);
   new DataView(bytes.buffer).setBigUint64(0, BigInt(version));
   return indexSpace + String.fromCharCode(...bytes);
+}
+
+/** Tells whether a tree key keeps old versions for readers: a user key, an entry of an index, or a claim. */
+export function hasHistory(treeKey: string): boolean {
+  const space = treeKey[0];
+  return space === userSpace || space === indexSpace || space === claimSpace;
 }
 
 /** Returns the user key that an entry of an index is for. */

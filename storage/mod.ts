@@ -119,6 +119,7 @@ export type { EngineStatistics } from "./engine_statistics.ts";
 export { isCorruption, StorageError, type StorageErrorCode } from "./errors.ts";
 export {
   changeSpace,
+  claimSpace,
   expirySpace,
   type Horizons,
   indexedKeyOf,

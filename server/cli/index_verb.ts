@@ -26,6 +26,7 @@ export interface IndexName {
 interface Index extends IndexName {
   readonly unique: boolean;
   readonly state: string;
+  readonly holders: readonly { readonly key?: string; readonly keyBase64?: string }[] | null;
   readonly progress: { readonly doneBytes: number; readonly totalBytes: number } | null;
   readonly entries: number;
   readonly sizeBytes: number;
@@ -132,7 +133,9 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
   );
 }
 
-function stateOf({ state, progress }: Index): string {
+function stateOf({ state, progress, holders }: Index): string {
+  const keys = holders?.map(({ key, keyBase64 }) => key ?? `base64:${keyBase64}`);
+  if (keys !== undefined) return `${state}: ${keys.join(" = ")}`;
   if (!progress?.totalBytes) return state;
   return `${state} ${Math.floor(100 * progress.doneBytes / progress.totalBytes)} %`;
 }

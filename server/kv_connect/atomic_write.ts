@@ -14,9 +14,8 @@ import {
   type RequestIdentity,
   ShardError,
 } from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import { identityOf } from "../routes/commands.ts";
+import { identityOf, refusalOf } from "../routes/commands.ts";
 import { isPause, itemName, newSerial, termsDefault, withTerms } from "../routes/queue_item.ts";
 import {
   queueDelayMsMax,
@@ -264,10 +263,10 @@ function answerOf(result: CommandResult, sizeBytesMax: number): Uint8Array<Array
       return refuse(result.reason);
     case "value_too_large":
       return refuse(`Value too large (max ${sizeBytesMax} bytes)`);
-    case "request_mismatch": {
-      const message = "Cannot answer: the Idempotency-Key was used for another request";
-      throw new RequestError("idempotency_mismatch", message);
-    }
+    // Not as a check that has failed: programs repeat those.
+    case "not_unique":
+    case "request_mismatch":
+      throw refusalOf(result);
     default:
       throw new TypeError(`A transaction does not come to ${result.outcome}`);
   }

@@ -18,7 +18,7 @@ import {
 } from "../../sharding/mod.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import { keyDetails } from "../wire/keys.ts";
+import { keyDetails, keyShown, keyText } from "../wire/keys.ts";
 import { oldestDetails, versionstampText } from "../wire/times.ts";
 
 /** Parts of a request that decide whether it is the same as an earlier one. */
@@ -123,6 +123,13 @@ export function refusalOf(result: Exclude<CommandResult, Committed>, key?: strin
     case "no_value": {
       const message = "Cannot revert: the key had no value at that version";
       return refusal("key_not_found", message, keyDetails(result.key));
+    }
+    case "not_unique": {
+      const field = keyText(result.field);
+      const message = `Cannot write: ${
+        keyShown(result.key)
+      } has the same ${field}, which is unique`;
+      return refusal("not_unique", message, { ...keyDetails(result.key), field });
     }
     case "too_many_rules": {
       const message = result.limit === dropCountMax

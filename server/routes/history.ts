@@ -115,7 +115,7 @@ export const historyRoutes: readonly Route[] = [
     body: { title: "Revert", ...schemaOf(revertFields) },
     forms: jsonOrMsgpack,
     answer: written,
-    problems: [...writeProblems, "key_not_found", "version_vacuumed"],
+    problems: [...writeProblems, "key_not_found", "version_vacuumed", "not_unique"],
     async handle(exchange) {
       const key = keyOfPath(exchange, pathPrefix);
       const condition = readCondition(exchange);

@@ -28,11 +28,12 @@ import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
 import { boolean, readFields, schemaOf, text, unreadable, type ValuesOf } from "../wire/fields.ts";
-import { keyDetails, keyText, prefixDetails } from "../wire/keys.ts";
+import { keyDetails, keyShown, keyText, prefixDetails } from "../wire/keys.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
 import {
   deleted,
   described,
+  keyProperties,
   listSchema,
   nullable,
   objectSchema,
@@ -59,7 +60,8 @@ const indexSchema = objectSchema("Index", {
   ...prefixProperties,
   fields: "string",
   unique: "boolean",
-  state: { type: "string", enum: ["building", "ready"] },
+  state: { type: "string", enum: ["building", "ready", "failed"] },
+  holders: nullable(listSchema(objectSchema("IndexHolder", keyProperties))),
   progress: nullable(progressSchema),
   entries: described("integer", "An estimate, unless they are few"),
   sizeBytes: described("integer", "An estimate, for one replica of each shard"),
@@ -122,7 +124,12 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
         }
         const find = async () =>
           findIndex(await database.catalog({ deadlineMs: exchange.deadlineMs }), name);
-        const known = await find();
+        let known = await find();
+        if (known?.clash !== undefined) {
+          const declaration = { action: "drop_index", ...name } as const;
+          await runCommand(exchange, { kind: "declare", declaration });
+          known = undefined;
+        }
         if (known === undefined) await declare(exchange, { ...name, isUnique });
         const index = known ?? await find();
         if (index === undefined) throw refused("it was dropped at once");
@@ -226,6 +233,12 @@ async function follow(
       .catch((error) => error instanceof ShardError ? undefined : Promise.reject(error));
     const index = catalog?.indexes.find((one) => one.version === version);
     if (catalog !== undefined && index === undefined) throw new Error("The index was dropped");
+    if (index?.clash !== undefined) {
+      const [one, other] = index.clash.map(keyShown);
+      throw new Error(
+        `Cannot build it: ${one} and ${other} have the same ${keyText(index.fields)}`,
+      );
+    }
     if (index !== undefined) {
       const [figures] = await measure([index], deadlineMs);
       onProgress(figures);
@@ -242,11 +255,13 @@ function nameObject({ prefix, fields, isUnique }: DeclaredIndex): object {
 
 function indexObject(index: DeclaredIndex, figures: IndexFigures): object {
   const { entryCount, sizeBytes, doneBytes, totalBytes, usedAt } = figures;
-  const isBuilding = index.wholeVersion === 0;
+  const { wholeVersion, clash } = index;
+  const state = clash !== undefined ? "failed" : wholeVersion === 0 ? "building" : "ready";
   return {
     ...nameObject(index),
-    state: isBuilding ? "building" : "ready",
-    progress: isBuilding ? { doneBytes, totalBytes } : null,
+    state,
+    holders: clash?.map((key) => keyDetails(key)) ?? null,
+    progress: state === "building" ? { doneBytes, totalBytes } : null,
     entries: entryCount,
     sizeBytes,
     createdAt: timeText(index.version),

@@ -76,7 +76,7 @@ export const keyRoutes: readonly Route[] = [
     body: "bytes",
     forms: jsonOrMsgpack,
     answer: written,
-    problems: writeProblems,
+    problems: [...writeProblems, "not_unique"],
     handle(exchange, { ttl: ttlMicros }) {
       const key = keyOfPath(exchange, keyPathPrefix);
       const contentType = typeOfBody(exchange);

@@ -64,7 +64,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       body: "bytes",
       forms: jsonOrMsgpack,
       answer: objectSchema("Queued", { id, versionstamp }),
-      problems: [...writeProblems, "key_too_large"],
+      problems: [...writeProblems, "key_too_large", "not_unique"],
       async handle(exchange, { delay: delayMs = 0 }) {
         const { deadlineMs, path } = exchange;
         const prefix = prefixOf(path.slice(pathPrefix.length));

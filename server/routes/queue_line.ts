@@ -276,7 +276,12 @@ export class QueueLine {
     const checks = [{ key: from, version: entry.version }];
     const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
     const command = { kind: "transaction", checks, mutations, reads: [] } as const;
-    const result = await database.run(command, { deadlineMs, writer });
+    let result = await database.run(command, { deadlineMs, writer });
+    if (result.outcome === "not_unique" && isDead) {
+      // Else it would stand in the way of all other items for ever.
+      const aside = [mutations[0], { op: "set", key: dead, value }] as const;
+      result = await database.run({ ...command, mutations: aside }, { deadlineMs, writer });
+    }
     if (result.outcome === "check_failed") return false;
     if (result.outcome !== "committed") throw refusalOf(result, from);
     if (isDead) return false;

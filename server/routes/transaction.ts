@@ -85,7 +85,7 @@ export const transactionRoutes: readonly Route[] = [route({
       "New numbers of add, min and max, and for touch if there was a value, in their order",
     ),
   }),
-  problems: [...writeProblems, "key_too_large", "check_failed", "value_too_large"],
+  problems: [...writeProblems, "key_too_large", "check_failed", "not_unique", "value_too_large"],
   async handle(exchange) {
     const { form, bytes, value } = await exchange.readMessage({
       sizeBytesMax: transactionSizeBytesMax,

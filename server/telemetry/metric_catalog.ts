@@ -297,6 +297,10 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   commands_settle: ["counter", "Prepared parts settled: written, or given up"],
   commands_declare: ["counter", "Changes of indexes and partitions applied"],
   commands_build: ["counter", "Steps of builds of indexes"],
+  commands_claim: [
+    "counter",
+    "Steps of builds and sweeps of unique indexes that one log entry has tried",
+  ],
   commands_reshard: ["counter", "Steps of splits and merges of shards"],
   commands_import: ["counter", "Pieces of an archive taken by a cluster that follows it"],
   commands_conflict: ["counter", "Commands refused by their condition or check"],

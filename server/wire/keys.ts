@@ -25,6 +25,12 @@ export function keyDetails(key: string): { key: string } | { keyBase64: string }
   return text === undefined ? { keyBase64: latin1Bytes(key).toBase64() } : { key: text };
 }
 
+/** Returns a key as it stands in a sentence. */
+export function keyShown(key: string): string {
+  const named = keyDetails(key);
+  return "key" in named ? JSON.stringify(named.key) : `base64:${named.keyBase64}`;
+}
+
 /** Returns the field that names a prefix in a JSON body. */
 export function prefixDetails(prefix: string): { prefix: string } | { prefixBase64: string } {
   const text = keyText(prefix);

@@ -40,6 +40,7 @@ import { isStandby, type StandbyState } from "../cluster/standby_state.ts";
 import { ShardError } from "../errors.ts";
 import { type Command, encodeCommand } from "../shard/command.ts";
 import type { ImportedWrite, ImportEnd } from "../shard/commands/import.ts";
+import { isBeingBuilt } from "../shard/declarations.ts";
 import { type Following, isFollowing } from "../shard/following.ts";
 import { noKeys } from "../shard/footprint.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
@@ -502,7 +503,7 @@ export class ArchiveFollower {
   async #finish(position: number): Promise<void> {
     const { shards, clock, signal, onAttempt, end } = this.#config;
     const isBuilding = ({ replica: { horizons } }: FollowingShard) =>
-      horizons.catalog?.indexes.some(({ wholeVersion }) => wholeVersion === 0) === true;
+      horizons.catalog?.indexes.some(isBeingBuilt) === true;
     while (shards.some(isBuilding)) {
       onAttempt("it builds its indexes");
       await pause(builtLookMs, { clock, signal });

@@ -2,19 +2,31 @@
  * The catalog of a restored folder: the indexes and partitions as of its moment.
  *
  * The entries of the indexes are made while the trees are built, each at the version of its key. So every index is
- * whole from the start, also one that was still being built then.
+ * whole from the start, also one that was still being built then. So are the claims of a unique index that was whole.
+ * Any other may have two holders of a value: its build begins anew, unless it had failed.
  *
  * @module
  */
+import { latin1Bytes } from "../../storage/env/mod.ts";
 import {
   type BuildRequest,
   type Catalog,
   type CatalogChanges,
+  claimSpace,
+  type DeclaredIndex,
   type DerivedEntry,
   emptyCatalog,
 } from "../../storage/mod.ts";
+import { holderOf } from "../shard/index/claim_plan.ts";
+import { claimsIn } from "../shard/index/claims.ts";
 import { documentIn, entriesOf, entryValue } from "../shard/index/entries.ts";
-import { catalogOf, type Keeping, keepingsAt, restoredJournal } from "../shard/journal.ts";
+import {
+  catalogOf,
+  type Keeping,
+  keepingsAt,
+  madeWhole,
+  restoredJournal,
+} from "../shard/journal.ts";
 import { userKeyOf } from "../shard/key_codec.ts";
 import { valueExpiry } from "../shard/value.ts";
 import { archivedJournal } from "./archived_journal.ts";
@@ -26,13 +38,17 @@ export class RestoredCatalog {
   /** The rules that dropped old partitions at that moment. */
   paused: readonly Keeping[] = [];
   readonly #to: number;
+  readonly #expiredThrough: number;
   #unbuilt = emptyCatalog;
+  /** The indexes that are to be whole. */
+  #whole: readonly DeclaredIndex[] = [];
   /** Those of each index, in their order. */
   #arrayFields: number[] = [];
 
-  /** @param to The version that comes back. */
-  constructor(to: number) {
+  /** @param to The version that comes back. @param renewedAt That version as expiries have it, if they are renewed. */
+  constructor(to: number, renewedAt: number = to) {
     this.#to = to;
+    this.#expiredThrough = renewedAt;
   }
 
   /** The catalog once all values have passed; undefined if nothing is declared. */
@@ -41,8 +57,7 @@ export class RestoredCatalog {
     const indexes = this.#unbuilt.indexes.map((index, place) => ({
       ...index,
       arrayFields: this.#arrayFields[place],
-      wholeVersion: this.#to,
-      position: "",
+      ...this.#whole.includes(index) && { wholeVersion: this.#to, position: "" },
     }));
     return { ...this.#unbuilt, indexes };
   }
@@ -52,6 +67,10 @@ export class RestoredCatalog {
     const journal = archivedJournal(changes);
     this.paused = keepingsAt(journal, this.#to);
     this.#unbuilt = catalogOf(restoredJournal(journal, this.#to));
+    const ended = this.#unbuilt.declarations?.map(madeWhole) ?? [];
+    this.#whole = this.#unbuilt.indexes.filter((one) =>
+      !one.isUnique || ended.includes(one.version)
+    );
     this.#arrayFields = this.#unbuilt.indexes.map(() => 0);
     if (this.#arrayFields.length === 0) return undefined;
     return (treeKey, envelope) => this.#entriesOf(treeKey, envelope);
@@ -69,6 +88,12 @@ export class RestoredCatalog {
       const value = entryValue(entries, due);
       for (const key of entries.keys) derived.push({ key, value });
       this.#arrayFields[place] |= entries.arrayFields;
+    }
+    // Another key may hold what an expired value had.
+    if (due <= this.#expiredThrough) return derived;
+    const key = userKeyOf(treeKey);
+    for (const name of claimsIn(this.#whole, key, document).keys()) {
+      derived.push({ key: claimSpace + name, value: latin1Bytes(holderOf(key)) });
     }
     return derived;
   }

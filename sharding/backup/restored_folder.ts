@@ -156,7 +156,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     abandoned ??= { after: to, before: firstVersionAfter(newest, clock.wallMicros()) };
   const map = new ShardMap(layout.shardCount, layout.partition);
   const scratchDirectory = `${dataDirectory}/${scratchName}`;
-  const declared = new RestoredCatalog(to);
+  const declared = new RestoredCatalog(to, renewsTtl ? renewedAt : to);
   const built = await buildTrees({
     ...request,
     prefix,

@@ -42,6 +42,8 @@ import {
 import { heldShards, readIdentity } from "../cluster/identity.ts";
 import { readMetaFile } from "../cluster/meta_machine.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
+import { spanOf } from "../shard/index/claim_check.ts";
+import { hashOfKey } from "../shard/partition.ts";
 import { Replica } from "../shard/replica.ts";
 import { expiryFlag } from "../shard/value.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
@@ -181,52 +183,63 @@ export async function checkFolderIndexes(
 ): Promise<IndexCheckReport> {
   const lock = lockForCheck(request.disk, request.dataDirectory);
   try {
-    return await checkIndexes(replicasIn(request), request.clock);
+    await using opened = new AsyncDisposableStack();
+    const shards = await shardsIn(request, opened);
+    return await checkIndexes(shards.map(({ replica }) => replica), request.clock, (treeKey) => {
+      const shard = shards.find(({ has }) => has(treeKey.slice(1)));
+      return Promise.resolve(shard && spanOf(shard.replica, treeKey));
+    });
   } finally {
     lock.release();
   }
 }
 
-/** Yields the shards that serve. Each has applied its whole log, in memory. */
-async function* replicasIn(request: FolderCheckRequest): AsyncGenerator<Replica> {
+/** Opens the shards that serve. Each has applied its whole log, in memory. */
+async function shardsIn(
+  request: FolderCheckRequest,
+  opened: AsyncDisposableStack,
+): Promise<Pick<ShardParts, "replica" | "has">[]> {
   const { clock, dataDirectory } = request;
   const disk = new CheckDisk(request.disk);
   const identity = readIdentity(disk, dataDirectory);
   if (identity === undefined) {
     throw new DiskError("not_found", `Cannot check ${dataDirectory}: it has no file NODE`);
   }
-  if (identity.role === "router" || identity.role === "witness") return;
-  await using opened = new AsyncDisposableStack();
+  if (identity.role === "router" || identity.role === "witness") return [];
+  const shards = [];
+  const blockCache = new BlockCache(folderCacheBytes);
   const log = await openLog(request, identity.lastSegment ?? 0);
   opened.defer(() => log.close());
-  for (const { groupId, founders } of heldShards(identity).serving) {
+  for (const { groupId, founders, start, end } of heldShards(identity).serving) {
     const engine = await Engine.open({
       ...{ disk, clock, logger: silentLogger, isReadOnly: true, onFatal: () => {} },
       directory: groupDirectory(dataDirectory, groupId),
       options: treeOptions({ table: { ...treeOptionsDefault.table, expiryFlag } }),
       memory: new MemoryBudget(Number.MAX_SAFE_INTEGER),
-      blockCache: new BlockCache(folderCacheBytes),
+      blockCache,
       executor: new InlineCompactionExecutor({ disk, clock }),
     });
-    try {
-      const isTarget = founders !== undefined;
-      const isShared = isTarget || identity.shardCount > 1;
-      const versions = Object.assign(new VersionClock(clock), { isShared });
-      const replica = new Replica({ engine, versions, retentionMs: 0, isTarget });
-      const { index, term } = engine.applied;
-      log.adoptBase(groupId, { index, term });
-      // A raft snapshot may have left the log behind. An end that is not committed is sound too.
-      if (log.storedLog(groupId).termOf(index) === term) {
-        for (const entry of log.entriesOf(groupId, index + 1)) {
-          if (entry.kind === "command") replica.apply(entry);
-          else replica.skip(entry);
-        }
+    opened.defer(() => engine.close());
+    const isTarget = founders !== undefined;
+    const isShared = isTarget || identity.shardCount > 1;
+    const versions = Object.assign(new VersionClock(clock), { isShared });
+    const replica = new Replica({ engine, versions, retentionMs: 0, isTarget });
+    const { index, term } = engine.applied;
+    log.adoptBase(groupId, { index, term });
+    // A raft snapshot may have left the log behind. An end that is not committed is sound too.
+    if (log.storedLog(groupId).termOf(index) === term) {
+      for (const entry of log.entriesOf(groupId, index + 1)) {
+        if (entry.kind === "command") replica.apply(entry);
+        else replica.skip(entry);
       }
-      yield replica;
-    } finally {
-      await engine.close();
     }
+    const has = (key: string) => {
+      const hash = hashOfKey(key, identity.partition);
+      return start <= hash && hash < end;
+    };
+    shards.push({ replica, has });
   }
+  return shards;
 }
 
 /** Opens the log as a start would, over a disk that drops the writes of the recovery. */

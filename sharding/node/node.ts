@@ -22,6 +22,7 @@ import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
 import { toShardError } from "../shard/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
+import { spanOf, type SpanReader } from "../shard/index/claim_check.ts";
 import { PartitionKeeper } from "../shard/partition_keeper.ts";
 import { StandbyGate } from "../shard/standby_gate.ts";
 import type { Analysis } from "../shard/statistics/sampler.ts";
@@ -42,6 +43,8 @@ import { sumOf } from "./figures.ts";
 
 export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
 export type { VacuumRequest } from "./vacuum.ts";
+
+const spanMsMax = 10_000;
 
 /** An open data folder. */
 export class Node {
@@ -164,7 +167,16 @@ export class Node {
 
   /** Compares indexes and keys in each shard of this node, and reports faults as data. @throws {ShardError} */
   checkIndexes(): Promise<IndexCheckReport> {
-    return checkIndexes(this.#parts.shards.map(({ replica }) => replica), this.#config.clock)
+    const { clock } = this.#config;
+    const { router } = this.#parts;
+    const readSpan: SpanReader = async (treeKey, at) => {
+      const options = { at, deadlineMs: clock.monotonicMs() + spanMsMax };
+      const shard = this.#parts.shards.find(({ has }) => has(treeKey.slice(1)));
+      if (shard === undefined) return await router.placed.reads.span(treeKey, options);
+      await shard.gate.reach(at, options);
+      return spanOf(shard.replica, treeKey);
+    };
+    return checkIndexes(this.#parts.shards.map(({ replica }) => replica), clock, readSpan)
       .catch((error) => Promise.reject(toShardError(error)));
   }
 

@@ -34,6 +34,7 @@ import {
   withAdvice,
 } from "./damaged_data.ts";
 import { dataGroupIds, groupTitle, lockDataFolder, makeFolders } from "../cluster/data_folder.ts";
+import { LocalDatabase } from "../shard/database_local.ts";
 import { GroupCalls } from "../shard/group_calls.ts";
 import { memberOfId } from "../cluster/meta_state.ts";
 import { keeps } from "../cluster/placement_state.ts";
@@ -420,6 +421,12 @@ function openShards(
     memoryBytes: options.sampleMemoryBytes,
   });
   opened.defer(() => sampler.stop());
+  const database = new LocalDatabase({
+    ...{ replica: router.replica, leader: router.leader, gate: router.gate },
+    ...{ watches: router.watches, clock, valueSizeBytesMax: 0, nodeName: config.nodeName },
+    identify: (touched) => router.identify(touched),
+    distant: () => router.isPlaced ? router.placed.reads : undefined,
+  });
   const start = (shard: ShardGroup): ShardParts => {
     const { groupId, replica } = shard;
     const about = replica.isShared ? `${groupTitle(groupId, identity)}: ` : "";
@@ -435,6 +442,7 @@ function openShards(
       shardCount: Math.max(1, serving.length, shards.serving.length),
       oracle: replica.isShared ? stores.oracle : undefined,
       across: replica.isShared ? router.transactions : undefined,
+      database,
       watches: router.watchesOf(replica),
       successor: () => replica.isServing || shardOf(groupId) !== undefined ? undefined : router,
       onFilled: () => shards.look(),

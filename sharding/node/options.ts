@@ -46,6 +46,8 @@ export interface NodeOptions {
   readonly buildKeyCount: number;
   /** Pause after each such step while clients read or write. */
   readonly buildPauseMs: number;
+  /** Time between two sweeps of the stale claims of unique indexes. */
+  readonly sweepEveryMs: number;
   /** Time between two looks for samples that are missing or stale; 0 draws them by request only. */
   readonly sampleLookMs: number;
   /** Entries of a sample. */
@@ -76,6 +78,7 @@ export const nodeOptionsDefault: NodeOptions = {
   comparePauseMs: 18,
   buildKeyCount: 256,
   buildPauseMs: 20,
+  sweepEveryMs: 3_600_000,
   sampleLookMs: 1_000,
   sampleEntryCount: 4_096,
   sampleMemoryBytes: 64 * mebibyte,
@@ -100,6 +103,7 @@ export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   within("comparePauseMs", options.comparePauseMs, [0, 60_000]);
   within("buildKeyCount", options.buildKeyCount, [1, 65_536]);
   within("buildPauseMs", options.buildPauseMs, [0, 60_000]);
+  within("sweepEveryMs", options.sweepEveryMs, [1, 2 ** 31 - 1]);
   within("sampleLookMs", options.sampleLookMs, [0, 2 ** 31 - 1]);
   within("sampleEntryCount", options.sampleEntryCount, [1, 65_536]);
   within("sampleMemoryBytes", options.sampleMemoryBytes, [1, 2 ** 50]);

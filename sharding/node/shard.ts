@@ -11,12 +11,16 @@ import type { Engine } from "../../storage/mod.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
 import type { RoutedShard } from "../router/routed_shard.ts";
 import type { Router } from "../router/router.ts";
+import { encodeCommand, footprint } from "../shard/command.ts";
 import type { AppliedResult } from "../shard/command_result.ts";
+import type { Database } from "../shard/database.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
 import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { IndexBuilder } from "../shard/index/builder.ts";
+import type { ClaimNote } from "../shard/index/claim_plan.ts";
+import { sweepClaims } from "../shard/index/sweeper.ts";
 import { type AcrossShards, Leader } from "../shard/leader.ts";
 import { hashOfKey, type PartitionRule } from "../shard/partition.ts";
 import { ReadGate } from "../shard/read_gate.ts";
@@ -66,6 +70,8 @@ export interface ShardConfig {
   /** The source of versions, and who runs what spans several shards; unless the shard has versions of its own. */
   readonly oracle: VersionGiver | undefined;
   readonly across: AcrossShards | undefined;
+  /** All shards, for the work on unique indexes. */
+  readonly database: Pick<Database, "catalog" | "getMany" | "run">;
   /** Returns the way to all shards once others have taken the place of this one; undefined until then. */
   successor(): Pick<Router, "leader" | "gate"> | undefined;
   /** Called when a shard that does not serve here may have become whole. */
@@ -81,6 +87,8 @@ export interface ShardConfig {
   /** Closes the shard, in reverse order. */
   readonly opened: AsyncDisposableStack;
 }
+
+const claimMsMax = 10_000;
 
 /** Starts the work on a shard. */
 export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
@@ -113,15 +121,16 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     isServing: () => replica.isServing,
     onChange: (what) => config.onDamage(what),
   });
-  const upkeep = openUpkeep({ ...shard, gate, repair }, config);
-  const comparison = openComparison(shard, config);
-  opened.defer(() => repair.stop());
-  if (holdsData) repair.start();
-  const reads = openReads({ ...shard, leader, gate, repair }, config);
   const has = (key: string) => {
     const hash = hashOfKey(key, config.partition);
     return shard.record.start <= hash && hash < shard.record.end;
   };
+  const builder = openIndexWork({ ...shard, leader, gate, repair, has }, config);
+  const upkeep = openUpkeep({ ...shard, gate, repair, builder }, config);
+  const comparison = openComparison(shard, config);
+  opened.defer(() => repair.stop());
+  if (holdsData) repair.start();
+  const reads = openReads({ ...shard, leader, gate, repair }, config);
   if (holdsData) config.sampler.add(shard);
   opened.defer(() => config.sampler.remove(shard));
   const sampleOf = (prefix: string, deadlineMs: number) =>
@@ -162,9 +171,54 @@ function openReads(
   });
 }
 
+/** Starts the sweep of claims. Returns the builder of indexes. */
+function openIndexWork(
+  { replica, group, leader, gate, repair, has }:
+    & ShardGroup
+    & Pick<ShardParts, "leader" | "gate" | "repair" | "has">,
+  { database, clock, logger, options, opened, shardCount }: ShardConfig,
+): IndexBuilder {
+  const claim = async (notes: readonly ClaimNote[]) => {
+    const command = { kind: "claim", notes } as const;
+    const { outcome } = await leader.run({
+      encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
+      touched: footprint(command),
+      probe: () => {},
+      isRemembered: false,
+    }, { deadlineMs: clock.monotonicMs() + claimMsMax });
+    if (outcome !== "committed") throw new Error(`Cannot claim: the shard answers ${outcome}`);
+  };
+  // All shards together take as much of the thread as one.
+  const shared = { replica, claim, clock, logger, pauseMs: options.buildPauseMs * shardCount };
+  const stop = new AbortController();
+  const sweeping = sweepClaims({
+    ...shared,
+    database,
+    everyMs: options.sweepEveryMs,
+    signal: stop.signal,
+  });
+  opened.defer(() => {
+    stop.abort();
+    return sweeping;
+  });
+  const builder = new IndexBuilder({
+    ...shared,
+    group,
+    gate,
+    database: has("") ? database : undefined,
+    stepKeyCount: options.buildKeyCount,
+    met: (error) => repair.met(error),
+  });
+  opened.defer(() => builder.stop());
+  return builder;
+}
+
 function openUpkeep(
-  { engine, replica, group, gate, repair }: ShardGroup & Pick<ShardParts, "gate" | "repair">,
-  { watches, clock, logger, options, oracle, opened, onFilled, shardCount, sampler }: ShardConfig,
+  { engine, replica, group, gate, repair, builder }:
+    & ShardGroup
+    & Pick<ShardParts, "gate" | "repair">
+    & { readonly builder: IndexBuilder },
+  { watches, clock, logger, options, oracle, opened, onFilled, sampler }: ShardConfig,
 ): Upkeep {
   const upkeep = new Upkeep({
     replica,
@@ -185,14 +239,6 @@ function openUpkeep(
       ),
   });
   opened.defer(() => upkeep.stop());
-  const builder = new IndexBuilder({
-    ...{ replica, group, gate, clock, logger },
-    stepKeyCount: options.buildKeyCount,
-    // All shards together take as much of the thread as one.
-    pauseMs: options.buildPauseMs * shardCount,
-    met: (error) => repair.met(error),
-  });
-  opened.defer(() => builder.stop());
   replica.observe({
     get wantsChanges() {
       return watches.isWatched;

@@ -29,7 +29,7 @@ import type { Oracle } from "../cluster/oracle.ts";
 import type { Router } from "../router/router.ts";
 import type { TransactionCounts } from "../router/transactions.ts";
 import type { ShardParts } from "./shard.ts";
-import { joinedCatalog } from "../shard/declarations.ts";
+import { isBeingBuilt, joinedCatalog } from "../shard/declarations.ts";
 import type { ComparisonCounts } from "../shard/state_comparison.ts";
 import type { WatchStatistics } from "../shard/watch/hub.ts";
 
@@ -194,7 +194,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
     ),
     indexes: {
       declaredCount: indexes.length,
-      buildingCount: indexes.filter(({ wholeVersion }) => wholeVersion === 0).length,
+      buildingCount: indexes.filter(isBeingBuilt).length,
     },
     watch: sources.router.watches.statistics(),
     shards: shardStatistics(sources),

@@ -31,6 +31,7 @@ import type { DistantReads, ValuesQuestion } from "../shard/database_local.ts";
 import { joinedCatalog } from "../shard/declarations.ts";
 import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
+import { spanOf, type StoredSpan } from "../shard/index/claim_check.ts";
 import { treeKeyOf } from "../shard/key_codec.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "../shard/query/run.ts";
 import type { QueryStep, StepResult } from "../shard/query/step.ts";
@@ -82,6 +83,14 @@ const catalogKind: HolderKind<{ readonly at: number }, Catalog> = {
   },
 };
 
+const spanKind: HolderKind<{ readonly treeKey: string; readonly at: number }, StoredSpan> = {
+  name: "span",
+  async answer({ treeKey, at }, { shard, deadlineMs }) {
+    await reachHere(shard, at, { deadlineMs });
+    return spanOf(shard.replica, treeKey);
+  },
+};
+
 const noBytes = new Uint8Array(0);
 
 const valuesKind: HolderKind<ValuesQuestion, readonly (StoreValue | undefined)[]> = {
@@ -116,6 +125,7 @@ export const readKinds: readonly HolderKind<never, unknown>[] = [
   countKind,
   valuesKind,
   catalogKind,
+  spanKind,
 ];
 
 /** Each shard is asked for so much more than its share of a page: then few are asked again. */
@@ -226,6 +236,13 @@ export class PlacedReads implements DistantReads {
       );
       return joinedCatalog(await Promise.all(asked)) ?? emptyCatalog;
     });
+  }
+
+  /** Returns the span of a key or a claim, through `at` at least. */
+  span(treeKey: string, { at, deadlineMs }: AtVersion): Promise<StoredSpan> {
+    const ask = () =>
+      this.#config.shardOf(treeKey.slice(1)).ask(spanKind, { treeKey, at }, { deadlineMs });
+    return this.#retry({ deadlineMs }, ask);
   }
 
   async #page(

@@ -13,6 +13,9 @@
  * all go. From the second attempt on it prepares one shard after the other, home too, in the order of their
  * numbers, and waits for keys. So nobody waits in a ring.
  *
+ * A command that takes claims (`shard/index/claims.ts`) has parts in their shards and in those of their owners. An
+ * attempt that finds other claims or owners than planned is given up, and the next one knows better.
+ *
  * A shard whose locks are not settled after a while asks home for the **outcome** of their attempt: it runs, has
  * committed, or never will. Only the leader that runs an attempt can commit it, so the last answer is final.
  *
@@ -55,14 +58,18 @@ import {
 import type { AppliedResult, CommandResult } from "../shard/command_result.ts";
 import type { Attempt } from "../shard/commands/across.ts";
 import {
+  claimingPart,
   type CommandPart,
   cutTransaction,
   declarationPart,
+  emptyPart,
+  keyedPart,
   outlastingSince,
   type PartAnswer,
   rangeDeletionPart,
 } from "../shard/commands/part.ts";
 import type { RequestIdentity } from "../shard/database.ts";
+import type { Declare } from "../shard/commands/declare.ts";
 import {
   answerMsMax,
   isRetryable,
@@ -72,11 +79,13 @@ import {
 } from "../shard/failures.ts";
 import { firstKey, type Footprint, noKeys, probe } from "../shard/footprint.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
+import { type ClaimNote, ClaimPlan, lockedKeyOf } from "../shard/index/claim_plan.ts";
 import type { AcrossShards, Leader, Offer } from "../shard/leader.ts";
 import { lockCountMax } from "../shard/locks.ts";
 import type { ShardMap } from "../shard/partition.ts";
 import type { Replica } from "../shard/replica.ts";
 import { commitOf, identitySizeBytes, requestTreeKey } from "../shard/request_memory.ts";
+import { valueWriter } from "../shard/value.ts";
 
 /** A shard, as transactions use it. */
 export interface TransactionShard {
@@ -141,6 +150,8 @@ interface Running {
   /** Shards that may hold locks. */
   readonly asked: Set<number>;
 }
+
+type Unclaimed = Extract<AppliedResult, { readonly outcome: "unclaimed" }>;
 
 interface OutcomeQuestion {
   /** Name and request as hexadecimal digits. */
@@ -233,16 +244,25 @@ export class Transactions implements AcrossShards {
 
   async run(
     command: Uint8Array,
-    { deadlineMs }: { readonly deadlineMs: number },
+    { deadlineMs, notes = [] }: Parameters<AcrossShards["run"]>[1],
   ): Promise<CommandResult> {
     const { clock, random } = this.#config;
+    const claims = new ClaimPlan();
+    claims.amend(notes);
     let plan = this.#plan(command, { outlastsExpiry: false });
     // An attempt that waits for nobody would only be in the way of others.
     let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;
     for (;; isOrdered = true) {
-      const result = await this.#attempt(plan, { deadlineMs, isOrdered });
-      if (!(result instanceof ShardError)) return result;
+      const claiming = this.#withClaims(plan, claims.checks);
+      const result = await this.#attempt(claiming, { deadlineMs, isOrdered });
+      if (!(result instanceof ShardError)) {
+        if (result.outcome !== "unclaimed") return result;
+        if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contention();
+        claims.amend(result.notes);
+        if (result.failure !== undefined) await this.#declare(result.failure, deadlineMs);
+        continue;
+      }
       this.#counts.givenUpCount++;
       if (result.code === "contended") contended = result;
       if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contended ?? result;
@@ -260,27 +280,56 @@ export class Transactions implements AcrossShards {
     const map = this.#map;
     const reader = new ByteReader(command);
     // Its keys may have been in one shard when it came, before a split.
-    const { request = this.drawIdentity(), writer } = decodeHead(reader);
-    const touched = footprint(decodeCommand(command, 0, command.length).command);
+    const { request = this.drawIdentity(), kind: { code }, hasCondition, ...head } = decodeHead(
+      reader,
+    );
+    const whole = decodeCommand(command, 0, command.length).command;
+    const writer = whole.kind === "put"
+      ? valueWriter(whole.value, 0, whole.value.length)
+      : head.writer;
+    const touched = footprint(whole);
     const first = firstKey(touched);
     const keyCount = touched.reads.length + touched.writes.length;
-    if (Math.max(keyCount, touched.range?.keyCountMax ?? 0) > lockCountMax) {
-      const message = `Cannot run: ${lockCountMax} keys are the limit over several shards`;
-      throw new ShardError("request_too_large", message);
-    }
-    const parts = touched.range === undefined
+    checkKeyCount(Math.max(keyCount, touched.range?.keyCountMax ?? 0));
+    const home = map.shardOf(first);
+    const body = () => reader.bytes(reader.remaining);
+    const parts = touched.range !== undefined
+      ? this.#inAllShards(
+        (touched.isDeclaration ? declarationPart : rangeDeletionPart)(body(), options),
+      )
+      : whole.kind === "transaction"
       ? cutTransaction(reader, (key) => map.shardOf(key))
-      : this.#inAllShards(
-        (touched.isDeclaration ? declarationPart : rangeDeletionPart)(
-          reader.bytes(reader.remaining),
-          options,
-        ),
+      : new Map().set(
+        home,
+        whole.kind === "claim" ? emptyPart : keyedPart(body(), { code, hasCondition }),
       );
     const shards = this.#shards;
-    const home = map.shardOf(first);
     const here = shards[home].local;
     if (here === undefined) throw resharding();
     return { shards, home, here, parts, touched, request, firstKey: first, writer };
+  }
+
+  /** Returns a plan whose parts have checks of claims. */
+  #withClaims(plan: Plan, checks: readonly ClaimNote[]): Plan {
+    if (checks.length === 0) return plan;
+    const { reads, writes } = plan.touched;
+    checkKeyCount(new Set([...reads, ...writes, ...checks.map(lockedKeyOf)]).size);
+    const parts = new Map(plan.parts);
+    for (const [shard, some] of Map.groupBy(checks, (one) => this.#map.shardOf(lockedKeyOf(one)))) {
+      parts.set(shard, claimingPart(parts.get(shard) ?? emptyPart, some));
+    }
+    return { ...plan, parts };
+  }
+
+  /** Commits a declaration, on the way to the commit of a command. */
+  async #declare(declaration: Declare["declaration"], deadlineMs: number): Promise<void> {
+    const options = { isStep: false, isRemembered: true };
+    const offer = offerOf(
+      { kind: "declare", declaration },
+      { request: this.drawIdentity() },
+      options,
+    );
+    await runBefore(this.#shards[this.#map.shardOf("")], offer, deadlineMs);
   }
 
   #inAllShards(part: CommandPart): Map<number, CommandPart> {
@@ -295,7 +344,7 @@ export class Transactions implements AcrossShards {
   async #attempt(
     plan: Plan,
     { deadlineMs, isOrdered }: { readonly deadlineMs: number; readonly isOrdered: boolean },
-  ): Promise<CommandResult | ShardError> {
+  ): Promise<CommandResult | Unclaimed | ShardError> {
     const { group, replica } = plan.here;
     // The caller sends it again, and it is cut anew.
     if (plan.shards !== this.#shards || replica.tenure.cededAt > 0) throw resharding();
@@ -309,10 +358,10 @@ export class Transactions implements AcrossShards {
     const attempt = { name, requestId: plan.request.id, firstKey: plan.firstKey };
     const running = { plan, attempt, deadlineMs, term: group.term, asked: new Set<number>() };
     this.#running.add(name);
-    let decided: AppliedResult | undefined;
+    let decided: AppliedResult;
     try {
       const answers = await this.#prepare(running, isOrdered);
-      if (answers !== undefined) decided = await this.#decide(running, answers);
+      decided = "outcome" in answers ? answers : await this.#decide(running, answers);
     } catch (error) {
       if (isUncertain(error)) {
         // Its entry may still be applied: until then the attempt runs, and others settle it.
@@ -324,9 +373,9 @@ export class Transactions implements AcrossShards {
       if (isRetryable(error) && group.isLeader && failure instanceof ShardError) return failure;
       throw error;
     }
-    if (decided?.outcome !== "decided") {
+    if (decided.outcome !== "decided") {
       this.#end(running, never);
-      return new ShardError("contended", "Cannot commit: other transactions hold one of the keys");
+      return decided.outcome === "unclaimed" ? decided : contention();
     }
     const { result, isOwn } = decided;
     const hasCommitted = isOwn && result.outcome === "committed";
@@ -336,14 +385,14 @@ export class Transactions implements AcrossShards {
   }
 
   /**
-   * Prepares the parts of the other shards. Returns their answers; undefined if one is in the way of others.
+   * Prepares the parts of the other shards. Returns their answers, or the reason for another attempt.
    *
    * @throws {ShardError} if a shard cannot answer. Nothing is committed then.
    */
   async #prepare(
     running: Running,
     isOrdered: boolean,
-  ): Promise<{ answers: PartAnswer[]; validUntil: number } | undefined> {
+  ): Promise<{ answers: PartAnswer[]; validUntil: number } | AppliedResult> {
     const { plan: { parts, home } } = running;
     const shards = [...parts.keys()].sort((left, right) => left - right);
     const others = shards.filter((shard) => shard !== home);
@@ -358,19 +407,21 @@ export class Transactions implements AcrossShards {
       const ends = await Promise.allSettled(others.map(prepare));
       for (const end of ends) if (end.status === "rejected") throw end.reason;
     }
+    const notes = [...prepared.values()].flatMap((one) => "notes" in one ? one.notes : []);
+    if (notes.length > 0) return { outcome: "unclaimed", notes };
     let validUntil = Infinity;
     const answers: PartAnswer[] = [];
     for (const shard of others) {
       const result = prepared.get(shard);
       const places = parts.get(shard)?.places;
-      if (result?.outcome !== "prepared" || places === undefined) return undefined;
+      if (result?.outcome !== "prepared" || places === undefined) return { outcome: "blocked" };
       answers.push({ result: result.result, places });
       validUntil = Math.min(validUntil, result.validUntil);
     }
     return { answers, validUntil };
   }
 
-  async #prepareOne(
+  #prepareOne(
     { plan, attempt, deadlineMs, asked }: Running,
     shard: number,
     isPatient: boolean,
@@ -380,14 +431,7 @@ export class Transactions implements AcrossShards {
     asked.add(shard);
     const command: StepCommand = { kind: "prepare", attempt, isPatient, part };
     const offer = offerOf(command, { ...plan, request: undefined }, { isImpatient: !isPatient });
-    try {
-      return await plan.shards[shard].leader.runStep(offer, { deadlineMs });
-    } catch (error) {
-      // Prepared or not, it will not be committed.
-      if (!isUncertain(error)) throw error;
-      const message = "Cannot commit: a shard has not answered in time";
-      throw new ShardError("deadline_exceeded", message, { cause: error });
-    }
+    return runBefore(plan.shards[shard], offer, deadlineMs);
   }
 
   /** Has the home shard decide. */
@@ -528,11 +572,37 @@ export class Transactions implements AcrossShards {
   }
 }
 
+/** Runs what comes before a decision. */
+async function runBefore(
+  { leader }: SpannedShard,
+  offer: Offer,
+  deadlineMs: number,
+): Promise<AppliedResult> {
+  try {
+    return await leader.runStep(offer, { deadlineMs });
+  } catch (error) {
+    // Prepared or not, it will not be committed.
+    if (!isUncertain(error)) throw error;
+    const message = "Cannot commit: a shard has not answered in time";
+    throw new ShardError("deadline_exceeded", message, { cause: error });
+  }
+}
+
+function contention(): ShardError {
+  return new ShardError("contended", "Cannot commit: other transactions hold one of the keys");
+}
+
+function checkKeyCount(count: number): void {
+  if (count <= lockCountMax) return;
+  const message = `Cannot run: ${lockCountMax} keys are the limit over several shards`;
+  throw new ShardError("request_too_large", message);
+}
+
 /** Returns a step as its shard's leader takes it. */
 function offerOf(
-  command: StepCommand,
+  command: StepCommand | Declare,
   context: { readonly request?: RequestIdentity; readonly writer?: string },
-  options: Partial<Pick<Offer, "isImpatient" | "isRemembered">> = {},
+  options: Partial<Pick<Offer, "isImpatient" | "isRemembered" | "isStep">> = {},
 ): Offer {
   const touched = command.kind === "settle" ? noTouch : footprint(command);
   const { request, writer } = context;

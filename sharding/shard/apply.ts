@@ -79,13 +79,15 @@ export class Applier {
   /** Names that the current entry adds to the counts, once it is applied. */
   readonly #counted: (keyof ApplyCounts)[] = [];
 
-  constructor(store: ReplicaStore) {
+  /** @param options.isShared Set if there may be other shards. */
+  constructor(store: ReplicaStore, { isShared = false }: { readonly isShared?: boolean } = {}) {
     this.#memory = new RequestMemory(store);
     this.#changes = new ChangeRecordBuilder((treeKey, version, record) => {
       store.write(treeKey, version, EntryKind.value, record, 0, record.length);
     });
     this.#store = store;
     this.#commit = new Commit(store, this.#changes, this.locks);
+    this.#commit.isShared = isShared;
   }
 
   /** Counts since the start. */
@@ -184,7 +186,7 @@ export class Applier {
       return remembered;
     }
     const result = this.#evaluate(command);
-    if (result.outcome === "blocked") return result;
+    if (result.outcome === "blocked" || result.outcome === "unclaimed") return result;
     this.#memory.remember(treeKey, request, { version, result: asClientResult(result) });
     return result;
   }

@@ -3,8 +3,8 @@
  *
  * ```
  * u8  codec version (1)
- * u8  bits 0–3 code of the kind, bit 4 a request identity follows, bit 5 a writer,
- *     bit 6 the body has a condition, bit 7 is free: a command that has it is refused
+ * u8  bits 0–3 and 7 code of the kind, bit 4 a request identity follows, bit 5 a writer,
+ *     bit 6 the body has a condition
  * [16 bytes request id, 16 bytes fingerprint]
  * [varint length, writer]
  * body, to the end: see the kind's file in commands/
@@ -24,6 +24,7 @@ import {
 import type { AppliedResult, CommandResult } from "./command_result.ts";
 import { decide, prepare, settle } from "./commands/across.ts";
 import { type Build, build } from "./commands/build.ts";
+import { type Claim, claim } from "./commands/claim.ts";
 import { declare } from "./commands/declare.ts";
 import { deletion, rangeDeletion } from "./commands/delete.ts";
 import { importing } from "./commands/import.ts";
@@ -59,6 +60,7 @@ const kinds = {
   import: importing,
   reshard,
   build,
+  claim,
 };
 
 type Asked<Kinds> = { [Name in keyof Kinds]: AskedOf<Kinds[Name]> }[keyof Kinds];
@@ -110,11 +112,10 @@ kindsByCode[8] = {
 };
 
 const codecVersion = 1;
-const codeMask = 0x0f;
+const codeMask = 0x8f;
 const flagRequest = 0x10;
 const flagWriter = 0x20;
 const flagCondition = 0x40;
-const flagsAndCodeMax = 0x7f;
 
 function kindOf({ kind }: AnyCommand): AnyKind {
   return kinds[kind] as AnyKind;
@@ -144,7 +145,7 @@ export function applyCommand(command: DecodedCommand["command"], commit: Commit)
 /** Appends the bytes of a command. Everything is copied. */
 export function encodeCommand(
   out: ByteWriter,
-  command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build,
+  command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim,
   context: CommandContext,
 ): void {
   const kind = kindOf(command);
@@ -197,7 +198,7 @@ export function decodeHead(reader: ByteReader): {
   }
   const head = reader.u8();
   const kind = kindsByCode[head & codeMask];
-  if (kind === undefined || head > flagsAndCodeMax) {
+  if (kind === undefined) {
     throw new UnknownFormatError(`A command begins with ${head}, which only a later version knows`);
   }
   const request = (head & flagRequest) === 0 ? undefined : {

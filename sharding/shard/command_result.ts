@@ -17,6 +17,8 @@
  *  10 prepared:          u64 version before which it has to commit, or 0 | result, to the end
  *  11 blocked:           nothing
  *  12 decided:           u8 1 by this attempt, 0 by another | result, to the end
+ *  13 not_unique:        varint length, key | varint length, field | [declaration, to the end]
+ *  14 unclaimed:         notes (index/claim_plan.ts) | [declaration, to the end]
  * ```
  *
  * A mismatch is never remembered and has no bytes. On disk since format 1: never renumber.
@@ -30,6 +32,8 @@ import {
   MalformedBytesError,
   UnknownFormatError,
 } from "../../storage/env/mod.ts";
+import { type Declaration, decodeDeclaration, encodeDeclaration } from "./declarations.ts";
+import { type ClaimNote, decodeClaimNotes, encodeClaimNotes } from "./index/claim_plan.ts";
 import { decodeValue, encodeSizedValue, type StoredValue } from "./value.ts";
 
 /** Result of a command. Unless it is `committed`, nothing was applied. */
@@ -63,6 +67,14 @@ export type CommandResult =
   | { readonly outcome: "too_many_rules"; readonly limit: number }
   /** A range delete met more keys than it may remove. */
   | { readonly outcome: "too_many_keys"; readonly limit: number }
+  /** The commit would leave a second holder of the value that `key` has in the field of a unique index. */
+  | {
+    readonly outcome: "not_unique";
+    readonly key: string;
+    readonly field: string;
+    /** Only between shards: the index is being built, and this ends it. */
+    readonly failure?: Declaration;
+  }
   /** The request id is remembered with another body. */
   | { readonly outcome: "request_mismatch" };
 
@@ -78,6 +90,12 @@ export type AppliedResult =
   }
   /** Nothing was done: a transaction holds a key. Not remembered. */
   | { readonly outcome: "blocked" }
+  /** Nothing was done: it needs other claims, or the failure of a build, first (`index/claims.ts`). Not remembered. */
+  | {
+    readonly outcome: "unclaimed";
+    readonly notes: readonly ClaimNote[];
+    readonly failure?: Declaration;
+  }
   /** The whole is decided. `isOwn` is false if another attempt of the request has decided it. */
   | { readonly outcome: "decided"; readonly isOwn: boolean; readonly result: CommandResult };
 
@@ -94,6 +112,8 @@ const outcomeCodes = {
   prepared: 10,
   blocked: 11,
   decided: 12,
+  not_unique: 13,
+  unclaimed: 14,
 } as const;
 
 /** Reads of a result that has none. */
@@ -145,6 +165,15 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
     case "no_value":
       out.latin1Prefixed(result.key);
       break;
+    case "not_unique":
+      out.latin1Prefixed(result.key);
+      out.latin1Prefixed(result.field);
+      if (result.failure !== undefined) encodeDeclaration(out, result.failure);
+      break;
+    case "unclaimed":
+      encodeClaimNotes(out, result.notes);
+      if (result.failure !== undefined) encodeDeclaration(out, result.failure);
+      break;
     case "version_vacuumed":
       out.u64(result.oldestVersion);
       break;
@@ -173,7 +202,8 @@ export function decodeClientResult(bytes: Uint8Array): CommandResult {
 /** Returns a result that is one of a client's command. @throws {MalformedBytesError} if it is none. */
 export function asClientResult(result: AppliedResult): CommandResult {
   const { outcome } = result;
-  if (outcome === "prepared" || outcome === "blocked" || outcome === "decided") {
+  const isStep = outcome === "prepared" || outcome === "decided";
+  if (isStep || outcome === "blocked" || outcome === "unclaimed") {
     throw new MalformedBytesError(`A client is never answered "${outcome}"`);
   }
   return result;
@@ -228,11 +258,21 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
       return { outcome: "no_value", key: reader.latin1Prefixed() };
     case outcomeCodes.too_many_rules:
       return { outcome: "too_many_rules", limit: reader.varint() };
+    case outcomeCodes.not_unique: {
+      const named = { key: reader.latin1Prefixed(), field: reader.latin1Prefixed() };
+      return { outcome: "not_unique", ...named, ...decodeFailure(reader) };
+    }
+    case outcomeCodes.unclaimed:
+      return { outcome: "unclaimed", notes: decodeClaimNotes(reader), ...decodeFailure(reader) };
     default:
       throw new UnknownFormatError(
         `A result has outcome ${outcome}, which only a later version knows`,
       );
   }
+}
+
+function decodeFailure(reader: ByteReader): { readonly failure?: Declaration } {
+  return reader.remaining === 0 ? {} : { failure: decodeDeclaration(reader) };
 }
 
 function decodeNumber(reader: ByteReader): number {

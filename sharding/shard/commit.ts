@@ -9,9 +9,10 @@
  *
  * @module
  */
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, latin1Bytes } from "../../storage/env/mod.ts";
 import {
   type Catalog,
+  claimSpace,
   dropsOf,
   emptyCatalog,
   EntryKind,
@@ -50,6 +51,8 @@ export class Commit {
   readonly store: ReplicaStore;
   /** Those of the replica. */
   readonly locks: Locks;
+  /** Set if there may be other shards. */
+  isShared = false;
   version = 0;
   writer = "";
   /** Set if the answer is to be remembered. */
@@ -110,6 +113,16 @@ export class Commit {
     this.observed?.push({ key, kind: ChangeKind.drop, version, envelope: undefined });
   }
 
+  /** True if a write may have to take claims. */
+  get hasUniqueIndex(): boolean {
+    return this.horizons.catalog?.indexes.some(({ isUnique }) => isUnique) === true;
+  }
+
+  /** Gives claims their new owners, by name. One without an owner goes. */
+  claim(owners: ReadonlyMap<string, string>, version: number): void {
+    for (const [name, owner] of owners) this.#claim(name, latin1Bytes(owner), version);
+  }
+
   /** Returns the value of a key before the commit. */
   get(key: string): StoreValue | undefined {
     return this.store.get(treeKeyOf(key), this.version);
@@ -167,9 +180,12 @@ export class Commit {
     invariant(version > attempt.version, () => `${version} commits ${attempt.version}, of before`);
     if (attempt.declaration !== undefined) return this.declare(attempt.declaration, version);
     const { store } = this;
+    for (const { key, kind, envelope = noBytes } of all) {
+      if (kind === LockKind.claim) this.#claim(key, envelope, version);
+    }
     // A range has no key that has expired since the prepare.
     const writes = attempt.range === undefined
-      ? all
+      ? all.filter(({ kind }) => kind !== LockKind.claim)
       : all.filter(({ key }) => store.get(treeKeyOf(key), version) !== undefined);
     if (writes.length === 0) return;
     this.following = undefined;
@@ -239,6 +255,11 @@ export class Commit {
     const { catalog } = this.horizons;
     if (catalog === undefined) return;
     this.catalog = indexWrite(this.store, catalog, { key, envelope, version });
+  }
+
+  #claim(name: string, owner: Uint8Array, version: number): void {
+    const kind = owner.length === 0 ? EntryKind.tombstone : EntryKind.value;
+    this.store.writeLate(claimSpace + name, version, kind, owner, 0, owner.length);
   }
 
   #bury(treeKey: string): void {

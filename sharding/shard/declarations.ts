@@ -8,6 +8,8 @@
  * 2 set_partitions:   u8 unit | varint time to keep in microseconds, or 0
  * 3 unset_partitions: nothing
  * 4 drop:             varint version at which it was found too old, or 0
+ * 5 end_build:        varint length, fields | varint version of the index | u8 1 if it has failed
+ *                     | 1: varint length, user key, twice
  * ```
  *
  * A declaration is one commit over all shards, which locks its prefix (`commands/declare.ts`). So at each closed
@@ -47,6 +49,9 @@ export type Declaration =
      * was not dropped since that version.
      */
     | { readonly action: "drop"; readonly foundAt?: number }
+    /** Makes a unique index whole, or has it fail. Only the first one counts. */
+    | { readonly action: "end_build"; readonly fields: string; readonly indexVersion: number }
+      & Pick<DeclaredIndex, "clash">
   );
 
 /** Most indexes, and most partitioned prefixes. */
@@ -69,6 +74,7 @@ const actions = [
   "set_partitions",
   "unset_partitions",
   "drop",
+  "end_build",
 ] as const;
 
 /** Appends a declaration. */
@@ -78,6 +84,11 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
   if (declaration.action === "create_index") out.u8(declaration.isUnique ? 1 : 0);
   if (declaration.action === "drop") out.varint(declaration.foundAt ?? 0);
+  if (declaration.action === "end_build") {
+    out.varint(declaration.indexVersion);
+    out.u8(declaration.clash === undefined ? 0 : 1);
+    for (const key of declaration.clash ?? []) out.latin1Prefixed(key);
+  }
   if (declaration.action !== "set_partitions") return;
   out.u8(partitionUnits.indexOf(declaration.unit));
   out.varint(declaration.keepMicros);
@@ -101,6 +112,16 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
     case "drop": {
       const foundAt = reader.varint();
       return foundAt === 0 ? { action, prefix } : { action, prefix, foundAt };
+    }
+    case "end_build": {
+      const end = {
+        action,
+        prefix,
+        fields: reader.latin1Prefixed(),
+        indexVersion: reader.varint(),
+      };
+      if (reader.u8() === 0) return end;
+      return { ...end, clash: [reader.latin1Prefixed(), reader.latin1Prefixed()] };
     }
     default:
       return { action, prefix };
@@ -136,6 +157,11 @@ export function isDropDue(
   });
 }
 
+/** Tells whether an index is neither whole nor has failed. */
+export function isBeingBuilt({ wholeVersion, clash }: DeclaredIndex): boolean {
+  return wholeVersion === 0 && clash === undefined;
+}
+
 /** Returns a catalog after a declaration that commits at a version; the same object if nothing changes. */
 export function withDeclaration(
   catalog: Catalog,
@@ -161,6 +187,13 @@ export function withDeclaration(
         indexes: indexes.filter((one) => one !== index),
         drops: byPrefix([...drops, { prefix: indexPrefix(index.version), version }]),
       };
+    }
+    case "end_build": {
+      const { indexVersion, clash } = declaration;
+      const index = indexes.find((one) => one.version === indexVersion && isBeingBuilt(one));
+      if (index === undefined) return catalog;
+      const end = clash === undefined ? { wholeVersion: version, position: "" } : { clash };
+      return { ...catalog, indexes: indexes.with(indexes.indexOf(index), { ...index, ...end }) };
     }
     case "set_partitions": {
       const { unit, keepMicros } = declaration;
@@ -198,7 +231,7 @@ function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): Decla
   const positions = parts.filter((one) => one.wholeVersion === 0).map((one) => one.position);
   if (parts.length < shardCount) positions.push(parts[0].prefix);
   return {
-    ...parts[0],
+    ...parts.find(({ clash }) => clash !== undefined) ?? parts[0],
     arrayFields: parts.reduce((bits, { arrayFields }) => bits | arrayFields, 0),
     wholeVersion: positions.length > 0 ? 0 : Math.max(...parts.map((one) => one.wholeVersion)),
     position: positions.sort().at(0) ?? "",

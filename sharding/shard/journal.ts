@@ -56,7 +56,9 @@ export function shortened(journal: readonly Declared[], horizon: number): readon
     const declaration = declarationOf(declared);
     const { action, prefix } = declaration;
     const subject = JSON.stringify([prefix, "fields" in declaration ? declaration.fields : null]);
+    if (action === "drop_index") inForce.delete(`end ${subject}`);
     if (action === "drop_index" || action === "unset_partitions") inForce.delete(subject);
+    else if (action === "end_build") inForce.set(`end ${subject}`, declared);
     else inForce.set(subject, declared);
   }
   const kept = new Set(inForce.values());
@@ -65,11 +67,18 @@ export function shortened(journal: readonly Declared[], horizon: number): readon
 
 /** Returns the catalog that a journal gives in a tree without entries: no index is built, and nothing dropped. */
 export function catalogOf(journal: readonly Declared[]): Catalog {
-  const catalog = journal.reduce(
+  const catalog = journal.filter((declared) => madeWhole(declared) === undefined).reduce(
     (before, declared) => withDeclaration(before, declarationOf(declared), declared.version),
     emptyCatalog,
   );
   return { ...catalog, drops: [], ...journal.length > 0 && { declarations: journal } };
+}
+
+/** Returns the version of the unique index that a declaration has made whole; undefined for any other. */
+export function madeWhole(declared: Declared): number | undefined {
+  const declaration = declarationOf(declared);
+  const isWhole = declaration.action === "end_build" && declaration.clash === undefined;
+  return isWhole ? declaration.indexVersion : undefined;
 }
 
 /** Returns the rules that dropped old partitions at a version. */

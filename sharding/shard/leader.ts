@@ -37,6 +37,9 @@ import {
 import { answerMsMax, checkDeadline, isUncertain, repairing, resharding } from "./failures.ts";
 import { type Footprint, hasKeys, probe } from "./footprint.ts";
 import type { CallKind, GroupCalls, GroupView, LeaderCallOptions } from "./group_calls.ts";
+import type { ClaimNote } from "./index/claim_plan.ts";
+import { mayClaim } from "./index/claims.ts";
+import { Foresight } from "./index/foresight.ts";
 import type { KeyRange } from "./key_codec.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import type { Replica } from "./replica.ts";
@@ -143,8 +146,15 @@ const beginPauseMs = 20;
 export interface AcrossShards {
   /** Returns whether a command has keys in other shards than that of a group. */
   spans(touched: Footprint, groupId: number): boolean;
-  /** Runs such a command on the node that leads the shard of its first key. @param command Its bytes. */
-  run(command: Uint8Array, options: { readonly deadlineMs: number }): Promise<CommandResult>;
+  /**
+   * Runs such a command, or one that takes claims, on the node that leads the shard of its first key.
+   *
+   * @param command Its bytes. @param options.notes The claims that it is known to need.
+   */
+  run(
+    command: Uint8Array,
+    options: { readonly deadlineMs: number; readonly notes?: readonly ClaimNote[] },
+  ): Promise<CommandResult>;
 }
 
 /** Answer to a request whose identity came with another command. Results begin with another byte. */
@@ -210,6 +220,7 @@ export class Leader {
   #rangeCount = 0;
   #beginning: Promise<void> | undefined;
   readonly #queue = new LockQueue();
+  #foresight: Foresight | undefined;
 
   constructor(config: LeaderConfig) {
     this.#config = config;
@@ -360,13 +371,13 @@ export class Leader {
     };
     try {
       offer.probe(this.#config.replica);
+      const result = this.#propose(offer, deadlineMs);
+      if (own !== undefined) result.catch(failed);
+      return result;
     } catch (error) {
       failed();
       throw error;
     }
-    const result = this.#propose(offer, deadlineMs);
-    if (own !== undefined) result.catch(failed);
-    return result;
   }
 
   /**
@@ -431,19 +442,29 @@ export class Leader {
     if (offer.isStep !== true && (this.#hasCeded || !replica.isServing)) {
       return Promise.reject(resharding());
     }
+    const notes = offer.isStep === true ? undefined : this.#foresee(offer);
     if (across === undefined) return this.#offer(offer, deadlineMs).then(unlessBlocked);
-    if (offer.isStep === true || !across.spans(offer.touched, group.groupId)) {
+    if (offer.isStep === true || !(notes || across.spans(offer.touched, group.groupId))) {
       return this.#offerUnlocked(offer, deadlineMs);
     }
-    const out = new ByteWriter(512);
-    offer.encode(out);
-    return across.run(out.copy(), { deadlineMs });
+    return across.run(bytesOf(offer), { deadlineMs, notes });
+  }
+
+  /** Returns the claims that a command is likely to need in other shards. @throws {StorageError} */
+  #foresee(offer: Proposal): readonly ClaimNote[] | undefined {
+    const { replica, met } = this.#config;
+    if (!mayClaim(replica.catalog, offer.touched.writes)) return undefined;
+    try {
+      return (this.#foresight ??= new Foresight(replica)).notesOf(bytesOf(offer));
+    } catch (error) {
+      throw met(error) ? repairing(error) : error;
+    }
   }
 
   /** Proposes a command once no transaction holds one of its keys, and nobody waits for them any longer. */
   async #offerUnlocked(offer: Proposal, deadlineMs: number): Promise<AppliedResult> {
     const { touched, isImpatient, isStep } = offer;
-    const { locks } = this.#config.replica;
+    const { across, replica: { locks } } = this.#config;
     const queue = this.#queue;
     let place: QueuePlace | undefined;
     const isFree = () => queue.isFree(touched, place) && !locks.isBlocked(touched);
@@ -458,6 +479,9 @@ export class Leader {
         // It will hold nothing: who stands behind it can follow at once.
         if (isStep !== true) place = this.#leave(place);
         const result = await offered;
+        if (result.outcome === "unclaimed" && isStep !== true && across !== undefined) {
+          return await across.run(bytesOf(offer), { deadlineMs, notes: result.notes });
+        }
         if (result.outcome !== "blocked" || isImpatient === true) return result;
         // A transaction must not wait here: the locks that it has elsewhere keep other shards from ceding.
         if (this.#hasCeded) return isStep === true ? result : unlessBlocked(result);
@@ -630,6 +654,12 @@ function send(
   const effect = offer.isStep === true ? "idempotent" : options.effect;
   const call = { kind: runKind, group, question: out.view() };
   return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
+}
+
+function bytesOf({ encode }: Proposal): Uint8Array {
+  const out = new ByteWriter(512);
+  encode(out);
+  return out.copy();
 }
 
 /** Returns the result of a command that no lock can have blocked. @throws {ConsensusError} if `cede` came first. */

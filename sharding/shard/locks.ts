@@ -11,7 +11,8 @@
  *           | varint length, writer | u8 0 no range, 1 a range, 2 one without an end | 1, 2: varint length, start | 1: varint length, end
  *           | [declaration, to the end]
  * tree key: "l" | attempt, 16 bytes | user key         a key that it holds
- * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live | 1, 3: value envelope
+ * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name
+ *           | 1, 3: value envelope | 4: the claim's new value, or nothing if it goes
  * ```
  *
  * All of it is replicated state: in the tree, and once more in memory without the values.
@@ -38,7 +39,7 @@ import type { ReadStore, ReplicaStore } from "./replica_store.ts";
 import { identitySizeBytes } from "./request_memory.ts";
 
 /** Kinds of holds on a key. On disk: never renumber. */
-export const LockKind = { read: 0, set: 1, delete: 2, setForTime: 3 } as const;
+export const LockKind = { read: 0, set: 1, delete: 2, setForTime: 3, claim: 4 } as const;
 /** One of {@linkcode LockKind}. */
 export type LockKind = typeof LockKind[keyof typeof LockKind];
 
@@ -62,7 +63,7 @@ export interface LockingAttempt {
 export interface LockedKey {
   readonly key: string;
   readonly kind: LockKind;
-  /** The new value, of `set` and `setForTime`. */
+  /** The new value, of `set`, `setForTime` and `claim`. */
   readonly envelope?: Uint8Array;
 }
 

@@ -19,3 +19,19 @@ export async function pause(
   timer.cancel();
   signal.removeEventListener("abort", stop);
 }
+
+/** Waits for work, but no longer than until the signal is aborted. Then it resolves with undefined. */
+export async function unlessAborted<Answer>(
+  work: Promise<Answer>,
+  signal: AbortSignal,
+): Promise<Answer | undefined> {
+  const { promise, resolve } = Promise.withResolvers<undefined>();
+  const stop = () => resolve(undefined);
+  if (signal.aborted) stop();
+  signal.addEventListener("abort", stop, { once: true });
+  try {
+    return await Promise.race([work, promise]);
+  } finally {
+    signal.removeEventListener("abort", stop);
+  }
+}

@@ -181,7 +181,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     this.#abandoned = abandoned;
     this.#following = following;
     this.#archived = archived;
-    this.#applier = new Applier(engine);
+    this.#applier = new Applier(engine, source);
     const oldestLocked = () => Math.min(this.locks.oldestVersion, this.versionLimit + 1);
     this.isShared = source.isShared === true;
     this.#reloadLocks();

@@ -23,7 +23,7 @@
  * @module
  */
 import { StorageError } from "../errors.ts";
-import { type Horizons, indexSpace, userSpace } from "../key_space.ts";
+import { hasHistory, type Horizons } from "../key_space.ts";
 import { BlockCursor } from "../lsm/block_reader.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import { findTable } from "../lsm/sstable_cursor.ts";
@@ -248,7 +248,7 @@ export function shadowShare(
     for (let taken = 0; taken < keysPerBlock && cursor.isValid; taken++, cursor.next()) {
       const { key } = cursor;
       entryCount++;
-      if (key !== lastKey && (key[0] === userSpace || key[0] === indexSpace) && mayLieBelow(key)) {
+      if (key !== lastKey && hasHistory(key) && mayLieBelow(key)) {
         shadowingCount++;
       }
       lastKey = key;

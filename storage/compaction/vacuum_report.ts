@@ -21,7 +21,7 @@ import { type Cursor, EntryKind, versionMax } from "../cursor.ts";
 import { runsInside } from "../engine_reads.ts";
 import { type Disk, DiskError } from "../env/mod.ts";
 import { asStorageError } from "../errors.ts";
-import { type Horizons, indexSpace, userSpace } from "../key_space.ts";
+import { hasHistory, type Horizons, userSpace } from "../key_space.ts";
 import { MergeCursor } from "../lsm/merge_cursor.ts";
 import { SstableCursor } from "../lsm/sstable_cursor.ts";
 import type { SstableReader } from "../lsm/sstable_reader.ts";
@@ -204,7 +204,7 @@ class Tally {
     const expiry = expiryOf(key, kind, source, valueStart, valueEnd, this.#expiryFlag);
     const isOver = kind === EntryKind.tombstone || expiry <= this.#lastVersion ||
       version <= hiddenThrough(this.#drops, key, versionMax);
-    const isHeld = (isUser || key[0] === indexSpace) && (!isNewest || isOver);
+    const isHeld = hasHistory(key) && (!isNewest || isOver);
     const isDead = this.#collector.drops(key, version, kind, expiry);
     const state = isDead ? "dead" : isHeld ? "held" : "live";
     figures.add(state, sizeBytes);

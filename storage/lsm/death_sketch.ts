@@ -17,7 +17,14 @@
 import { EntryKind } from "../cursor.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { MalformedBytesError } from "../env/mod.ts";
-import { changeSpace, expirySpace, indexSpace, requestSpace, userSpace } from "../key_space.ts";
+import {
+  changeSpace,
+  claimSpace,
+  expirySpace,
+  indexSpace,
+  requestSpace,
+  userSpace,
+} from "../key_space.ts";
 import { dueOf } from "../mvcc/expiry.ts";
 
 /** The causes of death. On disk since table format 2: never renumber. */
@@ -134,6 +141,7 @@ export class DeathTally {
     switch (key[0]) {
       case userSpace:
       case indexSpace:
+      case claimSpace:
         // A tombstone can go at its own version, shadowed or not.
         if (kind === EntryKind.tombstone) {
           this.#tally(DeathCause.tombstone).add(key, version, sizeBytes);

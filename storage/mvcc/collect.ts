@@ -32,6 +32,7 @@ import { EntryKind, versionMax } from "../cursor.ts";
 import type { Horizons } from "../key_space.ts";
 import {
   changeSpace,
+  claimSpace,
   expirySpace,
   indexSpace,
   keyOfOwner,
@@ -80,6 +81,7 @@ export class Collector {
     switch (key[0]) {
       case userSpace:
       case indexSpace:
+      case claimSpace:
       case lockSpace:
         return this.#dropsUser(key, version, kind === EntryKind.tombstone ? version : expiry);
       case changeSpace:

@@ -56,8 +56,8 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   {
     name: "a stamped key is read before its commit is settled",
     file: "sharding/shard/locks.ts",
-    find: "true || this.#isStamped(key, name);",
-    replace: "true;",
+    find: "true || this.#isStamped(key, name) ||",
+    replace: "true ||",
     tests: ["tests/sharding/shard/locks_test.ts"],
   },
   {

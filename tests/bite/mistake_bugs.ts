@@ -209,10 +209,10 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   refused_at_once: {
     file: transactions,
-    find: "if (answers !== undefined) decided = await this.#decide(running, answers);",
-    replace: `const failed = answers?.answers.find(({ result }) => result.outcome !== "committed");
+    find: 'decided = "outcome" in answers ? answers : await this.#decide(running, answers);',
+    replace: `const failed = answers.answers?.find(({ result }) => result.outcome !== "committed");
       if (failed !== undefined) decided = { outcome: "decided", result: failed.result };
-      else if (answers !== undefined) decided = await this.#decide(running, answers);`,
+      else decided = "outcome" in answers ? answers : await this.#decide(running, answers);`,
     shownBy: "slow messages",
   },
   refusal_settles: {

@@ -17,6 +17,7 @@ import { dropBugs } from "./drop_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
+import { uniqueBugs } from "./unique_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { plannerBugs } from "./planner_bugs.ts";
@@ -586,6 +587,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...accessBugs,
   ...apiBugs,
   ...partitionBugs,
+  ...uniqueBugs,
   ...queryBugs,
   ...plannerBugs,
   ...speedBugs,

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Build } from "../../sharding/shard/commands/build.ts";
+import type { Claim } from "../../sharding/shard/commands/claim.ts";
 import type { Reshard } from "../../sharding/shard/commands/reshard.ts";
 import {
   encodeCommand,
@@ -32,7 +33,7 @@ export const draftValueSizeBytesMax = 100;
 export function buildEntry(
   header: Partial<EntryHeader> & Pick<EntryHeader, "base">,
   drafts: readonly DraftCommand<
-    Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build
+    Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim
   >[],
 ): Uint8Array {
   const out = new ByteWriter();

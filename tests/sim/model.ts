@@ -318,6 +318,7 @@ export function resultLine(result: CommandResult): string {
     case "invalid":
     case "value_too_large":
     case "no_value":
+    case "not_unique":
       return `${result.outcome} ${result.key}`;
     case "too_many_keys":
     case "too_many_rules":

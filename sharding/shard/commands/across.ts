@@ -22,7 +22,7 @@
  *
  * @module
  */
-import { ByteReader, type ByteWriter, invariant } from "../../../storage/env/mod.ts";
+import { ByteReader, type ByteWriter, invariant, latin1Bytes } from "../../../storage/env/mod.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { type Footprint, noKeys } from "../footprint.ts";
@@ -30,7 +30,8 @@ import { encodeVersion, treeKeyOf } from "../key_codec.ts";
 import { type LockedKey, LockKind } from "../locks.ts";
 import { identitySizeBytes } from "../request_memory.ts";
 import { valueExpiry } from "../value.ts";
-import type { CommandKind, Effects } from "./kind.ts";
+import { unclaimed } from "./claim.ts";
+import type { CommandKind } from "./kind.ts";
 import {
   decodePart,
   decodePartAnswer,
@@ -41,6 +42,7 @@ import {
   joinAnswers,
   type LoggedPart,
   type PartAnswer,
+  type PartEffects,
   partFootprint,
   type PartPlaces,
 } from "./part.ts";
@@ -115,6 +117,7 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     const touched = partFootprint(part);
     if (locks.isBlocked(touched, attempt.name)) return blocked;
     const effects = evaluatePart(part, commit);
+    if (effects.notes !== undefined) return unclaimed(effects.notes);
     const keys = lockedKeys(touched, effects, commit);
     if (locks.has(attempt.name) || !locks.hasRoom(keys.length)) return blocked;
     const declared = part.kind === "declare" && { declaration: part.declaration };
@@ -161,13 +164,18 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
       result.outcome === "committed" && result.version >= version;
     if (others.some(isPreparedLater)) return blocked;
     const effects = evaluatePart(part, commit);
+    if (effects.notes !== undefined) return unclaimed(effects.notes);
     const keyCountMax = touched.range?.keyCountMax ?? Infinity;
     const answers = outlastsExpiry(part) ? others.map((one) => countedAt(one, version)) : others;
     const result = joinAnswers([...answers, { result: effects.result, places }], {
       version,
       keyCountMax,
     });
+    if (result.outcome === "not_unique" && result.failure !== undefined) {
+      return { outcome: "unclaimed", notes: [], failure: result.failure };
+    }
     if (result.outcome === "committed") {
+      if (effects.owners !== undefined) commit.claim(effects.owners, version);
       // The other shards have change records of this version. It must not lie inside one with other commits.
       commit.cutRecord();
       commit.write(effects.writes);
@@ -210,7 +218,7 @@ function footprintOf(part: LoggedPart | Uint8Array): Footprint {
 /** Returns all keys of a part, with what it is to write once it commits. */
 function lockedKeys(
   { reads, writes }: Footprint,
-  { writes: effects }: Effects,
+  { writes: effects, owners }: PartEffects,
   commit: Commit,
 ): LockedKey[] {
   const keys = new Map<string, LockedKey>();
@@ -227,6 +235,9 @@ function lockedKeys(
     const isKept = before !== undefined && valueExpiry(before, 0, before.length) === due;
     const kind = due === Infinity || isKept ? LockKind.set : LockKind.setForTime;
     keys.set(key, { key, kind, envelope });
+  }
+  for (const [key, owner] of owners ?? []) {
+    keys.set(key, { key, kind: LockKind.claim, envelope: latin1Bytes(owner) });
   }
   return [...keys.values()];
 }

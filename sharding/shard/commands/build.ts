@@ -10,9 +10,13 @@
  * find its entries. It stops before a locked key: that may still be written below the version of this step, and
  * then the entry of the old value would stay.
  *
+ * The keys of a unique index have taken their claims before their step. That index stays at the end of its prefix
+ * until a declaration makes it whole in all shards at once.
+ *
  * @module
  */
 import { endOfPrefix } from "../../../storage/mod.ts";
+import { isBeingBuilt } from "../declarations.ts";
 import { noKeys } from "../footprint.ts";
 import { indexValue, withIndex } from "../index/maintenance.ts";
 import { userKeyOf } from "../key_codec.ts";
@@ -58,7 +62,7 @@ export const build: CommandKind<Build> = {
   apply(step, commit) {
     const { store, version, locks, catalog } = commit;
     const index = catalog.indexes.find((one) => one.version === step.indexVersion);
-    if (index?.wholeVersion !== 0 || index.position !== step.position) return commit.committed();
+    if (index?.position !== step.position || !isBeingBuilt(index)) return commit.committed();
     let { arrayFields } = index;
     let position = step.end;
     let sizeBytes = 0;
@@ -78,7 +82,7 @@ export const build: CommandKind<Build> = {
     } finally {
       cursor.close();
     }
-    const progress = position < endOfPrefix(index.prefix)
+    const progress = position < endOfPrefix(index.prefix) || index.isUnique
       ? { position }
       : { position: "", wholeVersion: version };
     commit.catalog = withIndex(catalog, { ...index, arrayFields, ...progress });

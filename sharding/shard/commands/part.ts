@@ -6,8 +6,10 @@
  * together again. A declaration and a deletion of a range go to all shards as they are. The deletion has a second code, with which it may commit
  * after some of its keys have expired (`across.ts`).
  *
+ * A put or a revert is a part if it takes claims. Any part with keys may have checks of claims (`index/claim_plan.ts`).
+ *
  * ```
- * part:    u8 code of the kind | body of the kind, to the end
+ * part:    [u8 0x84 | checks of claims] | u8 code of the kind, bit 6 if it has a condition | body of the kind, to the end
  * answer:  varint length, result (command_result.ts) | places
  * places:  of checks, reads and numbers: varint count, varint each
  * ```
@@ -18,12 +20,22 @@ import { type ByteReader, ByteWriter, MalformedBytesError } from "../../../stora
 import { type CommandResult, decodeClientResult, encodeResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import type { Footprint } from "../footprint.ts";
+import {
+  type ClaimHolder,
+  type ClaimNote,
+  decodeClaimNotes,
+  encodeClaimNotes,
+  lockedKeyOf,
+} from "../index/claim_plan.ts";
+import { ClaimJudge } from "../index/claims.ts";
 import { decodeUserKey } from "../key_codec.ts";
 import type { StoredValue } from "../value.ts";
 import { type Declare, declare } from "./declare.ts";
 import { type LoggedRangeDeletion, rangeDeletion } from "./delete.ts";
 import type { Effects } from "./kind.ts";
 import { decodeMutation, hasNumber, type Mutation } from "./mutation.ts";
+import { type Put, put } from "./put.ts";
+import { type Revert, revert } from "./revert.ts";
 import { type LoggedTransaction, rememberedReadsSizeBytesMax, transaction } from "./transaction.ts";
 
 /** Places of a part's checks, reads and new numbers among those of the whole command. */
@@ -47,16 +59,37 @@ export interface PartAnswer {
 
 /** A part read from the log. */
 export type LoggedPart =
-  | LoggedTransaction
-  | Declare
-  | LoggedRangeDeletion & { readonly outlastsExpiry?: boolean };
+  & { readonly claimChecks?: readonly ClaimNote[] }
+  & (
+    | LoggedTransaction
+    | Put<Uint8Array>
+    | Revert
+    | Declare
+    | LoggedRangeDeletion & { readonly outlastsExpiry?: boolean }
+  );
+
+/** The effects of a part. */
+export interface PartEffects extends Effects {
+  /** New owners of claims by name. */
+  readonly owners?: ReadonlyMap<string, ClaimHolder>;
+  /** Set if the plan of its claims is wrong. Nothing else counts then. */
+  readonly notes?: readonly ClaimNote[];
+}
 
 /** Version of the peers' protocol from which on a program knows a part that outlasts expiries. */
 export const outlastingSince = 10;
 // On disk: never renumber. No command has this code.
 const outlastingCode = 0x83;
+const claimingCode = 0x84;
+const conditionFlag = 0x40;
 
 const noPlaces: PartPlaces = { checks: [], reads: [], numbers: [] };
+
+/** A transaction without checks, mutations and reads. */
+export const emptyPart: CommandPart = {
+  bytes: Uint8Array.of(transaction.code, 0, 0, 0, 0, 0, 0, 0),
+  places: noPlaces,
+};
 
 interface Cut {
   readonly checks: Uint8Array[];
@@ -136,12 +169,37 @@ export function declarationPart(body: Uint8Array): CommandPart {
   return { bytes: Uint8Array.of(declare.code, ...body), places: noPlaces };
 }
 
+/** Returns a put or a revert as a part. @param body That of the command. */
+export function keyedPart(
+  body: Uint8Array,
+  { code, hasCondition }: { readonly code: number; readonly hasCondition: boolean },
+): CommandPart {
+  const out = new ByteWriter(body.length + 1);
+  out.u8(hasCondition ? code | conditionFlag : code);
+  out.bytes(body);
+  return { bytes: out.view(), places: noPlaces };
+}
+
+/** Returns a part with checks of claims. */
+export function claimingPart(part: CommandPart, checks: readonly ClaimNote[]): CommandPart {
+  const out = new ByteWriter(part.bytes.length + 128);
+  out.u8(claimingCode);
+  encodeClaimNotes(out, checks);
+  out.bytes(part.bytes);
+  return { ...part, bytes: out.view() };
+}
+
 /** Reads a part, which ends where `reader` does. @throws {MalformedBytesError} */
 export function decodePart(reader: ByteReader): LoggedPart {
   const code = reader.u8();
   if (code === transaction.code) return transaction.decode(reader, false);
   if (code === rangeDeletion.code) return rangeDeletion.decode(reader, false);
   if (code === declare.code) return declare.decode(reader, false);
+  if (code === claimingCode) {
+    return { claimChecks: decodeClaimNotes(reader), ...decodePart(reader) };
+  }
+  const keyed = [put, revert].find((kind) => kind.code === (code & ~conditionFlag));
+  if (keyed !== undefined) return keyed.decode(reader, code !== keyed.code);
   if (code === outlastingCode) {
     return { ...rangeDeletion.decode(reader, false), outlastsExpiry: true };
   }
@@ -150,16 +208,34 @@ export function decodePart(reader: ByteReader): LoggedPart {
 
 /** Returns the keys of a part. */
 export function partFootprint(part: LoggedPart): Footprint {
-  if (part.kind === "declare") return declare.footprint(part);
-  return part.kind === "transaction" ? transaction.footprint(part) : rangeDeletion.footprint(part);
+  const touched = kindOf(part).footprint(part);
+  if (part.claimChecks === undefined) return touched;
+  const [reads, writes] = [[...touched.reads], [...touched.writes]];
+  for (const check of part.claimChecks) {
+    (check.role === "owner" ? writes : reads).push(lockedKeyOf(check));
+  }
+  return { ...touched, reads, writes };
 }
 
 /** Evaluates a part without writing anything. */
-export function evaluatePart(part: LoggedPart, commit: Commit): Effects {
-  if (part.kind === "declare") return declare.evaluate(part, commit);
-  return part.kind === "transaction"
-    ? transaction.evaluate(part, commit)
-    : rangeDeletion.evaluate(part, commit);
+export function evaluatePart(part: LoggedPart, commit: Commit): PartEffects {
+  const effects = kindOf(part).evaluate(part, commit);
+  const { claimChecks = [] } = part;
+  const mayClaim = claimChecks.length > 0 || commit.hasUniqueIndex;
+  if (!mayClaim || effects.result.outcome !== "committed") return effects;
+  const verdict = new ClaimJudge(effects.writes, commit).judge(claimChecks);
+  if (verdict.outcome === "claimed") return { ...effects, owners: verdict.owners };
+  if (verdict.outcome === "unclaimed") return { ...effects, notes: verdict.notes };
+  return { result: verdict, writes: new Map() };
+}
+
+interface PartKind {
+  footprint(part: LoggedPart): Footprint;
+  evaluate(part: LoggedPart, commit: Commit): Effects;
+}
+
+function kindOf({ kind }: LoggedPart): PartKind {
+  return { transaction, put, revert, declare, delete_range: rangeDeletion }[kind] as PartKind;
 }
 
 /** Appends an answer. */
@@ -215,11 +291,16 @@ export function joinAnswers(
       failedChecks: failedChecks.sort((left, right) => left - right),
     };
   }
+  // A commit that fails anyway leaves no second holder, and so ends no build.
+  const rankOf = ({ result }: PartAnswer) =>
+    result.outcome !== "not_unique" ? 0 : result.failure === undefined ? 1 : 2;
   const reads: (StoredValue | undefined)[] = [];
   const numbers: number[] = [];
   let deletedCount = 0;
   let sizeBytes = 0;
-  for (const { result, places } of answers) {
+  for (
+    const { result, places } of answers.toSorted((left, right) => rankOf(left) - rankOf(right))
+  ) {
     if (result.outcome !== "committed") return result;
     deletedCount += result.deletedCount;
     for (const [at, value] of result.reads.entries()) {

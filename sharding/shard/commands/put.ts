@@ -9,6 +9,7 @@
  *
  * @module
  */
+import type { Commit } from "../commit.ts";
 import { noKeys } from "../footprint.ts";
 import { decodeUserKey } from "../key_codec.ts";
 import {
@@ -18,9 +19,11 @@ import {
   valueBodyStart,
   valueWriter,
 } from "../value.ts";
+import { takeClaims } from "./claim.ts";
 import {
   type CommandKind,
   decodeCondition,
+  type Effects,
   encodeKeyed,
   type KeyedCommand,
   unmetCondition,
@@ -33,7 +36,10 @@ export interface Put<Value = NewValue> extends KeyedCommand {
   readonly value: Value;
 }
 
-export const put: CommandKind<Put, Put<Uint8Array>> = {
+export const put: CommandKind<Put, Put<Uint8Array>> & {
+  /** Returns what the put would do, without writing anything. */
+  evaluate(command: Put<Uint8Array>, commit: Commit): Effects;
+} = {
   code: 1,
   hasWriter: true,
 
@@ -58,10 +64,19 @@ export const put: CommandKind<Put, Put<Uint8Array>> = {
     writes: [key],
   }),
 
+  evaluate(command, commit) {
+    const refusal = unmetCondition(command, commit);
+    if (refusal !== undefined) return { result: refusal, writes: new Map() };
+    const envelope = settledEnvelope(command.value, commit.version);
+    return { result: commit.committed(), writes: new Map([[command.key, envelope]]) };
+  },
+
   apply(command, commit) {
     const refusal = unmetCondition(command, commit);
     if (refusal !== undefined) return refusal;
     const { key, value } = command;
+    const unmet = commit.hasUniqueIndex && takeClaims(new Map([[key, value]]), commit);
+    if (unmet) return unmet;
     commit.begin(1, valueWriter(value, 0, value.length));
     commit.set(key, settledEnvelope(value, commit.version));
     return commit.committed();

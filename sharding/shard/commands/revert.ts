@@ -13,9 +13,11 @@ import type { Commit } from "../commit.ts";
 import { noKeys } from "../footprint.ts";
 import { decodeUserKey, encodeVersion, treeKeyOf } from "../key_codec.ts";
 import { encodeHead, expiryOf, valueBodyStart, valueContentType } from "../value.ts";
+import { takeClaims } from "./claim.ts";
 import {
   type CommandKind,
   decodeCondition,
+  type Effects,
   encodeKeyed,
   type KeyedCommand,
   ttlRefusal,
@@ -29,7 +31,10 @@ export interface Revert extends KeyedCommand {
   readonly ttlMicros?: number;
 }
 
-export const revert: CommandKind<Revert> = {
+export const revert: CommandKind<Revert> & {
+  /** Returns what the revert would do, without writing anything. */
+  evaluate(command: Revert, commit: Commit): Effects;
+} = {
   code: 5,
 
   refusal: ({ key, ttlMicros }) => ttlRefusal(key, ttlMicros),
@@ -61,17 +66,18 @@ export const revert: CommandKind<Revert> = {
     past: { key, version: toVersion },
   }),
 
-  apply(command, commit) {
+  evaluate(command, commit) {
+    const writes = new Map<string, Uint8Array>();
     const refusal = unmetCondition(command, commit);
-    if (refusal !== undefined) return refusal;
+    if (refusal !== undefined) return { result: refusal, writes };
     const { key, toVersion, ttlMicros } = command;
     const treeKey = treeKeyOf(key);
     const found = valueAsOf(treeKey, toVersion, commit);
     if (found === "vacuumed") {
       const oldestVersion = horizonOf(commit.horizons, treeKey);
-      return { outcome: "version_vacuumed", oldestVersion };
+      return { result: { outcome: "version_vacuumed", oldestVersion }, writes };
     }
-    if (found === undefined) return { outcome: "no_value", key };
+    if (found === undefined) return { result: { outcome: "no_value", key }, writes };
     const out = new ByteWriter(found.length + 32);
     encodeHead(out, {
       contentType: valueContentType(found, 0, found.length),
@@ -79,9 +85,15 @@ export const revert: CommandKind<Revert> = {
       writer: commit.writer,
     });
     out.bytes(found.subarray(valueBodyStart(found, 0, found.length)));
-    commit.begin(1);
-    commit.set(key, out.view());
-    return commit.committed();
+    return { result: commit.committed(), writes: writes.set(key, out.view()) };
+  },
+
+  apply(command, commit) {
+    const { result, writes } = revert.evaluate(command, commit);
+    const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
+    if (unmet) return unmet;
+    commit.write(writes);
+    return result;
   },
 };
 

@@ -28,6 +28,7 @@ import {
 } from "../key_codec.ts";
 import type { ReadStore } from "../replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../value.ts";
+import { takeClaims } from "./claim.ts";
 import type { CommandKind, Effects } from "./kind.ts";
 import {
   AppendBuffers,
@@ -143,6 +144,8 @@ export const transaction: CommandKind<Transaction, LoggedTransaction> & {
 
   apply(command, commit) {
     const { result, writes } = transaction.evaluate(command, commit);
+    const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
+    if (unmet) return unmet;
     commit.write(writes);
     return result;
   },

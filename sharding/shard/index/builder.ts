@@ -5,16 +5,24 @@
  * The leader reads each step ahead. That finds damage in front of the log, and passes deleted keys without holding
  * up the log.
  *
+ * For a unique index, the keys of a step take their claims first (`claims.ts`). The shard of no key ends that build,
+ * once it sees all shards at the end of the prefix.
+ *
  * @module
  */
 import type { Clock, Logger } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
 import { encodeCommand } from "../command.ts";
 import type { Build } from "../commands/build.ts";
+import type { Database } from "../database.ts";
+import { isBeingBuilt } from "../declarations.ts";
+import { userKeyOf } from "../key_codec.ts";
 import type { DataGroup } from "../leader.ts";
-import { pause } from "../pause.ts";
+import { pause, unlessAborted } from "../pause.ts";
 import type { ReadGate } from "../read_gate.ts";
 import type { Replica } from "../replica.ts";
+import { type ClaimNote, holderOf } from "./claim_plan.ts";
+import { claimsOf } from "./claims.ts";
 
 /** Dependencies of an {@linkcode IndexBuilder}. */
 export interface IndexBuilderConfig {
@@ -31,6 +39,10 @@ export interface IndexBuilderConfig {
   >;
   readonly group: Pick<DataGroup, "propose">;
   readonly gate: Pick<ReadGate, "counts">;
+  /** All shards. Only for the shard of no key. */
+  readonly database?: Pick<Database, "catalog" | "run">;
+  /** Runs the command `claim`. */
+  claim(notes: readonly ClaimNote[]): Promise<void>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Most keys of a step. */
@@ -49,6 +61,10 @@ const proposalMsMax = 10_000;
 /** Time before the next attempt, after a lock and after a failure. */
 const lockedMs = 20;
 const failedMs = 1_000;
+/** Time between two looks at the builds of other shards. */
+const othersMs = 100;
+/** Most claims of one command. A single key may have many more. */
+const claimCountMax = 1_024;
 
 /** Builds what is not whole, while its replica leads. */
 export class IndexBuilder {
@@ -72,11 +88,13 @@ export class IndexBuilder {
   }
 
   get #unbuilt(): DeclaredIndex | undefined {
-    const { replica } = this.#config;
+    const { replica, database } = this.#config;
     // Imports write no entries, and come below the version of a step.
     if (replica.isFollowing) return undefined;
     if (!replica.isLeading || this.#stop.signal.aborted) return undefined;
-    return replica.catalog.indexes.find(({ wholeVersion }) => wholeVersion === 0);
+    const { indexes } = replica.catalog;
+    return indexes.find((index) => isBeingBuilt(index) && !isAtEnd(index)) ??
+      (database && indexes.find(isBeingBuilt));
   }
 
   /** Reads and writes of clients so far. */
@@ -109,25 +127,52 @@ export class IndexBuilder {
   async #step(index: DeclaredIndex): Promise<number> {
     const { replica, group, clock, pauseMs } = this.#config;
     if (!replica.isServing || replica.versionLimit < Infinity) return lockedMs;
+    if (isAtEnd(index)) return await this.#unlessStopped(this.#end(index)) ?? 0;
     const requestCountBefore = this.#requestCount;
-    const step = await this.#readAhead(index);
+    const takers: ClaimNote[] = [];
+    const step = await this.#readAhead(index, takers);
     if (step === undefined) return 0;
-    const { promise: stopped, resolve } = Promise.withResolvers<unknown>();
-    this.#stop.signal.onabort = resolve;
-    await Promise.race([
-      group.propose(
-        (out) => encodeCommand(out, step, { valueSizeBytesMax: 0 }),
-        { deadlineMs: clock.monotonicMs() + proposalMsMax },
-      ),
-      stopped,
-    ]);
+    while (takers.length > 0 && !this.#stop.signal.aborted) {
+      await this.#unlessStopped(this.#config.claim(takers.splice(0, claimCountMax)));
+    }
+    if (this.#stop.signal.aborted) return 0;
+    await this.#unlessStopped(group.propose(
+      (out) => encodeCommand(out, step, { valueSizeBytesMax: 0 }),
+      { deadlineMs: clock.monotonicMs() + proposalMsMax },
+    ));
     const now = replica.catalog.indexes.find(({ version }) => version === index.version);
     if (now?.position === index.position) return lockedMs;
     return this.#requestCount > requestCountBefore ? pauseMs : 0;
   }
 
-  /** Returns the next step; undefined if the builder has stopped. @throws {StorageError} */
-  async #readAhead({ version, prefix, position }: DeclaredIndex): Promise<Build | undefined> {
+  /** Makes a unique index whole if all shards have built it. Returns the time until the next look. */
+  async #end({ version, prefix, fields }: DeclaredIndex): Promise<number> {
+    const { database, clock } = this.#config;
+    const options = { deadlineMs: clock.monotonicMs() + proposalMsMax };
+    const catalog = await database?.catalog(options);
+    const joined = catalog?.indexes.find((index) => index.version === version);
+    if (joined === undefined || !isAtEnd(joined)) return othersMs;
+    const end = {
+      action: "end_build",
+      prefix: userKeyOf(prefix),
+      fields,
+      indexVersion: version,
+    } as const;
+    await database?.run({ kind: "declare", declaration: end }, options);
+    return 0;
+  }
+
+  #unlessStopped<Answer>(work: Promise<Answer>): Promise<Answer | undefined> {
+    return unlessAborted(work, this.#stop.signal);
+  }
+
+  /**
+   * Returns the next step; undefined if the builder has stopped.
+   *
+   * @param takers Receives the claims that its keys need. @throws {StorageError}
+   */
+  async #readAhead(index: DeclaredIndex, takers: ClaimNote[]): Promise<Build | undefined> {
+    const { version, prefix, position } = index;
     const { replica, clock, stepKeyCount: keyCountMax } = this.#config;
     const limit = endOfPrefix(prefix);
     const cursor = replica.store.cursor({
@@ -147,6 +192,13 @@ export class IndexBuilder {
         if (!cursor.isValid) break;
         end = `${cursor.key}\0`;
         sizeBytes += cursor.valueEnd - cursor.valueStart;
+        if (index.isUnique) {
+          const key = userKeyOf(cursor.key);
+          const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
+          for (const name of claimsOf([index], key, envelope).keys()) {
+            takers.push({ role: "taker", name, holder: holderOf(key) });
+          }
+        }
         cursor.next();
       }
       if (!cursor.isValid && !cursor.isPaused) end = limit;
@@ -156,4 +208,8 @@ export class IndexBuilder {
       cursor.close();
     }
   }
+}
+
+function isAtEnd({ prefix, position }: DeclaredIndex): boolean {
+  return position >= endOfPrefix(prefix);
 }

@@ -4,6 +4,7 @@
  * 1. For each index: every key under its prefix has its entries, with the right expiry and flag. While the index is
  *    being built, keys from its position on may lack them.
  * 2. Every entry is one that the value of its key gives.
+ * 3. Every key of a unique index has its claims (`claim_check.ts`).
  *
  * The version is the newest, for that is the one of which the catalog tells. A transaction over several shards may
  * still write below it, and a cursor does not show that. So a fault counts only if key and entry differ when both
@@ -26,6 +27,7 @@ import { walkRange } from "../range_walk.ts";
 import type { Replica } from "../replica.ts";
 import type { StoreCursor } from "../replica_store.ts";
 import { valueExpiry } from "../value.ts";
+import { claimFaults, type SpanReader } from "./claim_check.ts";
 import { documentIn, entriesOf, entryValue } from "./entries.ts";
 
 /** A difference between an index and a key. */
@@ -33,8 +35,9 @@ export interface IndexFault {
   /**
    * `missing`: the key lacks an entry. `surplus`: its value does not give an entry that is there. `expiry`, `flag`:
    * that part of an entry is wrong. `arrays`: the catalog does not know that a field has several values.
+   * `duplicate`: another key has the same value in a unique index. `unclaimed`: nothing keeps others from taking it.
    */
-  readonly kind: "missing" | "surplus" | "expiry" | "flag" | "arrays";
+  readonly kind: "missing" | "surplus" | "expiry" | "flag" | "arrays" | "duplicate" | "unclaimed";
   readonly key: string;
   /** Undefined for an entry of no index. */
   readonly index: DeclaredIndex | undefined;
@@ -53,7 +56,7 @@ export interface IndexCheckReport {
 /** A replica, as the comparison reads it. */
 export type CheckedReplica = Pick<
   Replica,
-  "store" | "catalog" | "hold" | "lastVersion" | "closedVersion" | "isFollowing"
+  "store" | "catalog" | "hold" | "lastVersion" | "closedVersion" | "isFollowing" | "horizons"
 >;
 
 const namedCountMax = 100;
@@ -61,18 +64,20 @@ const namedCountMax = 100;
 /**
  * Compares the indexes of replicas with their keys, one replica after the other. Lets other work run in between.
  *
+ * @param readSpan Reads in all shards. Without it no claims are compared.
  * @throws {ShardError} `version_vacuumed` if the hold is ended. @throws {StorageError}
  */
 export async function checkIndexes(
-  replicas: Iterable<CheckedReplica> | AsyncIterable<CheckedReplica>,
+  replicas: Iterable<CheckedReplica>,
   clock: Pick<Clock, "monotonicMs" | "yield">,
+  readSpan?: SpanReader,
 ): Promise<IndexCheckReport> {
   const faults: IndexFault[] = [];
   const report = { shardCount: 0, keyCount: 0, entryCount: 0, faultCount: 0, faults };
   const note = (fault: IndexFault | undefined) => {
     if (fault !== undefined && ++report.faultCount <= namedCountMax) faults.push(fault);
   };
-  for await (const replica of replicas) {
+  for (const replica of replicas) {
     report.shardCount++;
     using check = new ShardCheck(replica, clock);
     for (const index of check.indexes) {
@@ -85,6 +90,10 @@ export async function checkIndexes(
       report.entryCount++;
       note(check.faultOfEntry(key));
     });
+    for await (const found of readSpan ? claimFaults(replica, readSpan) : []) {
+      found.forEach(note);
+      await clock.yield();
+    }
   }
   return report;
 }

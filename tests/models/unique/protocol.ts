@@ -103,12 +103,16 @@ function mayGo(state: State, actor: Actor, mistake?: Mistake): boolean {
     one.prepared.includes(name) && (mistake !== "ownerUnlocked" || isWriter(one, name));
   if (actor.stage === "fails" || actor.stage === "ends") {
     // A declaration locks all keys.
-    return ![...Object.keys(state.late), ...state.actors.flatMap((one) => one.prepared)].some(isKey);
+    return ![...Object.keys(state.late), ...state.actors.flatMap((one) => one.prepared)].some(
+      isKey,
+    );
   }
   if (actor.stage !== "prepares") return actor.stage !== "done";
   const name = partsOf(actor).at(actor.prepared.length);
   return name === undefined || (!(name in state.late) &&
-    !state.actors.some((one) => holds(one, name) && (isWriter(one, name) || isWriter(actor, name))));
+    !state.actors.some((one) =>
+      holds(one, name) && (isWriter(one, name) || isWriter(actor, name))
+    ));
 }
 
 function go(state: State, actor: Actor, mistake?: Mistake): string | void {
@@ -129,7 +133,9 @@ function go(state: State, actor: Actor, mistake?: Mistake): string | void {
     actor.stage = mistake === "failsAfterwards" ? "done" : "prepares";
   } else if (actor.stage === "passes") {
     state.passed = [...state.passed, goal].sort();
-    const isLast = state.actors.every(({ goal = "a" }) => !isKey(goal) || state.passed.includes(goal));
+    const isLast = state.actors.every(({ goal = "a" }) =>
+      !isKey(goal) || state.passed.includes(goal)
+    );
     actor.stage = isLast || mistake === "endsAlone" ? "ends" : "done";
   } else {
     if (state.phase === "building") state.phase = "whole";
@@ -174,7 +180,9 @@ function decide(state: State, actor: Actor, mistake?: Mistake): string | void {
   letGo(actor);
   actor.stage = isKey(goal) ? "passes" : "done";
   if (hasClash) {
-    if (!hasTwoHolders({ ...state.stored, ...state.late, ...writes })) return "a clash that is none";
+    if (!hasTwoHolders({ ...state.stored, ...state.late, ...writes })) {
+      return "a clash that is none";
+    }
     if (state.phase === "whole") return;
     actor.stage = "fails";
     if (mistake !== "failsAfterwards" || actor.goal !== undefined) return;

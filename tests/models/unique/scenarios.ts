@@ -19,13 +19,21 @@ export interface Scenario {
 }
 
 const held = { A: "x", x: "A" };
-const takers = { stored: {}, writes: [{ A: "x" }, { B: "x" }] };
-const swap = { stored: { ...held, B: "y", y: "B" }, writes: [{ A: "y", B: "x" }, { C: "x" }] };
-const back = { stored: { x: "A" }, writes: [{ A: "x" }, { B: "x" }], sweeps: ["x"] };
-const renewed = { stored: { A: "x" }, writes: [{ A: "x" }], mortal: ["A"], builds: ["A"] };
-const second = { stored: { A: "x" }, writes: [{ B: "x" }], builds: ["A"] };
-const twice = { stored: { A: "x", B: "x" }, writes: [{ A: "y" }], builds: ["A", "B"] };
-const leaves = { stored: held, writes: [{ A: "" }, { B: "x" }, { A: "x" }] };
+const takers: Scenario = { stored: {}, writes: [{ A: "x" }, { B: "x" }] };
+const swap: Scenario = {
+  stored: { ...held, B: "y", y: "B" },
+  writes: [{ A: "y", B: "x" }, { C: "x" }],
+};
+const back: Scenario = { stored: { x: "A" }, writes: [{ A: "x" }, { B: "x" }], sweeps: ["x"] };
+const renewed: Scenario = {
+  stored: { A: "x" },
+  writes: [{ A: "x" }],
+  mortal: ["A"],
+  builds: ["A"],
+};
+const second: Scenario = { stored: { A: "x" }, writes: [{ B: "x" }], builds: ["A"] };
+const twice: Scenario = { stored: { A: "x", B: "x" }, writes: [{ A: "y" }], builds: ["A", "B"] };
+const leaves: Scenario = { stored: held, writes: [{ A: "" }, { B: "x" }, { A: "x" }] };
 
 export const small: Record<string, Scenario> = {
   "two takers of one value": takers,
@@ -58,7 +66,11 @@ export const mistakes = {
   ownerUnlocked: ["the owner is not locked", leaves, noClash],
   ownerAsBefore: ["the owner is judged by its value before the commit", swap, noClash],
   takerUnchecked: ["a build claims what a key has given up", twice, noClash],
-  trustsUnpassed: ["a key that the build has not passed keeps its value unclaimed", renewed, unclaimed],
+  trustsUnpassed: [
+    "a key that the build has not passed keeps its value unclaimed",
+    renewed,
+    unclaimed,
+  ],
   sweepsBlindly: ["a sweep does not check the owner again", back, unclaimed],
   endsAlone: ["a shard ends the build without the others", twice, twoHolders],
   failsAfterwards: ["a second holder commits before the build has failed", second, unclaimed],

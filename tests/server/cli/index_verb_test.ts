@@ -27,6 +27,27 @@ Deno.test("index creates, lists and drops, and check --indexes finds it sound, l
   });
 });
 
+Deno.test("A unique index names two holders, is built again, and refuses in every verb", async () => {
+  await withNode(async (run) => {
+    const put = (key: string) => run(["put", key, '{"mail":"x"}', "-t", "application/json"]);
+    const create = () => run(["index", "create", "u/", "mail", "--unique"]);
+    await put("u/a");
+    await put("u/b");
+    match(
+      (await create()).stderr,
+      /build_failed: .*"u\/b" and "u\/a" have the same mail|"u\/a" and "u\/b"/,
+    );
+    match((await run(["index"])).stdout, /failed: u\/[ab] = u\/[ab]/);
+    const exported = (await run(["export", "u/"])).stdout;
+    await run(["del", "u/b"]);
+    match((await create()).stdout, /^ready/);
+    match((await put("u/b")).stderr, /not_unique: .*u\/a/);
+    const imported = await run(["import", "-"], { stdin: exported });
+    match(imported.stderr + imported.stdout, /line 2.*u\/a/);
+    equal((await run(["export"])).stdout.trim().split("\n").length, 1);
+  });
+});
+
 Deno.test("index passes --unique on, and shows the part that is built", async () => {
   const progress = { doneBytes: 1, totalBytes: 4 };
   const index = { prefix: "u/", fields: "email", unique: true, state: "building", progress };

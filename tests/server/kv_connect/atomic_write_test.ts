@@ -4,7 +4,7 @@ import { serialize } from "node:v8";
 import { type RequestIdentity, ShardError, type ShardErrorCode } from "../../../sharding/mod.ts";
 import { parseItemName } from "../../../server/routes/queue_item.ts";
 import { harness, idleNode } from "../harness.ts";
-import { call, entriesOf, message, textKey, withKv } from "./kv_client.ts";
+import { accessToken, call, entriesOf, message, textKey, withKv } from "./kv_client.ts";
 
 const sumOfNumber = (key: string, n: number) =>
   ({ type: "sum", key: [key], value: n }) as unknown as Deno.KvMutation;
@@ -292,4 +292,19 @@ Deno.test("atomic_write counts expiries and delays by the clocks of the cluster,
     equal((await app.request("/v2/atomic_write", { method: "POST", body })).status, 200);
     deepEqual(times, [5_000, versionNow + 9_000]);
   }
+});
+
+Deno.test("atomic_write throws for a second holder of a unique value", async () => {
+  await withKv(async (kv, { url }) => {
+    const headers = { authorization: `Bearer ${accessToken}`, "content-type": "application/json" };
+    const declare = async () => {
+      const init = { method: "PUT", headers, body: '{"unique":true}' };
+      return await (await fetch(`${url}/v1/admin/indexes?prefix=&fields=mail`, init)).json();
+    };
+    while ((await declare()).state !== "ready");
+    await kv.set(["user", 1], { mail: "x" });
+    await rejects(() => kv.atomic().set(["user", 2], { mail: "x" }).commit(), /has the same mail/);
+    await kv.atomic().set(["user", 2], { mail: "x" }).delete(["user", 1]).commit();
+    deepEqual(await entriesOf(kv), [[["user", 2], { mail: "x" }]]);
+  });
 });

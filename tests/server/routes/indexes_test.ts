@@ -54,7 +54,7 @@ Deno.test("an index over placed shards is declared, followed, listed and dropped
   ok(sizeBytes > 40 * 20);
   deepEqual([state, shown], ["done", {
     ...{ prefix: "c/", fields: "a,/2", unique: false, state: "ready" },
-    ...{ progress: null, entries: 40, usedAt: null },
+    ...{ holders: null, progress: null, entries: 40, usedAt: null },
   }]);
   const own = `${path}?prefix=c/&fields=a,/2`;
   deepEqual(await send("PUT", own), { status: 200, body: result });
@@ -136,4 +136,32 @@ Deno.test("a name that cannot be read is refused with its parameter", async () =
     }
   }
   equal(await refused("PUT", "prefix=p&fields=a,b", unique), "fields");
+});
+
+Deno.test("a second holder is 409 with the key of the first, in every route that writes", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { shardCount: 2 });
+  const { send, follow } = serve(cluster);
+  const json = (body: object) => ({ ...unique, body: JSON.stringify(body) });
+  await send("PUT", "/v1/kv/u/a", json({ mail: "x" }));
+  const { versionstamp } = (await send("PUT", "/v1/kv/u/b", json({ mail: "x" }))).body;
+  const build = async () =>
+    (await follow((await send("PUT", `${path}?prefix=u/&fields=mail`, unique)).body.id)).at(-1);
+  match((await build()).reason, /"u\/[ab]" and "u\/[ab]" have the same mail/);
+  const [{ state, holders }] = (await send("GET", path)).body.indexes;
+  deepEqual([state, holders.map(({ key }: { key: string }) => key).sort()], ["failed", [
+    "u/a",
+    "u/b",
+  ]]);
+  await send("DELETE", "/v1/kv/u/b");
+  equal((await build()).result.state, "ready");
+  const set = { op: "set", key: "u/b", value: { mail: "x" } };
+  const refusals = [
+    (await send("PUT", "/v1/kv/u/b", json(set.value))).body,
+    (await send("POST", "/v1/history/u/b", json({ revertTo: versionstamp }))).body,
+    (await send("POST", "/v1/txn", json({ mutations: [set] }))).body,
+    (await send("POST", "/v1/batch", json({ operations: [set] }))).body.results[0],
+  ];
+  for (const { status, code, key, field } of refusals) {
+    deepEqual([status, code, key, field], [409, "not_unique", "u/a", "mail"]);
+  }
 });

@@ -264,3 +264,23 @@ Deno.test("a queue in one shard needs no other", () =>
     const { body: kept } = await send("PUT", `${path}/${item.id}?for=1m`);
     equal((await send("DELETE", `${path}/${kept.id}`)).body.deleted, true);
   }));
+
+Deno.test("an item whose keys a unique index refuses goes to the dead ones", async () => {
+  const h = harness();
+  const value = { bytes: new TextEncoder().encode("bad"), contentType: "text/plain" };
+  const item = withTerms(value, { pausesMs: [], undelivered: ["lost"] });
+  const name = itemName({ due: h.clock.wallMicros(), serial: newSerial(), tryCount: 1 });
+  const init = {
+    body: item.bytes as Uint8Array<ArrayBuffer>,
+    headers: { "content-type": item.contentType },
+  };
+  await h.send("PUT", `/v1/kv/jobs/${name}`, init);
+  const run = h.database.run.bind(h.database);
+  h.database.run = (command, options) =>
+    command.kind === "transaction" && command.mutations.some(({ key }) => key === "lost")
+      ? Promise.resolve({ outcome: "not_unique", key: "other", field: "v" })
+      : run(command, options);
+  equal(await take(h), undefined);
+  const { entries } = await (await h.send("GET", "/v1/kv")).json();
+  deepEqual(entries.map(({ key }: { key: string }) => key.startsWith("jobs/dead/")), [true]);
+});

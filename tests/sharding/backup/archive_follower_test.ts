@@ -10,6 +10,9 @@ import { ByteWriter } from "../../../storage/env/mod.ts";
 import { noHorizons, pieceName } from "../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
+import { createIndex } from "../entry_building.ts";
+import { commit } from "../router/placed_cluster.ts";
+import { buildUnique, putUser, setUsers, told } from "../unique_users.ts";
 import { ArchivedCluster } from "./archive_fixture.ts";
 import {
   centuryMicros,
@@ -483,4 +486,20 @@ Deno.test("ArchiveFollower brings no catalog to a member that runs an older vers
   match(String(view?.waiting), /runs an older version/);
   equal(view?.position, 0);
   for (const one of members) one.kill();
+});
+
+Deno.test("ArchiveFollower ends a restore once the builds of unique indexes have ended, well or not", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  await commit(cluster, setUsers({ "a/x": 1, "b/x": 2 }));
+  await buildUnique(cluster);
+  const until = await commit(cluster, createIndex("u/", "/3", true));
+  await cluster.run(3_000);
+  const [member] = await openBeside(cluster, { shardCount: 3, isStandby: false });
+  const { node: { database }, scheduler } = member;
+  done(await scheduler.until(standbyOf(member).follow({ from: url, until }, member.soon)));
+  await ended(member);
+  const { indexes } = await scheduler.until(database.catalog(member.soon));
+  deepEqual(indexes.map(({ clash }) => clash?.toSorted()), [undefined, ["u/a/x", "u/b/x"]]);
+  equal(told(await scheduler.until(database.run(putUser("c", 2), member.soon))), "u/b/x");
+  member.kill();
 });

@@ -9,8 +9,9 @@ import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mo
 import { Gatherer, openScratch, piecesIn } from "../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { place, unplacedCluster } from "../router/placed_cluster.ts";
+import { commit, place, unplacedCluster } from "../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../test_node.ts";
+import { builtIndex, createUnique, putUser, told } from "../unique_users.ts";
 import { ArchivedCluster, TestStore } from "./archive_fixture.ts";
 import { centuryMicros, DeclaredHistory, hasMoment, paused, protect } from "./declared_history.ts";
 
@@ -42,6 +43,37 @@ async function restoreAll(cluster: ArchivedCluster, history: DeclaredHistory): P
     await hasMoment(node.node, paused(moment));
   }
 }
+
+Deno.test("restoreFolder() makes the claims of a unique index that was whole, and of no other", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
+  await commit(cluster, putUser("a", 1));
+  await commit(cluster, putUser("z", 1, 3_000_000));
+  const declared = await commit(cluster, createUnique);
+  const { clash } = await builtIndex(cluster);
+  const failed = await commit(cluster, putUser("b", 2));
+  await cluster.run(3_000);
+  await commit(cluster, {
+    kind: "declare",
+    declaration: { action: "drop_index", prefix: "u/", fields: "v" },
+  });
+  await commit(cluster, createUnique);
+  await builtIndex(cluster);
+  const whole = await commit(cluster, putUser("c", 3));
+  await cluster.run(3_000);
+  for (const to of [declared, failed]) {
+    await using node = (await restored(cluster, to)).node;
+    const [index] = (await node.database.catalog(node.soon)).indexes;
+    if (to === failed) deepEqual(index.clash, clash);
+    // Its build may end at any moment: the second holder has expired by now.
+    ok(index.wholeVersion === 0 || index.wholeVersion > to);
+  }
+  await using node = (await restored(cluster, whole, { layout: { shardCount: 3 } })).node;
+  const refusals = [1, 2, 3].map(async (v) =>
+    told(await node.database.run(putUser("x", v), node.soon))
+  );
+  deepEqual(await Promise.all(refusals), ["u/a", "u/b", "u/c"]);
+  deepEqual((await node.node.checkIndexes()).faults, []);
+});
 
 Deno.test(
   "restoreFolder() brings back keys, indexes and partitions of every moment, by all kinds of pieces",

@@ -78,6 +78,7 @@ export class SimMember {
       /** Retention of keys without a rule. */
       readonly retentionMs?: number;
       readonly memtableSizeBytesMax?: number;
+      readonly indexWork?: { readonly buildKeyCount?: number; readonly sweepEveryMs?: number };
       readonly shardCount?: number;
       readonly archives?: readonly ArchiveTarget[];
       /** The newest version of the peers' protocol that it speaks. */
@@ -97,6 +98,7 @@ export class SimMember {
       protocolVersion,
       standby,
       clockAheadMs,
+      indexWork,
       ...others
     } = more;
     const { address = name, advertised = address, ...way } = others;
@@ -128,6 +130,7 @@ export class SimMember {
         raft: { cacheSizeBytes },
         tree: { memtableSizeBytesMax },
         retentionMs,
+        ...indexWork,
       },
       executor: new InlineCompactionExecutor({ disk, clock }),
       ...standby,

@@ -10,6 +10,8 @@ import {
   type StepCommand,
   type UpkeepCommand,
 } from "../../../sharding/shard/command.ts";
+import type { Build } from "../../../sharding/shard/commands/build.ts";
+import type { Claim } from "../../../sharding/shard/commands/claim.ts";
 import type { Reshard } from "../../../sharding/shard/commands/reshard.ts";
 import type { CommandContext } from "../../../sharding/shard/commands/kind.ts";
 import type { Command } from "../../../sharding/shard/database.ts";
@@ -26,7 +28,7 @@ import { RecordingStore } from "../recording_store.ts";
 const defaults = { valueSizeBytesMax: 1_000 };
 
 function encoded(
-  given: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard,
+  given: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim,
   context: Partial<CommandContext> = {},
 ) {
   const out = new ByteWriter(16);
@@ -40,7 +42,7 @@ function decoded(bytes: Uint8Array) {
 
 interface Golden {
   readonly name: string;
-  readonly command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard;
+  readonly command: Command | UpkeepCommand | StepCommand | ImportCommand | Reshard | Build | Claim;
   readonly context?: Partial<CommandContext>;
   readonly hex: string;
 }
@@ -242,6 +244,33 @@ const golden: readonly Golden[] = [
   },
   { name: "a cede", command: { kind: "reshard", step: "cede", epoch: 9 }, hex: "010d0209" },
   { name: "a reclaim", command: { kind: "reshard", step: "reclaim", epoch: 9 }, hex: "010d0309" },
+  {
+    name: "the failure of a build",
+    command: {
+      kind: "declare",
+      declaration: {
+        action: "end_build",
+        prefix: "a",
+        fields: "f",
+        indexVersion: 9,
+        clash: ["a", "b"],
+      },
+    },
+    hex: "010e05026b610166090101610162",
+  },
+  {
+    name: "a step of a build",
+    command: {
+      ...{ kind: "build", indexVersion: 9, keyCountMax: 1, sizeBytesMax: 2 },
+      ...{ position: "k", start: "ka", end: "l" },
+    },
+    hex: "010f090102016b026b61016c",
+  },
+  {
+    name: "a claim",
+    command: { kind: "claim", notes: [{ role: "taker", name: "n", holder: "ka" }] },
+    hex: "01800100016e026b6100",
+  },
 ];
 
 // They stand in logs since format 1: whatever becomes of the code, these bytes stay.
@@ -385,7 +414,7 @@ for (const { name, bytes } of refused) {
 
 const later = [
   { name: "codec version", bytes: [2, 2, 2, 0x6b, 0x61] },
-  { name: "kind", bytes: [1, 15, 2, 0x6b, 0x61] },
+  { name: "kind", bytes: [1, 0, 2, 0x6b, 0x61] },
   { name: "flag", bytes: [1, 0x82, 2, 0x6b, 0x61] },
 ];
 for (const { name, bytes } of later) {

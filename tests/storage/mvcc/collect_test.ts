@@ -61,6 +61,12 @@ const cases: {
     want: [true, true, false, true, false],
   },
   {
+    name: "drops of a claim what it would drop of a key",
+    deeper: [],
+    entries: [["ha", 50, tombstone], ["ha", 40, value], ["hb", 60, value], ["hb", 40, value]],
+    want: [true, true, false, false],
+  },
+  {
     name: "keeps a tombstone above the watermark",
     deeper: [],
     entries: [["ka", 51, tombstone], ["ka", 50, value]],

@@ -34,6 +34,7 @@ class Site {
       replica: shard.replica,
       group: { propose },
       gate: { counts: this.reads },
+      claim: () => Promise.resolve(),
       clock: new MemberClock(this.scheduler, { rate: 1, jumpMicros: 0, yieldMs: () => 1 }),
       logger: { log: () => {} },
       stepKeyCount: 4,

@@ -1,0 +1,74 @@
+/**
+ * The command `claim`: takes claims for keys as they are, or removes stale ones (`index/claims.ts`). Builds and sweeps
+ * propose it. Its body is notes (`index/claim_plan.ts`): of takers, or of owners. Those that are out of date do nothing.
+ *
+ * Commands that write values take their claims in the same way, by `takeClaims`.
+ *
+ * @module
+ */
+import type { AppliedResult } from "../command_result.ts";
+import type { Commit } from "../commit.ts";
+import { noKeys } from "../footprint.ts";
+import {
+  type ClaimNote,
+  ClaimPlan,
+  decodeClaimNotes,
+  encodeClaimNotes,
+  lockedKeyOf,
+} from "../index/claim_plan.ts";
+import { ClaimJudge } from "../index/claims.ts";
+import { lockCountMax } from "../locks.ts";
+import type { CommandKind, Effects } from "./kind.ts";
+
+/** Takes or removes claims. */
+export interface Claim {
+  readonly kind: "claim";
+  readonly notes: readonly ClaimNote[];
+}
+
+export const claim: CommandKind<Claim> = {
+  code: 0x80,
+
+  encode: (out, { notes }) => encodeClaimNotes(out, notes),
+
+  decode(reader) {
+    const notes = decodeClaimNotes(reader);
+    reader.expectEnd();
+    return { kind: "claim", notes };
+  },
+
+  footprint: ({ notes }) => ({ reads: noKeys, writes: notes.map(lockedKeyOf) }),
+
+  apply: ({ notes }, commit) => takeClaims(new Map(), commit, notes) ?? commit.committed(),
+};
+
+/**
+ * Takes the claims of writes that follow at once. Returns the answer if they must not: a refusal, or `unclaimed` if
+ * it takes a transaction over shards.
+ */
+export function takeClaims(
+  writes: Effects["writes"],
+  commit: Commit,
+  wanted: readonly ClaimNote[] = [],
+): AppliedResult | undefined {
+  const judge = new ClaimJudge(writes, commit);
+  const notes = [...wanted, ...judge.needs];
+  if (notes.length === 0) return undefined;
+  if (commit.isShared) return unclaimed(notes);
+  const plan = new ClaimPlan();
+  plan.amend(notes);
+  // Nothing changes meanwhile: a round finds the owners, and one those that hold on.
+  let verdict = judge.judge(plan.checks);
+  for (; verdict.outcome === "unclaimed"; verdict = judge.judge(plan.checks)) {
+    plan.amend(verdict.notes);
+  }
+  if (verdict.outcome === "claimed") return void commit.claim(verdict.owners, commit.version);
+  if (verdict.outcome === "invalid" || verdict.failure === undefined) return verdict;
+  commit.declare(verdict.failure, commit.version);
+  return takeClaims(writes, commit, wanted);
+}
+
+/** Returns the answer of a shard that has notes for the coordinator. That gives up before there are too many. */
+export function unclaimed(notes: readonly ClaimNote[]): AppliedResult {
+  return { outcome: "unclaimed", notes: notes.slice(0, lockCountMax + 1) };
+}

@@ -1,0 +1,184 @@
+/**
+ * Claims keep the values of a unique index apart. Each value has one, which names its **owner**: the key that has
+ * taken it last. It counts only while that key holds the value. So deletes, expiry and drops leave it alone.
+ *
+ * ```
+ * tree key: "h" | name: byte 255, then 22 characters of the SHA-256 of the index's version and the value
+ * value:    the owner as a holder (`claim_plan.ts`). A stamp is that of the claim's own version
+ * ```
+ *
+ * To shards and locks the name is a key like any other. A commit that gives a key a new value also writes the claim,
+ * and locks the owner for reading. It finds them by trying: a shard that meets something else than the plan says
+ * writes nothing, and answers `unclaimed`. A shard without others does all of that within the command.
+ *
+ * A commit that would leave two holders is refused. While the index is being built, it has the build fail first, and
+ * is then taken.
+ *
+ * Invariants:
+ *
+ *  1. Unless the build has failed, a key that it has passed owns the claims of all its values.
+ *  2. A key that it has not passed takes them with each write, changed or not: the build may read between the end of
+ *     the old value and the settling of the new one.
+ *  3. An index becomes whole, or fails, by a declaration. So all keys of a commit are in the same state.
+ *
+ * `tests/models/unique/` has a model of this. On disk: never change the names.
+ *
+ * @module
+ */
+import { createHash } from "node:crypto";
+import { latin1Decode } from "../../../storage/env/mod.ts";
+import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
+import type { CommandResult } from "../command_result.ts";
+import { treeKeyOf, userKeyOf, withoutStamp } from "../key_codec.ts";
+import { type Document, valuesOf } from "../query/fields.ts";
+import type { ReadStore, StoreValue } from "../replica_store.ts";
+import { type ClaimHolder, type ClaimNote, holderOf, keyOfHolder } from "./claim_plan.ts";
+import { documentIn, fieldsOf } from "./entries.ts";
+
+/** A shard as a commit finds it. */
+export interface ClaimState {
+  readonly store: Pick<ReadStore, "get">;
+  readonly catalog: Catalog;
+  readonly version: number;
+}
+
+/** Corrections of the plan; or a refusal; or the new owners of claims by name, empty for one that goes. */
+export type ClaimVerdict =
+  | { readonly outcome: "unclaimed"; readonly notes: readonly ClaimNote[] }
+  | Extract<CommandResult, { readonly outcome: "not_unique" | "invalid" }>
+  | { readonly outcome: "claimed"; readonly owners: ReadonlyMap<string, ClaimHolder> };
+
+/** The indexes of the claims that a key needs, by name. */
+type Claims = ReadonlyMap<string, DeclaredIndex>;
+
+const noClaims: Claims = new Map();
+
+/** Tells whether a key takes claims in an index. */
+export function isClaiming(index: DeclaredIndex, key: string): boolean {
+  return index.isUnique && index.clash === undefined && treeKeyOf(key).startsWith(index.prefix);
+}
+
+/** Tells whether one of some keys takes claims. */
+export function mayClaim({ indexes }: Catalog, keys: readonly string[]): boolean {
+  return indexes.some((index) => index.isUnique && keys.some((key) => isClaiming(index, key)));
+}
+
+/** Returns the claims that a key needs with a value: one for each value of each field that compares. */
+export function claimsOf(
+  indexes: readonly DeclaredIndex[],
+  key: string,
+  envelope: Uint8Array | undefined,
+): Claims {
+  if (envelope === undefined || !indexes.some((index) => isClaiming(index, key))) return noClaims;
+  return claimsIn(indexes, key, documentIn(envelope, 0, envelope.length));
+}
+
+/** The same for a value that is parsed. */
+export function claimsIn(
+  indexes: readonly DeclaredIndex[],
+  key: string,
+  document: Document | undefined,
+): Claims {
+  const claims = new Map<string, DeclaredIndex>();
+  for (const index of indexes.filter((one) => isClaiming(one, key))) {
+    // The name must be known before the version of the commit.
+    for (const value of valuesOf(fieldsOf(index)[0], withoutStamp(key), document)) {
+      if (value === null) continue;
+      const hash = createHash("sha256").update(`${index.version} ${typeof value} ${value}`);
+      claims.set(`\xff${hash.digest("base64url").slice(0, 22)}`, index);
+    }
+  }
+  return claims;
+}
+
+/** Returns the key that a stored claim names. */
+export function ownerIn({ bytes, version }: StoreValue): string {
+  return keyOfHolder(latin1Decode(bytes, 0, bytes.length), version);
+}
+
+/** Tells whether the build of an index has passed a key. */
+export function isPassed({ wholeVersion, position }: DeclaredIndex, key: string): boolean {
+  return wholeVersion !== 0 || treeKeyOf(key) < position;
+}
+
+/** Judges the writes of one command in one shard. It changes nothing. */
+export class ClaimJudge {
+  readonly #writes: ReadonlyMap<string, Uint8Array | undefined>;
+  readonly #state: ClaimState;
+  readonly #after = new Map<string, Claims>();
+  /** The claims that the writes have to take. */
+  readonly needs: ClaimNote[] = [];
+
+  constructor(writes: ReadonlyMap<string, Uint8Array | undefined>, state: ClaimState) {
+    this.#writes = writes;
+    this.#state = state;
+    for (const key of writes.keys()) {
+      const after = this.#claimsAfter(key);
+      const before = after.size === 0 ? noClaims : this.#claimsBefore(key);
+      for (const [name, index] of after) {
+        if (before.has(name) && isPassed(index, key)) continue;
+        this.needs.push({ role: "taker", name, holder: holderOf(key, state.version) });
+      }
+    }
+  }
+
+  /** Returns the verdict on the checks of this shard. */
+  judge(checks: readonly ClaimNote[]): ClaimVerdict {
+    const { store, version } = this.#state;
+    const listed = new Set(
+      checks.flatMap((one) => one.role === "taker" ? one.name + one.holder : []),
+    );
+    const notes = this.needs.filter(({ name, holder }) => !listed.has(name + holder));
+    const owners = new Map<string, ClaimHolder>();
+    let refusal: Extract<ClaimVerdict, { outcome: "not_unique" }> | undefined;
+    for (const { role, name, holder, taker = "" } of checks) {
+      if (role === "owner") {
+        if (this.#writes.has(name)) {
+          return {
+            outcome: "invalid",
+            key: name,
+            reason: "Cannot write the name of its own claim",
+          };
+        }
+        const found = store.get(claimSpace + name, version);
+        const owner = found === undefined ? "" : holderOf(ownerIn(found));
+        if (owner !== holder) notes.push({ role, name, holder: owner });
+        owners.set(name, taker);
+        continue;
+      }
+      const index = this.#claimsAfter(keyOfHolder(holder, version)).get(name);
+      if ((role === "taker") === (index !== undefined)) continue;
+      if (index === undefined || taker === "") notes.push({ role: "leaver", name, holder });
+      // A refusal goes before the end of another index's build.
+      else if (refusal === undefined || refusal.failure) refusal = clashOf(index, [holder, taker]);
+    }
+    if (notes.length > 0) return { outcome: "unclaimed", notes };
+    return refusal ?? { outcome: "claimed", owners };
+  }
+
+  #claimsBefore(key: string): Claims {
+    const { store, catalog, version } = this.#state;
+    return claimsOf(catalog.indexes, key, store.get(treeKeyOf(key), version)?.bytes);
+  }
+
+  #claimsAfter(key: string): Claims {
+    const claims = this.#after.get(key) ??
+      (this.#writes.has(key)
+        ? claimsOf(this.#state.catalog.indexes, key, this.#writes.get(key))
+        : this.#claimsBefore(key));
+    this.#after.set(key, claims);
+    return claims;
+  }
+}
+
+function clashOf(index: DeclaredIndex, holders: readonly [ClaimHolder, ClaimHolder]) {
+  const clash = [holders[0].slice(1), holders[1].slice(1)] as const;
+  const refusal = { outcome: "not_unique", key: clash[0], field: index.fields } as const;
+  if (index.wholeVersion !== 0) return refusal;
+  const named = {
+    prefix: userKeyOf(index.prefix),
+    fields: index.fields,
+    indexVersion: index.version,
+  };
+  return { ...refusal, failure: { action: "end_build", ...named, clash } } as const;
+}

@@ -1,0 +1,120 @@
+/**
+ * Bugs that are easy to make in unique indexes.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const claims = "sharding/shard/index/claims.ts";
+const inClusters = ["tests/sharding/shard/index/claims_test.ts"];
+const inShard = ["tests/sharding/shard/commands/claim_test.ts"];
+
+/** The table. */
+export const uniqueBugs: readonly PlantedBug[] = [
+  {
+    name: "unique: two holders of one value, as a claim is taken without a look at it",
+    file: claims,
+    find: "if (owner !== holder) notes.push(",
+    replace: "if (owner === holder + holder + role) notes.push(",
+    tests: inShard,
+  },
+  {
+    name: "unique: a claim in another shard is never settled",
+    file: "sharding/shard/commit.ts",
+    find: "if (kind === LockKind.claim) this.#claim(key, envelope, version);",
+    replace: "",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a claim is not locked",
+    file: "sharding/shard/commands/part.ts",
+    find: '(check.role === "owner" ? writes : reads).push(',
+    replace: '(check.role === "owner" ? [] as string[] : reads).push(',
+    tests: inClusters,
+  },
+  {
+    name: "unique: the owner is read without a lock",
+    file: "sharding/shard/commands/part.ts",
+    find: '(check.role === "owner" ? writes : reads).push(',
+    replace: '(check.role === "owner" ? writes : [] as string[]).push(',
+    tests: inShard,
+  },
+  {
+    name: "unique: the owner is judged by its value before the commit",
+    file: claims,
+    find: "this.#claimsAfter(keyOfHolder(holder, version))",
+    replace: '(role === "rival" ? this.#claimsBefore(holder.slice(1)) : ' +
+      "this.#claimsAfter(keyOfHolder(holder, version)))",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a key that the build has not passed keeps its value unclaimed",
+    file: claims,
+    find: "before.has(name) && isPassed(index, key)",
+    replace: "before.has(name)",
+    tests: inShard,
+  },
+  {
+    name: "unique: a number and its text are one value",
+    file: claims,
+    find: " ${typeof value} ${value}`",
+    replace: " string ${value}`",
+    tests: inShard,
+  },
+  {
+    name: "unique: a revert takes no claim",
+    file: "sharding/shard/commands/revert.ts",
+    find: "if (unmet) return unmet;",
+    replace: "",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a stamped key owns its claim under the version of the prepare",
+    file: claims,
+    find: "holderOf(key, state.version)",
+    replace: "holderOf(key)",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a build passes keys without their claims",
+    file: "sharding/shard/index/builder.ts",
+    find: "while (takers.length > 0 &&",
+    replace: "while (takers.length < 0 &&",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a build ends before all shards are through",
+    file: "sharding/shard/index/builder.ts",
+    find: "joined === undefined || !isAtEnd(joined)",
+    replace: "joined === undefined",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a build refuses a write",
+    file: claims,
+    find: "if (index.wholeVersion !== 0) return refusal;",
+    replace: "if (index.wholeVersion >= 0) return refusal;",
+    tests: inShard,
+  },
+  {
+    name: "unique: a transaction that fails anyway ends a build",
+    file: "sharding/shard/commands/part.ts",
+    find: "rankOf(left) - rankOf(right)",
+    replace: "0 * (rankOf(left) - rankOf(right))",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a sweep takes the claim of an owner that has come back",
+    file: "sharding/shard/index/claim_plan.ts",
+    find: 'holder !== taker && holder !== ""',
+    replace: 'holder !== taker && holder !== "" && taker !== ""',
+    tests: ["tests/sharding/shard/index/sweeper_test.ts"],
+  },
+  {
+    name: "unique: a restored folder has no claims",
+    file: "sharding/backup/restored_catalog.ts",
+    find: "claimsIn(this.#whole,",
+    replace: "claimsIn([],",
+    tests: ["tests/sharding/backup/restored_catalog_test.ts"],
+  },
+];

@@ -1,0 +1,82 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { claimingPart, emptyPart } from "../../../../sharding/shard/commands/part.ts";
+import { claimsIn } from "../../../../sharding/shard/index/claims.ts";
+import { identity } from "../../entry_building.ts";
+import { createUnique, putUser, setUsers, told, UniqueShard } from "../../unique_users.ts";
+
+const long = "x".repeat(5_000);
+const cases = [
+  ["equal texts", "a", "a", true],
+  ["a number and its text", 1, "1", false],
+  ["true and its text", true, "true", false],
+  ["texts in another case", "a", "A", false],
+  ["empty texts", "", "", true],
+  ["nulls", null, null, false],
+  ["absent fields", undefined, undefined, false],
+  ["objects", { a: 1 }, { a: 1 }, false],
+  ["arrays with a common element", [1, 2, 2], [[3, 2]], true],
+  ["an array and its element", Array.from({ length: 200 }, (_, n) => n), 199, true],
+  ["equal long texts", long, long, true],
+  ["long texts that differ at the end", `${long}a`, `${long}b`, false],
+] as const;
+
+for (const [about, first, second, isRefused] of cases) {
+  Deno.test(`takeClaims() ${isRefused ? "refuses" : "takes"} ${about}`, () => {
+    const shard = UniqueShard.whole();
+    equal(told(shard.run(putUser("a", first))[0]), "committed");
+    equal(told(shard.run(putUser("b", second))[0]), isRefused ? "u/a" : "committed");
+  });
+}
+
+Deno.test("The name of a claim never changes", () => {
+  const index = { ...UniqueShard.whole().declared, version: 7 };
+  const names = claimsIn([index], "u/a", { json: "", object: { v: "a" } }).keys();
+  deepEqual([...names], ["\xff" + "D9u6NpGnRXQ4DuDSSQLrYU"]);
+});
+
+Deno.test("claim takes what a key still holds, and removes what its owner has given up", () => {
+  const shard = new UniqueShard();
+  for (const name of "abc") shard.run(putUser(name, name));
+  shard.run(createUnique);
+  const notes = ["u/a", "u/b", "u/c"].map((key) => shard.noteOf("taker", key));
+  shard.run({ kind: "delete", key: "u/c" });
+  shard.step({ kind: "claim", notes });
+  deepEqual(shard.owners, ["u/a", "u/b"]);
+  shard.run({ kind: "delete", key: "u/b" });
+  shard.step({ kind: "claim", notes: notes.map((note) => ({ ...note, role: "owner" })) });
+  deepEqual(shard.owners, ["u/a"]);
+});
+
+Deno.test("A key that the build has not passed claims a value that it keeps", () => {
+  const shard = new UniqueShard();
+  shard.run(putUser("a", 1));
+  shard.run(createUnique);
+  shard.run(putUser("a", 1));
+  deepEqual(shard.owners, ["u/a"]);
+});
+
+Deno.test("A second holder fails a build and is written, and nothing makes that index whole", () => {
+  const shard = new UniqueShard();
+  shard.run(createUnique);
+  shard.step(shard.nextStep(1));
+  for (const name of "abc") equal(told(shard.run(putUser(name, 1))[0]), "committed");
+  const end = { prefix: "u/", fields: "v", indexVersion: shard.declared.version };
+  shard.run({ kind: "declare", declaration: { action: "end_build", ...end } });
+  deepEqual([shard.declared.clash, shard.declared.wholeVersion], [["u/a", "u/b"], 0]);
+});
+
+Deno.test("An owner whose value has expired is not passed over while its renewal is not settled", () => {
+  const shard = UniqueShard.whole();
+  shard.run(putUser("a", 1, 1_000));
+  const check = { ...shard.noteOf("rival", "u/a"), taker: "ku/b" };
+  equal(shard.prepare("renewal", setUsers({ a: 1 })).outcome, "prepared");
+  const version = shard.elsewhere();
+  shard.clock.micros += 5_000;
+  const attempt = { name: "t".repeat(16), requestId: identity(1, 2).id, firstKey: "" };
+  const { bytes: part } = claimingPart(emptyPart, [check]);
+  const ask = () => shard.step({ kind: "prepare", attempt, isPatient: false, part });
+  equal(ask().outcome, "blocked");
+  shard.settle("renewal", version);
+  const answer = ask();
+  equal(answer.outcome === "prepared" && told(answer.result), "u/a");
+});

@@ -1,0 +1,283 @@
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { type Command, ShardError } from "../../../../sharding/mod.ts";
+import { checkFolderIndexes } from "../../../../sharding/node/check.ts";
+import { stampedKey } from "../../../../sharding/shard/key_codec.ts";
+import { SeededRandom } from "../../../../storage/env/mod.ts";
+import { numbersTo, withShare } from "../../../share.ts";
+import { SimDisk } from "../../../sim/sim_disk.ts";
+import { ArchivedCluster } from "../../backup/archive_fixture.ts";
+import { createIndex, identity, transaction } from "../../entry_building.ts";
+import { order, reshard, run, text } from "../../node/resharded_cluster.ts";
+import { drop, keysAt, loneCluster } from "../../partitioned_cluster.ts";
+import { commit, place, placedCluster, restart, settled } from "../../router/placed_cluster.ts";
+import { dataDirectory } from "../../test_node.ts";
+import {
+  buildUnique,
+  builtIndex,
+  checkClaims,
+  createUnique,
+  expectAll,
+  putUser,
+  setUsers,
+  told,
+  user,
+} from "../../unique_users.ts";
+
+const names = [..."abcdefgh"];
+
+async function writesInEveryWay(cluster: ArchivedCluster): Promise<void> {
+  const first = await commit(cluster, putUser("a", 1));
+  await buildUnique(cluster);
+  const revert = { kind: "revert", key: "u/a", toVersion: first } as const;
+  const open = { ...text('{"v":2'), contentType: "application/json" };
+  const append = (rest: string) =>
+    transaction({ mutations: [{ op: "append", key: "u/open", value: text(rest) }] });
+  const stamp = (v: number, key = "u/s") => ({ op: "set_stamped", key, value: user(v) } as const);
+  await expectAll(cluster, [
+    ...names.slice(1).map((name) => [putUser(name, 1), "u/a"] as const),
+    [{ ...putUser("b", 1), condition: { kind: "exists" } }, "condition_failed"],
+    ...names.map((name) =>
+      [{ ...setUsers({ z: 1 }), checks: [{ key: name, version: 1 }] }, "check_failed"] as const
+    ),
+    [{ ...putUser("b", 2), condition: { kind: "absent" } }],
+    [{ kind: "put", key: "outside", value: user(1) }],
+    [setUsers({ a: 2, b: 1 })],
+    [revert, "u/b"],
+    [setUsers({ a: 2, c: 2 }), "u/a"],
+    [setUsers({ b: undefined, c: 1 })],
+    [{ kind: "delete", key: "u/c" }],
+    [revert],
+    [putUser("b", 1), "u/a"],
+    [putUser("b", 2)],
+    [{ kind: "put", key: "u/open", value: open }],
+    [append("}"), "u/b"],
+    [append("0}")],
+    [putUser("c", 20), "u/open"],
+    [transaction({ mutations: [stamp(1)] }), "u/a"],
+  ]);
+  for (const name of names) {
+    equal((await run(cluster, setUsers({ x: 3, [`${name}2`]: 3 }))).outcome, "not_unique");
+    const stamps = [stamp(3), stamp(3, `u/${name}`)];
+    equal((await run(cluster, transaction({ mutations: stamps }))).outcome, "not_unique");
+  }
+  deepEqual(await keysAt(cluster), ["outside", "u/a", "u/b", "u/open"]);
+  const mutations = [
+    ...setUsers({ d: 4 }).mutations,
+    ...names.map((name, n) => stamp(30 + n, `u/${name}`)),
+  ];
+  const stamped = await commit(cluster, transaction({ mutations }));
+  await expectAll(cluster, [
+    ...names.map((name, n) => [putUser("x", 30 + n), stampedKey(`u/${name}`, stamped)] as const),
+    [putUser("e", 5, 1_000_000)],
+    [putUser("f", 5), "u/e"],
+    [putUser("day/1", 6)],
+    [putUser("g", 6), "u/day/1"],
+    [drop("u/day/")],
+    [putUser("g", 6)],
+  ]);
+  await cluster.run(1_100);
+  await expectAll(cluster, [[putUser("f", 5)], [putUser("e", 5), "u/f"]]);
+  await checkClaims(cluster);
+}
+
+async function remembers(cluster: ArchivedCluster): Promise<void> {
+  const taken = await run(cluster, putUser("r", 7), identity(1, 1));
+  const refused = await run(cluster, putUser("t", 7), identity(2, 1));
+  deepEqual(refused, { outcome: "not_unique", key: "u/r", field: "v" });
+  await commit(cluster, { kind: "delete", key: "u/r" });
+  deepEqual(await run(cluster, putUser("t", 7), identity(2, 1)), refused);
+  await commit(cluster, putUser("t", 7));
+  deepEqual(await run(cluster, putUser("r", 7), identity(1, 1)), taken);
+  equal(taken.outcome, "committed");
+  const { node, soon, scheduler } = cluster.member();
+  const operations = [["t", 8], ["t", 9], ["t", 9], ["t", 1], ["t", 10], ["t", 10]] as const;
+  const results = await scheduler.until(node.database.batch(
+    operations.map(([name, v]) => ({ op: "set", key: `u/${name}`, value: user(v) })),
+    soon,
+  ));
+  const outcomes = results.map((one) => one.kind === "write" && told(one.result));
+  deepEqual(outcomes, ["committed", "committed", "committed", "u/a", "committed", "committed"]);
+  await expectAll(cluster, [[putUser("r", 10), "u/t"], [putUser("r", 9)]]);
+}
+
+const layouts = {
+  "one shard": loneCluster,
+  "three": () => loneCluster(3),
+  "placed ones": placedCluster,
+};
+
+for (const [about, open] of Object.entries(layouts)) {
+  Deno.test(`No way of writing leaves two holders, in ${about}`, async () => {
+    await using cluster = await open();
+    await writesInEveryWay(cluster);
+    await remembers(cluster);
+  });
+}
+
+Deno.test("A value that stays needs no other shard, and one that has changed meanwhile takes its claim", async () => {
+  await using cluster = await loneCluster(3);
+  await buildUnique(cluster);
+  const { node, soon, scheduler } = cluster.member();
+  await commit(cluster, putUser("a", 1));
+  const counts = () => node.statistics().shards.transactions;
+  const before = { ...counts() };
+  await commit(cluster, putUser("a", 1, 60_000_000));
+  await commit(cluster, transaction({ mutations: [{ op: "touch", key: "u/a", ttlMicros: 1e8 }] }));
+  deepEqual(counts(), before);
+  // Both are in one entry. The leader has taken the second for unchanged.
+  const results = await scheduler.until(Promise.all(
+    [putUser("a", null), putUser("a", 1)].map((put) => node.database.run(put, soon)),
+  ));
+  deepEqual(results.map(told), ["committed", "committed"]);
+  equal(counts()?.committedCount, (before.committedCount ?? 0) + 1);
+  await rejects(run(cluster, putUser("b", numbersTo(22_000))), { code: "request_too_large" });
+});
+
+Deno.test("Of takers at the same time one gets the value", async () => {
+  await using cluster = await loneCluster(3);
+  await buildUnique(cluster);
+  const { node, soon, scheduler } = cluster.member();
+  for (const v of numbersTo(6)) {
+    const taking = names.map((name) => node.database.run(putUser(name, v), soon));
+    const answers = (await scheduler.until(Promise.all(taking))).map(told);
+    const winner = `u/${names[answers.indexOf("committed")]}`;
+    equal(answers.filter((answer) => answer === winner).length, names.length - 1);
+  }
+});
+
+Deno.test("A build fails at two holders and names them, and refuses no write", async () => {
+  await using cluster = await loneCluster(3);
+  await expectAll(cluster, [[setUsers({ a: 1, b: 2, c: 3, d: 1 })], [createUnique]]);
+  const { clash, wholeVersion } = await builtIndex(cluster);
+  deepEqual([clash?.toSorted(), wholeVersion], [["u/a", "u/d"], 0]);
+  await expectAll(cluster, [[putUser("e", 2)], [putUser("f", 2)]]);
+  await cluster.member().scheduler.until(cluster.member().node.flush());
+  await restart(cluster, "a");
+  deepEqual((await builtIndex(cluster)).clash, clash);
+  await checkClaims(cluster);
+});
+
+Deno.test("A write that brings a second holder ends the build, and one that fails does not", async () => {
+  const cluster = ArchivedCluster.closed(["a"], { shardCount: 3, indexWork: { buildKeyCount: 1 } });
+  await using _ = cluster;
+  await cluster.start([["a", undefined]], { isArchiving: false });
+  // The shard that ends the build has nothing to build.
+  const { shardMap } = cluster.member().node.cluster;
+  const far = numbersTo(200).filter((n) => shardMap.shardOf(`u/z${n}`) !== shardMap.shardOf(""));
+  await commit(cluster, setUsers(Object.fromEntries(far.map((n) => [`z${n}`, n]))));
+  await expectAll(cluster, [
+    [createUnique],
+    [putUser("a", ["x", ...names])],
+    ...names.map((key) => {
+      const mutations = [
+        ...setUsers({ b: names }).mutations,
+        { op: "add", key, operand: 1 } as const,
+      ];
+      const spoiling = { op: "set", key, value: text("no number") } as const;
+      return [transaction({ mutations: [spoiling, ...mutations] }), "invalid"] as const;
+    }),
+    [putUser("c", "x")],
+  ]);
+  deepEqual((await builtIndex(cluster)).clash, ["u/a", "u/c"]);
+});
+
+Deno.test("Claims move with the first split and with a merge, and are swept", async () => {
+  const cluster = ArchivedCluster.closed(["a"], { indexWork: { sweepEveryMs: 1_000 } });
+  await using _ = cluster;
+  await cluster.start([["a", undefined]], { isArchiving: false });
+  await buildUnique(cluster);
+  await commit(cluster, createIndex("u/", "/2", true));
+  await commit(cluster, setUsers(Object.fromEntries(names.map((name) => [name, name]))));
+  const taken = names.map((name) => [putUser("z", name), `u/${name}`] as const);
+  await reshard(cluster, { kind: "split", shard: 1 });
+  await expectAll(cluster, [...taken, [putUser("a/b", 0), "u/a"], [putUser("y", 0)]]);
+  await commit(cluster, { kind: "delete", key: "u/y" });
+  const committed = () =>
+    cluster.member().node.statistics().shards.transactions?.committedCount ?? 0;
+  const before = committed();
+  await cluster.run(1_500);
+  const swept = committed();
+  await cluster.run(2_500);
+  ok(swept > before && committed() === swept);
+  await reshard(cluster, { kind: "merge", shards: [2, 3] });
+  await expectAll(cluster, taken);
+  await checkClaims(cluster);
+});
+
+/** Has writers fight for few values while the index is built, nodes die, and shards are split or placed. */
+async function fight(seed: number): Promise<void> {
+  const random = new SeededRandom(seed);
+  const indexWork = { buildKeyCount: 2, sweepEveryMs: 700 };
+  const options = { shardCount: 1 + seed % 3, indexWork, memtableSizeBytesMax: 8_192 };
+  await using cluster = ArchivedCluster.closed(["a", "b", "c"], options);
+  await cluster.start(cluster.names.map((name) => [name, undefined]), { isArchiving: false });
+  await cluster.run(1_500);
+  await commit(cluster, setUsers(Object.fromEntries(names.map((name) => [name, name]))));
+  const { node, scheduler } = cluster.member();
+  const seen = { isOver: false, isWhole: false, refusedCount: 0 };
+  const pick = () => names[random.below(names.length)];
+  const draw = (): Command => {
+    const [one, other] = [pick(), pick()];
+    // While it is being built, each key has values of its own.
+    const value = (name: string) => seen.isWhole ? pick() : name.repeat(1 + random.below(2));
+    return [
+      putUser(one, value(one)),
+      putUser(one, [value(one), value(one)], 1_000 + random.below(100_000)),
+      setUsers({ [one]: value(one), [other]: value(other) }),
+      setUsers({ [one]: undefined, [other]: value(other) }),
+      random.below(4) === 0 ? drop(`u/${one}`) : { kind: "delete", key: `u/${one}` } as const,
+    ][random.below(5)];
+  };
+  const look = async () => {
+    const { entries } = await node.database.scan({}, { ...cluster.member().soon, limit: 100 });
+    const values = entries.flatMap((
+      { bytes },
+    ) => [...new Set([JSON.parse(new TextDecoder().decode(bytes)).v].flat())]);
+    equal(new Set(values).size, values.length, `Two holders among ${values}`);
+  };
+  const writers = numbersTo(4).map(async () => {
+    while (!seen.isOver) {
+      try {
+        const { outcome } = await node.database.run(draw(), cluster.member().soon);
+        if (outcome === "not_unique") seen.refusedCount++;
+        else equal(outcome, "committed");
+        await look();
+      } catch (error) {
+        if (!(error instanceof ShardError)) throw error;
+      }
+      await cluster.member().clock.sleep(1 + random.below(150));
+    }
+  });
+  const ended = Promise.all(writers).finally(() => seen.isOver = true);
+  ended.catch(() => {});
+  if (seed % 2 === 0) await order(cluster, { kind: "split", shard: 1 });
+  await commit(cluster, createUnique);
+  await cluster.run(random.below(30));
+  await restart(cluster, "b");
+  equal((await builtIndex(cluster)).clash, undefined);
+  equal(seen.refusedCount, 0);
+  seen.isWhole = true;
+  await settled(cluster);
+  if (seed % 2 === 1) await order(cluster, { kind: "split", shard: 1 });
+  await cluster.run(random.below(300));
+  await restart(cluster, "c");
+  await settled(cluster);
+  await checkClaims(cluster);
+  if (seed % 4 === 0) await place(cluster, []);
+  await cluster.run(1_000);
+  seen.isOver = true;
+  await scheduler.until(ended);
+  ok(seen.refusedCount > 0);
+  await checkClaims(cluster);
+  const disk = new SimDisk(cluster.kill("b"));
+  const { clock } = cluster.member();
+  const checking = checkFolderIndexes({ disk, clock, dataDirectory });
+  deepEqual((await scheduler.until(checking)).faults, []);
+}
+
+Deno.test(
+  "Writers at the same time leave no two holders, through a build, failovers and a split",
+  withShare(0, async (share) => {
+    for (const seed of share.of(numbersTo(300))) await fight(seed);
+  }),
+);
