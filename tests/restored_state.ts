@@ -41,9 +41,11 @@ export async function restoredState(
   const route = await followRoute({ store, folder, from: 0, to }, { scratch });
   const values = new Map<string, RestoredValue>();
   if (route.reached < to) return { ...route, values };
-  const merge = await PieceMerge.open(route.steps, { scratch, clock, keeps: "newest" });
+  const drops = route.changes?.drops;
+  const merge = await PieceMerge.open(route.steps, { scratch, clock, keeps: "newest", drops });
   for (; merge.cursor !== undefined; merge.next()) {
     const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+    if (merge.isDropped) continue;
     if (kind !== EntryKind.value || valueExpiry(source, valueStart, valueEnd) <= to) continue;
     const bytes = source.slice(valueBodyStart(source, valueStart, valueEnd), valueEnd);
     values.set(userKeyOf(key), { version, bytes });

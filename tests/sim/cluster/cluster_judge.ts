@@ -51,6 +51,12 @@ export interface ClusterCounts {
   readonly reshardedCount: number;
   /** Moves of shards that were done. */
   readonly movedCount: number;
+  /** Queries through an index that equalled a list. */
+  readonly indexReadCount: number;
+  /** Lists under a unique index. */
+  readonly uniqueReadCount: number;
+  /** Drops of partitions that all lists were held against. */
+  readonly dropCount: number;
 }
 
 const readMs = 20_000;
@@ -65,7 +71,16 @@ export async function judgeCluster(
   },
   scheduler: Scheduler,
 ): Promise<
-  Omit<ClusterCounts, "httpAnswerCount" | "restoredCount" | "reshardedCount" | "movedCount">
+  Omit<
+    ClusterCounts,
+    | "httpAnswerCount"
+    | "restoredCount"
+    | "reshardedCount"
+    | "movedCount"
+    | "indexReadCount"
+    | "uniqueReadCount"
+    | "dropCount"
+  >
 > {
   const holders = members.filter(({ node }) => node?.cluster.holdsData === true);
   // First of all: it meets damage that nobody else has met.

@@ -15,6 +15,8 @@ export interface CommonOptions {
   readonly retentionMs: number;
   /** Set if queues have small bounds. */
   readonly isNarrow: boolean;
+  /** Set if members draw samples for the planner. */
+  readonly isSampled?: boolean;
 }
 
 const kibibyte = 1_024;
@@ -36,9 +38,12 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
   return {
     retentionMs: common.retentionMs * one([1, 1, 3]),
     upkeepMs: one([500, 1_500, 5_000]),
-    sampleLookMs: 0,
+    sweepEveryMs: 2_000,
+    sampleLookMs: common.isSampled === true ? 300 : 0,
     blockCacheBytes: one([0, 16, 1_024]) * kibibyte,
     handOverMs: one([0, 500, 2_000]),
+    // A build takes many steps.
+    buildKeyCount: memtableSizeBytesMax / (8 * kibibyte),
     watch: common.isNarrow
       ? { queueEventCountMax: 4, queueSizeBytesMax: 400, queuesSizeBytesMax: 800 }
       : {},

@@ -32,6 +32,8 @@ export interface RunKind {
   readonly isResharded: boolean;
   /** Set if shards are placed, with so many replicas, and moved all the time. */
   readonly replicaCount?: number;
+  /** Set if indexes are made and dropped, and partitions dropped, all the time. */
+  readonly isDeclaring?: boolean;
 }
 
 /** Of so many runs one has several shards. */
@@ -39,6 +41,8 @@ const shardedShare = 4;
 const shardCountMax = 8;
 /** Of so many runs with one shard at the start, and with several, one splits and merges them. */
 const reshardedShares = { one: 10, several: 3 };
+/** The same for runs with indexes and drops. */
+const declaringShares = { one: 6, several: 2 };
 
 /** Half of the runs with several shards place them. With fewer than three replicas no disk is lost. */
 const replicaCounts = [3, 3, 3, 3, 2, 1];
@@ -117,7 +121,8 @@ export function drawRunKind(random: Random): RunKind {
   const isResharded = shards.below(reshardedShares[shardCount === 1 ? "one" : "several"]) === 0;
   const isPlaced = (shardCount > 1 || isResharded) && shards.below(2) === 0;
   const replicaCount = isPlaced ? replicaCounts[shards.below(replicaCounts.length)] : undefined;
-  return { ...drawListed(random), shardCount, isResharded, replicaCount };
+  const isDeclaring = shards.below(declaringShares[shardCount === 1 ? "one" : "several"]) === 0;
+  return { ...drawListed(random), shardCount, isResharded, replicaCount, isDeclaring };
 }
 
 /** Returns true if a run has one shard from its start to its end. */

@@ -59,6 +59,9 @@ export function noTotals(): SeedTotals {
       restoredCount: 0,
       reshardedCount: 0,
       movedCount: 0,
+      indexReadCount: 0,
+      uniqueReadCount: 0,
+      dropCount: 0,
       termCount: 0,
     },
   };

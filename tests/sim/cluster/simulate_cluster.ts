@@ -27,6 +27,7 @@ import {
   runClusterClient,
   setPrefix,
 } from "./cluster_clients.ts";
+import { CatalogClients } from "./catalog_clients.ts";
 import { type ClusterCounts, judgeCluster } from "./cluster_judge.ts";
 import { mendCluster, strikeCluster } from "./cluster_nemesis.ts";
 import { runClusterWatcher } from "./cluster_watchers.ts";
@@ -103,6 +104,9 @@ const strikeMsMax = 300_000;
 /** Within which time a cluster serves again once all is well. */
 const mendedMsMax = 30_000;
 
+/** Within which time all indexes are whole, and compared with their keys. */
+const builtMsMax = 60_000;
+
 /** Within which time all is archived, and some of it restored. */
 const archivedMsMax = 300_000;
 
@@ -175,6 +179,8 @@ export async function simulateCluster(
     clients.push(...ids.map((id) => runListClient(stage, id)));
     watching.push(runClusterWatcher(stage, { name: "w3", prefix: listPrefix }));
   }
+  const declaring = kind.isDeclaring === true ? new CatalogClients(stage) : undefined;
+  if (declaring !== undefined) clients.push(declaring.run());
   const mended = new AbortController();
   if (kind.isResharded) clients.push(runReshardingOperator(stage, mended.signal));
   if (kind.replicaCount !== undefined) clients.push(runMovingOperator(stage, mended.signal));
@@ -211,6 +217,7 @@ export async function simulateCluster(
   for (const [place, each] of asked.entries()) {
     await scheduler.until(judgeHttp(place + 1, each, judge));
   }
+  if (declaring !== undefined) await scheduler.until(declaring.judge(nemesis.members), builtMsMax);
   const restoredCount = archive === undefined
     ? 0
     : await scheduler.until(judgeArchive(stage, archive), archivedMsMax);
@@ -234,6 +241,9 @@ export async function simulateCluster(
     restoredCount,
     reshardedCount,
     movedCount,
+    indexReadCount: declaring?.indexReadCount ?? 0,
+    uniqueReadCount: declaring?.uniqueReadCount ?? 0,
+    dropCount: declaring?.dropCount ?? 0,
     fingerprint: crc32(JSON.stringify(notes.registers), run.trace.crc),
   };
 }
@@ -248,6 +258,7 @@ function begin(
   const kind = givenKind ?? drawRunKind(random);
   trace.note("run", kind.name, kind.shardCount > 1 ? { shardCount: kind.shardCount } : undefined);
   if (kind.isResharded) trace.note("run", "splits and merges shards");
+  if (kind.isDeclaring === true) trace.note("run", "has indexes and drops");
   if (kind.replicaCount !== undefined) trace.note("run", `places ${kind.replicaCount} replicas`);
   const network = new SimNetwork(scheduler, random.fork("network"));
   const notes = noClusterNotes();
@@ -273,9 +284,12 @@ function begin(
     common: {
       retentionMs: [500, 15_000, 120_000][random.below(3)],
       isNarrow: kind.isNarrow,
+      isSampled: kind.isDeclaring,
     },
     latencyMs: kind.latencyMs,
     shardCount: kind.shardCount,
+    // Nothing is declared beside an older program.
+    isUpgraded: kind.isDeclaring,
     note: trace.note,
     onFatal: (member, error, hasOpened) => {
       trace.note(member.name, "ended itself", { reason: String(error) });
