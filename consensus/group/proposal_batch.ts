@@ -55,6 +55,8 @@ export class ProposalBatch<Result> {
   isOrphan = false;
   /** Number of commands, those already answered included. */
   count = 0;
+  /** The sum of the shares of its commands. */
+  share = 0;
   /** Earliest deadline of a waiter. */
   deadlineMs = Infinity;
   /** Readers that wait until it is decided. */
@@ -96,6 +98,7 @@ export class ProposalBatch<Result> {
     this.#waiters = [];
     this.#end = this.#buffer.length;
     this.count = 0;
+    this.share = 0;
     this.deadlineMs = Infinity;
     this.isUpkeep = false;
     this.entry = undefined;

@@ -37,6 +37,8 @@ export interface ProposeOptions {
   readonly deadlineMs: number;
   /** The command frees room: it has an entry of its own, even if the log or the machine takes no others. */
   readonly isUpkeep?: boolean;
+  /** The part of an entry that the command takes by its work, whatever its size. With more than 1 it goes alone. */
+  readonly share?: number;
 }
 
 export class GroupProposals<Result> {
@@ -105,12 +107,15 @@ export class GroupProposals<Result> {
       batch.discard();
       return this.#refuse("overloaded", `${this.waitingBytes} bytes wait already`);
     }
-    if (batch.count > 0 && batch.sizeBytes > limits.entrySizeBytesMax) {
+    const { share = 0 } = options;
+    const isFull = batch.sizeBytes > limits.entrySizeBytesMax || batch.share + share > 1;
+    if (batch.count > 0 && isFull) {
       const next = this.#newBatch();
       batch.moveLastTo(next);
       batch = next;
     }
     if (batch.count === 0) batch.gatheringSinceMs = clock.monotonicMs();
+    batch.share += share;
     this.waitingBytes = waitingBytes;
     this.proposalCount++;
     this.#schedule();

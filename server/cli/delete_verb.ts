@@ -84,11 +84,17 @@ export async function deleteRange(
     let start: Uint8Array | undefined;
     for (;;) {
       const end = await endOfStep(client, { prefix, start });
-      const query = queryOf({ prefix, start, end });
-      const answer = await client.json(`/v1/kv${query}`, { method: "DELETE" });
+      const remove = (limit?: string) =>
+        client.json(`/v1/kv${queryOf({ prefix, start, end, limit })}`, { method: "DELETE" });
+      const answer = await remove().catch((error) => {
+        if (!(error instanceof CliError) || error.code !== "invalid_request") throw error;
+        // Keys with many entries in indexes go fewer at a time.
+        return remove(String(rangeDeleteKeyCountMax));
+      });
       deletedCount += Number(answer.deleted);
       versionstamp = answer.versionstamp;
       progress.update(deletedCount, Math.max(total, deletedCount));
+      if (answer.more === true) continue;
       if (end === undefined) break;
       start = end;
     }

@@ -204,17 +204,7 @@ const deleteRange = route({
       const message = "Cannot delete without a range: give prefix=, start= or end=";
       throw new RequestError("invalid_request", message);
     }
-    const { command, hasMore } = await readDeletion(exchange, query);
-    const { version, deletedCount } = await runCommand(
-      exchange,
-      command,
-      {
-        request: identityOf(exchange, () => ({
-          scope: ["DELETE", "/v1/kv"],
-          content: [exchange.query],
-        })),
-      },
-    );
+    const { version, deletedCount, hasMore } = await runDeletion(exchange, query);
     const more = query.limit === undefined
       ? undefined
       // A repeated request gets its first answer, and the keys that this one has seen are others.
@@ -226,6 +216,24 @@ const deleteRange = route({
     });
   },
 });
+
+/** Deletes a range. With a limit it takes fewer keys if their entries in indexes are too much for one step. */
+async function runDeletion(
+  exchange: Exchange,
+  query: ValuesOf<typeof rangeQuery> & { readonly limit?: number },
+  scope: readonly string[] = ["DELETE", "/v1/kv"],
+): Promise<{ version: number; deletedCount: number; hasMore: boolean }> {
+  const { command, hasMore } = await readDeletion(exchange, query);
+  const request = identityOf(exchange, () => ({ scope, content: [exchange.query] }));
+  try {
+    return { ...await runCommand(exchange, command, { request }), hasMore };
+  } catch (error) {
+    const limit = error instanceof RequestError ? Number(error.details?.limit) : NaN;
+    if (!(limit < (query.limit ?? 0))) throw error;
+    // The refusal is remembered too. So a repeated request comes the same way.
+    return await runDeletion(exchange, { ...query, limit }, [...scope, String(limit)]);
+  }
+}
 
 /** Tells whether a range has keys; true if that cannot be known in time, so that the client asks again. */
 async function hasKeys({ context, deadlineMs }: Exchange, range: KeyRange): Promise<boolean> {

@@ -13,6 +13,7 @@ import {
   PeerCallError,
   type RoleChange,
 } from "../../consensus/mod.ts";
+import { catalogSince } from "../shard/declarations.ts";
 import { toCallError } from "../shard/failures.ts";
 import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_calls.ts";
 import type { ShardMap } from "../shard/partition.ts";
@@ -373,6 +374,11 @@ export class ClusterControl implements ClusterAdmin {
     if (machine.state.shards !== undefined && (asked.protocolVersion ?? 0) < reshardSince) {
       const message = `${who.name} runs an older version, and shards were split, merged or ` +
         "moved: upgrade it first";
+      throw new PeerCallError("refused", message);
+    }
+    if (this.#parts.hasCatalog?.() === true && (asked.protocolVersion ?? 0) < catalogSince) {
+      const message = `${who.name} runs an older version, and indexes or partitions were ` +
+        "declared: upgrade it first";
       throw new PeerCallError("refused", message);
     }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;

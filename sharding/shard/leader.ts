@@ -40,6 +40,7 @@ import type { CallKind, GroupCalls, GroupView, LeaderCallOptions } from "./group
 import type { ClaimNote } from "./index/claim_plan.ts";
 import { mayClaim } from "./index/claims.ts";
 import { Foresight } from "./index/foresight.ts";
+import { entryShareOf } from "./index/load.ts";
 import type { KeyRange } from "./key_codec.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
 import type { Replica } from "./replica.ts";
@@ -49,7 +50,7 @@ export interface DataGroup extends GroupView {
   /** Appends a command to the log. Resolves with its result once it is applied. */
   propose(
     encode: (out: ByteWriter) => void,
-    options: { readonly deadlineMs: number; readonly isUpkeep?: boolean },
+    options: { readonly deadlineMs: number; readonly isUpkeep?: boolean; readonly share?: number },
   ): Promise<AppliedResult>;
   /** Resolves once a quorum has confirmed that this member leads. */
   confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
@@ -535,7 +536,8 @@ export class Leader {
     deadlineMs: number,
   ): Promise<AppliedResult> {
     const { group, replica, across } = this.#config;
-    const result = group.propose(encode, { deadlineMs });
+    const share = entryShareOf(replica.catalog, touched);
+    const result = group.propose(encode, { deadlineMs, share });
     if (across !== undefined) this.#noteWrites(touched, result);
     if (freesRoom !== true) return result;
     return result.catch(async (error) => {

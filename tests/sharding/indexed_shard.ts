@@ -7,6 +7,7 @@ import { deepEqual, ok } from "node:assert/strict";
 import { encodeCommand } from "../../sharding/shard/command.ts";
 import type { AppliedResult } from "../../sharding/shard/command_result.ts";
 import type { Build } from "../../sharding/shard/commands/build.ts";
+import { rangeDeletion } from "../../sharding/shard/commands/delete.ts";
 import { cutTransaction, declarationPart } from "../../sharding/shard/commands/part.ts";
 import type { Command } from "../../sharding/shard/database.ts";
 import { documentIn, entriesOf, entryValue } from "../../sharding/shard/index/entries.ts";
@@ -93,4 +94,11 @@ export class IndexedShard extends DrivenReplica {
     cursor.close();
     return found;
   }
+}
+
+/** Has the deletion of a range in one shard answer as if the entries of three keys were too much. */
+export function withRoomForTwoKeys(): Disposable {
+  const { apply } = rangeDeletion;
+  rangeDeletion.apply = (command, commit) => apply({ ...command, keyCountMax: 2 }, commit);
+  return { [Symbol.dispose]: () => void (rangeDeletion.apply = apply) };
 }

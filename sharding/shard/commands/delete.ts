@@ -12,6 +12,7 @@ import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { userSpace } from "../../../storage/mod.ts";
 import type { Commit } from "../commit.ts";
 import { noKeys } from "../footprint.ts";
+import { overloadOf } from "../index/load.ts";
 import { decodeUserKey, type KeyRange, treeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
 import {
   type CommandKind,
@@ -105,21 +106,30 @@ export const rangeDeletion: CommandKind<DeleteRange> & {
 
   evaluate({ range, keyCountMax }, commit) {
     const treeKeys = keysOf(range, keyCountMax, commit);
-    return treeKeys.length > keyCountMax
-      ? { result: { outcome: "too_many_keys", limit: keyCountMax }, writes: new Map() }
-      : {
-        result: commit.committed(treeKeys.length),
-        writes: new Map(treeKeys.map((treeKey) => [userKeyOf(treeKey), undefined])),
-      };
+    const limit = limitOf(treeKeys, keyCountMax, commit);
+    return treeKeys.length > limit
+      ? { result: { outcome: "too_many_keys", limit }, writes: new Map() }
+      : { result: commit.committed(treeKeys.length), writes: removalsOf(treeKeys) };
   },
 
   apply({ range, keyCountMax }, commit) {
     const treeKeys = keysOf(range, keyCountMax, commit);
-    if (treeKeys.length > keyCountMax) return { outcome: "too_many_keys", limit: keyCountMax };
+    const limit = limitOf(treeKeys, keyCountMax, commit);
+    if (treeKeys.length > limit) return { outcome: "too_many_keys", limit };
     commit.removeAll(treeKeys);
     return commit.committed(treeKeys.length);
   },
 };
+
+/** Returns the number of keys that may go at once: fewer if their entries in indexes are too much. */
+function limitOf(treeKeys: readonly string[], keyCountMax: number, commit: Commit): number {
+  if (treeKeys.length > keyCountMax || commit.catalog.indexes.length === 0) return keyCountMax;
+  return overloadOf(removalsOf(treeKeys), commit)?.count ?? keyCountMax;
+}
+
+function removalsOf(treeKeys: readonly string[]): Effects["writes"] {
+  return new Map(treeKeys.map((treeKey) => [userKeyOf(treeKey), undefined]));
+}
 
 /** Returns the tree keys of a range that have a value, and one more than `keyCountMax` at most. */
 function keysOf(range: KeyRange, keyCountMax: number, { store, version }: Commit): string[] {

@@ -19,6 +19,7 @@
 import { UnknownFormatError } from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
+import { loadBytesMax, overloadOf } from "../index/load.ts";
 import {
   decodeUserKey,
   encodeUserKey,
@@ -138,6 +139,12 @@ export const transaction: CommandKind<Transaction, LoggedTransaction> & {
     // A delete of a key without a value would only be a tombstone to carry along.
     for (const [key, envelope] of overlay) {
       if (envelope === undefined && commit.get(key) === undefined) overlay.delete(key);
+    }
+    const key = overloadOf(overlay, commit)?.key;
+    if (key !== undefined) {
+      const reason =
+        `the old and new values under indexes, with their entries, come to more than ${loadBytesMax} bytes`;
+      return { result: { outcome: "invalid", key, reason }, writes: noWrites };
     }
     return { result: numbers.length === 0 ? answer : { ...answer, numbers }, writes: overlay };
   },

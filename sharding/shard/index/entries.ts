@@ -13,8 +13,8 @@
  * values, then of their keys.
  *
  * Every key under the prefix has an entry. It has one for each combination of its values, if fields are arrays. A
- * key with a long text or with many combinations is **odd**: it has one entry with "0" in place of all values. Every
- * use of the index reads those too.
+ * key with a long text, long arrays, or many or large combinations is **odd**: it has one entry with "0" in place of
+ * all values. Every use of the index reads those too.
  *
  * Invariant: the entries depend on the index, the key and its value only. On disk: never change them.
  *
@@ -37,6 +37,10 @@ import { expiryFlag, valueBodyStart, valueContentType } from "../value.ts";
 export const textSizeBytesMax = 256;
 /** Most entries of one key in one index. */
 export const entryCountMax = 128;
+/** Most bytes of those entries together. */
+const entriesSizeBytesMax = 32_768;
+/** Most elements of the arrays of one field, equal ones included. */
+const elementCountMax = 1_024;
 /** Stands for all values of an odd key. It comes before all others. */
 export const oddValues = "0";
 /** The bit of an entry whose key has others too. */
@@ -93,9 +97,10 @@ export function entriesOf(
   let heads = [start];
   let arrayFields = 0;
   for (let place = 0; place < fields.length; place++) {
+    if (isLarge(fields[place], document)) return oddEntries(start, key);
     const values = distinct(valuesOf(fields[place], key, document));
     if (heads.length * values.length > entryCountMax || values.some(isLong)) {
-      return { keys: [`${start}${oddValues}\0${key}`], arrayFields: 0 };
+      return oddEntries(start, key);
     }
     if (values.length === 1) {
       const encoded = encodeFieldValue(values[0]);
@@ -106,8 +111,30 @@ export function entriesOf(
       heads = heads.flatMap((head) => encoded.map((value) => head + value));
     }
   }
+  const sizeBytes = heads.reduce((sum, head) => sum + head.length + 1 + key.length, 0);
+  if (sizeBytes > entriesSizeBytesMax) return oddEntries(start, key);
   // A join gives a flat string. The memtable compares it often.
   return { keys: heads.map((head) => [head, key].join("\0")), arrayFields };
+}
+
+function oddEntries(start: string, key: string): KeyEntries {
+  return { keys: [`${start}${oddValues}\0${key}`], arrayFields: 0 };
+}
+
+/** Tells whether a field has a long text or long arrays, in a time that does not grow with them. */
+function isLarge(field: FieldPath, document: Document | undefined): boolean {
+  if (typeof field === "number" || document === undefined) return false;
+  if (document.json.length <= 2 * elementCountMax) return false;
+  let count = 0;
+  const look = (item: unknown, nameCount: number): boolean => {
+    if (Array.isArray(item)) {
+      return (count += item.length) > elementCountMax || item.some((one) => look(one, nameCount));
+    }
+    if (nameCount === field.length) return typeof item === "string" && isLong(item);
+    return typeof item === "object" && item !== null && Object.hasOwn(item, field[nameCount]) &&
+      look(Reflect.get(item, field[nameCount]), nameCount + 1);
+  };
+  return look(document.object, 0);
 }
 
 /** Returns the values that compare, each once; null if there is none. */

@@ -48,7 +48,7 @@ export const groupCountMax = 10_000;
 
 /**
  * A step. On the wire: a holder would pass over a field that it does not know, so that takes a new kind of call. Older
- * nodes do pass over the optional ones and scan. That is right, for no cluster with such a member has an index.
+ * nodes do pass over the optional ones and scan. That is right, for such a holder has no index.
  */
 export interface QueryStep {
   readonly query: Query;
@@ -109,14 +109,15 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
   const catalogNow = () => replica.horizons.catalog ?? emptyCatalog;
   let plan: Plan | undefined;
   let path: Path;
-  if (course === undefined) {
+  // An older node has no wishes, and would take the entry of an index for a key.
+  if (course === undefined && step.wishes !== undefined) {
     ({ path, ...plan } = planOf(
       { ...asked, ...step.wishes, at, after, wantedCount: limit && share },
       { store, catalog: catalogNow(), samplesOf: (keys) => replica.samplesOf(keys) },
     ));
     if (path.index !== undefined) replica.noteIndexUse(path.index.version);
   } else {
-    path = course.index === undefined ? scanPath(asked) : indexPath(course.index, asked);
+    path = course?.index === undefined ? scanPath(asked) : indexPath(course.index, asked);
   }
   const { index, spans } = path;
   const examiner = new Examiner(step, path, store);

@@ -397,3 +397,14 @@ Deno.test("a lone voter always holds its lease, and tells its role", async () =>
   await rejects(group.confirmRead({ deadlineMs: Infinity }), { code: "stopped" });
   equal(group.holdsLease(), false);
 });
+
+Deno.test("an entry closes once the shares of its commands fill it", async () => {
+  const { machine, group, close } = await open();
+  await Promise.all(
+    [0.5, 0, 0.5, 0.5, 2, 0, 0].map((share) =>
+      group.propose((out) => out.latin1("a"), { deadlineMs: Infinity, share })
+    ),
+  );
+  deepEqual(machine.batchSizes, [3, 1, 1, 2]);
+  await close();
+});

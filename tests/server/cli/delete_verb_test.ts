@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { withRoomForTwoKeys } from "../../sharding/indexed_shard.ts";
 import { withNode } from "./harness.ts";
 
 Deno.test("del removes one key, and tells whether there was one", async () => {
@@ -30,5 +31,14 @@ Deno.test("del wants a key or a prefix", async () => {
   await withNode(async (run) => {
     const outcomes = [await run(["del"]), await run(["del", "a", "--prefix", "b"])];
     deepEqual(outcomes.map(({ exitCode }) => exitCode), [2, 2]);
+  });
+});
+
+Deno.test("del --prefix goes on if a step is too much for the indexes", async () => {
+  await withNode(async (run) => {
+    const lines = [..."abcde"].map((key) => JSON.stringify({ key: `p/${key}`, value: 1 }));
+    await run(["import", "-"], { stdin: lines.join("\n") });
+    using _ = withRoomForTwoKeys();
+    equal(JSON.parse((await run(["del", "-p", "p/", "--yes", "-o", "json"])).stdout).deleted, 5);
   });
 });

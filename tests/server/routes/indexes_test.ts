@@ -1,8 +1,11 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { appConfig } from "../../../server/context.ts";
+import { packBody } from "../../../sharding/shard/group_calls.ts";
 import { IndexBuilder } from "../../../sharding/shard/index/builder.ts";
 import { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import { withRoomForTwoKeys } from "../../sharding/indexed_shard.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";
+import { createIndexes, loneNode, putAll } from "../../sharding/shard/query/indexed_cluster.ts";
 import { jsonEntry } from "../../sharding/shard/query/lanes.ts";
 import { clientOf } from "../cluster_client.ts";
 import { harness, idleNode, problem } from "../harness.ts";
@@ -164,4 +167,32 @@ Deno.test("a second holder is 409 with the key of the first, in every route that
   for (const { status, code, key, field } of refusals) {
     deepEqual([status, code, key, field], [409, "not_unique", "u/a", "mail"]);
   }
+});
+
+Deno.test("a deletion with a limit takes as many keys as the indexes allow, and once only", async () => {
+  await using cluster = await loneNode();
+  await putAll(cluster, [..."abcde"].map((key) => [`c/${key}`, {}]));
+  using _ = withRoomForTwoKeys();
+  const send = clientOf(cluster);
+  equal((await send("DELETE", "/v1/kv?prefix=c/")).body.limit, 2);
+  const init = { headers: { "idempotency-key": "one" } };
+  const { body } = await send("DELETE", "/v1/kv?prefix=c/&limit=9", init);
+  deepEqual([body.deleted, body.more], [2, true]);
+  deepEqual((await send("DELETE", "/v1/kv?prefix=c/&limit=9", init)).body, body);
+  equal((await send("GET", "/v1/kv?prefix=c/&count_only")).body.count, 3);
+});
+
+Deno.test("a node with an older version cannot join once an index was declared", async () => {
+  await using cluster = await ArchivedCluster.open(["a", "b", "c"]);
+  const { node: { peers }, scheduler, soon } = cluster.member();
+  const ask = (name: string, protocolVersion: number) => {
+    const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "", protocolVersion };
+    const question = packBody({ ...who, nonce: name.repeat(32) });
+    return scheduler.until(peers.ask("b", "join", question, soon));
+  };
+  await ask("d", 10);
+  await createIndexes(cluster, "c/", "n");
+  await cluster.run(500);
+  await rejects(ask("e", 10), { code: "refused", message: /upgrade it first/ });
+  await ask("e", 11);
 });

@@ -72,3 +72,14 @@ Deno.test("A key with a long text or many values is odd, and has one entry", () 
   equal(of("a", { a: numbers(entryCountMax) }).keys.length, entryCountMax);
   deepEqual(of("a,b", { a: numbers(entryCountMax), b: [1, 2] }), odd);
 });
+
+Deno.test("A key with long arrays or large entries is odd", () => {
+  const isOdd = (json: object, key = "c/7") =>
+    entriesOf(indexOf("a.b"), key, { json: JSON.stringify(json), object: json })
+      .keys[0].endsWith(`0\0${key}`);
+  const same = (length: number) => Array.from({ length }, () => ({ b: true }));
+  deepEqual([1_024, 1_025].map((length) => isOdd({ a: same(length) })), [false, true]);
+  equal(isOdd({ a: { b: true }, c: same(2_000) }), false);
+  const many = { a: { b: [..."abcdefghijklmnopqrst"] } };
+  deepEqual([1_500, 1_700].map((length) => isOdd(many, "k".repeat(length))), [false, true]);
+});

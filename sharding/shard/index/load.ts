@@ -1,0 +1,68 @@
+/**
+ * Bounds on the work that indexes add to one entry of the log. It is applied in one turn and into one memtable, on
+ * every replica and again after a restart. A few bytes of a command may stand for megabytes of entries.
+ *
+ * A **pair** is a written key and one of its indexes. Its entries are bounded (`entries.ts`).
+ *
+ *  1. The leader puts only so many pairs into one entry of the log. A command with more goes alone.
+ *  2. Such a command may still be too much. So one with many pairs is weighed before it writes, and may be refused.
+ *     The write of one key never is.
+ *
+ * @module
+ */
+import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
+import type { Commit } from "../commit.ts";
+import { declaredCountMax } from "../declarations.ts";
+import type { Footprint } from "../footprint.ts";
+import { treeKeyOf, treeRange } from "../key_codec.ts";
+import { documentIn, entriesOf } from "./entries.ts";
+
+/** Most bytes of the old and new values of one command under indexes, with their entries. Replicas must agree on it. */
+export const loadBytesMax = 67_108_864;
+
+const pairCountMax = 1_024;
+/** Memory of an entry beside its key. */
+const entryOverheadBytes = 96;
+
+/** Returns the part of an entry of the log that a command takes by its pairs. */
+export function entryShareOf({ indexes }: Catalog, { writes, range }: Footprint): number {
+  let pairCount = 0;
+  for (const { prefix } of indexes) {
+    for (const key of writes) if (treeKeyOf(key).startsWith(prefix)) pairCount++;
+    if (range === undefined) continue;
+    const { start, end } = treeRange(range);
+    if (start < endOfPrefix(prefix) && prefix < end) pairCount += range.keyCountMax;
+  }
+  return pairCount / pairCountMax;
+}
+
+/**
+ * Returns the first key that a command has no room for, and the number of those before it; undefined if all fit.
+ *
+ * @param writes The new envelopes; undefined for a key that is removed.
+ */
+export function overloadOf(
+  writes: ReadonlyMap<string, Uint8Array | undefined>,
+  commit: Pick<Commit, "catalog" | "get">,
+): { readonly key: string; readonly count: number } | undefined {
+  const { indexes } = commit.catalog;
+  if (writes.size * indexes.length <= declaredCountMax) return undefined;
+  let loadBytes = 0;
+  let count = 0;
+  for (const [key, written] of writes) {
+    const own = indexes.filter(({ prefix }) => treeKeyOf(key).startsWith(prefix));
+    for (const envelope of own.length === 0 ? [] : [commit.get(key)?.bytes, written]) {
+      if (envelope === undefined) continue;
+      loadBytes += envelope.length;
+      const document = documentIn(envelope, 0, envelope.length);
+      for (const index of own) {
+        for (const { length } of entriesOf(index, key, document).keys) {
+          loadBytes += length + entryOverheadBytes;
+        }
+      }
+    }
+    if (loadBytes > loadBytesMax && count > 0) return { key, count };
+    count++;
+  }
+  return undefined;
+}
