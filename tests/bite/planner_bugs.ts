@@ -71,7 +71,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   {
     name: "a key with an array is found once for each element",
     file: "sharding/shard/query/step.ts",
-    find: "if (!isFirstOf(path, entry.key, keys)) return false;",
+    find: "if (!isFirstOf(path, entry.key, { all: keys, spans: this.#risingSpans })) return false;",
     replace: "",
     ...odd,
   },

@@ -57,6 +57,17 @@ export function shared(left: readonly TreeRange[], right: readonly TreeRange[]):
   return both;
 }
 
+/** Tells whether one of some spans has a key. They are in order, and no two overlap. */
+export function isInSpans(spans: readonly TreeRange[], key: string): boolean {
+  let [low, high] = [0, spans.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (spans[middle].end <= key) low = middle + 1;
+    else high = middle;
+  }
+  return low < spans.length && spans[low].start <= key;
+}
+
 /** Returns the keys that two spans have in common. It is empty unless its start is before its end. */
 export function overlap(left: TreeRange, right: TreeRange): TreeRange {
   return {

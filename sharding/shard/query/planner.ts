@@ -83,6 +83,8 @@ const fetchCost = 2;
 const plainCostMax = 1_000;
 /** Entries of the samples that are tried: the second number only if the first shows no plain choice. */
 const triedCounts = [256, 4_096];
+/** Planning takes one turn. Once its paths have so many spans, it looks at no further index. */
+const plannedSpanCountMax = 16_384;
 /** Spans that are counted for all paths together. They stand for the others. */
 const countedSpanCountMax = 64;
 /** So many more matches of the sample tell the distance between matches. */
@@ -108,11 +110,17 @@ export function isCovered(path: Path, asked: Pick<PlanRequest, "query" | "wanted
 export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
   const { query, keySpans, at, isExplained = false } = request;
   const scan = scanPath(request);
+  let spanCount = 0;
   const ofIndexes = source.catalog.indexes
     .filter((index) => isWholeAt(index, at) && isUnder(index, keySpans))
     // Of two with the same fields, that with the longer prefix has fewer entries.
     .sort((left, right) => right.prefix.length - left.prefix.length)
-    .map((index) => indexPath(index, request));
+    .flatMap((index) => {
+      if (spanCount >= plannedSpanCountMax && index.fields !== request.index) return [];
+      const path = indexPath(index, request);
+      spanCount += path.spans.length;
+      return [path];
+    });
   const forced = [scan, ...ofIndexes].find(({ index }) => (index?.fields ?? "") === request.index);
   const paths = [
     scan,

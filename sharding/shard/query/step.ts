@@ -27,7 +27,7 @@ import type { ReplicaView } from "../replica_view.ts";
 import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../value.ts";
 import { type Document, documentOf, type FieldValue, valueForm, valuesOf } from "./fields.ts";
 import { Filter } from "./filter.ts";
-import { keySpansOf } from "./key_spans.ts";
+import { isInSpans, keySpansOf } from "./key_spans.ts";
 import type { Query } from "./language.ts";
 import { compareParts, indexPath, isInOrder, type Path, scanPath } from "./path.ts";
 import { oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
@@ -200,6 +200,7 @@ class Examiner {
   /** Set if an entry of the path tells that its value matches, and its rank. */
   readonly #isTold: boolean;
   readonly #groups = new Map<FieldValue, number>();
+  #risingSpans: readonly TreeRange[] | undefined;
   #examinedCount = 0;
   #matchedCount = 0;
   /** Matches that a walk in their order has still to find. */
@@ -312,7 +313,8 @@ class Examiner {
     this.#sizeBytes += source.length;
     if (mayRepeat) {
       const { keys } = entriesOf(index, key, documentIn(source, 0, source.length));
-      if (!isFirstOf(path, entry.key, keys)) return false;
+      this.#risingSpans ??= path.spans.toSorted((left, right) => left.start < right.start ? -1 : 1);
+      if (!isFirstOf(path, entry.key, { all: keys, spans: this.#risingSpans })) return false;
     }
     const value = { key, version, source, valueStart: 0, valueEnd: source.length };
     if (!this.#isTold || isOdd(path, entry.key)) return this.#examine(key, value);
@@ -391,12 +393,14 @@ class Examiner {
   }
 }
 
-/** Tells whether no other entry of a key comes before one in the walk. */
-function isFirstOf(path: Path, entryKey: string, all: readonly string[]): boolean {
-  const { head, falling, spans } = path;
+/** Tells whether no other entry of a key comes before one in the walk. @param spans Those of the path, rising. */
+function isFirstOf(
+  { head, falling }: Path,
+  entryKey: string,
+  { all, spans }: { readonly all: readonly string[]; readonly spans: readonly TreeRange[] },
+): boolean {
   const parts = partsOf(entryKey, head);
   return !all.some((other) =>
-    compareParts(falling, partsOf(other, head), parts) < 0 &&
-    spans.some(({ start, end }) => start <= other && other < end)
+    isInSpans(spans, other) && compareParts(falling, partsOf(other, head), parts) < 0
   );
 }

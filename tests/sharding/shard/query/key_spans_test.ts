@@ -1,7 +1,7 @@
 import { deepEqual, ok } from "node:assert/strict";
 import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
 import { Filter } from "../../../../sharding/shard/query/filter.ts";
-import { keySpansOf } from "../../../../sharding/shard/query/key_spans.ts";
+import { isInSpans, keySpansOf } from "../../../../sharding/shard/query/key_spans.ts";
 import { parseCondition } from "../../../../sharding/shard/query/language.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 
@@ -48,4 +48,18 @@ Deno.test("keySpansOf() has every match of the range once, and no key outside it
       if (!isRight) ok(false, JSON.stringify({ start, end, where, key }));
     }
   }
+});
+
+Deno.test("isInSpans() finds a key among many spans by looking at a few", () => {
+  let lookCount = 0;
+  const spans = Array.from({ length: 4_096 }, (_, at) => ({
+    start: `${10_000 + at}a`,
+    get end() {
+      lookCount++;
+      return `${10_000 + at}c`;
+    },
+  }));
+  const keys = ["10000", "10000a", "12345b", "12345c", "14095b", "14095c"];
+  deepEqual(keys.map((key) => isInSpans(spans, key)), [false, true, true, false, true, false]);
+  ok(lookCount <= 13 * keys.length);
 });

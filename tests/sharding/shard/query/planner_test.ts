@@ -79,3 +79,16 @@ Deno.test("planOf() tells the rivals, and whether an index gives the order", () 
   equal(planned("by lat", { index: "" }).isOrderGiven, false);
   equal(planned("land=9 by land,half").isOrderGiven, false);
 });
+
+Deno.test("Long lists of values are planned for a few of many indexes, and for a forced one", () => {
+  const indexes = Array.from({ length: 8 }, (_, at) => indexOf(`a,b,f${at}`, { version: at + 1 }));
+  const catalog = { indexes, partitionings: [], drops: [] };
+  const store = new IndexedTree([{ a: 1 }], indexes);
+  const planFor = (length: number, index?: string) => {
+    const list = Array.from({ length }, (_, at) => at);
+    const asked = { ...askedOf(`a:${list} b:${list}`), at: 1, wantedCount: 9, after: undefined };
+    return planOf({ ...asked, index, isExplained: true }, { store, catalog, samplesOf: () => [] });
+  };
+  deepEqual([2, 64].map((length) => planFor(length).estimates?.length), [9, 5]);
+  equal(planFor(64, "a,b,f7").index, indexes[7]);
+});
