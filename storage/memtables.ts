@@ -22,8 +22,6 @@ import { dropsOf } from "./mvcc/drops.ts";
 import { LeapingCursor, type LeapOptions } from "./mvcc/leaping_cursor.ts";
 import { largestHorizon, withCounts } from "./mvcc/retention.ts";
 
-const allKeys = { smallestKey: "", largestKey: "\xff" };
-
 /** A memtable that waits for its flush. */
 export interface FrozenMemtable {
   /** May be empty: then the flush records the state alone. */
@@ -111,8 +109,8 @@ export class Memtables {
       .filter(({ entryCount }) => entryCount > 0)
       .map((memtable) => {
         if (read === undefined) return memtable.cursor();
-        const part = { ...allKeys, newestVersion: memtable.newestKeyVersion };
-        return new LeapingCursor(memtable.cursor(), { ...read, partOf: () => part });
+        const partOf = (key: string, hidden: Drop) => memtable.spanAround(key, hidden);
+        return new LeapingCursor(memtable.cursor(), { ...read, partOf });
       });
   }
 

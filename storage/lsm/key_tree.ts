@@ -20,6 +20,8 @@ const leafKeyCountMax = 64;
 export class KeyLeaf {
   readonly keys: string[] = [];
   readonly heads: number[] = [];
+  /** No key of it has a newer entry. The memtable raises it. */
+  newestVersion = 0;
   next: KeyLeaf | undefined;
   previous: KeyLeaf | undefined;
 }
@@ -84,6 +86,7 @@ export class KeyTree {
     this.#leaves.splice(place + 1, 0, right);
     right.keys.push(...leaf.keys.splice(kept));
     right.heads.push(...leaf.heads.splice(kept));
+    if (!isLast) right.newestVersion = leaf.newestVersion;
     right.previous = leaf;
     right.next = leaf.next;
     if (right.next !== undefined) right.next.previous = right;

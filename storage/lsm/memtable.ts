@@ -29,7 +29,8 @@
  */
 import { type Cursor, EntryKind, type FoundEntry } from "../cursor.ts";
 import { invariant } from "../env/mod.ts";
-import { indexSpace, userSpace } from "../key_space.ts";
+import type { Drop } from "../catalog.ts";
+import type { KeySpan } from "../mvcc/drops.ts";
 import { EntryColumns, none } from "./entry_columns.ts";
 import { type KeyLeaf, KeyTree } from "./key_tree.ts";
 
@@ -47,12 +48,6 @@ export class Memtable {
   readonly #tree = new KeyTree();
   readonly #rows = new EntryColumns();
   #keyBytes = 0;
-  #newestKeyVersion = 0;
-
-  /** The largest version of user keys and of entries of indexes: a drop from then on hides all that it lies over. */
-  get newestKeyVersion(): number {
-    return this.#newestKeyVersion;
-  }
 
   /** The number of entries, tombstones included. */
   get entryCount(): number {
@@ -75,15 +70,14 @@ export class Memtable {
   ): void {
     const tree = this.#tree;
     const rows = this.#rows;
-    if (version > this.#newestKeyVersion && (key[0] === userSpace || key[0] === indexSpace)) {
-      this.#newestKeyVersion = version;
-    }
-    if (!tree.find(key)) {
-      tree.insertFound(key, rows.add(version, kind, source, start, end));
+    const isNew = !tree.find(key);
+    if (isNew) tree.insertFound(key, rows.add(version, kind, source, start, end));
+    const leaf = tree.foundLeaf;
+    if (version > leaf.newestVersion) leaf.newestVersion = version;
+    if (isNew) {
       this.#keyBytes += key.length;
       return;
     }
-    const leaf = tree.foundLeaf;
     const slot = tree.foundSlot;
     const head = leaf.heads[slot];
     invariant(
@@ -114,6 +108,25 @@ export class Memtable {
       source: rows.slabOf(row),
       valueStart,
       valueEnd: valueStart + rows.sizes[row],
+    };
+  }
+
+  /** Returns the leaf of a key that it has, with those beside it under a prefix that are not newer than a version. */
+  spanAround(key: string, { prefix, version }: Drop): KeySpan {
+    this.#tree.find(key);
+    let first = this.#tree.foundLeaf;
+    let last = first;
+    const isOld = (leaf: KeyLeaf | undefined): leaf is KeyLeaf =>
+      leaf !== undefined && leaf.newestVersion <= version;
+    const newestVersion = Math.max(version, first.newestVersion);
+    if (newestVersion === version) {
+      while (first.keys[0].startsWith(prefix) && isOld(first.previous)) first = first.previous;
+      while (isOld(last.next) && last.next.keys[0].startsWith(prefix)) last = last.next;
+    }
+    return {
+      smallestKey: first.keys[0],
+      largestKey: last.keys[last.keys.length - 1],
+      newestVersion,
     };
   }
 

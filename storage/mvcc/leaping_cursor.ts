@@ -1,8 +1,8 @@
 /**
  * A cursor over one source that leaps over what drops hide.
  *
- * If a drop is newer than a table or a memtable, it hides all their entries under its prefix, and one seek passes
- * them. An older drop may have later writes among them, so they are walked, as tombstones are.
+ * If a drop is newer than a table or some leaves of a memtable, it hides all their entries under its prefix, and one
+ * seek passes them. An older drop may have later writes among them, so they are walked, as tombstones are.
  *
  * Only steps leap, and only now and then: a short way costs less than a seek. So the reader still asks for each entry
  * if it is hidden.
@@ -21,8 +21,8 @@ export interface LeapOptions {
   readonly drops: readonly Drop[];
   /** That of the read. A leap out of it ends the cursor. */
   readonly range: TreeRange;
-  /** Returns the part of the source that has a key. */
-  partOf(key: string): KeySpan;
+  /** Returns the part of the source that has a key. @param hidden Its neighbours that a drop hides. */
+  partOf(key: string, hidden: Drop): KeySpan;
 }
 
 const stepsPerLook = 16;
@@ -90,12 +90,15 @@ export class LeapingCursor implements Cursor {
     const { key } = this;
     const drop = dropsOver(this.#options.drops, key).at(0);
     if (drop === undefined) return undefined;
-    const { smallestKey, largestKey, newestVersion } = this.#options.partOf(key);
-    if (drop.version < newestVersion) return undefined;
     // The entries of equal values are in the order of their user keys.
     const prefix = key.startsWith(drop.prefix)
       ? drop.prefix
       : key.slice(0, key.length - indexedKeyOf(key).length) + drop.prefix.slice(userSpace.length);
+    const { smallestKey, largestKey, newestVersion } = this.#options.partOf(key, {
+      ...drop,
+      prefix,
+    });
+    if (drop.version < newestVersion) return undefined;
     const end = endOfPrefix(prefix);
     return {
       start: prefix > smallestKey ? prefix : smallestKey,

@@ -39,6 +39,13 @@ export const dropBugs: readonly PlantedBug[] = [
     tests: cursors,
   },
   {
+    name: "a leaf of a memtable forgets its later writes when it is split",
+    file: "storage/lsm/key_tree.ts",
+    find: "if (!isLast) right.newestVersion = leaf.newestVersion;",
+    replace: "",
+    tests: cursors,
+  },
+  {
     name: "the commands behind a drop in its entry miss it",
     file: "sharding/shard/commit.ts",
     find: "this.store.heedDrops(dropsOf(horizons));",

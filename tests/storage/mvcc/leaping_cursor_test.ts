@@ -49,6 +49,24 @@ for (const place of ["a memtable", "a table"]) {
   });
 }
 
+Deno.test("A cursor leaps in a memtable with later writes, and over none of them", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  const keys = keysUnder("kb/", 5_000);
+  fill(engine, keys);
+  drop(engine, "kb/");
+  const later = ["ka", keys[60], keys[2_000], `${keys[4_000]}x`, "kc"];
+  // The new keys split the leaves of the others.
+  fill(engine, later.slice(1, 3));
+  fill(engine, later.slice(3));
+  fill(engine, ["ka"]);
+  for (const reverse of [false, true]) {
+    const found = walk(engine, reverse);
+    deepEqual(found.keys, later);
+    ok(found.pauseCount < 5, `${found.pauseCount}`);
+  }
+  await engine.close();
+});
+
 Deno.test("A cursor reads no block of a table that a drop hides as a whole", async () => {
   const engine = await openEngine({ disk: memoryDisk(), options });
   fill(engine, keysUnder("kb/", 100));
