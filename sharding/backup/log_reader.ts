@@ -63,12 +63,15 @@ export const shippingThreadShare = 0.25;
  * @throws {ShardError} @throws {StorageError} as reads of the tree do.
  */
 export async function readLog(reading: LogReading, span: LogSpan): Promise<LogPart | undefined> {
-  if (reading.placed?.isPlaced === true) return await reading.placed.readLog(span, reading.owner);
+  const { placed } = reading;
+  if (placed?.isPlaced === true) return await placed.readLog(span, reading.owner);
   const hold = holdAt(reading, span.after);
   if (hold === undefined) return undefined;
   try {
     const part = await readHeld(reading, span);
     const nothing = { writes: [], through: span.after };
+    // From now on only the holders of the shards know their catalog.
+    if (reading.placed?.isPlaced) return nothing;
     // A raft snapshot may have put another tree in place: an older one, or one that was vacuumed.
     if (reading.replica.closedVersion < span.through) return nothing;
     const again = holdAt(reading, span.after);

@@ -6,7 +6,12 @@
  *
  * @module
  */
-import type { Horizons, RetentionRule, SnapshotHolder as TreeHolder } from "../../storage/mod.ts";
+import type {
+  Catalog,
+  Horizons,
+  RetentionRule,
+  SnapshotHolder as TreeHolder,
+} from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/database.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
@@ -29,6 +34,12 @@ interface SharedHold {
 
 /** More than there are shards: the last two digits of a hold's number name its shard. */
 const idStep = 100;
+
+/** The last join of each catalog with those of the shards behind it. */
+const lastJoins = new WeakMap<
+  Catalog,
+  { readonly parts: readonly (Catalog | undefined)[]; readonly joined: Catalog | undefined }
+>();
 
 /** Several replicas as one. */
 export class MergedReplica implements ReplicaView {
@@ -190,7 +201,7 @@ export class MergedReplica implements ReplicaView {
 /** Returns the horizons of several shards as those of one: the largest of each. */
 export function mergedHorizons(all: readonly Horizons[]): Horizons {
   const largest = (numberOf: (horizons: Horizons) => number) => Math.max(...all.map(numberOf));
-  const catalog = joinedCatalog(all.map(({ catalog }) => catalog));
+  const catalog = mergedCatalog(all.map(({ catalog }) => catalog));
   return {
     ...(catalog && { catalog }),
     userVersion: largest(({ userVersion }) => userVersion),
@@ -199,6 +210,19 @@ export function mergedHorizons(all: readonly Horizons[]): Horizons {
     requestVersion: largest(({ requestVersion }) => requestVersion),
     rules: mergedRules(all.map(({ rules }) => rules)),
   };
+}
+
+/** Joins catalogs once. Many reads ask for the horizons, and there may be thousands of drops. */
+function mergedCatalog(parts: readonly (Catalog | undefined)[]): Catalog | undefined {
+  const first = parts.find((part) => part !== undefined);
+  if (first === undefined) return undefined;
+  const known = lastJoins.get(first);
+  const isSame = known?.parts.length === parts.length &&
+    known.parts.every((part, at) => part === parts[at]);
+  if (isSame) return known.joined;
+  const joined = joinedCatalog(parts);
+  lastJoins.set(first, { parts, joined });
+  return joined;
 }
 
 /** Returns the rules of all shards: each prefix once, with its largest horizon. */

@@ -25,6 +25,7 @@ export interface ShardReport {
   readonly groupId: number;
   readonly term: number;
   readonly closedVersion: number;
+  /** Without the catalog, which may be large: its holder is asked for it. */
   readonly horizons: Horizons;
   readonly abandoned?: AbandonedSpan;
   readonly membership: Membership;

@@ -206,7 +206,8 @@ export class PlacedShards {
     const led = this.#locals.filter(({ group }) => group.isLeader);
     return {
       shards: led.map(({ groupId, group: { term, membership, isChanging }, replica }) => {
-        const { closedVersion, horizons, abandoned } = replica;
+        const { closedVersion, abandoned } = replica;
+        const { catalog: _, ...horizons } = replica.horizons;
         return { groupId, term, membership, isChanging, closedVersion, horizons, abandoned };
       }),
       heldVersion: heldVersion === Infinity ? undefined : heldVersion,

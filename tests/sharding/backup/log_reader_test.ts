@@ -89,3 +89,16 @@ Deno.test("readLog() reads nothing, and finds no gap, where its hold has ended a
   deepEqual(await readLog(reading, { after: 0, through }), { writes: [], through: 0 });
   equal((await readLog(reading, { after: 0, through }))?.writes.length, 1);
 });
+
+Deno.test("readLog() reads nothing if the shards are placed meanwhile: their drops are elsewhere then", async () => {
+  const { leader, replica, clock } = driven();
+  clock.micros += 10;
+  leader.run({ kind: "declare", declaration: { action: "drop", prefix: "a" } });
+  const span = { after: 0, through: replica.closedVersion };
+  const placed = { isPlaced: false, readLog: () => Promise.resolve(undefined) };
+  const read = () => readLog({ replica, placed, clock, owner: "" }, span);
+  equal((await read())?.changes?.drops.length, 1);
+  const reading = read();
+  placed.isPlaced = true;
+  deepEqual(await reading, { writes: [], through: 0 });
+});

@@ -4,6 +4,7 @@ import { prefixRange } from "../../../sharding/shard/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/partition.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
 import { putText } from "../entry_building.ts";
+import { drop } from "../partitioned_cluster.ts";
 
 function open(count = 3) {
   const clock = new SetClock();
@@ -82,4 +83,14 @@ Deno.test("MergedReplica shows each retention rule once, with the largest horizo
     ["klog/", horizon.version],
   ]);
   equal(merged.watermark, Math.max(...driven.map(({ replica }) => replica.watermark)));
+});
+
+Deno.test("MergedReplica joins the catalogs of its shards once, until one of them changes", () => {
+  const { driven, merged } = open();
+  for (const one of driven) one.run(drop("a"));
+  const { catalog } = merged.horizons;
+  driven[0].run(putText("a", "2"));
+  equal(merged.horizons.catalog, catalog);
+  driven[2].run(drop("b"));
+  equal(merged.horizons.catalog?.drops.at(-1)?.prefix, "kb");
 });

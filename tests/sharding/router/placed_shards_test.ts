@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { all, keys, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
+import { drop } from "../partitioned_cluster.ts";
 import {
   commit,
   eventsThrough,
@@ -101,4 +102,25 @@ Deno.test("A node without shards goes on with the other replicas once a leader i
   const events = await eventsThrough(cluster, watch, await setAll(cluster, "1"));
   equal(events.length, 2 * keys.length);
   watch.close();
+});
+
+Deno.test("Nodes tell each other of their shards without the drops", async () => {
+  await using cluster = await placedCluster();
+  const transport = cluster.world.hub.nodes.get("b");
+  ok(transport !== undefined);
+  const send = transport.send.bind(transport);
+  const sentInASecond = async () => {
+    await cluster.run(500);
+    let sizeBytes = 0;
+    transport.send = (target, frame, lane) => {
+      sizeBytes += frame.length;
+      return send(target, frame, lane);
+    };
+    await cluster.run(1_000);
+    return sizeBytes;
+  };
+  const before = await sentInASecond();
+  await commit(cluster, drop("x".repeat(2_000)));
+  const after = await sentInASecond();
+  ok(before > 0 && after < before + 2_000, `${before}, then ${after}`);
 });
