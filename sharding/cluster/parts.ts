@@ -85,7 +85,7 @@ export interface ClusterParts {
   readonly hints: readonly string[];
   /** Set if nobody may join while this node is the only member: the reason. */
   readonly whyStaysAlone?: string;
-  /** Tells whether the shards on this node know of an index, a partition or a drop, now or in the past. */
+  /** Tells whether the shards know of an index, a partition or a drop, now or in the past. */
   hasCatalog?(): boolean;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;

@@ -403,7 +403,7 @@ function openShards(
     replicaCount: config.replicaCount,
     hints: hintsOf(config.cluster ?? {}),
     whyStaysAlone: config.cluster?.whyStaysAlone,
-    hasCatalog: () => shards.serving.some(({ replica }) => replica.horizons.catalog !== undefined),
+    hasCatalog: () => router.replica.horizons.catalog !== undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

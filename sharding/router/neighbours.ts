@@ -25,7 +25,7 @@ export interface ShardReport {
   readonly groupId: number;
   readonly term: number;
   readonly closedVersion: number;
-  /** Without the catalog, which may be large: its holder is asked for it. */
+  /** A catalog may be large. So it is empty here, and tells only that there is one. */
   readonly horizons: Horizons;
   readonly abandoned?: AbandonedSpan;
   readonly membership: Membership;

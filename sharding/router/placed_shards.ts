@@ -14,6 +14,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
+import { emptyCatalog } from "../../storage/mod.ts";
 import type { Oracle } from "../cluster/oracle.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
 import type { KeyRange } from "../shard/database.ts";
@@ -207,7 +208,7 @@ export class PlacedShards {
     return {
       shards: led.map(({ groupId, group: { term, membership, isChanging }, replica }) => {
         const { closedVersion, abandoned } = replica;
-        const { catalog: _, ...horizons } = replica.horizons;
+        const horizons = { ...replica.horizons, catalog: replica.horizons.catalog && emptyCatalog };
         return { groupId, term, membership, isChanging, closedVersion, horizons, abandoned };
       }),
       heldVersion: heldVersion === Infinity ? undefined : heldVersion,

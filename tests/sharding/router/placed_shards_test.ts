@@ -1,4 +1,6 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { catalogSince } from "../../../sharding/shard/declarations.ts";
+import { packBody } from "../../../sharding/shard/group_calls.ts";
 import { all, keys, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
 import { drop } from "../partitioned_cluster.ts";
 import {
@@ -123,4 +125,18 @@ Deno.test("Nodes tell each other of their shards without the drops", async () =>
   await commit(cluster, drop("x".repeat(2_000)));
   const after = await sentInASecond();
   ok(before > 0 && after < before + 2_000, `${before}, then ${after}`);
+});
+
+Deno.test("A node without shards lets no older program join once something was dropped", async () => {
+  await using cluster = await placedCluster();
+  const { node: { peers }, scheduler, soon } = cluster.member("b");
+  const askOlder = (name: string) => {
+    const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "" };
+    const question = { ...who, nonce: name.repeat(32), protocolVersion: catalogSince - 1 };
+    return scheduler.until(peers.ask("a", "join", packBody(question), soon));
+  };
+  await askOlder("d");
+  await commit(cluster, drop("key"));
+  await cluster.run(500);
+  await rejects(askOlder("e"), { code: "refused", message: /upgrade it first/ });
 });
