@@ -30,12 +30,15 @@ function build(commits: readonly ChangeCommit[]): Record[] {
   return records;
 }
 
+/** A drop is in the catalog. */
+const recordedKinds = Object.values(ChangeKind).filter((kind) => kind !== ChangeKind.drop);
+
 const commits = fc.array(
   fc.record({
     step: fc.oneof(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 2 ** 40 })),
     writer: fc.constantFrom("", "a", "löwe"),
     changes: fc.array(
-      fc.record({ key: anyKey, kind: fc.constantFrom(...Object.values(ChangeKind)) }),
+      fc.record({ key: anyKey, kind: fc.constantFrom(...recordedKinds) }),
       { minLength: 1, maxLength: 4 },
     ),
   }),
