@@ -2,7 +2,8 @@
  * Drops the local partitions that their rules keep no longer. The node that leads the shard of no key does it.
  *
  * It has no state. Each look finds the oldest partitions that have keys, and drops them one by one. So a new leader
- * goes on, and keys that come late into an old partition go too.
+ * goes on, and keys that come late into an old partition go too. Each further drop of one partition waits twice as long:
+ * else a client with a wrong date would use up the limit of drops.
  *
  * The log decides about each drop, by the version of its commit and the rule as it is then (`isDropDue`). So a wrong
  * clock drops nothing early, and a leader that was replaced drops nothing twice.
@@ -13,7 +14,7 @@ import { type Clock, InvariantError, type Logger, type Timer } from "../../stora
 import type { Catalog, Partitioning } from "../../storage/mod.ts";
 import type { Database } from "./database.ts";
 import { isTooOld } from "./declarations.ts";
-import { userKeyOf } from "./key_codec.ts";
+import { treeKeyOf, userKeyOf } from "./key_codec.ts";
 import { partitionsOf } from "./local_partitions.ts";
 
 /** Dependencies of a {@linkcode PartitionKeeper}. */
@@ -69,6 +70,14 @@ export class PartitionKeeper {
     this.#arm();
   }
 
+  #isTooSoon(prefix: string): boolean {
+    const { database, everyMs } = this.#config;
+    const own = this.#config.catalog()?.drops.filter((one) => one.prefix === treeKeyOf(prefix));
+    if (own === undefined || own.length < 2) return false;
+    const waitMicros = 1_000 * everyMs * 2 ** (own.length - 1);
+    return database.versionNow < own[own.length - 1].version + waitMicros;
+  }
+
   async #dropOld(rule: Partitioning): Promise<void> {
     const { database, clock, logger } = this.#config;
     const deadlineMs = clock.monotonicMs() + ruleMsMax;
@@ -77,6 +86,7 @@ export class PartitionKeeper {
     for await (const partition of partitionsOf(database, rule, { deadlineMs })) {
       if (this.#isStopped || !isTooOld(rule, partition, database.versionNow)) return;
       const { prefix } = partition;
+      if (this.#isTooSoon(prefix)) continue;
       const declaration = { action: "drop", prefix, foundAt } as const;
       const result = await database.run({ kind: "declare", declaration }, { deadlineMs });
       // The rule has changed, another node was faster, or the clock of this one is ahead.

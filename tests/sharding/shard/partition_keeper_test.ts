@@ -35,6 +35,19 @@ Deno.test(
   }),
 );
 
+Deno.test("PartitionKeeper drops a partition ever more rarely while late keys keep coming", async () => {
+  await using cluster = await loneCluster();
+  await commit(cluster, keepDays(1));
+  for (let count = 0; count < 20; count++) {
+    await putAll(cluster, ["e/1999-01-01/late", `e/2000-01-${10 + count}`]);
+    await cluster.run(lookMs);
+  }
+  const drops = await dropsAt(cluster);
+  deepEqual([drops.filter((name) => name < "2").length, drops.length], [5, 25]);
+  await cluster.run(20 * lookMs);
+  deepEqual(await keysAt(cluster), []);
+});
+
 Deno.test("PartitionKeeper waits until a partition has ended so long ago", async () => {
   await using cluster = await loneCluster();
   await putAll(cluster, ["e/2026-10-31/a"]);
