@@ -93,7 +93,7 @@ export type {
   WatchBatch,
   WatchEvent,
 } from "./shard/database.ts";
-export { declaredCountMax, dropCountMax, findIndex } from "./shard/declarations.ts";
+export { type Declaration, findIndex } from "./shard/declarations.ts";
 export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
 export type { IndexCheckReport } from "./shard/index/check.ts";

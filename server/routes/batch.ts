@@ -223,7 +223,7 @@ function writeResult(
     return problemBody("outcome_unknown", message);
   }
   if (result.result.outcome !== "committed") {
-    return problemOf(refusalOf(result.result, key)).problem;
+    return problemOf(refusalOf(result.result, { key })).problem;
   }
   const { version, deletedCount, numbers } = result.result;
   exchange.wroteKey(version, key);

@@ -10,12 +10,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import {
-  type Command,
-  type CommandResult,
-  dropCountMax,
-  type RequestIdentity,
-} from "../../sharding/mod.ts";
+import type { Command, CommandResult, Declaration, RequestIdentity } from "../../sharding/mod.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { keyDetails, keyShown, keyText } from "../wire/keys.ts";
@@ -49,10 +44,19 @@ export function runCommand(
   const { request, key, label } = options;
   const running = context.database.run(command, { deadlineMs, writer: tokenName, label, request });
   return running.then((result) => {
-    if (result.outcome !== "committed") throw refusalOf(result, key);
+    if (result.outcome !== "committed") throw refusalOf(result, { key, command });
     exchange.sawVersion(result.version, command);
     return result;
   });
+}
+
+/** Changes the catalog for a request. @throws {RequestError} if that was refused. */
+export function runDeclaration(
+  exchange: Exchange,
+  declaration: Declaration,
+  request?: RequestIdentity,
+): Promise<Committed> {
+  return runCommand(exchange, { kind: "declare", declaration }, { request });
 }
 
 /**
@@ -87,7 +91,10 @@ function digest(texts: readonly string[], body: Uint8Array = new Uint8Array(0)):
 }
 
 /** Returns the error for a command that was not applied. */
-export function refusalOf(result: Exclude<CommandResult, Committed>, key?: string): RequestError {
+export function refusalOf(
+  result: Exclude<CommandResult, Committed>,
+  { key, command }: { readonly key?: string; readonly command?: Command } = {},
+): RequestError {
   const refusal = (code: ProblemCode, message: string, details?: ProblemDetails) =>
     new RequestError(code, message, details);
   switch (result.outcome) {
@@ -132,9 +139,7 @@ export function refusalOf(result: Exclude<CommandResult, Committed>, key?: strin
       return refusal("not_unique", message, { ...keyDetails(result.key), field });
     }
     case "too_many_rules": {
-      const message = result.limit === dropCountMax
-        ? `Cannot drop it: ${result.limit} drops are within the retention; try again once it has passed some`
-        : `Cannot set a retention: ${result.limit} prefixes have one already`;
+      const message = tooManyText(result.limit, command);
       return refusal("invalid_request", message, { limit: result.limit });
     }
     case "request_mismatch":
@@ -142,5 +147,19 @@ export function refusalOf(result: Exclude<CommandResult, Committed>, key?: strin
         "idempotency_mismatch",
         "Cannot answer: the Idempotency-Key was used for another request",
       );
+  }
+}
+
+function tooManyText(limit: number, command: Command | undefined): string {
+  if (command?.kind !== "declare") {
+    return `Cannot set a retention: ${limit} prefixes have one already`;
+  }
+  switch (command.declaration.action) {
+    case "create_index":
+      return `Cannot create the index: there are ${limit} already`;
+    case "set_partitions":
+      return `Cannot set the rule: ${limit} prefixes have one already`;
+    default:
+      return `Cannot drop it: ${limit} drops are within the retention; try again once it has passed some`;
   }
 }

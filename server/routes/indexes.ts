@@ -7,18 +7,14 @@
  * @module
  */
 import {
-  declaredCountMax,
   type DeclaredIndex,
   findIndex,
   type IndexCheckReport,
-  indexFieldsText,
   type IndexFigures,
   joinedIndexFigures,
   parseIndexFields,
   pause,
-  QuerySyntaxError,
   type ReplicaIndexFigures,
-  rulePrefixSizeBytesMax,
   ShardError,
   userKeyOf,
 } from "../../sharding/mod.ts";
@@ -41,8 +37,10 @@ import {
   time,
 } from "../wire/schemas.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
-import { refusalOf, runCommand } from "./commands.ts";
+import { runDeclaration } from "./commands.ts";
 import { type Jobs, jobSchema, progressSchema, type Work } from "./jobs.ts";
+import { checkPrefix } from "./partitions.ts";
+import { spelledFields } from "./query.ts";
 
 const path = "/v1/admin/indexes";
 const nameParameters = {
@@ -126,11 +124,14 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
           findIndex(await database.catalog({ deadlineMs: exchange.deadlineMs }), name);
         let known = await find();
         if (known?.clash !== undefined) {
-          const declaration = { action: "drop_index", ...name } as const;
-          await runCommand(exchange, { kind: "declare", declaration });
+          await runDeclaration(exchange, { action: "drop_index", ...name });
           known = undefined;
         }
-        if (known === undefined) await declare(exchange, { ...name, isUnique });
+        if (known === undefined) {
+          const declaration = { action: "create_index", ...name, isUnique } as const;
+          const { deletedCount } = await runDeclaration(exchange, declaration);
+          if (deletedCount > 0) logger.log("info", "index_created", logged(exchange, name));
+        }
         const index = known ?? await find();
         if (index === undefined) throw refused("it was dropped at once");
         if (index.isUnique !== isUnique) {
@@ -158,10 +159,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       problems: writeProblems,
       async handle(exchange, query) {
         const declaration = { action: "drop_index", ...readName(query) } as const;
-        const { version, deletedCount } = await runCommand(exchange, {
-          kind: "declare",
-          declaration,
-        });
+        const { version, deletedCount } = await runDeclaration(exchange, declaration);
         if (deletedCount > 0) logger.log("info", "index_dropped", logged(exchange, declaration));
         const versionstamp = versionstampText(version);
         return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
@@ -188,35 +186,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
 
 /** Returns the name of an index, with its fields in their one spelling. @throws {RequestError} */
 function readName({ prefix, fields }: ValuesOf<typeof nameParameters>) {
-  if (prefix === undefined || prefix.length > rulePrefixSizeBytesMax) {
-    const rule = `it must be given, with up to ${rulePrefixSizeBytesMax} bytes; empty for all keys`;
-    throw unreadable({ parameter: "prefix" }, rule);
-  }
-  try {
-    const spelled = indexFieldsText(parseIndexFields(fields ?? ""));
-    return { prefix, fields: spelled };
-  } catch (error) {
-    if (!(error instanceof QuerySyntaxError)) throw error;
-    throw unreadable({ parameter: "fields" }, error.message);
-  }
-}
-
-async function declare(
-  exchange: Exchange,
-  index: ReturnType<typeof readName> & { readonly isUnique: boolean },
-): Promise<void> {
-  const { context, deadlineMs, tokenName: writer } = exchange;
-  const command = { kind: "declare", declaration: { action: "create_index", ...index } } as const;
-  const result = await context.database.run(command, { deadlineMs, writer });
-  if (result.outcome === "committed") {
-    if (result.deletedCount > 0) {
-      context.logger.log("info", "index_created", logged(exchange, index));
-    }
-    return exchange.sawVersion(result.version, command);
-  }
-  if (result.outcome !== "too_many_rules") throw refusalOf(result);
-  const message = `Cannot create the index: there are ${declaredCountMax} already`;
-  throw new RequestError("invalid_request", message, { limit: declaredCountMax });
+  return { prefix: checkPrefix(prefix), fields: spelledFields(fields ?? "", "fields") };
 }
 
 /** Resolves with the index once it is whole in all shards. */

@@ -4,7 +4,6 @@
  * @module
  */
 import {
-  declaredCountMax,
   type LocalPartition,
   localPartitionEndMs,
   localPartitionNamed,
@@ -16,7 +15,6 @@ import {
   userKeyOf,
 } from "../../sharding/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
@@ -50,7 +48,7 @@ import {
   written,
 } from "../wire/schemas.ts";
 import { durationText, timeText, versionstampText } from "../wire/times.ts";
-import { identityOf, refusalOf, runCommand } from "./commands.ts";
+import { identityOf, runDeclaration } from "./commands.ts";
 
 const path = "/v1/admin/partitions";
 const ruleParameter = { prefix: { ...text, rule: "the prefix of a rule" } };
@@ -121,20 +119,9 @@ export const partitionRoutes: readonly Route[] = [
       if (unit === "segment" && keep > 0) {
         throw unreadable({ field: "keep" }, "a segment has no end in time");
       }
-      const { context: { database }, deadlineMs, tokenName: writer } = exchange;
       const rule = { prefix, unit, keepMicros: keep * 1_000 };
-      const command = {
-        kind: "declare",
-        declaration: { action: "set_partitions", ...rule },
-      } as const;
-      const result = await database.run(command, { deadlineMs, writer });
-      if (result.outcome === "too_many_rules") {
-        const message = `Cannot set the rule: ${declaredCountMax} prefixes have one already`;
-        throw new RequestError("invalid_request", message, { limit: declaredCountMax });
-      }
-      if (result.outcome !== "committed") throw refusalOf(result);
-      exchange.sawVersion(result.version, command);
-      return exchange.answerObject({ versionstamp: versionstampText(result.version) });
+      const { version } = await runDeclaration(exchange, { action: "set_partitions", ...rule });
+      return exchange.answerObject({ versionstamp: versionstampText(version) });
     },
   }),
   route({
@@ -151,10 +138,7 @@ export const partitionRoutes: readonly Route[] = [
         action: "unset_partitions",
         prefix: checkPrefix(query.prefix),
       } as const;
-      const { version, deletedCount } = await runCommand(exchange, {
-        kind: "declare",
-        declaration,
-      });
+      const { version, deletedCount } = await runDeclaration(exchange, declaration);
       const versionstamp = versionstampText(version);
       return exchange.answerObject({ deleted: deletedCount > 0, versionstamp });
     },
@@ -181,15 +165,15 @@ export const partitionRoutes: readonly Route[] = [
       if (rule === undefined) throw unreadable({ parameter: "prefix" }, "it has no partitions");
       const { prefix } = named(rule, name, { field: "drop" });
       const request = identityOf(exchange, () => ({ scope: ["POST", path], content: [prefix] }));
-      const command = { kind: "declare", declaration: { action: "drop", prefix } } as const;
-      const { version } = await runCommand(exchange, command, { request });
+      const { version } = await runDeclaration(exchange, { action: "drop", prefix }, request);
       const versionstamp = versionstampText(version);
       return exchange.answerObject({ ...prefixDetails(prefix), versionstamp });
     },
   }),
 ];
 
-function checkPrefix(prefix: string | undefined): string {
+/** Returns the prefix of a rule or of an index. @throws {RequestError} */
+export function checkPrefix(prefix: string | undefined): string {
   if (prefix !== undefined && prefix.length <= rulePrefixSizeBytesMax) return prefix;
   const rule = `it must be given, with up to ${rulePrefixSizeBytesMax} bytes; empty for all keys`;
   throw unreadable({ parameter: "prefix" }, rule);

@@ -87,15 +87,16 @@ export function queryTextOf(given: ValuesOf<typeof queryParameters>): QueryText 
 
 /** Reads the name of an index; empty for none. @throws {RequestError} `invalid_request`. */
 export function parseIndex(name: string | undefined): string | undefined {
+  if (name === undefined) return undefined;
+  return name === "none" ? "" : spelledFields(name, "index");
+}
+
+/** Returns the fields of an index in their one spelling. @throws {RequestError} `invalid_request`. */
+export function spelledFields(fields: string, parameter: string): string {
   try {
-    return name === undefined
-      ? name
-      : name === "none"
-      ? ""
-      : indexFieldsText(parseIndexFields(name));
+    return indexFieldsText(parseIndexFields(fields));
   } catch (error) {
-    if (!(error instanceof QuerySyntaxError)) throw error;
-    throw unreadable({ parameter: "index" }, error.message);
+    throw error instanceof QuerySyntaxError ? unreadable({ parameter }, error.message) : error;
   }
 }
 

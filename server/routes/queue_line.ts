@@ -119,7 +119,7 @@ export async function keepItem(
     reads: [],
   }, { deadlineMs, writer });
   if (result.outcome === "check_failed") return undefined;
-  if (result.outcome !== "committed") throw refusalOf(result, key);
+  if (result.outcome !== "committed") throw refusalOf(result, { key });
   return { id, version: result.version, until };
 }
 
@@ -283,7 +283,7 @@ export class QueueLine {
       result = await database.run({ ...command, mutations: aside }, { deadlineMs, writer });
     }
     if (result.outcome === "check_failed") return false;
-    if (result.outcome !== "committed") throw refusalOf(result, from);
+    if (result.outcome !== "committed") throw refusalOf(result, { key: from });
     if (isDead) return false;
     taker.resolve({ id, value: { ...entry, ...value }, version: result.version, tryCount, until });
     return true;

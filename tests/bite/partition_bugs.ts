@@ -71,8 +71,8 @@ export const partitionBugs: readonly PlantedBug[] = [
   {
     name: "the repeated drop of a partition takes later writes",
     file: "server/routes/partitions.ts",
-    find: "runCommand(exchange, command, { request })",
-    replace: "runCommand(exchange, command)",
+    find: '{ action: "drop", prefix }, request)',
+    replace: '{ action: "drop", prefix })',
     tests: routes,
   },
   {
