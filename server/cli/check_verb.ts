@@ -11,7 +11,7 @@ import { DenoDisk, SystemClock } from "../../storage/env/mod.ts";
 import { indexCheckObject } from "../routes/indexes.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { indexesRoute, type IndexName, prefixShown } from "./index_verb.ts";
+import { indexesRoute, type IndexName, keysShown } from "./index_verb.ts";
 import { runJob } from "./job_follower.ts";
 import { flatten, printJson, printPairs, printTable, Progress } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
@@ -118,7 +118,7 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
   if (counts.faultCount === 0) return;
   const rows = faults.map(({ kind, key, keyBase64, index }) => [
     key ?? `base64:${keyBase64}`,
-    index === null ? "none" : `${prefixShown(index)} ${index.fields}`,
+    index === null ? "none" : `${keysShown(index)} ${index.fields}`,
     kind,
   ]);
   if (options.output !== "json") await printTable(io, ["key", "index", "fault"], rows);

@@ -7,7 +7,7 @@
  */
 import type { Command } from "commander";
 import { type CliIo, givenPath } from "./cli_io.ts";
-import { keyBytes, queryOf } from "./key_argument.ts";
+import { keyBytes, prefixBase64Help, queryOf } from "./key_argument.ts";
 import { grouped, Progress } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
@@ -33,7 +33,7 @@ export function addExport(program: Command, io: CliIo): void {
     .command("export")
     .description("write all entries of a range as NDJSON, from one snapshot")
     .argument("[prefix]", "only keys with this prefix")
-    .option("--key-base64", "the prefix is given as base64")
+    .option("--key-base64", prefixBase64Help)
     .option("--at <version>", atHelp, moment)
     .option("-f, --file <path>", "write to a file instead of stdout");
   withExamples(withServer(command), [

@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
-import { keyBytes, queryOf } from "./key_argument.ts";
+import { keyBytes, prefixBase64Help, type Prefixed, prefixShown, queryOf } from "./key_argument.ts";
 import { grouped, printJson, printTable, sizeText } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
@@ -17,9 +17,7 @@ interface IndexOptions extends ServerVerbOptions {
 }
 
 /** The name of an index, as answers have it. */
-export interface IndexName {
-  readonly prefix?: string;
-  readonly prefixBase64?: string;
+export interface IndexName extends Prefixed {
   readonly fields: string;
 }
 
@@ -35,7 +33,6 @@ interface Index extends IndexName {
 
 /** The route of indexes. */
 export const indexesRoute = "/v1/admin/indexes";
-const base64Help = "the prefix is given as base64";
 
 export function addIndex(program: Command, io: CliIo): void {
   const command = program
@@ -63,7 +60,7 @@ export function addIndex(program: Command, io: CliIo): void {
     )
     .option("--unique", "no two keys may have the same value in the one field")
     .option("--no-wait", "do not wait for the build")
-    .option("--key-base64", base64Help);
+    .option("--key-base64", prefixBase64Help);
   withExamples(withServer(create), [
     "index create city/ country lat",
     "index create user/ email --unique",
@@ -77,7 +74,7 @@ export function addIndex(program: Command, io: CliIo): void {
     .description("drop an index, or end its build; the keys stay")
     .argument("<prefix>", "prefix of the index")
     .argument("<fields...>", "its fields, in their order")
-    .option("--key-base64", base64Help);
+    .option("--key-base64", prefixBase64Help);
   withExamples(withServer(drop), ["index drop city/ country lat"]);
   drop.action(async (prefix: string, fields: string[], options: IndexOptions) => {
     const path = pathOf(prefix, fields, options);
@@ -87,9 +84,9 @@ export function addIndex(program: Command, io: CliIo): void {
   });
 }
 
-/** Returns the prefix of an index for people. */
-export function prefixShown({ prefix, prefixBase64 }: IndexName): string {
-  return prefix === "" ? "all keys" : prefix ?? `base64:${prefixBase64}`;
+/** Names the keys of an index for people. */
+export function keysShown(index: IndexName): string {
+  return index.prefix === "" ? "all keys" : prefixShown(index);
 }
 
 function pathOf(prefix: string, fields: readonly string[], options: IndexOptions): string {
@@ -123,7 +120,7 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
     io,
     ["keys", "fields", "state", "entries", "size", "last use"],
     indexes.map((index) => [
-      prefixShown(index),
+      keysShown(index),
       index.unique ? `${index.fields} (unique)` : index.fields,
       stateOf(index),
       grouped(index.entries),

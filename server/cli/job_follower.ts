@@ -43,13 +43,7 @@ export async function runJob(
 ): Promise<Record<string, unknown>> {
   const { path, name, method = "POST", body } = request;
   const clock = new SystemClock();
-  let job = await client.json(path, {
-    method,
-    ...(body === undefined ? {} : {
-      headers: { "content-type": "application/json" },
-      body: JSON.stringify(body),
-    }),
-  });
+  let job = await client.json(path, { method, json: body });
   if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job;
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {

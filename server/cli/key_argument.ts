@@ -13,6 +13,20 @@ import { usageError } from "./cli_error.ts";
 const encoder = new TextEncoder();
 const plain = /[A-Za-z0-9._~/-]/;
 
+/** The help of `--key-base64` for a verb that takes a prefix. */
+export const prefixBase64Help = "the prefix is given as base64";
+
+/** A prefix as answers have it. */
+export interface Prefixed {
+  readonly prefix?: string;
+  readonly prefixBase64?: string;
+}
+
+/** Returns the prefix of an answer for people. */
+export function prefixShown({ prefix, prefixBase64 }: Prefixed): string {
+  return prefix ?? `base64:${prefixBase64}`;
+}
+
 /** Returns a prefix as one character a byte; empty without one. @throws {CliError} `invalid_usage` */
 export function prefixText(text = "", isBase64 = false): string {
   const bytes = keyBytes(text, isBase64);

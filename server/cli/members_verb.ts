@@ -328,8 +328,7 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
   const client = clientOf(io, options);
   const answer: OrderAnswer = await client.json(`/v1/admin/cluster/${order.verb}`, {
     method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(order.body),
+    json: order.body,
   });
   if (order.emptied !== undefined) await untilEmptied(io, client, order.emptied);
   if (options.output === "json") return await printJson(io, answer);

@@ -9,7 +9,14 @@ import { latin1Bytes } from "../../storage/env/mod.ts";
 import { partitionCountMax } from "../wire/limits.ts";
 import type { CliIo } from "./cli_io.ts";
 import { confirmDeletion } from "./delete_verb.ts";
-import { keyBytes, prefixText, queryOf } from "./key_argument.ts";
+import {
+  keyBytes,
+  prefixBase64Help,
+  type Prefixed,
+  prefixShown,
+  prefixText,
+  queryOf,
+} from "./key_argument.ts";
 import { printJson, printTable, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
@@ -19,11 +26,6 @@ interface PartitionOptions extends ServerVerbOptions {
   readonly by?: string;
   readonly keep?: string;
   readonly yes?: boolean;
-}
-
-interface Prefixed {
-  readonly prefix?: string;
-  readonly prefixBase64?: string;
 }
 
 interface Partition {
@@ -40,8 +42,6 @@ interface Rule extends Prefixed {
 }
 
 const route = "/v1/admin/partitions";
-const base64Help = "the prefix is given as base64";
-const json = { "content-type": "application/json" };
 
 export function addPartition(program: Command, io: CliIo): void {
   const command = program
@@ -58,7 +58,7 @@ export function addPartition(program: Command, io: CliIo): void {
     .command("list")
     .description("show the rules, and the partitions that have keys")
     .argument("[prefix]", "prefix of one rule")
-    .option("--key-base64", base64Help);
+    .option("--key-base64", prefixBase64Help);
   withExamples(withServer(list), ["partition list", "partition list events/ --output json"]);
   list.action((prefix: string | undefined, options: PartitionOptions) =>
     runList(io, prefix, options)
@@ -73,14 +73,13 @@ export function addPartition(program: Command, io: CliIo): void {
         .makeOptionMandatory(),
     )
     .option("--keep <duration>", "drop partitions that ended so long ago; never unless given")
-    .option("--key-base64", base64Help);
+    .option("--key-base64", prefixBase64Help);
   withExamples(withServer(set), [
     "partition set events/ --by day --keep 30d",
     "partition set tenant/ --by segment",
   ]);
   set.action(async (prefix: string, options: PartitionOptions) => {
-    const body = JSON.stringify({ by: options.by, keep: options.keep });
-    const request = { method: "PUT", headers: json, body };
+    const request = { method: "PUT", json: { by: options.by, keep: options.keep } };
     const answer = await clientOf(io, options).json(rulePath(prefix, options), request);
     await (options.output === "json" ? printJson(io, answer) : io.write("set\n"));
   });
@@ -104,7 +103,7 @@ export function addPartition(program: Command, io: CliIo): void {
     .command("remove")
     .description("remove the rule of a prefix; its keys stay")
     .argument("<prefix>", "prefix of the rule")
-    .option("--key-base64", base64Help);
+    .option("--key-base64", prefixBase64Help);
   withExamples(withServer(remove), ["partition remove events/"]);
   remove.action(async (prefix: string, options: PartitionOptions) => {
     const answer = await clientOf(io, options).json(rulePath(prefix, options), {
@@ -174,8 +173,8 @@ async function runDrop(
   }
   const answer = await client.json(rulePath(given.prefix, options), {
     method: "POST",
-    headers: { ...json, "idempotency-key": crypto.randomUUID() },
-    body: JSON.stringify({ [isBase64 ? "dropBase64" : "drop"]: given.name }),
+    headers: { "idempotency-key": crypto.randomUUID() },
+    json: { [isBase64 ? "dropBase64" : "drop"]: given.name },
   });
   if (options.output === "json") return await printJson(io, answer);
   await io.write(`dropped ${visible(prefixShown(answer))} at ${answer.versionstamp}\n`);
@@ -183,8 +182,4 @@ async function runDrop(
 
 function bytesOf(text: string | undefined, base64: string | undefined): Uint8Array {
   return keyBytes(text ?? base64 ?? "", text === undefined);
-}
-
-function prefixShown({ prefix, prefixBase64 }: Prefixed): string {
-  return prefix ?? `base64:${prefixBase64}`;
 }

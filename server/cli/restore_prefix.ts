@@ -349,8 +349,7 @@ async function commitStep(
     const mutations = rest.map(mutationOf);
     const answer = await client.json("/v1/txn", {
       method: "POST",
-      headers: { "content-type": "application/json" },
-      body: JSON.stringify({ checks, mutations, label }),
+      json: { checks, mutations, label },
       accepted: [400, 409],
     });
     // A node of an older version knows no labels, and has applied nothing.

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { parseDurationMs } from "../wire/times.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { keyBytes, queryOf } from "./key_argument.ts";
+import { keyBytes, prefixBase64Help, type Prefixed, prefixShown, queryOf } from "./key_argument.ts";
 import { printJson, printTable } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
@@ -15,9 +15,7 @@ interface RetentionOptions extends ServerVerbOptions {
   readonly keyBase64?: boolean;
 }
 
-interface Rule {
-  readonly prefix?: string;
-  readonly prefixBase64?: string;
+interface Rule extends Prefixed {
   readonly retention?: string;
   readonly versions?: number;
   readonly oldest?: string;
@@ -25,7 +23,6 @@ interface Rule {
 }
 
 const route = "/v1/admin/retention";
-const base64Help = "the prefix is given as base64";
 
 export function addRetention(program: Command, io: CliIo): void {
   const command = program
@@ -44,7 +41,7 @@ export function addRetention(program: Command, io: CliIo): void {
     .description("set a rule for the old versions under a prefix")
     .argument("<prefix>", "prefix of the keys; the longest matching rule counts")
     .argument("<term>", "a duration such as 1m, or versions=N for the newest N of each key")
-    .option("--key-base64", base64Help);
+    .option("--key-base64", prefixBase64Help);
   withExamples(withServer(set), ["retention set audit/ 30d", "retention set counter/ versions=5"]);
   set.action((prefix: string, term: string, options: RetentionOptions) =>
     runSet(io, { prefix, term }, options)
@@ -54,7 +51,7 @@ export function addRetention(program: Command, io: CliIo): void {
     .command("remove")
     .description("remove the rule of a prefix")
     .argument("<prefix>", "prefix of the rule")
-    .option("--key-base64", base64Help);
+    .option("--key-base64", prefixBase64Help);
   withExamples(withServer(remove), ["retention remove audit/"]);
   remove.action((prefix: string, options: RetentionOptions) => runRemove(io, prefix, options));
 }
@@ -71,7 +68,7 @@ async function runList(io: CliIo, options: RetentionOptions): Promise<void> {
     io,
     ["keys", "kept", "oldest", "oldest time"],
     [
-      ...rules.map((rule) => rowOf(rule.prefix ?? `base64:${rule.prefixBase64}`, rule)),
+      ...rules.map((rule) => rowOf(prefixShown(rule), rule)),
       rowOf(rules.length === 0 ? "all keys" : "all other keys", node),
     ],
   );
@@ -89,8 +86,7 @@ async function runSet(
 ): Promise<void> {
   const answer = await clientOf(io, options).json(rulePath(given.prefix, options), {
     method: "PUT",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(termOf(given.term)),
+    json: termOf(given.term),
   });
   if (options.output === "json") return await printJson(io, answer);
   await io.write("set\n");

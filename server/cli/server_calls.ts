@@ -26,6 +26,8 @@ export interface ApiRequest {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array<ArrayBuffer>;
+  /** A body that is sent as JSON. */
+  readonly json?: object;
   /** Error statuses that the verb handles itself. */
   readonly accepted?: readonly number[];
   /** Ends the request. */
@@ -133,7 +135,9 @@ export class ServerCalls {
     path: string,
     request: ApiRequest & { read(answer: Response): Answer | Promise<Answer> },
   ): Promise<Answer> {
-    const { method = "GET", headers = {}, body, accepted = [], signal, read } = request;
+    const { method = "GET", json, accepted = [], signal, read } = request;
+    const headers = { ...json && { "content-type": "application/json" }, ...request.headers };
+    const body = json === undefined ? request.body : JSON.stringify(json);
     const isOrder = !isRead(request) && path.startsWith(orderPrefix);
     const isWrite = !isRead(request) && !isOrder;
     let answered: Problem | undefined;

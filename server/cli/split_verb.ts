@@ -139,11 +139,7 @@ export function order(
   verb: string,
   body: object,
 ): Promise<Record<string, unknown>> {
-  return client.json(`/v1/admin/cluster/${verb}`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(body),
-  });
+  return client.json(`/v1/admin/cluster/${verb}`, { method: "POST", json: body });
 }
 
 /** Returns all shards. */

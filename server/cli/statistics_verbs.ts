@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
-import { keyBytes, queryOf } from "./key_argument.ts";
+import { keyBytes, prefixBase64Help, queryOf } from "./key_argument.ts";
 import { grouped, printJson, printTable, shorten, sizeText } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
@@ -36,7 +36,7 @@ export function addStatisticsVerbs(program: Command, io: CliIo): void {
     const name = command.name();
     command.description(description)
       .argument("[prefix]", "only keys with this prefix")
-      .option("--key-base64", "the prefix is given as base64");
+      .option("--key-base64", prefixBase64Help);
     withExamples(withServer(command), [name, `${name} city/`]);
     return command;
   };

@@ -8,6 +8,7 @@ import { parseDurationMs } from "../wire/times.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
+import { prefixBase64Help } from "./key_argument.ts";
 import { ageText, grouped, printJson, printPairs, printTable, sizeText } from "./output.ts";
 import {
   clientOf,
@@ -34,7 +35,7 @@ export function addVacuum(program: Command, io: CliIo): void {
     .command("vacuum")
     .description("drop old versions now, or show their size and what keeps them")
     .option("-p, --prefix <prefix>", "only keys with this prefix")
-    .option("--key-base64", "the prefix is given as base64")
+    .option("--key-base64", prefixBase64Help)
     .option("--io-limit <size>", "bytes to read and write per second at most", size)
     .option("--report", "only show live, dead and held versions, by level and by prefix")
     .option("--holders", "only show what keeps old versions")
@@ -92,11 +93,7 @@ async function showHolders(io: CliIo, options: VacuumOptions): Promise<void> {
 }
 
 async function releaseHolder(io: CliIo, id: string, options: VacuumOptions): Promise<void> {
-  const answer = await clientOf(io, options).json(route, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ release: id }),
-  });
+  const answer = await clientOf(io, options).json(route, { method: "POST", json: { release: id } });
   if (answer.released === false) {
     throw new CliError("not_found", `Cannot release ${id}: nothing is held under this id`);
   }
