@@ -299,7 +299,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   commands_build: ["counter", "Steps of builds of indexes"],
   commands_claim: [
     "counter",
-    "Steps of builds and sweeps of unique indexes that one log entry has tried",
+    "Commands and parts of transactions that have only claims of unique indexes",
   ],
   commands_reshard: ["counter", "Steps of splits and merges of shards"],
   commands_import: ["counter", "Pieces of an archive taken by a cluster that follows it"],

@@ -247,9 +247,13 @@ export class Transactions implements AcrossShards {
     { deadlineMs, notes = [] }: Parameters<AcrossShards["run"]>[1],
   ): Promise<CommandResult> {
     const { clock, random } = this.#config;
-    const claims = new ClaimPlan();
-    claims.amend(notes);
     let plan = this.#plan(command, { outlastsExpiry: false });
+    const claims = new ClaimPlan();
+    // To home, all values in other shards have seemed new. Their parts know better.
+    claims.amend(notes.filter((note) => {
+      const shard = this.#map.shardOf(lockedKeyOf(note));
+      return shard === plan.home || !plan.parts.has(shard);
+    }));
     // An attempt that waits for nobody would only be in the way of others.
     let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;

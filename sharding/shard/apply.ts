@@ -26,6 +26,7 @@ import {
 } from "./command.ts";
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import { type AppliedResult, asClientResult, type CommandResult } from "./command_result.ts";
+import { hasOnlyClaims } from "./commands/part.ts";
 import { type AppliedChange, Commit } from "./commit.ts";
 import { entryHeaderSizeBytes } from "./entry_header.ts";
 import { type Following, isFollowing } from "./following.ts";
@@ -40,7 +41,7 @@ const lengthSizeBytes = 4;
 /** Kinds of commands that a shard applies after it has ceded: they change no key and no rule. */
 const kindsOfCeded: ReadonlySet<CommandName> = new Set(["advance", "settle", "reshard"]);
 
-/** Commands applied since the start, by kind, and what became of them. */
+/** Commands applied since the start, by kind, and what became of them. A part with only claims counts as `claim`. */
 export interface ApplyCounts extends Record<CommandName, number> {
   /** Commands whose condition or check did not hold. */
   conflict: number;
@@ -173,11 +174,13 @@ export class Applier {
     const commit = this.#commit;
     commit.writer = writer;
     commit.request = request;
-    this.#counted.push(command.kind);
+    this.#counted.push("part" in command && hasOnlyClaims(command.part) ? "claim" : command.kind);
     if (commit.tenure.cededAt > 0 && !kindsOfCeded.has(command.kind)) return { outcome: "blocked" };
     if (isFollowing(commit.following) && hasKeys(footprint(command))) return refusalOf(command);
     if (request === undefined) return this.#evaluate(command);
-    const treeKey = requestTreeKey(firstKey(footprint(command)), request);
+    // The outcome of an attempt is asked for beside that key. A part with claims may begin with another.
+    const key = command.kind === "decide" ? command.attempt.firstKey : firstKey(footprint(command));
+    const treeKey = requestTreeKey(key, request);
     const { version } = commit;
     const remembered = this.#memory.recall(treeKey, request, version);
     if (command.kind === "decide") return this.#decide(command, { treeKey, request, remembered });

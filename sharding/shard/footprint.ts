@@ -6,7 +6,13 @@
  *
  * @module
  */
-import { type Catalog, emptyCatalog, EntryKind, versionMax } from "../../storage/mod.ts";
+import {
+  type Catalog,
+  claimSpace,
+  emptyCatalog,
+  EntryKind,
+  versionMax,
+} from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { isIndexed } from "./index/maintenance.ts";
 import { type KeyRange, treeKeyOf, treeRange } from "./key_codec.ts";
@@ -24,6 +30,8 @@ export interface Footprint {
   readonly range?: KeyRange & { readonly keyCountMax: number };
   /** Set if the command changes the catalog for the range: it goes to all shards, and reads no key. */
   readonly isDeclaration?: true;
+  /** Those among `writes` that are names of claims, which are read (`index/claims.ts`). */
+  readonly claims?: readonly string[];
   /** Old value that is read: the one that `key` had at `version`. */
   readonly past?: { readonly key: string; readonly version: number };
 }
@@ -75,6 +83,7 @@ export function probe(
     const found = store.get(treeKeyOf(key), version);
     if (found !== undefined) valueBodyStart(found.bytes, 0, found.bytes.length);
   }
+  for (const name of footprint.claims ?? noKeys) store.get(claimSpace + name, version);
   if (range !== undefined && isDeclaration !== true) probeRange(range, store, version);
   if (past !== undefined) probePast(past, store, version);
 }

@@ -36,10 +36,13 @@ export function joinedChanges(
   all: readonly (Partial<CatalogChanges> | undefined)[],
 ): CatalogChanges | undefined {
   const drops = new Map<string, Drop>();
-  const declarations = new Map<number, Declared>();
+  const declarations = new Map<string, Declared>();
   for (const changes of all) {
     for (const drop of changes?.drops ?? []) drops.set(`${drop.version} ${drop.prefix}`, drop);
-    for (const one of changes?.declarations ?? []) declarations.set(one.version, one);
+    // One write may end several builds.
+    for (const one of changes?.declarations ?? []) {
+      declarations.set(`${one.version} ${one.text}`, one);
+    }
   }
   if (drops.size + declarations.size === 0) return undefined;
   return {

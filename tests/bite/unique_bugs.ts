@@ -43,15 +43,15 @@ export const uniqueBugs: readonly PlantedBug[] = [
     name: "unique: the owner is judged by its value before the commit",
     file: claims,
     find: "this.#claimsAfter(keyOfHolder(holder, version))",
-    replace: '(role === "rival" ? this.#claimsBefore(holder.slice(1)) : ' +
-      "this.#claimsAfter(keyOfHolder(holder, version)))",
+    replace: '(role === "rival" ? claimsOf(this.#state.catalog.indexes, holder.slice(1), ' +
+      "this.#before(holder.slice(1))) : this.#claimsAfter(keyOfHolder(holder, version)))",
     tests: inClusters,
   },
   {
     name: "unique: a key that the build has not passed keeps its value unclaimed",
     file: claims,
-    find: "before.has(name) && isPassed(index, key)",
-    replace: "before.has(name)",
+    find: "before.has(text) && isPassed(index, key)",
+    replace: "before.has(text)",
     tests: inShard,
   },
   {
@@ -109,6 +109,13 @@ export const uniqueBugs: readonly PlantedBug[] = [
     find: 'holder !== taker && holder !== ""',
     replace: 'holder !== taker && holder !== "" && taker !== ""',
     tests: ["tests/sharding/shard/index/sweeper_test.ts"],
+  },
+  {
+    name: "unique: the decision of a step of a build is remembered where nobody asks for it",
+    file: "sharding/shard/apply.ts",
+    find: "? command.attempt.firstKey :",
+    replace: "? firstKey(footprint(command)) :",
+    tests: inClusters,
   },
   {
     name: "unique: a restored folder has no claims",

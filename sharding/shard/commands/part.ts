@@ -19,7 +19,7 @@
 import { type ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import { type CommandResult, decodeClientResult, encodeResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
-import type { Footprint } from "../footprint.ts";
+import { type Footprint, hasKeys } from "../footprint.ts";
 import {
   type ClaimHolder,
   type ClaimNote,
@@ -214,7 +214,12 @@ export function partFootprint(part: LoggedPart): Footprint {
   for (const check of part.claimChecks) {
     (check.role === "owner" ? writes : reads).push(lockedKeyOf(check));
   }
-  return { ...touched, reads, writes };
+  return { ...touched, reads, writes, claims: writes.slice(touched.writes.length) };
+}
+
+/** Tells whether a part has checks of claims, and nothing else. */
+export function hasOnlyClaims(part: LoggedPart): boolean {
+  return part.claimChecks !== undefined && !hasKeys(kindOf(part).footprint(part));
 }
 
 /** Evaluates a part without writing anything. */

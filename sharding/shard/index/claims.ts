@@ -30,6 +30,7 @@ import { latin1Decode } from "../../../storage/env/mod.ts";
 import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import { treeKeyOf, userKeyOf, withoutStamp } from "../key_codec.ts";
+import { lockCountMax } from "../locks.ts";
 import { type Document, valuesOf } from "../query/fields.ts";
 import type { ReadStore, StoreValue } from "../replica_store.ts";
 import { type ClaimHolder, type ClaimNote, holderOf, keyOfHolder } from "./claim_plan.ts";
@@ -51,7 +52,10 @@ export type ClaimVerdict =
 /** The indexes of the claims that a key needs, by name. */
 type Claims = ReadonlyMap<string, DeclaredIndex>;
 
-const noClaims: Claims = new Map();
+/** The same by the texts that are hashed. To compare those takes far less than to hash them. */
+type Held = ReadonlyMap<string, DeclaredIndex>;
+
+const nothingHeld: Held = new Map();
 
 /** Tells whether a key takes claims in an index. */
 export function isClaiming(index: DeclaredIndex, key: string): boolean {
@@ -69,8 +73,7 @@ export function claimsOf(
   key: string,
   envelope: Uint8Array | undefined,
 ): Claims {
-  if (envelope === undefined || !indexes.some((index) => isClaiming(index, key))) return noClaims;
-  return claimsIn(indexes, key, documentIn(envelope, 0, envelope.length));
+  return named(heldOf(indexes, key, envelope));
 }
 
 /** The same for a value that is parsed. */
@@ -79,16 +82,33 @@ export function claimsIn(
   key: string,
   document: Document | undefined,
 ): Claims {
-  const claims = new Map<string, DeclaredIndex>();
+  return named(heldIn(indexes, key, document));
+}
+
+function heldOf(indexes: readonly DeclaredIndex[], key: string, envelope?: Uint8Array): Held {
+  if (envelope === undefined || !indexes.some((index) => isClaiming(index, key))) {
+    return nothingHeld;
+  }
+  return heldIn(indexes, key, documentIn(envelope, 0, envelope.length));
+}
+
+function heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Document): Held {
+  const held = new Map<string, DeclaredIndex>();
   for (const index of indexes.filter((one) => isClaiming(one, key))) {
     // The name must be known before the version of the commit.
     for (const value of valuesOf(fieldsOf(index)[0], withoutStamp(key), document)) {
-      if (value === null) continue;
-      const hash = createHash("sha256").update(`${index.version} ${typeof value} ${value}`);
-      claims.set(`\xff${hash.digest("base64url").slice(0, 22)}`, index);
+      if (value !== null) held.set(`${index.version} ${typeof value} ${value}`, index);
     }
   }
-  return claims;
+  return held;
+}
+
+function named(held: Held): Claims {
+  return new Map([...held].map(([text, index]) => [nameOf(text), index]));
+}
+
+function nameOf(text: string): string {
+  return `\xff${createHash("sha256").update(text).digest("base64url").slice(0, 22)}`;
 }
 
 /** Returns the key that a stored claim names. */
@@ -106,18 +126,20 @@ export class ClaimJudge {
   readonly #writes: ReadonlyMap<string, Uint8Array | undefined>;
   readonly #state: ClaimState;
   readonly #after = new Map<string, Claims>();
-  /** The claims that the writes have to take. */
+  /** The claims that the writes have to take. They end after the first that is too much for a commit. */
   readonly needs: ClaimNote[] = [];
 
   constructor(writes: ReadonlyMap<string, Uint8Array | undefined>, state: ClaimState) {
     this.#writes = writes;
     this.#state = state;
-    for (const key of writes.keys()) {
-      const after = this.#claimsAfter(key);
-      const before = after.size === 0 ? noClaims : this.#claimsBefore(key);
-      for (const [name, index] of after) {
-        if (before.has(name) && isPassed(index, key)) continue;
-        this.needs.push({ role: "taker", name, holder: holderOf(key, state.version) });
+    const { indexes } = state.catalog;
+    for (const [key, envelope] of writes) {
+      const after = heldOf(indexes, key, envelope);
+      const before = after.size === 0 ? nothingHeld : heldOf(indexes, key, this.#before(key));
+      for (const [text, index] of after) {
+        if (before.has(text) && isPassed(index, key)) continue;
+        const holder = holderOf(key, state.version);
+        if (this.needs.push({ role: "taker", name: nameOf(text), holder }) > lockCountMax) return;
       }
     }
   }
@@ -129,6 +151,7 @@ export class ClaimJudge {
       checks.flatMap((one) => one.role === "taker" ? one.name + one.holder : []),
     );
     const notes = this.needs.filter(({ name, holder }) => !listed.has(name + holder));
+    const needed = new Set(this.needs.map(({ name, holder }) => name + holder));
     const owners = new Map<string, ClaimHolder>();
     let refusal: Extract<ClaimVerdict, { outcome: "not_unique" }> | undefined;
     for (const { role, name, holder, taker = "" } of checks) {
@@ -146,6 +169,7 @@ export class ClaimJudge {
         owners.set(name, taker);
         continue;
       }
+      if (role === "taker" && needed.has(name + holder)) continue;
       const index = this.#claimsAfter(keyOfHolder(holder, version)).get(name);
       if ((role === "taker") === (index !== undefined)) continue;
       if (index === undefined || taker === "") notes.push({ role: "leaver", name, holder });
@@ -153,19 +177,24 @@ export class ClaimJudge {
       else if (refusal === undefined || refusal.failure) refusal = clashOf(index, [holder, taker]);
     }
     if (notes.length > 0) return { outcome: "unclaimed", notes };
+    const excess = this.needs.at(lockCountMax);
+    if (excess !== undefined) {
+      const reason = `a commit takes up to ${lockCountMax} new values of unique indexes`;
+      return { outcome: "invalid", key: excess.holder.slice(1), reason };
+    }
     return refusal ?? { outcome: "claimed", owners };
   }
 
-  #claimsBefore(key: string): Claims {
-    const { store, catalog, version } = this.#state;
-    return claimsOf(catalog.indexes, key, store.get(treeKeyOf(key), version)?.bytes);
+  #before(key: string): Uint8Array | undefined {
+    return this.#state.store.get(treeKeyOf(key), this.#state.version)?.bytes;
   }
 
   #claimsAfter(key: string): Claims {
-    const claims = this.#after.get(key) ??
-      (this.#writes.has(key)
-        ? claimsOf(this.#state.catalog.indexes, key, this.#writes.get(key))
-        : this.#claimsBefore(key));
+    const claims = this.#after.get(key) ?? claimsOf(
+      this.#state.catalog.indexes,
+      key,
+      this.#writes.has(key) ? this.#writes.get(key) : this.#before(key),
+    );
     this.#after.set(key, claims);
     return claims;
   }

@@ -71,17 +71,19 @@ async function sweepStep(start: string, config: SweepConfig): Promise<string | u
   }
   if (claims.length === 0) return undefined;
   const deadlineMs = clock.monotonicMs() + stepMsMax;
-  const { values } = await database.getMany(claims.map(({ owner }) => owner), { deadlineMs });
-  const stale = claims.filter(({ name, owner }, at) => {
+  const ofOwner = Map.groupBy(claims, ({ owner }) => owner);
+  const { values } = await database.getMany([...ofOwner.keys()], { deadlineMs });
+  const stale: ClaimNote[] = [];
+  for (const [at, [owner, owned]] of [...ofOwner].entries()) {
     const value = values[at];
-    if (value === undefined) return true;
-    const document = documentOf(value.bytes, valueForm(value.contentType));
-    return !claimsIn(replica.catalog.indexes, owner, document).has(name);
-  });
-  if (stale.length > 0) {
-    await config.claim(
-      stale.map(({ name, owner }) => ({ role: "owner", name, holder: holderOf(owner) })),
-    );
+    const document = value && documentOf(value.bytes, valueForm(value.contentType));
+    const held = value && claimsIn(replica.catalog.indexes, owner, document);
+    for (const { name } of owned) {
+      if (held?.has(name) !== true) stale.push({ role: "owner", name, holder: holderOf(owner) });
+    }
+    // An array takes a hash for each element.
+    if (held !== undefined && held.size > stepClaimCount) await clock.yield();
   }
+  if (stale.length > 0 && !config.signal.aborted) await config.claim(stale);
   return next;
 }

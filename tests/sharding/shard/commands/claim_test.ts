@@ -1,7 +1,18 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { claimingPart, emptyPart } from "../../../../sharding/shard/commands/part.ts";
+import {
+  claimingPart,
+  decodePart,
+  emptyPart,
+  partFootprint,
+} from "../../../../sharding/shard/commands/part.ts";
+import { probe } from "../../../../sharding/shard/footprint.ts";
 import { claimsIn } from "../../../../sharding/shard/index/claims.ts";
-import { identity } from "../../entry_building.ts";
+import { catalogOf } from "../../../../sharding/shard/journal.ts";
+import { ByteReader } from "../../../../storage/env/mod.ts";
+import { claimSpace, joinedChanges } from "../../../../storage/mod.ts";
+import { numbersTo } from "../../../share.ts";
+import { createIndex, identity } from "../../entry_building.ts";
+import { RecordingStore } from "../../recording_store.ts";
 import { createUnique, putUser, setUsers, told, UniqueShard } from "../../unique_users.ts";
 
 const long = "x".repeat(5_000);
@@ -27,6 +38,34 @@ for (const [about, first, second, isRefused] of cases) {
     equal(told(shard.run(putUser("b", second))[0]), isRefused ? "u/a" : "committed");
   });
 }
+
+Deno.test("A shard without others takes no more values in a commit than several do", () => {
+  const shard = UniqueShard.whole();
+  const [refused] = shard.run(putUser("a", numbersTo(22_001)));
+  deepEqual([told(refused), shard.owners], ["invalid", []]);
+  equal(told(shard.run(putUser("a", numbersTo(200)))[0]), "committed");
+});
+
+Deno.test("The claims of a part are read in front of the log", () => {
+  const name = "\xffname";
+  const { bytes } = claimingPart(emptyPart, [{ role: "owner", name, holder: "" }]);
+  const store = new RecordingStore();
+  probe(partFootprint(decodePart(new ByteReader(bytes))), {
+    request: undefined,
+    store,
+    version: 1,
+  });
+  deepEqual(store.seen, [claimSpace + name]);
+});
+
+Deno.test("Both ends stay in the journal if one write fails two builds", () => {
+  const shard = new UniqueShard();
+  shard.run(createUnique);
+  shard.run(createIndex("u", "v", true));
+  for (const name of "ab") shard.run(putUser(name, 1));
+  const { indexes } = catalogOf(joinedChanges([shard.replica.catalog])?.declarations ?? []);
+  deepEqual(indexes.map(({ clash }) => clash), [["u/a", "u/b"], ["u/a", "u/b"]]);
+});
 
 Deno.test("The name of a claim never changes", () => {
   const index = { ...UniqueShard.whole().declared, version: 7 };

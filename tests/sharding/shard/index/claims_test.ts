@@ -1,8 +1,10 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { type Command, ShardError } from "../../../../sharding/mod.ts";
 import { checkFolderIndexes } from "../../../../sharding/node/check.ts";
+import { decodeCommand } from "../../../../sharding/shard/command.ts";
 import { stampedKey } from "../../../../sharding/shard/key_codec.ts";
-import { SeededRandom } from "../../../../storage/env/mod.ts";
+import { Leader } from "../../../../sharding/shard/leader.ts";
+import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../../../share.ts";
 import { SimDisk } from "../../../sim/sim_disk.ts";
 import { ArchivedCluster } from "../../backup/archive_fixture.ts";
@@ -155,6 +157,67 @@ Deno.test("A build fails at two holders and names them, and refuses no write", a
   await restart(cluster, "a");
   deepEqual((await builtIndex(cluster)).clash, clash);
   await checkClaims(cluster);
+});
+
+/** Loses the first settle of each attempt in each shard. So shards ask for the outcome. */
+function withLostSettles(): Disposable {
+  const { runStep } = Leader.prototype;
+  const lost = new Map<Leader, Set<string>>();
+  Leader.prototype.runStep = function (offer, options) {
+    const out = new ByteWriter();
+    offer.encode(out);
+    const { command } = decodeCommand(out.view(), 0, out.length);
+    const own = lost.get(this) ?? new Set();
+    if (command.kind !== "settle" || own.has(command.name)) {
+      return runStep.call(this, offer, options);
+    }
+    lost.set(this, own.add(command.name));
+    return Promise.reject(new ShardError("no_leader", "The settle is lost"));
+  };
+  return { [Symbol.dispose]: () => void (Leader.prototype.runStep = runStep) };
+}
+
+Deno.test("The claims of a build count though their settles are lost", async () => {
+  for (const isLosing of [false, true]) {
+    await using cluster = await loneCluster(3);
+    const values = numbersTo(12);
+    await commit(cluster, setUsers(Object.fromEntries(values.map((n) => [n, n]))));
+    {
+      using _ = isLosing ? withLostSettles() : undefined;
+      await buildUnique(cluster);
+    }
+    await expectAll(cluster, values.map((n) => [putUser("x", n), `u/${n}`] as const));
+  }
+});
+
+Deno.test("The steps of a build do not count as transactions of clients", async () => {
+  const cluster = ArchivedCluster.closed(["a"], { shardCount: 3, indexWork: { buildKeyCount: 1 } });
+  await using _ = cluster;
+  await cluster.start([["a", undefined]], { isArchiving: false });
+  await commit(cluster, setUsers(Object.fromEntries(numbersTo(30).map((n) => [n, n]))));
+  await commit(cluster, createUnique);
+  const decided = () => cluster.member().node.statistics().commands?.decide ?? NaN;
+  const before = decided();
+  await builtIndex(cluster);
+  // Its end.
+  equal(decided(), before + 1);
+  await commit(cluster, putUser("a", names));
+  equal(decided(), before + 2);
+});
+
+Deno.test("A transaction over shards takes no claims for values that stay", async () => {
+  await using cluster = await loneCluster(3);
+  await buildUnique(cluster);
+  const values = Object.fromEntries(names.map((name) => [name, [...names].map((n) => name + n)]));
+  const counts = () => cluster.member().node.statistics().commands;
+  const stepCount = () => (counts()?.prepare ?? NaN) + (counts()?.claim ?? NaN);
+  await commit(cluster, setUsers(values));
+  await cluster.run(100);
+  const before = stepCount();
+  await commit(cluster, setUsers(values));
+  // One attempt, with a part in each of the other shards.
+  equal(stepCount(), before + 2);
+  await expectAll(cluster, names.map((name) => [putUser("x", `${name}a`), `u/${name}`] as const));
 });
 
 Deno.test("A write that brings a second holder ends the build, and one that fails does not", async () => {

@@ -12,10 +12,13 @@ Deno.test("A leader sweeps stale claims only, and all of an index that was dropp
   for (const name of names) shard.run(putUser(name, name));
   for (const name of names.slice(2, 50)) shard.run({ kind: "delete", key: `u/${name}` });
   for (const name of names.slice(50)) shard.run(putUser(name, null));
+  shard.run(putUser("100", ["100", 1, 2, 3]));
   const scheduler = new Scheduler();
   const stop = new AbortController();
   let sweptCount = 0;
+  let mostReadCount = 0;
   const getMany = (keys: readonly string[]) => {
+    mostReadCount = Math.max(mostReadCount, keys.filter((key) => key === "u/100").length);
     const found = keys.map((key) => replica.store.get(`k${key}`, replica.lastVersion));
     const values = found.map((one) => one && decodeValue(one.bytes, one.version));
     // It comes back behind the look of the sweep.
@@ -36,7 +39,8 @@ Deno.test("A leader sweeps stale claims only, and all of an index that was dropp
   equal(sweptCount, 0);
   replica.lead(true);
   await scheduler.run(2_000);
-  deepEqual([shard.owners, sweptCount], [["u/100", "u/101", "u/199"], 98]);
+  deepEqual([shard.owners, sweptCount], [[...Array(4).fill("u/100"), "u/101", "u/199"], 98]);
+  equal(mostReadCount, 1);
   shard.run({ kind: "declare", declaration: { action: "drop_index", prefix: "u/", fields: "v" } });
   await scheduler.run(1_000);
   deepEqual(shard.owners, []);
