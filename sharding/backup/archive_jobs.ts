@@ -27,11 +27,12 @@ import {
 } from "../../storage/mod.ts";
 import type { EventText } from "../cluster/meta_state.ts";
 import { ShardError } from "../errors.ts";
+import { pause } from "../shard/pause.ts";
 import type { JobCounts, JobFigures, JobProgress } from "./archive_admin.ts";
 import { timeOf } from "./archive_event.ts";
 import type { ArchiveWork } from "./archive_work.ts";
 import { drill, type DrillReport, lastDrill } from "./drill.ts";
-import { backUpFull, type BackupOutcome, sleepUnless } from "./full_backup.ts";
+import { backUpFull, type BackupOutcome } from "./full_backup.ts";
 import { type BackupSchedule, dueJobs, gapPauseMsMin, type JobKind, jobKinds } from "./schedule.ts";
 
 const lookMs = 60_000;
@@ -173,7 +174,7 @@ export class ArchiveJobs {
         this.#bear(error);
         pauseMs = failedLookMs;
       }
-      await sleepUnless(signal, clock, pauseMs);
+      await pause(pauseMs, { clock, signal });
     }
   }
 

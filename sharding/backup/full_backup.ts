@@ -14,7 +14,6 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
 import {
   type ArchivedCluster,
   type ArchivedTable,
@@ -30,6 +29,7 @@ import {
 } from "../../storage/mod.ts";
 import { dataGroupId, idsOf } from "../cluster/shards_state.ts";
 import { ShardError } from "../errors.ts";
+import { pause } from "../shard/pause.ts";
 import type { JobProgress } from "./archive_admin.ts";
 import type { ArchiveWork } from "./archive_work.ts";
 import type { LeasedTables } from "./placed_data.ts";
@@ -162,7 +162,7 @@ async function leadsToNow(work: ArchiveWork, kept: Tables): Promise<boolean> {
     const log = await patiently(work, kept, () => store.list(`${folder}log/`));
     const pieces = piecesIn(log.map(({ name }) => name));
     if (findRoute(pieces, { from: to, to: position }).reached === position) return true;
-    await sleepUnless(signal, clock, lookMs);
+    await pause(lookMs, { clock, signal });
   }
   return false;
 }
@@ -256,7 +256,7 @@ async function patiently<Result>(
       if (!(error instanceof ArchiveError) || error.code !== "store_unavailable") throw error;
       work.logger.log("warn", "backup_waits", { reason: error.message });
     }
-    await sleepUnless(work.signal, work.clock, pauseMs);
+    await pause(pauseMs, work);
   }
 }
 
@@ -272,20 +272,4 @@ function checkRoom({ scratch, shards }: ArchiveWork, kept: Tables): void {
     `Cannot go on with the full backup: it holds ${deadBytes} bytes that the trees have dropped, and ` +
       `${freeBytes} are free`,
   );
-}
-
-/** Sleeps, but not after a signal. */
-export async function sleepUnless(
-  signal: AbortSignal,
-  clock: Clock,
-  delayMs: number,
-): Promise<void> {
-  if (signal.aborted) return;
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const timer = clock.setTimer(delayMs, resolve);
-  const wake = () => resolve();
-  signal.addEventListener("abort", wake);
-  await promise;
-  signal.removeEventListener("abort", wake);
-  timer.cancel();
 }

@@ -21,7 +21,7 @@ export async function pause(
 }
 
 /** Waits for work, but no longer than until the signal is aborted. Then it resolves with undefined. */
-export async function unlessAborted<Answer>(
+export async function untilStopped<Answer>(
   work: Promise<Answer>,
   signal: AbortSignal,
 ): Promise<Answer | undefined> {

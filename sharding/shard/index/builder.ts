@@ -18,7 +18,7 @@ import type { Database } from "../database.ts";
 import { isBeingBuilt } from "../declarations.ts";
 import { userKeyOf } from "../key_codec.ts";
 import type { DataGroup } from "../leader.ts";
-import { pause, unlessAborted } from "../pause.ts";
+import { pause, untilStopped } from "../pause.ts";
 import type { ReadGate } from "../read_gate.ts";
 import type { Replica } from "../replica.ts";
 import { type ClaimNote, holderOf } from "./claim_plan.ts";
@@ -163,7 +163,7 @@ export class IndexBuilder {
   }
 
   #unlessStopped<Answer>(work: Promise<Answer>): Promise<Answer | undefined> {
-    return unlessAborted(work, this.#stop.signal);
+    return untilStopped(work, this.#stop.signal);
   }
 
   /**

@@ -10,7 +10,7 @@
 import { type Clock, InvariantError, type Logger } from "../../../storage/env/mod.ts";
 import { claimSpace, endOfPrefix } from "../../../storage/mod.ts";
 import type { Database } from "../database.ts";
-import { pause, unlessAborted } from "../pause.ts";
+import { pause, untilStopped } from "../pause.ts";
 import { documentOf, valueForm } from "../query/fields.ts";
 import type { Replica } from "../replica.ts";
 import { type ClaimNote, holderOf } from "./claim_plan.ts";
@@ -42,7 +42,7 @@ export async function sweepClaims(config: SweepConfig): Promise<void> {
     let start: string | undefined = claimSpace;
     try {
       while (start !== undefined && replica.isLeading && replica.isServing && !signal.aborted) {
-        start = await unlessAborted(sweepStep(start, config), signal);
+        start = await untilStopped(sweepStep(start, config), signal);
         if (start !== undefined) await pause(pauseMs, config);
       }
     } catch (error) {
