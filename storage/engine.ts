@@ -25,8 +25,14 @@ import {
   vacuumReport,
   type VacuumReportRequest,
 } from "./compaction/vacuum_report.ts";
-import { type Cursor, EntryKind, type FoundEntry, versionMax } from "./cursor.ts";
-import { entriesIn, findInTables, runsInside, type VersionSpan } from "./engine_reads.ts";
+import { EntryKind, type FoundEntry, versionMax } from "./cursor.ts";
+import {
+  entriesIn,
+  findInTables,
+  openCursor,
+  runsInside,
+  type VersionSpan,
+} from "./engine_reads.ts";
 import { type EngineSnapshot, takeSnapshot } from "./engine_snapshot.ts";
 import { type EngineStatistics, engineStatistics } from "./engine_statistics.ts";
 import { invariant } from "./env/mod.ts";
@@ -34,12 +40,9 @@ import { isSyncFailure, type StorageError } from "./errors.ts";
 import { flushOnce } from "./flush_job.ts";
 import { type Horizons, indexSpace } from "./key_space.ts";
 import { type Lifecycle, repeated } from "./lifecycle.ts";
-import { MergeCursor } from "./lsm/merge_cursor.ts";
-import { findTable, SstableCursor } from "./lsm/sstable_cursor.ts";
 import type { Memtables, WriteTally } from "./memtables.ts";
 import { dropsInside, hiddenThrough, hidesAll, isPassed } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
-import { LeapingCursor } from "./mvcc/leaping_cursor.ts";
 import {
   checkReadable,
   coveringRule,
@@ -56,8 +59,8 @@ import {
 } from "./mvcc/snapshot.ts";
 import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
 import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
-import { passedCountMax, type RangeSize, rangeSize } from "./range_size.ts";
-import { bordersIn, type Bounds, type SampleRequest, sampleTree } from "./sampling.ts";
+import { type Bounds, passedCountMax, type RangeSize, rangeSize } from "./range_size.ts";
+import { bordersIn, type SampleRequest, sampleTree } from "./sampling.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.ts";
 import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
 import { type EngineConfig, openTree, type Tree } from "./tree.ts";
@@ -292,7 +295,9 @@ export class Engine {
   *entries(span: VersionSpan): Generator<ContentEntry | undefined, void, undefined> {
     this.#lifecycle.check();
     const through = Math.min(span.through, this.#memtables.newestVersion);
-    const { inner, release } = this.#openCursor({ start: "", end: undefined }, span.after);
+    const { inner, release } = openCursor(this.#tree, { start: "", end: undefined }, {
+      after: span.after,
+    });
     try {
       yield* entriesIn(inner, { ...span, through });
     } finally {
@@ -313,7 +318,7 @@ export class Engine {
     if (range.start[0] !== indexSpace) this.#checkRange(range.version, range);
     const drops = dropsInside(this.#memtables.drops, range)
       .filter(({ version }) => version <= range.version);
-    const { inner, release } = this.#openCursor(range, 0, drops);
+    const { inner, release } = openCursor(this.#tree, range, { drops });
     try {
       return new VisibleCursor(inner, {
         ...range,
@@ -335,13 +340,13 @@ export class Engine {
    *
    * @throws {StorageError} `corruption`, `io`, `closed`.
    */
-  sizeOf({ start, end }: { readonly start: string; readonly end: string }): RangeSize {
-    const { active, frozen, drops, newestVersion, largestHorizon } = this.#memtables;
+  sizeOf({ start, end }: Bounds): RangeSize {
+    const { all: memtables, drops, newestVersion, largestHorizon } = this.#memtables;
     const range = { start, end };
     const version = Math.max(newestVersion, largestHorizon);
     return rangeSize(range, {
       live: this.cursor({ start, end, version, pauseAfterCount: passedCountMax }),
-      memtables: [active, ...frozen.map(({ memtable }) => memtable)],
+      memtables,
       runs: () =>
         runsInside(this.#files.current, range)
           .map(({ tables }) => tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax))),
@@ -488,7 +493,7 @@ export class Engine {
     const { index, horizons } = request;
     // The taker may have forgotten these.
     const drops = this.#memtables.drops.filter((drop) => horizons && isPassed(drop, horizons));
-    const { inner, release } = this.#openCursor(request, 0, drops);
+    const { inner, release } = openCursor(this.#tree, request, { drops });
     try {
       return readPiece(
         inner,
@@ -707,34 +712,11 @@ export class Engine {
 
   *#entriesOf(key: string, from: number): Generator<FoundEntry, void, undefined> {
     // The next possible key has a zero byte more at its end.
-    const { inner, release } = this.#openCursor({ start: key, end: `${key}\0` });
+    const { inner, release } = openCursor(this.#tree, { start: key, end: `${key}\0` });
     try {
       for (inner.seek(key, from); inner.isValid && inner.key === key; inner.next()) yield inner;
     } finally {
       release();
     }
-  }
-
-  /** Returns a cursor over all current entries of a range above a version. It may show others too, and leave out those that the drops hide. */
-  #openCursor(
-    range: TreeRange,
-    after = 0,
-    drops: readonly Drop[] = [],
-  ): { inner: Cursor; release: () => void } {
-    const set = this.#files.current.hold();
-    const sources = this.#memtables.cursors(drops.length === 0 ? undefined : { drops, range });
-    for (const { tables } of runsInside(set, range, after)) {
-      if (drops.length === 0) {
-        sources.push(new SstableCursor(tables, { end: range.end }));
-        continue;
-      }
-      const shown = tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
-      if (shown.length === 0) continue;
-      const partOf = (key: string) => shown[findTable(shown, key)].meta;
-      const cursor = new SstableCursor(shown, { end: range.end });
-      sources.push(new LeapingCursor(cursor, { drops, range, partOf }));
-    }
-    const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);
-    return { inner, release: () => set.release() };
   }
 }

@@ -6,12 +6,17 @@
  *
  * @module
  */
+import type { Drop } from "./catalog.ts";
 import { type Cursor, type FoundEntry, versionMax } from "./cursor.ts";
-import { findTable } from "./lsm/sstable_cursor.ts";
+import { MergeCursor } from "./lsm/merge_cursor.ts";
+import { findTable, SstableCursor } from "./lsm/sstable_cursor.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
 import type { TableSet } from "./lsm/version_set.ts";
+import { hidesAll } from "./mvcc/drops.ts";
+import { LeapingCursor } from "./mvcc/leaping_cursor.ts";
 import type { TreeRange } from "./mvcc/retention.ts";
 import type { ContentEntry } from "./range_content.ts";
+import type { Tree } from "./tree.ts";
 
 /**
  * Returns the newest entry of a key at or below a version.
@@ -55,6 +60,32 @@ export function runsInside({ levels }: TableSet, { start, end }: TreeRange, afte
     else if (tables.length > 0) runs.push({ level, tables });
   }
   return runs;
+}
+
+/**
+ * Returns a cursor over all current entries of a range above a version. It may show other entries too, and may leave
+ * out those that the drops hide.
+ */
+export function openCursor(
+  { files, memtables }: Pick<Tree, "files" | "memtables">,
+  range: TreeRange,
+  { after = 0, drops = [] }: { readonly after?: number; readonly drops?: readonly Drop[] } = {},
+): { inner: Cursor; release: () => void } {
+  const set = files.current.hold();
+  const sources = memtables.cursors(drops.length === 0 ? undefined : { drops, range });
+  for (const { tables } of runsInside(set, range, after)) {
+    if (drops.length === 0) {
+      sources.push(new SstableCursor(tables, { end: range.end }));
+      continue;
+    }
+    const shown = tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax));
+    if (shown.length === 0) continue;
+    const partOf = (key: string) => shown[findTable(shown, key)].meta;
+    const cursor = new SstableCursor(shown, { end: range.end });
+    sources.push(new LeapingCursor(cursor, { drops, range, partOf }));
+  }
+  const inner = sources.length === 1 ? sources[0] : new MergeCursor(sources);
+  return { inner, release: () => set.release() };
 }
 
 /** The versions above `after`, up to `through`. */

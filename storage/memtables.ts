@@ -102,9 +102,14 @@ export class Memtables {
     return this.#frozen.reduce((total, { memtable }) => total + memtable.sizeBytes, 0);
   }
 
+  /** All memtables, newest first. */
+  get all(): Memtable[] {
+    return [this.#active, ...this.#frozen.map(({ memtable }) => memtable)];
+  }
+
   /** Returns cursors over all memtables, newest first. They may leave out what the drops of a read hide. */
   cursors(read?: Omit<LeapOptions, "partOf">): Cursor[] {
-    return [this.#active, ...this.#frozen.map(({ memtable }) => memtable)]
+    return this.all
       // One that is empty now gets only entries that are too new for these cursors.
       .filter(({ entryCount }) => entryCount > 0)
       .map((memtable) => {

@@ -26,7 +26,7 @@ export interface RangeSize {
 }
 
 /** Tree keys from `start` up to before `end`. */
-interface Bounds {
+export interface Bounds {
   readonly start: string;
   readonly end: string;
 }
@@ -87,18 +87,16 @@ function sizeInRun(tables: readonly SstableReader[], range: Bounds): RangeSize {
   let blockCount = 0;
   let storedBytes = 0;
   const pieces = tables.map((table) => {
-    const { index } = table;
-    const first = index.find(range.start, versionMax);
-    const last = Math.min(index.find(range.end, versionMax), index.blockCount - 1);
-    const { offset, sizeBytes } = index.handleOf(last);
-    storedBytes += offset + sizeBytes - index.handleOf(first).offset;
-    blockCount += last + 1 - first;
-    return { table, last, endPlace: blockCount };
+    const { first, count, sizeBytes } = table.index.blocksIn(range);
+    storedBytes += sizeBytes;
+    blockCount += count;
+    return { table, endBlock: first + count, endPlace: blockCount };
   });
   const read = (place: number) => {
-    const { table, last, endPlace } = pieces.find((piece) => place < piece.endPlace) ?? pieces[0];
+    const { table, endBlock, endPlace } = pieces.find((piece) => place < piece.endPlace) ??
+      pieces[0];
     const isInner = place > 0 && place < blockCount - 1;
-    return sizeInBlock(table, last + 1 + place - endPlace, isInner ? undefined : range);
+    return sizeInBlock(table, endBlock + place - endPlace, isInner ? undefined : range);
   };
   if (blockCount <= 2 + probedBlockCount) {
     return sumOfSizes(Array.from({ length: blockCount }, (_, place) => read(place)));

@@ -24,8 +24,10 @@ import { BlockCursor } from "./lsm/block_reader.ts";
 import type { Memtable } from "./lsm/memtable.ts";
 import { findTable } from "./lsm/sstable_cursor.ts";
 import type { SstableReader } from "./lsm/sstable_reader.ts";
+import type { BlockSpan } from "./lsm/table_index.ts";
 import { hiddenThrough, hidesAll } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
+import type { Bounds } from "./range_size.ts";
 import type { Tree } from "./tree.ts";
 
 /** Takes the values of a sample. */
@@ -34,12 +36,6 @@ export interface SampleSink {
   limit: number;
   /** @param entry Valid only during the call. */
   add(entry: Readonly<Cursor>, rank: number): void;
-}
-
-/** Tree keys from `start` up to before `end`. */
-export interface Bounds {
-  readonly start: string;
-  readonly end: string;
 }
 
 /** A request for a sample. */
@@ -57,12 +53,10 @@ export interface SampleRequest extends Bounds {
 }
 
 /** The blocks of one table that may have keys of a range. */
-interface Span {
+interface Span extends BlockSpan {
   readonly table: SstableReader;
   /** The place of its run: those before it are newer. */
   readonly run: number;
-  readonly first: number;
-  readonly count: number;
 }
 
 const entriesPerLook = 256;
@@ -74,7 +68,7 @@ const entriesPerBorder = 128;
 export async function sampleTree(tree: Tree, request: SampleRequest): Promise<number> {
   const { start, end, random, sink } = request;
   const { drops, newestVersion } = tree.memtables;
-  const memtables = memtablesOf(tree);
+  const memtables = tree.memtables.all;
   const slices = new Slices(tree.clock, request);
   const set = tree.files.current.hold();
   try {
@@ -84,7 +78,7 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
     const share = Math.min(
       1,
       request.blockCountMax / sumOf(spans, ({ count }) => count),
-      request.sizeBytesMax / sumOf(spans, sizeBytesOf),
+      request.sizeBytesMax / sumOf(spans, ({ sizeBytes }) => sizeBytes),
     );
     sink.limit = Math.min(sink.limit, share);
     const offer = (entry: Cursor, rank: number, newer: readonly Memtable[], run: number) => {
@@ -141,7 +135,7 @@ export async function bordersIn(tree: Tree, range: Bounds, countMax: number): Pr
   const share = Math.min(1, countMax / sumOf(spans, ({ count }) => count));
   const slices = new Slices(tree.clock);
   const borders: string[] = [];
-  for (const memtable of memtablesOf(tree)) {
+  for (const memtable of tree.memtables.all) {
     const cursor = memtable.cursor();
     cursor.seek(range.start, versionMax);
     for (let count = 1; cursor.isValid && cursor.key < range.end; count++, cursor.next()) {
@@ -190,25 +184,10 @@ class RunReader {
   }
 }
 
-/** Returns the memtables, newest first. */
-function memtablesOf({ memtables }: Tree): Memtable[] {
-  return [memtables.active, ...memtables.frozen.map(({ memtable }) => memtable)];
-}
-
-function spansOf(runs: readonly Pick<RunReader, "tables">[], { start, end }: Bounds): Span[] {
+function spansOf(runs: readonly Pick<RunReader, "tables">[], range: Bounds): Span[] {
   return runs.flatMap(({ tables }, run) =>
-    tables.map((table) => {
-      const { index } = table;
-      const first = index.find(start, versionMax);
-      const last = Math.min(index.find(end, versionMax), index.blockCount - 1);
-      return { table, run, first, count: last - first + 1 };
-    })
+    tables.map((table) => ({ table, run, ...table.index.blocksIn(range) }))
   );
-}
-
-function sizeBytesOf({ table: { index }, first, count }: Span): number {
-  const last = index.handleOf(first + count - 1);
-  return last.offset + last.sizeBytes - index.handleOf(first).offset;
 }
 
 /** Yields a share of the blocks, at even distances. @param phase From 0 to 1: the place of the first. */

@@ -18,6 +18,7 @@
  *
  * @module
  */
+import { versionMax } from "../cursor.ts";
 import type { ByteReader, ByteWriter } from "../env/mod.ts";
 import { invariant, latin1Decode, MalformedBytesError } from "../env/mod.ts";
 import { treeKeySizeBytesMax } from "./block_builder.ts";
@@ -87,6 +88,13 @@ function sharedLength(left: string, right: string): number {
   return shared;
 }
 
+/** Blocks in a row. */
+export interface BlockSpan {
+  readonly first: number;
+  readonly count: number;
+  readonly sizeBytes: number;
+}
+
 /** The index in memory. */
 export class TableIndex {
   readonly #separators = { keys: [] as string[], versions: [] as number[] };
@@ -136,6 +144,14 @@ export class TableIndex {
   /** The end of the data blocks. */
   get dataEnd(): number {
     return this.#offsets[this.blockCount];
+  }
+
+  /** Returns the blocks that may have keys of a range which reaches into the table, and their bytes in the file. */
+  blocksIn({ start, end }: { readonly start: string; readonly end: string }): BlockSpan {
+    const first = this.find(start, versionMax);
+    const last = Math.min(this.find(end, versionMax), this.blockCount - 1);
+    const sizeBytes = this.#offsets[last + 1] - this.#offsets[first];
+    return { first, count: last + 1 - first, sizeBytes };
   }
 
   /** Returns the place of a block in the file. */
