@@ -17,7 +17,7 @@
  * @module
  */
 import { type LogRecord, NodeLog } from "../../consensus/mod.ts";
-import { type Clock, type Disk, type Logger, type Random } from "../../storage/env/mod.ts";
+import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
 import {
   type AppliedState,
   ArchiveError,
@@ -59,8 +59,8 @@ import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import { expiryTreeKey } from "../shard/expiry_index.ts";
 import type { Keeping } from "../shard/journal.ts";
 import { treeKeyOf, userKeyOf } from "../shard/key_codec.ts";
+import { encodeMachineState } from "../shard/machine_state.ts";
 import { type PartitionRule, ShardMap } from "../shard/partition.ts";
-import { encodeMachineState } from "../shard/replica.ts";
 import { expiryFlag, withLaterExpiry } from "../shard/value.ts";
 import { RestoredCatalog } from "./restored_catalog.ts";
 

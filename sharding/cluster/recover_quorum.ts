@@ -37,7 +37,7 @@ import {
 import { type AppliedState, readAppliedState, StorageError } from "../../storage/mod.ts";
 import { decodeCommand } from "../shard/command.ts";
 import { entryHeaderSizeBytes } from "../shard/entry_header.ts";
-import { decodeMachineState } from "../shard/replica.ts";
+import { decodeMachineState } from "../shard/machine_state.ts";
 import {
   dataGroupIds,
   groupDirectory,

@@ -33,7 +33,7 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../consensus/mod.ts";
-import { ByteReader, ByteWriter, invariant, UnknownFormatError } from "../../storage/env/mod.ts";
+import { invariant } from "../../storage/env/mod.ts";
 import {
   type AppliedState,
   type Catalog,
@@ -57,13 +57,7 @@ import {
   readEntryHeader,
   writeEntryHeader,
 } from "./entry_header.ts";
-import {
-  decodeFollowing,
-  encodeFollowing,
-  type Following,
-  isFollowing,
-  nothingFollowed,
-} from "./following.ts";
+import { type Following, isFollowing } from "./following.ts";
 import type { Locks } from "./locks.ts";
 import {
   type ArchivedLog,
@@ -72,22 +66,14 @@ import {
   nothingArchived,
 } from "./horizon_drawing.ts";
 import { type KeyRange, treeRange } from "./key_codec.ts";
+import { decodeMachineState, encodeMachineState } from "./machine_state.ts";
 import type { ReadStore, ReplicaStore } from "./replica_store.ts";
 import type { ReplicaView } from "./replica_view.ts";
 import { ReplicaVersions, type ReplicaVersionSource } from "./replica_versions.ts";
 import { requestHorizon } from "./request_memory.ts";
 import { type RuleHorizon, withoutSpentRules } from "./retention_rules.ts";
 import { type Sample, Samples } from "./statistics/sample.ts";
-import {
-  decodePlace,
-  decodeTenure,
-  emptyTenure,
-  encodePlace,
-  encodeTenure,
-  firstTenure,
-  type Tenure,
-  versionLimitOf,
-} from "./tenure.ts";
+import { emptyTenure, firstTenure, type Tenure, versionLimitOf } from "./tenure.ts";
 
 /** The part of the tree that a replica uses. */
 export type ReplicaEngine =
@@ -633,83 +619,4 @@ function horizonsAfter(
     // Watches find expiries in the index as far back as they find changes.
     expiryVersion: Math.max(horizons.expiryVersion, watermark),
   });
-}
-
-/** The state of a replica outside its tree. */
-export interface MachineState {
-  /** The largest version that may have been read at, promised or closed by any leader. */
-  readonly windowEnd: number;
-  /** The versions that a restore has given up; undefined if there was none. */
-  readonly abandoned: AbandonedSpan | undefined;
-  /** The place in the archive that the cluster follows, or may begin to follow; undefined if it cannot. */
-  readonly following?: Following;
-  /** Undefined if no split or merge has touched the shard. */
-  readonly tenure?: Tenure;
-}
-
-// On disk: never renumber.
-const stateFormat = 3;
-/** Has a byte behind the window that tells which other fields follow. */
-const stateFormatWithFields = 4;
-const fieldAbandoned = 1;
-const fieldFollowing = 2;
-const fieldTenure = 4;
-const fieldPlace = 8;
-const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace;
-/** Had the place up to which expired keys had been removed, after the window. */
-const stateFormatWithPlace = 2;
-
-/** Returns the state of a replica outside its tree as bytes, owned by the caller. */
-export function encodeMachineState(
-  { windowEnd, abandoned, following, tenure }: MachineState,
-): Uint8Array {
-  const out = new ByteWriter(32);
-  const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
-    (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure) |
-    (tenure?.place === undefined ? 0 : fieldPlace);
-  out.u8(fields === 0 ? stateFormat : stateFormatWithFields);
-  out.u64(windowEnd);
-  if (fields !== 0) out.u8(fields);
-  if (abandoned !== undefined) {
-    out.u64(abandoned.after);
-    out.u64(abandoned.before);
-  }
-  if (following !== undefined) encodeFollowing(out, following);
-  if (tenure !== undefined) encodeTenure(out, tenure);
-  if (tenure?.place !== undefined) encodePlace(out, tenure.place);
-  return out.copy();
-}
-
-/**
- * Reads a state; no bytes at all are that of a replica that has applied nothing.
- *
- * @throws {MalformedBytesError} if it is none; {UnknownFormatError}.
- */
-export function decodeMachineState(bytes: Uint8Array): MachineState {
-  if (bytes.length === 0) {
-    return { windowEnd: 0, abandoned: undefined, following: nothingFollowed };
-  }
-  const reader = new ByteReader(bytes);
-  const format = reader.u8();
-  if (![stateFormat, stateFormatWithPlace, stateFormatWithFields].includes(format)) {
-    throw new UnknownFormatError(
-      `A replica's state has format ${format}, known is ${stateFormatWithFields}`,
-    );
-  }
-  const windowEnd = reader.u64();
-  if (format === stateFormatWithPlace) reader.latin1Prefixed();
-  const fields = format === stateFormatWithFields ? reader.u8() : 0;
-  if (fields > fieldsKnown) {
-    throw new UnknownFormatError(
-      `A replica's state has fields ${fields}, known are ${fieldsKnown}`,
-    );
-  }
-  const abandoned = (fields & fieldAbandoned) === 0
-    ? undefined
-    : { after: reader.u64(), before: reader.u64() };
-  const following = (fields & fieldFollowing) === 0 ? undefined : decodeFollowing(reader);
-  const tenure = (fields & fieldTenure) === 0 ? undefined : decodeTenure(reader);
-  const filled = (fields & fieldPlace) === 0 ? {} : { place: decodePlace(reader) };
-  reader.expectEnd();
-  return { windowEnd, abandoned, following, ...(tenure && { tenure: { ...tenure, ...filled } }) };
 }

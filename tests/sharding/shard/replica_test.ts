@@ -3,18 +3,16 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import type { ImportCommand, UpkeepCommand } from "../../../sharding/shard/command.ts";
 import type { Command, RetentionTerm } from "../../../sharding/shard/database.ts";
 import { readEntryHeader } from "../../../sharding/shard/entry_header.ts";
-import { decodeMachineState, encodeMachineState } from "../../../sharding/shard/replica.ts";
-import { nothingFollowed } from "../../../sharding/shard/following.ts";
 import { treeKeyOf } from "../../../sharding/shard/key_codec.ts";
 import type { VersionGiver } from "../../../sharding/shard/given_versions.ts";
+import { decodeMachineState } from "../../../sharding/shard/machine_state.ts";
 import { requestHorizon, requestMemoryMicros } from "../../../sharding/shard/request_memory.ts";
 import { decodeValue } from "../../../sharding/shard/value.ts";
-import { InvariantError, MalformedBytesError } from "../../../storage/env/mod.ts";
+import { InvariantError } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { windowMicros } from "../../../storage/mvcc/version_clock.ts";
 import { putLiving } from "../applied_store.ts";
 import { command, someKey } from "../arbitraries.ts";
-import { survivesDamage } from "../codec_properties.ts";
 import { DrivenReplica, oracleOver, SetClock } from "../driven_replica.ts";
 import { putText } from "../entry_building.ts";
 import { ModelEngine } from "../model_engine.ts";
@@ -437,56 +435,6 @@ Deno.test("Replica.apply() keeps the index of expiries as far back as change rec
   const { expiryVersion, changeVersion } = driven.engine.applied.horizons;
   equal(changeVersion > 0, true);
   equal(expiryVersion, changeVersion);
-});
-
-const nothingMore = { abandoned: undefined, following: undefined };
-const machineState = fc.record({
-  windowEnd: fc.maxSafeNat(),
-  abandoned: fc.option(fc.record({ after: fc.maxSafeNat(), before: fc.maxSafeNat() }), {
-    nil: undefined,
-  }),
-  following: fc.option(
-    fc.record({
-      whole: fc.maxSafeNat(),
-      position: fc.maxSafeNat(),
-      target: fc.maxSafeNat(),
-      worker: fc.maxSafeNat(),
-      importCount: fc.maxSafeNat(),
-    }),
-    { nil: undefined },
-  ),
-});
-
-Deno.test("encodeMachineState() writes format 3, and format 4 in a cluster that was restored", () => {
-  const state = { windowEnd: 258, ...nothingMore };
-  deepEqual([...encodeMachineState(state)], [3, 2, 1, 0, 0, 0, 0, 0, 0]);
-  const restored = encodeMachineState({ windowEnd: 258, abandoned: { after: 7, before: 9 } });
-  const none = Array(7).fill(0);
-  deepEqual([...restored], [4, 2, 1, 0, 0, 0, 0, 0, 0, 1, 7, ...none, 9, ...none]);
-});
-
-Deno.test("decodeMachineState() gives back the state, that of format 2, and that of an empty replica", () => {
-  const empty = { windowEnd: 0, abandoned: undefined, following: nothingFollowed };
-  deepEqual(decodeMachineState(new Uint8Array(0)), empty);
-  const older = Uint8Array.of(2, 2, 1, 0, 0, 0, 0, 0, 0, 2, 0x65, 0xff);
-  deepEqual(decodeMachineState(older), { windowEnd: 258, ...nothingMore });
-  fc.assert(fc.property(machineState, (given) => {
-    deepEqual(decodeMachineState(encodeMachineState(given)), given);
-  }));
-});
-
-Deno.test("decodeMachineState() refuses another format, a cut and bytes behind the end", () => {
-  throws(() => decodeMachineState(new Uint8Array(9).fill(5)), { code: "unsupported_format" });
-  for (const bytes of [Array(8).fill(3), [3, ...Array(9).fill(0)]]) {
-    throws(() => decodeMachineState(Uint8Array.from(bytes)), MalformedBytesError);
-  }
-});
-
-Deno.test("decodeMachineState() survives damage", () => {
-  survivesDamage(
-    machineState.map(encodeMachineState),
-    (bytes) => void decodeMachineState(bytes),
-  );
 });
 
 Deno.test("Replica keeps decisions that other shards have not settled, however old", () => {

@@ -1,5 +1,5 @@
 import { deepEqual } from "node:assert/strict";
-import { decodeMachineState, encodeMachineState } from "../../../sharding/shard/replica.ts";
+import { decodeMachineState, encodeMachineState } from "../../../sharding/shard/machine_state.ts";
 import { emptyTenure, firstTenure, versionLimitOf } from "../../../sharding/shard/tenure.ts";
 
 Deno.test("versionLimitOf() is 0 before a shard is whole, and its cede afterwards", () => {

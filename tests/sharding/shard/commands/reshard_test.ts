@@ -3,7 +3,8 @@ import type { Command, StepCommand } from "../../../../sharding/shard/command.ts
 import type { Reshard } from "../../../../sharding/shard/commands/reshard.ts";
 import { rangeDeletionPart } from "../../../../sharding/shard/commands/part.ts";
 import { GivenVersions } from "../../../../sharding/shard/given_versions.ts";
-import { decodeMachineState, Replica } from "../../../../sharding/shard/replica.ts";
+import { decodeMachineState } from "../../../../sharding/shard/machine_state.ts";
+import { Replica } from "../../../../sharding/shard/replica.ts";
 import { encodeCommand } from "../../../../sharding/shard/command.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { EntryKind, noHorizons } from "../../../../storage/mod.ts";
