@@ -52,7 +52,8 @@ export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "./backu
 export type { ShardLayout } from "./cluster/shard_layout.ts";
 export { recoverQuorum, type RecoverReport } from "./cluster/recover_quorum.ts";
 export { ShardError, type ShardErrorCode } from "./errors.ts";
-export { checkDataFolder, checkFolderIndexes } from "./node/check.ts";
+export { checkDataFolder } from "./node/check.ts";
+export { checkFolderIndexes } from "./node/index_check.ts";
 export {
   type IndexFigures,
   joinedIndexFigures,

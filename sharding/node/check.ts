@@ -18,18 +18,11 @@ import {
   silentLogger,
 } from "../../storage/env/mod.ts";
 import {
-  BlockCache,
   type CheckProblem,
   type CheckProgress,
   type CheckReport,
   checkTree,
-  Engine,
-  InlineCompactionExecutor,
-  MemoryBudget,
   StorageError,
-  treeOptions,
-  treeOptionsDefault,
-  VersionClock,
 } from "../../storage/mod.ts";
 import {
   dataGroupIds,
@@ -39,18 +32,12 @@ import {
   logDirectory,
   metaGroupId,
 } from "../cluster/data_folder.ts";
-import { heldShards, readIdentity } from "../cluster/identity.ts";
+import { readIdentity } from "../cluster/identity.ts";
 import { readMetaFile } from "../cluster/meta_machine.ts";
-import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
-import { spanOf } from "../shard/index/claim_check.ts";
-import { hashOfKey } from "../shard/partition.ts";
-import { Replica } from "../shard/replica.ts";
-import { expiryFlag } from "../shard/value.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
 
 const sliceMsMax = 2;
-const folderCacheBytes = 67_108_864;
 
 /** The result of a check. */
 export interface NodeCheckReport {
@@ -172,78 +159,8 @@ export async function checkDataFolder(request: FolderCheckRequest): Promise<Node
   }
 }
 
-/**
- * Compares indexes and keys in a closed data folder.
- *
- * @throws {StorageError} `io` if a process has it open; `corruption`. @throws {ConsensusError} `corruption`.
- * @throws {DiskError} if there is no such folder.
- */
-export async function checkFolderIndexes(
-  request: Omit<FolderCheckRequest, "onProgress">,
-): Promise<IndexCheckReport> {
-  const lock = lockForCheck(request.disk, request.dataDirectory);
-  try {
-    await using opened = new AsyncDisposableStack();
-    const shards = await shardsIn(request, opened);
-    return await checkIndexes(shards.map(({ replica }) => replica), request.clock, (treeKey) => {
-      const shard = shards.find(({ has }) => has(treeKey.slice(1)));
-      return Promise.resolve(shard && spanOf(shard.replica, treeKey));
-    });
-  } finally {
-    lock.release();
-  }
-}
-
-/** Opens the shards that serve. Each has applied its whole log, in memory. */
-async function shardsIn(
-  request: FolderCheckRequest,
-  opened: AsyncDisposableStack,
-): Promise<Pick<ShardParts, "replica" | "has">[]> {
-  const { clock, dataDirectory } = request;
-  const disk = new CheckDisk(request.disk);
-  const identity = readIdentity(disk, dataDirectory);
-  if (identity === undefined) {
-    throw new DiskError("not_found", `Cannot check ${dataDirectory}: it has no file NODE`);
-  }
-  if (identity.role === "router" || identity.role === "witness") return [];
-  const shards = [];
-  const blockCache = new BlockCache(folderCacheBytes);
-  const log = await openLog(request, identity.lastSegment ?? 0);
-  opened.defer(() => log.close());
-  for (const { groupId, founders, start, end } of heldShards(identity).serving) {
-    const engine = await Engine.open({
-      ...{ disk, clock, logger: silentLogger, isReadOnly: true, onFatal: () => {} },
-      directory: groupDirectory(dataDirectory, groupId),
-      options: treeOptions({ table: { ...treeOptionsDefault.table, expiryFlag } }),
-      memory: new MemoryBudget(Number.MAX_SAFE_INTEGER),
-      blockCache,
-      executor: new InlineCompactionExecutor({ disk, clock }),
-    });
-    opened.defer(() => engine.close());
-    const isTarget = founders !== undefined;
-    const isShared = isTarget || identity.shardCount > 1;
-    const versions = Object.assign(new VersionClock(clock), { isShared });
-    const replica = new Replica({ engine, versions, retentionMs: 0, isTarget });
-    const { index, term } = engine.applied;
-    log.adoptBase(groupId, { index, term });
-    // A raft snapshot may have left the log behind. An end that is not committed is sound too.
-    if (log.storedLog(groupId).termOf(index) === term) {
-      for (const entry of log.entriesOf(groupId, index + 1)) {
-        if (entry.kind === "command") replica.apply(entry);
-        else replica.skip(entry);
-      }
-    }
-    const has = (key: string) => {
-      const hash = hashOfKey(key, identity.partition);
-      return start <= hash && hash < end;
-    };
-    shards.push({ replica, has });
-  }
-  return shards;
-}
-
 /** Opens the log as a start would, over a disk that drops the writes of the recovery. */
-function openLog(
+export function openLog(
   { disk, clock, dataDirectory }: FolderCheckRequest,
   lastSegment: number,
 ): Promise<NodeLog> {
@@ -254,7 +171,8 @@ function openLog(
   });
 }
 
-function lockForCheck(disk: Disk, dataDirectory: string) {
+/** Locks a closed folder. @throws {StorageError} `io` if a process has it open. @throws {DiskError} */
+export function lockForCheck(disk: Disk, dataDirectory: string): DiskLock {
   if (!disk.exists(dataDirectory)) {
     throw new DiskError("not_found", `Cannot check ${dataDirectory}: there is no such folder`);
   }

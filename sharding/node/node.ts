@@ -20,14 +20,13 @@ import type { ClusterAdmin } from "../cluster/member.ts";
 import type { Database } from "../shard/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
-import { toShardError } from "../shard/failures.ts";
-import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
-import { spanOf, type SpanReader } from "../shard/index/claim_check.ts";
+import type { IndexCheckReport } from "../shard/index/check.ts";
 import { PartitionKeeper } from "../shard/partition_keeper.ts";
 import { StandbyGate } from "../shard/standby_gate.ts";
 import type { Analysis } from "../shard/statistics/sampler.ts";
 import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
+import { checkNodeIndexes } from "./index_check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
@@ -43,8 +42,6 @@ import { sumOf } from "./figures.ts";
 
 export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
 export type { VacuumRequest } from "./vacuum.ts";
-
-const spanMsMax = 10_000;
 
 /** An open data folder. */
 export class Node {
@@ -167,17 +164,7 @@ export class Node {
 
   /** Compares indexes and keys in each shard of this node, and reports faults as data. @throws {ShardError} */
   checkIndexes(): Promise<IndexCheckReport> {
-    const { clock } = this.#config;
-    const { router } = this.#parts;
-    const readSpan: SpanReader = async (treeKey, at) => {
-      const options = { at, deadlineMs: clock.monotonicMs() + spanMsMax };
-      const shard = this.#parts.shards.find(({ has }) => has(treeKey.slice(1)));
-      if (shard === undefined) return await router.placed.reads.span(treeKey, options);
-      await shard.gate.reach(at, options);
-      return spanOf(shard.replica, treeKey);
-    };
-    return checkIndexes(this.#parts.shards.map(({ replica }) => replica), clock, readSpan)
-      .catch((error) => Promise.reject(toShardError(error)));
+    return checkNodeIndexes(this.#parts);
   }
 
   /**

@@ -39,10 +39,10 @@ export const indexAdminBugs: readonly PlantedBug[] = [
   },
   {
     name: "the check of an index in a closed folder leaves out the log",
-    file: "sharding/node/check.ts",
+    file: "sharding/node/index_check.ts",
     find: "termOf(index) === term",
     replace: "termOf(index) !== term",
-    tests: ["tests/sharding/node/check_test.ts"],
+    tests: ["tests/sharding/node/index_check_test.ts"],
   },
   {
     ...routes,

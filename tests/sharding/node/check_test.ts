@@ -1,15 +1,11 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { groupDirectory, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
-import { checkDataFolder, checkFolderIndexes } from "../../../sharding/mod.ts";
+import { checkDataFolder } from "../../../sharding/mod.ts";
 import { CheckDisk } from "../../../sharding/node/check.ts";
-import { SystemClock } from "../../../storage/env/mod.ts";
-import { SimDisk } from "../../sim/sim_disk.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
-import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { putText } from "../entry_building.ts";
-import { jsonEntry } from "../shard/query/lanes.ts";
 import { dataDirectory, TestNode, tinyOptions } from "../test_node.ts";
-import { keys, reshard, run } from "./resharded_cluster.ts";
+import { filesOf } from "./folder_files.ts";
 
 async function filledNode(): Promise<TestNode> {
   const test = await TestNode.open(tinyOptions);
@@ -23,23 +19,6 @@ async function filledNode(): Promise<TestNode> {
     if (round === 2) await test.node.flush();
   }
   return test;
-}
-
-function filesOf(disk: MemoryDisk, directory: string): Map<string, Uint8Array> {
-  const files = new Map<string, Uint8Array>();
-  for (const { name, isDirectory } of disk.list(directory)) {
-    const path = `${directory}/${name}`;
-    if (isDirectory) {
-      for (const [inner, bytes] of filesOf(disk, path)) files.set(inner, bytes);
-    } else if (name !== "LOCK") {
-      const file = disk.open(path, "read");
-      const bytes = new Uint8Array(file.sizeBytes());
-      file.readSync(bytes, 0);
-      file.close();
-      files.set(path, bytes);
-    }
-  }
-  return files;
 }
 
 function flip(disk: MemoryDisk, path: string, position: number): void {
@@ -151,58 +130,4 @@ Deno.test("CheckDisk refuses to make, rename and remove", () => {
   throws(() => check.createDirectory("/new"), { code: "io" });
   throws(() => check.rename("/a", "/b"), { code: "io" });
   throws(() => check.removeDirectory("/a"), { code: "io" });
-});
-
-for (const shardCount of [1, 3]) {
-  Deno.test(`indexes in ${shardCount} shards are compared live, and in a closed folder with its log`, async () => {
-    await using test = await TestNode.open({ buildKeyCount: 4, log: tinyOptions.log }, {
-      shardCount,
-    });
-    const write = (from: number) =>
-      Promise.all(Array.from({ length: 20 }, (_, n) => {
-        const key = `c/${from + n}`;
-        return test.commit({ kind: "put", key, value: jsonEntry(key, { n: [from, -1] }) });
-      }));
-    await write(0);
-    for (const action of ["create_index", "drop_index", "create_index"] as const) {
-      const declaration = { action, prefix: "c/", fields: "n", isUnique: false };
-      await test.commit({ kind: "declare", declaration });
-      do {
-        equal((await test.node.checkIndexes()).faultCount, 0);
-        await test.clock.sleep(1);
-      } while ((await test.database.catalog(test.soon)).indexes[0]?.wholeVersion === 0);
-    }
-    await test.node.flush();
-    await write(10);
-    const sound = { shardCount, keyCount: 30, entryCount: 60, faultCount: 0, faults: [] };
-    deepEqual(await test.node.checkIndexes(), sound);
-    const { disk, clock } = test;
-    await rejects(checkFolderIndexes({ disk, clock, dataDirectory }), /another process/);
-    await test.node.close();
-    const before = filesOf(disk, dataDirectory);
-    deepEqual(await checkFolderIndexes({ disk, clock, dataDirectory }), sound);
-    deepEqual(filesOf(disk, dataDirectory), before);
-  });
-}
-
-Deno.test("checkFolderIndexes() reads the folder of every member that was killed after a split", async () => {
-  await using cluster = await ArchivedCluster.open(["a", "b", "c"], {
-    memtableSizeBytesMax: 4_096,
-  });
-  const write = async (n: number) => {
-    for (const key of keys) await run(cluster, { kind: "put", key, value: jsonEntry(key, { n }) });
-  };
-  await write(1);
-  const declaration = { action: "create_index", prefix: "", fields: "n", isUnique: false } as const;
-  await run(cluster, { kind: "declare", declaration });
-  await reshard(cluster, { kind: "split", shard: 1 });
-  await write(2);
-  await cluster.run(500);
-  for (const name of cluster.names) {
-    const disk = new SimDisk(cluster.kill(name));
-    deepEqual(
-      await checkFolderIndexes({ disk, clock: new SystemClock(), dataDirectory }),
-      { shardCount: 2, keyCount: 40, entryCount: 40, faultCount: 0, faults: [] },
-    );
-  }
 });
