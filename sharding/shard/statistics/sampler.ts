@@ -14,6 +14,7 @@
  */
 import { type Clock, type Logger, SeededRandom } from "../../../storage/env/mod.ts";
 import { type Drop, type Engine, hiddenThrough, type WriteTally } from "../../../storage/mod.ts";
+import { ShardError } from "../../errors.ts";
 import { checkDeadline, resharding } from "../failures.ts";
 import { prefixRange, treeKeyOf, treeRange, userKeyOf } from "../key_codec.ts";
 import { pause } from "../pause.ts";
@@ -48,6 +49,8 @@ export interface Analysis {
 /** The changed share from which a sample is drawn again. */
 const changedMax = 0.1;
 const analyzedCountMax = 16;
+/** Draws that may wait, for each shard: one request for statistics asks for a draw in all. */
+const waitingCountMax = 16;
 /** Bytes that a draw takes entries from. */
 const readSizeBytesMax = 128 * 1_048_576;
 /** Of the memory: the part of all samples that are kept, and that of one. */
@@ -69,6 +72,7 @@ export class Sampler {
   /** The oldest first. */
   #analyzed: readonly string[] = [];
   #turn: Promise<unknown> = Promise.resolve();
+  #waitingCount = 0;
   #running: Promise<void> | undefined;
   #isWritten = false;
   #drawCount = 0;
@@ -97,8 +101,13 @@ export class Sampler {
     this.#wake();
   }
 
-  /** Draws a sample of a prefix in each shard now, and keeps one from now on. @throws {StorageError} `closed`. */
+  /**
+   * Draws a sample of a prefix in each shard now, and keeps one from now on.
+   *
+   * @throws {ShardError} `overloaded`. @throws {StorageError} `closed`.
+   */
   async analyze(prefix: string): Promise<Analysis> {
+    this.#checkRoom();
     if (prefix !== "") {
       const others = this.#analyzed.filter((other) => other !== prefix);
       this.#analyzed = [...others, prefix].slice(-analyzedCountMax);
@@ -124,6 +133,7 @@ export class Sampler {
     if (kept !== undefined && kept.entries.length >= (isOwn ? 1 : enoughPart * entryCount)) {
       return kept;
     }
+    this.#checkRoom();
     return await this.#inTurn(async () => {
       checkDeadline(clock.monotonicMs(), deadlineMs);
       const sample = await this.#draw(shard, prefix, 1);
@@ -227,8 +237,14 @@ export class Sampler {
     }
   }
 
+  #checkRoom(): void {
+    if (this.#waitingCount < waitingCountMax * Math.max(1, this.#shards.size)) return;
+    throw new ShardError("overloaded", "Cannot draw a sample: too many wait for their turn");
+  }
+
   #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    const done = this.#turn.then(work);
+    this.#waitingCount++;
+    const done = this.#turn.then(work).finally(() => this.#waitingCount--);
     this.#turn = done.catch(() => {});
     return done;
   }

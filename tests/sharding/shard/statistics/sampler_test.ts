@@ -163,3 +163,15 @@ Deno.test("Sampler leaves a shard alone while it is being filled, and once it ha
   await look();
   equal(tree.replica.samples.size, 0);
 });
+
+Deno.test("Sampler refuses a draw while 16 wait, and takes one again after them", async () => {
+  await using site = await open({ lookMs: 0 });
+  const { scheduler, tree, sampler } = site;
+  const draw = () => sampler.sampleOf(tree, "b/", Infinity);
+  const waiting = Array.from({ length: 16 }, draw);
+  const refused = [draw(), sampler.analyze("b/")].map((one) =>
+    rejects(one, { code: "overloaded" })
+  );
+  await scheduler.until(Promise.all([...waiting, ...refused]));
+  await scheduler.until(draw());
+});
