@@ -1,7 +1,14 @@
 import { deepEqual, doesNotReject, equal, ok, rejects, throws } from "node:assert/strict";
-import type { KeyRange, ScanOptions } from "../../../sharding/shard/database.ts";
+import type {
+  KeyRange,
+  QueryOptions,
+  QueryResult,
+  ScanOptions,
+} from "../../../sharding/shard/database.ts";
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
+import { parseCondition } from "../../../sharding/shard/query/language.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
+import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { putText, transaction } from "../entry_building.ts";
 import {
   all,
@@ -13,6 +20,7 @@ import {
   text,
   textsAt,
 } from "../node/resharded_cluster.ts";
+import { createIndexes, putAll } from "../shard/query/indexed_cluster.ts";
 import {
   commit,
   keysIn,
@@ -218,40 +226,72 @@ Deno.test("All keys are held early at a version that only one placed shard has c
   database.hold(holder, { version, isEarly: true }).release();
 });
 
-Deno.test("a query goes on at its version while its shards are split, placed or moved", async () => {
-  await using cluster = await unplacedCluster({ retentionMs: 1_000 });
-  const { node: { database }, clock, scheduler } = cluster.member();
-  const changes = [
+function changesOf(cluster: ArchivedCluster): (() => Promise<unknown>)[] {
+  return [
     () => reshard(cluster, { kind: "split", shard: 1 }),
     () => place(cluster, []),
     async () => {
       for (const shard of servingAt(cluster, "b")) await moveTo(cluster, shard, "c");
     },
   ];
-  for (const change of changes) {
-    const version = await setAll(cluster, "old");
-    const [paused, changed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-    const { yield: turn } = clock;
-    const onStep = () => {
-      if (clock.yield !== turn || isPaused) return;
-      // The next turn is that between two steps.
-      clock.yield = () => {
-        [clock.yield, isPaused] = [turn, true];
-        paused.resolve();
-        return changed.promise;
-      };
+}
+
+/** Counts groups in small steps, with a change and some seconds between the first two. */
+async function queryAcross(
+  cluster: ArchivedCluster,
+  asked: Pick<QueryOptions, "query" | "index">,
+  change: () => Promise<void>,
+): Promise<QueryResult> {
+  const { node: { database }, clock, scheduler } = cluster.member();
+  const [paused, changed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const { yield: turn } = clock;
+  let isPaused = false;
+  const onStep = () => {
+    if (clock.yield !== turn || isPaused) return;
+    // The next turn is that between two steps.
+    clock.yield = () => {
+      [clock.yield, isPaused] = [turn, true];
+      paused.resolve();
+      return changed.promise;
     };
-    let isPaused = false;
-    const found = database.query({}, {
-      ...{ query: { where: [], order: [], group: 2 }, limit: 0, onStep },
-      ...{ sizeBytesMax: 60, examinedCountMax: 100, deadlineMs: clock.monotonicMs() + 300_000 },
+  };
+  const found = database.query({}, {
+    ...{ ...asked, limit: 0, onStep },
+    ...{ sizeBytesMax: 60, examinedCountMax: 100, deadlineMs: clock.monotonicMs() + 300_000 },
+  });
+  await scheduler.until(paused.promise);
+  await change();
+  await cluster.run(7_000);
+  changed.resolve();
+  return await scheduler.until(found);
+}
+
+Deno.test("a query goes on at its version while its shards are split, placed or moved", async () => {
+  await using cluster = await unplacedCluster({ retentionMs: 1_000 });
+  for (const change of changesOf(cluster)) {
+    const version = await setAll(cluster, "old");
+    const query = { where: [], order: [], group: 2 };
+    const { groups, version: at } = await queryAcross(cluster, { query }, async () => {
+      await commit(cluster, { kind: "delete", key: keys[keys.length - 1] });
+      await change();
     });
-    await scheduler.until(paused.promise);
-    await commit(cluster, { kind: "delete", key: keys[keys.length - 1] });
-    await change();
-    await cluster.run(7_000);
-    changed.resolve();
-    const { groups, version: at } = await scheduler.until(found);
     deepEqual([groups, at >= version], [[{ value: null, count: keys.length }], true]);
+  }
+});
+
+Deno.test("a query through an index goes on while its shards are split, placed or moved", async () => {
+  await using cluster = await unplacedCluster({ retentionMs: 1_000 });
+  await createIndexes(cluster, "", "a");
+  for (const change of changesOf(cluster)) {
+    await putAll(cluster, keys.map((key, at) => [key, { a: -at }]));
+    const { groups, plans } = await queryAcross(cluster, {
+      query: { where: [parseCondition("a<=0")], order: [], group: ["a"] },
+      index: "a",
+    }, async () => {
+      await putAll(cluster, keys.map((key, at) => [key, { a: at - 100 }]));
+      await change();
+    });
+    deepEqual(groups, keys.map((_, at) => ({ value: at + 1 - keys.length, count: 1 })));
+    ok(plans.every(({ index }) => index?.fields === "a"));
   }
 });
