@@ -173,7 +173,7 @@ function openReads(
 
 /** Starts the sweep of claims. Returns the builder of indexes. */
 function openIndexWork(
-  { replica, group, leader, gate, repair, has }:
+  { replica, leader, gate, repair, has }:
     & ShardGroup
     & Pick<ShardParts, "leader" | "gate" | "repair" | "has">,
   { database, clock, logger, options, opened, shardCount }: ShardConfig,
@@ -203,7 +203,7 @@ function openIndexWork(
   });
   const builder = new IndexBuilder({
     ...shared,
-    group,
+    leader,
     gate,
     database: has("") ? database : undefined,
     stepKeyCount: options.buildKeyCount,

@@ -494,6 +494,11 @@ export class Leader {
     }
   }
 
+  /** Proposes a step to the log of this node, in its turn at some keys. @throws {ShardError} `contended`. */
+  proposeInTurn(offer: Pick<Offer, "encode" | "touched">, deadlineMs: number): Promise<unknown> {
+    return this.#offerUnlocked({ ...offer, isStep: true }, deadlineMs);
+  }
+
   /** Leaves the queue, and has the others look again. */
   #leave(place: QueuePlace | undefined): undefined {
     if (place === undefined) return;

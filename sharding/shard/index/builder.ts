@@ -16,8 +16,9 @@ import { encodeCommand } from "../command.ts";
 import type { Build } from "../commands/build.ts";
 import type { Database } from "../database.ts";
 import { isBeingBuilt } from "../declarations.ts";
-import { userKeyOf } from "../key_codec.ts";
-import type { DataGroup } from "../leader.ts";
+import { noKeys } from "../footprint.ts";
+import { userKeyOf, withoutStamp } from "../key_codec.ts";
+import type { Leader } from "../leader.ts";
 import { pause, untilStopped } from "../pause.ts";
 import type { ReadGate } from "../read_gate.ts";
 import type { Replica } from "../replica.ts";
@@ -37,7 +38,7 @@ export interface IndexBuilderConfig {
     | "counts"
     | "isFollowing"
   >;
-  readonly group: Pick<DataGroup, "propose">;
+  readonly leader: Pick<Leader, "proposeInTurn">;
   readonly gate: Pick<ReadGate, "counts">;
   /** All shards. Only for the shard of no key. */
   readonly database?: Pick<Database, "catalog" | "run">;
@@ -125,7 +126,7 @@ export class IndexBuilder {
 
   /** Takes a step. Returns the time until the next one. */
   async #step(index: DeclaredIndex): Promise<number> {
-    const { replica, group, clock, pauseMs } = this.#config;
+    const { replica, leader, clock, pauseMs } = this.#config;
     if (!replica.isServing || replica.versionLimit < Infinity) return lockedMs;
     if (isAtEnd(index)) return await this.#unlessStopped(this.#end(index)) ?? 0;
     const requestCountBefore = this.#requestCount;
@@ -136,10 +137,12 @@ export class IndexBuilder {
       await this.#unlessStopped(this.#config.claim(takers.splice(0, claimCountMax)));
     }
     if (this.#stop.signal.aborted) return 0;
-    await this.#unlessStopped(group.propose(
-      (out) => encodeCommand(out, step, { valueSizeBytesMax: 0 }),
-      { deadlineMs: clock.monotonicMs() + proposalMsMax },
-    ));
+    // A step stops before a locked key. So it queues for its first one, which transactions may lock all the time.
+    const first = userKeyOf(step.start);
+    await this.#unlessStopped(leader.proposeInTurn({
+      encode: (out) => encodeCommand(out, step, { valueSizeBytesMax: 0 }),
+      touched: { reads: [first, withoutStamp(first)], writes: noKeys },
+    }, clock.monotonicMs() + proposalMsMax));
     const now = replica.catalog.indexes.find(({ version }) => version === index.version);
     if (now?.position === index.position) return lockedMs;
     return this.#requestCount > requestCountBefore ? pauseMs : 0;

@@ -6,6 +6,9 @@ import { MemberClock } from "../../../sim/cluster/member_clock.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { decodeCommand } from "../../../../sharding/shard/command.ts";
 import { createIndex, putJson, transaction } from "../../entry_building.ts";
+import { setAll, text } from "../../node/resharded_cluster.ts";
+import { keysIn, placedCluster } from "../../router/placed_cluster.ts";
+import { createIndexes } from "../query/indexed_cluster.ts";
 import { IndexedShard } from "../../indexed_shard.ts";
 
 /** A builder over a shard with twenty keys, in virtual time. */
@@ -32,7 +35,7 @@ class Site {
     };
     this.builder = new IndexBuilder({
       replica: shard.replica,
-      group: { propose },
+      leader: { proposeInTurn: ({ encode }) => propose(encode) },
       gate: { counts: this.reads },
       claim: () => Promise.resolve(),
       clock: new MemberClock(this.scheduler, { rate: 1, jumpMicros: 0, yieldMs: () => 1 }),
@@ -110,4 +113,25 @@ Deno.test("A builder stops though its step is never answered", async () => {
   await site.run(10);
   await site.scheduler.until(site.builder.stop(), 100);
   equal(await site.run(100), 0);
+});
+
+Deno.test("A build takes its turn at keys that transactions over two shards lock all the time", async () => {
+  await using cluster = await placedCluster();
+  await setAll(cluster, "old");
+  const { node: { database }, clock, scheduler } = cluster.member();
+  const mutations = [0, 1].map((shard) => (
+    { op: "set", key: keysIn(cluster, shard)[0], value: text("new") } as const
+  ));
+  let isOver = false;
+  const clients = Array.from({ length: 4 }, async () => {
+    while (!isOver) {
+      await database.run(transaction({ mutations }), { deadlineMs: clock.monotonicMs() + 10_000 });
+    }
+  });
+  try {
+    await createIndexes(cluster, "", "a");
+  } finally {
+    isOver = true;
+    await scheduler.until(Promise.all(clients));
+  }
 });
