@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { type Command, ShardError } from "../../../../sharding/mod.ts";
-import { checkFolderIndexes } from "../../../../sharding/node/check.ts";
+import { checkFolderIndexes } from "../../../../sharding/node/index_check.ts";
 import { decodeCommand } from "../../../../sharding/shard/command.ts";
 import { stampedKey } from "../../../../sharding/shard/key_codec.ts";
 import { Leader } from "../../../../sharding/shard/leader.ts";
