@@ -20,6 +20,7 @@ import {
 import { holderOf } from "../shard/index/claim_plan.ts";
 import { claimsIn } from "../shard/index/claims.ts";
 import { documentIn, entriesOf, entryValue } from "../shard/index/entries.ts";
+import { isIndexed } from "../shard/index/maintenance.ts";
 import {
   catalogOf,
   type Keeping,
@@ -79,8 +80,8 @@ export class RestoredCatalog {
   #entriesOf(treeKey: string, envelope: Uint8Array): readonly DerivedEntry[] {
     const { indexes } = this.#unbuilt;
     const derived: DerivedEntry[] = [];
-    if (!indexes.some(({ prefix }) => treeKey.startsWith(prefix))) return derived;
-    const document = documentIn(envelope, 0, envelope.length);
+    if (!isIndexed(this.#unbuilt, treeKey)) return derived;
+    const document = documentIn(envelope);
     const due = valueExpiry(envelope, 0, envelope.length);
     for (const [place, index] of indexes.entries()) {
       if (!treeKey.startsWith(index.prefix)) continue;

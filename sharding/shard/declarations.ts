@@ -45,7 +45,7 @@ export type Declaration =
     | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
     | { readonly action: "unset_partitions" }
     /**
-     * Deletes all keys under the prefix. With `foundAt` only if it is a partition that its rule keeps no longer, and
+     * Deletes all keys under the prefix. With `foundAt` only if it is a partition that is too old for its rule, and
      * was not dropped since that version.
      */
     | { readonly action: "drop"; readonly foundAt?: number }
@@ -136,7 +136,12 @@ export function findIndex(
   return indexes.find((index) => index.prefix === treeKeyOf(prefix) && index.fields === fields);
 }
 
-/** Tells whether a rule keeps a partition no longer at a version. */
+/** Returns the index that was declared at a version; undefined if it was dropped. */
+export function indexOfVersion({ indexes }: Catalog, version: number): DeclaredIndex | undefined {
+  return indexes.find((index) => index.version === version);
+}
+
+/** Tells whether a partition is too old for its rule at a version. */
 export function isTooOld(rule: Partitioning, partition: LocalPartition, version: number): boolean {
   const endMs = localPartitionEndMs(rule, partition);
   return rule.keepMicros > 0 && endMs !== undefined && endMs * 1_000 + rule.keepMicros <= version;
@@ -160,6 +165,23 @@ export function isDropDue(
 /** Tells whether an index is neither whole nor has failed. */
 export function isBeingBuilt({ wholeVersion, clash }: DeclaredIndex): boolean {
   return wholeVersion === 0 && clash === undefined;
+}
+
+/** Tells whether an index has the entries of all keys at a version. */
+export function isWholeAt({ wholeVersion }: DeclaredIndex, version: number): boolean {
+  return wholeVersion > 0 && wholeVersion <= version;
+}
+
+/** Tells whether the build of an index has given a user key its entries. */
+export function isBuiltFor({ wholeVersion, position }: DeclaredIndex, key: string): boolean {
+  return wholeVersion !== 0 || treeKeyOf(key) < position;
+}
+
+/** Returns the declaration that makes a unique index whole. */
+export function endOfBuild(
+  { prefix, fields, version }: DeclaredIndex,
+): Extract<Declaration, { action: "end_build" }> {
+  return { action: "end_build", prefix: userKeyOf(prefix), fields, indexVersion: version };
 }
 
 /** Returns a catalog after a declaration that commits at a version; the same object if nothing changes. */

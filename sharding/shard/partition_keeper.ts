@@ -1,5 +1,5 @@
 /**
- * Drops the local partitions that their rules keep no longer. The node that leads the shard of no key does it.
+ * Drops the local partitions that are too old for their rules. The node that leads the first shard does it.
  *
  * It has no state. Each look finds the oldest partitions that have keys, and drops them one by one. So a new leader
  * goes on, and keys that come late into an old partition go too. Each further drop of one partition waits twice as long:

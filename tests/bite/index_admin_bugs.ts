@@ -16,8 +16,8 @@ export const indexAdminBugs: readonly PlantedBug[] = [
   {
     ...check,
     name: "the check of an index wants no entries before the position of its build",
-    find: " || treeKeyOf(key) < index.position;",
-    replace: ";",
+    find: "isBuiltFor(index, key);",
+    replace: "index.wholeVersion !== 0;",
   },
   {
     ...check,

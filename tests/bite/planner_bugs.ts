@@ -28,7 +28,7 @@ export const plannerBugs: readonly PlantedBug[] = [
   },
   {
     name: "an index serves a version before it was whole",
-    file: "sharding/shard/query/planner.ts",
+    file: "sharding/shard/declarations.ts",
     find: "wholeVersion > 0 && wholeVersion <= version",
     replace: "wholeVersion > 0",
     tests: plans,

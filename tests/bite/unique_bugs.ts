@@ -50,7 +50,7 @@ export const uniqueBugs: readonly PlantedBug[] = [
   {
     name: "unique: a key that the build has not passed keeps its value unclaimed",
     file: claims,
-    find: "before.has(text) && isPassed(index, key)",
+    find: "before.has(text) && isBuiltFor(index, key)",
     replace: "before.has(text)",
     tests: inShard,
   },

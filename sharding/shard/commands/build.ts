@@ -16,7 +16,7 @@
  * @module
  */
 import { endOfPrefix } from "../../../storage/mod.ts";
-import { isBeingBuilt } from "../declarations.ts";
+import { indexOfVersion, isBeingBuilt } from "../declarations.ts";
 import { noKeys } from "../footprint.ts";
 import { indexValue, withIndex } from "../index/maintenance.ts";
 import { userKeyOf } from "../key_codec.ts";
@@ -61,7 +61,7 @@ export const build: CommandKind<Build> = {
 
   apply(step, commit) {
     const { store, version, locks, catalog } = commit;
-    const index = catalog.indexes.find((one) => one.version === step.indexVersion);
+    const index = indexOfVersion(catalog, step.indexVersion);
     if (index?.position !== step.position || !isBeingBuilt(index)) return commit.committed();
     let { arrayFields } = index;
     let position = step.end;

@@ -1,8 +1,8 @@
 /**
  * The command `declare`: changes the catalog. Its body is a declaration (`declarations.ts`).
  *
- * Among several shards it is a transaction over all of them, which locks the keys under its prefix. The shard of no
- * key decides about every declaration, so it alone looks at limits.
+ * Among several shards it is a transaction over all of them, which locks the keys under its prefix. The first shard
+ * decides about every declaration, so it alone looks at limits.
  *
  * @module
  */

@@ -2,10 +2,10 @@
  * Builds the indexes of a shard, on its leader: one step at a time through the log (`commands/build.ts`).
  *
  * The position is in the catalog. So a new leader, a restarted node and the target of a split go on from there.
- * The leader reads each step ahead. That finds damage in front of the log, and passes deleted keys without holding
- * up the log.
+ * The leader reads each step ahead. So it meets damage before the step is in the log, and deleted keys do not
+ * hold up the log.
  *
- * For a unique index, the keys of a step take their claims first (`claims.ts`). The shard of no key ends that build,
+ * For a unique index, the keys of a step take their claims first (`claims.ts`). The first shard ends that build,
  * once it sees all shards at the end of the prefix.
  *
  * @module
@@ -15,7 +15,7 @@ import { type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
 import { encodeCommand } from "../command.ts";
 import type { Build } from "../commands/build.ts";
 import type { Database } from "../database.ts";
-import { isBeingBuilt } from "../declarations.ts";
+import { endOfBuild, indexOfVersion, isBeingBuilt } from "../declarations.ts";
 import { noKeys } from "../footprint.ts";
 import { userKeyOf, withoutStamp } from "../key_codec.ts";
 import type { Leader } from "../leader.ts";
@@ -40,7 +40,7 @@ export interface IndexBuilderConfig {
   >;
   readonly leader: Pick<Leader, "proposeInTurn">;
   readonly gate: Pick<ReadGate, "counts">;
-  /** All shards. Only for the shard of no key. */
+  /** All shards. Only for the first shard. */
   readonly database?: Pick<Database, "catalog" | "run">;
   /** Runs the command `claim`. */
   claim(notes: readonly ClaimNote[]): Promise<void>;
@@ -50,12 +50,12 @@ export interface IndexBuilderConfig {
   readonly stepKeyCount: number;
   /** Time between two steps while clients read or write. */
   readonly pauseMs: number;
-  /** Is told what reading failed with. */
+  /** Is told the error of a step that has failed. */
   met(error: unknown): void;
 }
 
 const stepSizeBytesMax = 65_536;
-/** So many deleted keys in a row end a step. */
+/** A step ends after this many deleted keys in a row. */
 const passedPerLook = 64;
 const looksPerTurn = 32;
 const proposalMsMax = 10_000;
@@ -143,25 +143,19 @@ export class IndexBuilder {
       encode: (out) => encodeCommand(out, step, { valueSizeBytesMax: 0 }),
       touched: { reads: [first, withoutStamp(first)], writes: noKeys },
     }, clock.monotonicMs() + proposalMsMax));
-    const now = replica.catalog.indexes.find(({ version }) => version === index.version);
+    const now = indexOfVersion(replica.catalog, index.version);
     if (now?.position === index.position) return lockedMs;
     return this.#requestCount > requestCountBefore ? pauseMs : 0;
   }
 
   /** Makes a unique index whole if all shards have built it. Returns the time until the next look. */
-  async #end({ version, prefix, fields }: DeclaredIndex): Promise<number> {
+  async #end(index: DeclaredIndex): Promise<number> {
     const { database, clock } = this.#config;
     const options = { deadlineMs: clock.monotonicMs() + proposalMsMax };
     const catalog = await database?.catalog(options);
-    const joined = catalog?.indexes.find((index) => index.version === version);
+    const joined = catalog && indexOfVersion(catalog, index.version);
     if (joined === undefined || !isAtEnd(joined)) return othersMs;
-    const end = {
-      action: "end_build",
-      prefix: userKeyOf(prefix),
-      fields,
-      indexVersion: version,
-    } as const;
-    await database?.run({ kind: "declare", declaration: end }, options);
+    await database?.run({ kind: "declare", declaration: endOfBuild(index) }, options);
     return 0;
   }
 

@@ -22,6 +22,7 @@ import {
 } from "../../../storage/mod.ts";
 import { ShardError } from "../../errors.ts";
 import type { SnapshotHold } from "../database.ts";
+import { indexOfVersion, isBuiltFor } from "../declarations.ts";
 import { treeKeyOf, userKeyOf } from "../key_codec.ts";
 import { walkRange } from "../range_walk.ts";
 import type { Replica } from "../replica.ts";
@@ -155,7 +156,7 @@ class ShardCheck implements Disposable {
     const treeKey = treeKeyOf(key);
     if (index !== undefined && treeKey.startsWith(index.prefix)) {
       const envelope = this.#get(treeKey);
-      const entries = envelope && entriesOf(index, key, documentIn(envelope, 0, envelope.length));
+      const entries = envelope && entriesOf(index, key, documentIn(envelope));
       if (entries?.keys.includes(entry)) return undefined;
     }
     // Its index may have come or gone since the check began.
@@ -175,9 +176,9 @@ class ShardCheck implements Disposable {
     key: string,
     envelope: Uint8Array,
   ): IndexFault["kind"] | undefined {
-    const entries = entriesOf(index, key, documentIn(envelope, 0, envelope.length));
+    const entries = entriesOf(index, key, documentIn(envelope));
     const wanted = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
-    const isBuilt = index.wholeVersion !== 0 || treeKeyOf(key) < index.position;
+    const isBuilt = isBuiltFor(index, key);
     const expiry = (value: Uint8Array) => valueExpiry(value, 0, value.length);
     for (const entry of entries.keys) {
       const found = this.#get(entry);
@@ -192,7 +193,7 @@ class ShardCheck implements Disposable {
 
   /** Returns an index as the catalog has it by now; undefined if it was dropped. */
   #now({ version }: DeclaredIndex): DeclaredIndex | undefined {
-    return this.#replica.catalog.indexes.find((index) => index.version === version);
+    return indexOfVersion(this.#replica.catalog, version);
   }
 
   #get(treeKey: string): Uint8Array | undefined {

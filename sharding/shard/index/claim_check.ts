@@ -7,6 +7,7 @@
  * @module
  */
 import { claimSpace, type DeclaredIndex, endOfPrefix, horizonOf } from "../../../storage/mod.ts";
+import { indexOfVersion } from "../declarations.ts";
 import { treeKeyOf, userKeyOf } from "../key_codec.ts";
 import type { Replica } from "../replica.ts";
 import type { StoreValue } from "../replica_store.ts";
@@ -61,9 +62,7 @@ export async function* claimFaults(
     };
     const end = endOfPrefix(index.prefix);
     let start = index.prefix;
-    while (
-      start < end && replica.catalog.indexes.some(({ version }) => version === index.version)
-    ) {
+    while (start < end && indexOfVersion(replica.catalog, index.version) !== undefined) {
       const through = replica.closedVersion;
       const found: Promise<ClaimFault[]>[] = [];
       const cursor = replica.store.cursor({ start, end, version: through });
@@ -79,7 +78,7 @@ export async function* claimFaults(
         start = cursor.isValid ? cursor.key : end;
       } finally {
         cursor.close();
-        // Also after a failure: none of them may reject unheard.
+        // Also after a failure, so that no rejection is lost.
         await Promise.allSettled(found);
       }
       yield (await Promise.all(found)).flat();

@@ -29,7 +29,8 @@ import { createHash } from "node:crypto";
 import { latin1Decode } from "../../../storage/env/mod.ts";
 import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
 import type { CommandResult } from "../command_result.ts";
-import { treeKeyOf, userKeyOf, withoutStamp } from "../key_codec.ts";
+import { endOfBuild, isBuiltFor } from "../declarations.ts";
+import { treeKeyOf, withoutStamp } from "../key_codec.ts";
 import { lockCountMax } from "../locks.ts";
 import { type Document, valuesOf } from "../query/fields.ts";
 import type { ReadStore, StoreValue } from "../replica_store.ts";
@@ -58,7 +59,7 @@ type Held = ReadonlyMap<string, DeclaredIndex>;
 const nothingHeld: Held = new Map();
 
 /** Tells whether a key takes claims in an index. */
-export function isClaiming(index: DeclaredIndex, key: string): boolean {
+function isClaiming(index: DeclaredIndex, key: string): boolean {
   return index.isUnique && index.clash === undefined && treeKeyOf(key).startsWith(index.prefix);
 }
 
@@ -89,7 +90,7 @@ function heldOf(indexes: readonly DeclaredIndex[], key: string, envelope?: Uint8
   if (envelope === undefined || !indexes.some((index) => isClaiming(index, key))) {
     return nothingHeld;
   }
-  return heldIn(indexes, key, documentIn(envelope, 0, envelope.length));
+  return heldIn(indexes, key, documentIn(envelope));
 }
 
 function heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Document): Held {
@@ -116,11 +117,6 @@ export function ownerIn({ bytes, version }: StoreValue): string {
   return keyOfHolder(latin1Decode(bytes, 0, bytes.length), version);
 }
 
-/** Tells whether the build of an index has passed a key. */
-export function isPassed({ wholeVersion, position }: DeclaredIndex, key: string): boolean {
-  return wholeVersion !== 0 || treeKeyOf(key) < position;
-}
-
 /** Judges the writes of one command in one shard. It changes nothing. */
 export class ClaimJudge {
   readonly #writes: ReadonlyMap<string, Uint8Array | undefined>;
@@ -137,7 +133,7 @@ export class ClaimJudge {
       const after = heldOf(indexes, key, envelope);
       const before = after.size === 0 ? nothingHeld : heldOf(indexes, key, this.#before(key));
       for (const [text, index] of after) {
-        if (before.has(text) && isPassed(index, key)) continue;
+        if (before.has(text) && isBuiltFor(index, key)) continue;
         const holder = holderOf(key, state.version);
         if (this.needs.push({ role: "taker", name: nameOf(text), holder }) > lockCountMax) return;
       }
@@ -204,10 +200,5 @@ function clashOf(index: DeclaredIndex, holders: readonly [ClaimHolder, ClaimHold
   const clash = [holders[0].slice(1), holders[1].slice(1)] as const;
   const refusal = { outcome: "not_unique", key: clash[0], field: index.fields } as const;
   if (index.wholeVersion !== 0) return refusal;
-  const named = {
-    prefix: userKeyOf(index.prefix),
-    fields: index.fields,
-    indexVersion: index.version,
-  };
-  return { ...refusal, failure: { action: "end_build", ...named, clash } } as const;
+  return { ...refusal, failure: { ...endOfBuild(index), clash } };
 }

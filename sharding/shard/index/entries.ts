@@ -82,7 +82,11 @@ function layoutOf({ version, fields: text }: DeclaredIndex): Layout {
 }
 
 /** Returns the document of a value as it stands in the tree. */
-export function documentIn(source: Uint8Array, start: number, end: number): Document | undefined {
+export function documentIn(
+  source: Uint8Array,
+  start = 0,
+  end = source.length,
+): Document | undefined {
   const form = valueForm(valueContentType(source, start, end));
   return documentOf(source.subarray(valueBodyStart(source, start, end), end), form);
 }

@@ -54,7 +54,7 @@ export function overloadOf(
     for (const envelope of own.length === 0 ? [] : [commit.get(key)?.bytes, written]) {
       if (envelope === undefined) continue;
       loadBytes += envelope.length;
-      const document = documentIn(envelope, 0, envelope.length);
+      const document = documentIn(envelope);
       for (const index of own) {
         for (const { length } of entriesOf(index, key, document).keys) {
           loadBytes += length + entryOverheadBytes;

@@ -76,7 +76,7 @@ export function indexValue(
   index: DeclaredIndex,
   { key, envelope, version }: KeyWrite & { readonly envelope: Uint8Array },
 ): number {
-  const entries = entriesOf(index, key, documentIn(envelope, 0, envelope.length));
+  const entries = entriesOf(index, key, documentIn(envelope));
   const value = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
   for (const entry of entries.keys) {
     store.write(entry, version, EntryKind.value, value, 0, value.length);
@@ -99,7 +99,7 @@ function withArrays(catalog: Catalog, index: DeclaredIndex, found: number): Cata
 
 function indexed(envelope: Uint8Array | undefined): Indexed | undefined {
   return envelope && {
-    document: documentIn(envelope, 0, envelope.length),
+    document: documentIn(envelope),
     due: valueExpiry(envelope, 0, envelope.length),
   };
 }

@@ -14,6 +14,7 @@
  * @module
  */
 import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
+import { isWholeAt } from "../declarations.ts";
 import { type KeyRange, type TreeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
 import type { ReadStore } from "../replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
@@ -91,11 +92,6 @@ const countedSpanCountMax = 64;
 const gapCount = 4;
 /** The share of the other entries that is expected before the first match, if no sample shows one. */
 const blindShare = 0.25;
-
-/** Tells whether an index has the entries of all keys at a version. */
-export function isWholeAt({ wholeVersion }: DeclaredIndex, version: number): boolean {
-  return wholeVersion > 0 && wholeVersion <= version;
-}
 
 /** Tells whether a query only counts, and the entries of a path tell all that it asks of values. */
 export function isCovered(path: Path, asked: Pick<PlanRequest, "query" | "wantedCount">): boolean {

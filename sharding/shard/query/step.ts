@@ -11,6 +11,7 @@
  */
 import { latin1Decode } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, emptyCatalog, indexedKeyOf } from "../../../storage/mod.ts";
+import { isWholeAt } from "../declarations.ts";
 import {
   decodeFieldValue,
   documentIn,
@@ -31,7 +32,7 @@ import { isInSpans, keySpansOf } from "./key_spans.ts";
 import type { Query } from "./language.ts";
 import { compareParts, indexPath, isInOrder, type Path, scanPath } from "./path.ts";
 import { oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
-import { isCovered, isWholeAt, type Plan, planOf, type PlanWishes } from "./planner.ts";
+import { isCovered, type Plan, planOf, type PlanWishes } from "./planner.ts";
 import {
   compareRanks,
   type Frontier,
@@ -312,7 +313,7 @@ class Examiner {
     const { bytes: source, version } = found;
     this.#sizeBytes += source.length;
     if (mayRepeat) {
-      const { keys } = entriesOf(index, key, documentIn(source, 0, source.length));
+      const { keys } = entriesOf(index, key, documentIn(source));
       this.#risingSpans ??= path.spans.toSorted((left, right) => left.start < right.start ? -1 : 1);
       if (!isFirstOf(path, entry.key, { all: keys, spans: this.#risingSpans })) return false;
     }
