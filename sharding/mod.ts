@@ -109,7 +109,7 @@ export {
   type ValueForm,
   valueForm,
 } from "./shard/query/fields.ts";
-export { keySpansOf, shared } from "./shard/query/key_spans.ts";
+export { commonSpans, keySpansOf } from "./shard/query/key_spans.ts";
 export {
   fieldText,
   indexFieldsText,

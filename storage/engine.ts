@@ -491,7 +491,7 @@ export class Engine {
     this.#lifecycle.check();
     checkGiver(request, this);
     const { index, horizons } = request;
-    // The taker may have forgotten these.
+    // The receiver may have forgotten these drops.
     const drops = this.#memtables.drops.filter((drop) => horizons && isPassed(drop, horizons));
     const { inner, release } = openCursor(this.#tree, request, { drops });
     try {

@@ -5,6 +5,7 @@
  */
 import {
   type Catalog,
+  commonSpans,
   type Estimate,
   fieldText,
   helpfulIndex,
@@ -16,7 +17,6 @@ import {
   prefixRange,
   type Query,
   type QueryResult,
-  shared,
   treeRange,
   userKeyOf,
 } from "../../sharding/mod.ts";
@@ -65,7 +65,7 @@ export const explanationSchema = objectSchema("Explanation", {
 /** Advice for a query that no index helps. */
 export const narrowAdvice = "Narrow the range with prefix, start or end";
 
-/** Each takes a seek. */
+/** Most partitions that `explain` counts. Each takes a seek. */
 const partitionCountMax = 10_000;
 /** Advice and partitions need not be of the version of the query. */
 const freshness = { kind: "eventual" } as const;
@@ -164,8 +164,8 @@ async function partitionsRead(
   { range, query }: QueryRequest,
   { partitionings }: Catalog,
 ): Promise<{ read: number; of: number } | null> {
-  const touches = (spans: Parameters<typeof shared>[0], keys: KeyRange) =>
-    shared(spans, [treeRange(keys)]).length > 0;
+  const touches = (spans: Parameters<typeof commonSpans>[0], keys: KeyRange) =>
+    commonSpans(spans, [treeRange(keys)]).length > 0;
   const rules = partitionings.map((rule) => ({ ...rule, prefix: userKeyOf(rule.prefix) }))
     .filter(({ prefix }) => touches([treeRange(range)], prefixRange(prefix)));
   const spans = keySpansOf(range, query.where);

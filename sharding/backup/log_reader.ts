@@ -2,7 +2,8 @@
  * Reads the writes of a span of versions from the trees of this node.
  *
  * Change records name the keys of each commit, and the trees have the entries. A hold at the beginning of the
- * span keeps both from VACUUM, and the drops and declarations of the catalog too. A commit is never cut: a restore would show half of it.
+ * span keeps both from VACUUM, and the drops and declarations of the catalog too. A commit is never cut:
+ * a restore would show half of it.
  *
  * @module
  */

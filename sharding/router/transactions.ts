@@ -249,7 +249,7 @@ export class Transactions implements AcrossShards {
     const { clock, random } = this.#config;
     let plan = this.#plan(command, { outlastsExpiry: false });
     const claims = new ClaimPlan();
-    // To home, all values in other shards have seemed new. Their parts know better.
+    // The home shard cannot see old values in other shards. Those shards tell their own notes.
     claims.amend(notes.filter((note) => {
       const shard = this.#map.shardOf(lockedKeyOf(note));
       return shard === plan.home || !plan.parts.has(shard);

@@ -36,7 +36,7 @@ import { RunMerge } from "./run_merge.ts";
 const stepEntryCount = 4_096;
 /** Bytes of keys and values that are moved between two pauses, if entries are large. */
 const stepBytesMax = 1_048_576;
-/** The part of a full file that is worth a file. */
+/** An output ends at the border of a partition only if both sides have this part of a full file. */
 const worthwhilePart = 1 / 8;
 /** The longest single wait: timers of the host overflow at 25 days. */
 const delayMsMax = 3_600_000;

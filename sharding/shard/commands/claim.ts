@@ -57,7 +57,7 @@ export function takeClaims(
   if (commit.isShared) return unclaimed(notes);
   const plan = new ClaimPlan();
   plan.amend(notes);
-  // Nothing changes meanwhile: a round finds the owners, and one those that hold on.
+  // Nothing changes meanwhile: one round finds the owners, and one more those that keep their values.
   let verdict = judge.judge(plan.checks);
   for (; verdict.outcome === "unclaimed"; verdict = judge.judge(plan.checks)) {
     plan.amend(verdict.notes);

@@ -3,8 +3,8 @@
  *
  * A transaction is cut by shard: each part has the checks, mutations and reads of its keys, in their order, as
  * bytes of a transaction of its own. The **places** say where they stood, so that the answers can be put
- * together again. A declaration and a deletion of a range go to all shards as they are. The deletion has a second code, with which it may commit
- * after some of its keys have expired (`across.ts`).
+ * together again. A declaration and a deletion of a range go to all shards as they are. The deletion has a second
+ * code, with which it may commit after some of its keys have expired (`across.ts`).
  *
  * A put or a revert is a part if it takes claims. Any part with keys may have checks of claims (`index/claim_plan.ts`).
  *

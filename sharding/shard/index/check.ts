@@ -6,7 +6,7 @@
  * 2. Every entry is one that the value of its key gives.
  * 3. Every key of a unique index has its claims (`claim_check.ts`).
  *
- * The version is the newest, for that is the one of which the catalog tells. A transaction over several shards may
+ * The version is the newest, because the catalog describes that one. A transaction over several shards may
  * still write below it, and a cursor does not show that. So a fault counts only if key and entry differ when both
  * are read anew, in one turn.
  *

@@ -11,8 +11,8 @@
  * and locks the owner for reading. It finds them by trying: a shard that meets something else than the plan says
  * writes nothing, and answers `unclaimed`. A shard without others does all of that within the command.
  *
- * A commit that would leave two holders is refused. While the index is being built, it has the build fail first, and
- * is then taken.
+ * A commit that would leave two holders is refused. While the index is being built, the commit first makes the build
+ * fail, and then succeeds.
  *
  * Invariants:
  *
@@ -53,7 +53,7 @@ export type ClaimVerdict =
 /** The indexes of the claims that a key needs, by name. */
 type Claims = ReadonlyMap<string, DeclaredIndex>;
 
-/** The same by the texts that are hashed. To compare those takes far less than to hash them. */
+/** The same, by the texts from which the names are hashed. Comparing those is much faster than hashing them. */
 type Held = ReadonlyMap<string, DeclaredIndex>;
 
 const nothingHeld: Held = new Map();

@@ -35,7 +35,7 @@ export function keySpansOf(range: KeyRange, where: readonly FieldCondition[]): T
       const all = condition.operator[0] === ">"
         ? heads.map((head) => ({ start: head + own[0][0], end: endOfPrefix(head) }))
         : heads.flatMap(behind);
-      spans = shared(spans, united(all));
+      spans = commonSpans(spans, united(all));
       if (condition.operator === "=") names ??= condition.operands.map(String);
     }
     if (names === undefined) break;
@@ -46,7 +46,7 @@ export function keySpansOf(range: KeyRange, where: readonly FieldCondition[]): T
 }
 
 /** Returns the keys that two lists of spans have in common. Each list is in order, and no two of its spans overlap. */
-export function shared(left: readonly TreeRange[], right: readonly TreeRange[]): TreeRange[] {
+export function commonSpans(left: readonly TreeRange[], right: readonly TreeRange[]): TreeRange[] {
   const both: TreeRange[] = [];
   for (let [here, there] = [0, 0]; here < left.length && there < right.length;) {
     const span = overlap(left[here], right[there]);

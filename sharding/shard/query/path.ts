@@ -19,7 +19,7 @@
 import { type DeclaredIndex, endOfPrefix, indexPrefix, userSpace } from "../../../storage/mod.ts";
 import { encodeFieldValue, fieldsOf } from "../index/entries.ts";
 import { type TreeRange, userKeyOf } from "../key_codec.ts";
-import { shared, spanCountMax } from "./key_spans.ts";
+import { commonSpans, spanCountMax } from "./key_spans.ts";
 import { type FieldCondition, fieldText, type Query } from "./language.ts";
 
 /** A query on spans of keys. */
@@ -114,7 +114,7 @@ export function indexPath(index: DeclaredIndex, { query, keySpans, isReverse }: 
       own = [own.find(({ operator }) => operator === "=") ?? own[0]];
     }
     if (own.length === 0) break;
-    const spans = own.map(spansOfValues).reduce(shared);
+    const spans = own.map(spansOfValues).reduce(commonSpans);
     if (lists.length * spans.length > spanCountMax) break;
     met.push(...own);
     narrowedCount++;

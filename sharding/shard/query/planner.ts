@@ -64,9 +64,9 @@ export interface Plan {
   readonly index: DeclaredIndex | undefined;
   /** Set if an index that might have been chosen gives the order. */
   readonly isOrderGiven: boolean;
-  /** If asked for: those of the plan, then of its rivals from the best on. */
+  /** For `explain`: the estimate of the plan, then those of its rivals, the best first. */
   readonly estimates?: readonly Estimate[];
-  /** If asked for: those of the oldest and of the most changed sample, if there are samples. */
+  /** For `explain`: the largest age and the largest change among the samples, if there are any. */
   readonly statistics?: Pick<Sample, "ageMs" | "changed">;
 }
 
@@ -80,7 +80,7 @@ interface Counted {
 }
 
 const fetchCost = 2;
-/** To look for a better plan would take longer than so much work. */
+/** Up to this cost, looking for a better plan takes longer than the query. */
 const plainCostMax = 1_000;
 /** Entries of the samples that are tried: the second number only if the first shows no plain choice. */
 const triedCounts = [256, 4_096];
@@ -88,7 +88,7 @@ const triedCounts = [256, 4_096];
 const plannedSpanCountMax = 16_384;
 /** Spans that are counted for all paths together. They stand for the others. */
 const countedSpanCountMax = 64;
-/** So many more matches of the sample tell the distance between matches. */
+/** The distance between matches is measured over this many matches of the sample. */
 const gapCount = 4;
 /** The share of the other entries that is expected before the first match, if no sample shows one. */
 const blindShare = 0.25;
@@ -307,7 +307,7 @@ function guessedShare(
     left = left.filter((one) => !met.includes(one));
   }
   for (const { field, operator, isNegated } of left) {
-    // The spans of keys have mostly seen to those on the key.
+    // Most conditions on the key have narrowed the spans of keys already.
     if (typeof field !== "number") share *= operator === "=" && !isNegated ? 0.1 : 0.5;
   }
   return share;

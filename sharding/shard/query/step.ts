@@ -86,7 +86,7 @@ export interface StepResult {
   readonly frontier?: Frontier;
   /** Of a step without a course. */
   readonly plan?: Plan;
-  /** Set if the index is gone. Entries may have been missing, so all the rest is void. */
+  /** Set if the index is gone. Entries may have been missing, so the other fields do not count. */
   readonly isIndexLost?: boolean;
 }
 
@@ -137,11 +137,11 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
       pauseAfterCount,
       ...startOf(path, asked.keySpans, step),
     });
-  // No cursor of an index checks that the version is still kept, and none of these is open all the time.
+  // No cursor of an index checks that the version is still kept, and none is open for the whole walk.
   const held = hold();
   try {
     await walkRange({ ...walk, store: { cursor } }, visit);
-    // An operator has ended it: this fails if entries may be gone since.
+    // An operator has ended the hold. A new one fails if entries may be gone by now.
     if (held.isEnded) hold().release();
   } finally {
     held.release();
@@ -383,7 +383,7 @@ class Examiner {
 
   /** Copies a value: a view would keep a whole block in memory for each match. */
   #copy(bytes: Uint8Array): Uint8Array {
-    // Memory of its own costs more than to find it. But in a walk that sorts, a few matches would keep many slabs.
+    // To allocate takes longer than to find the value. But in a walk that sorts, a few matches would keep many slabs.
     if (!isInOrder(this.#path) || bytes.length > slabSizeBytes / 8) return new Uint8Array(bytes);
     if (this.#slabEnd + bytes.length > this.#slab.length) {
       this.#slab = new Uint8Array(slabSizeBytes);

@@ -51,9 +51,9 @@ const changedMax = 0.1;
 const analyzedCountMax = 16;
 /** Draws that may wait, for each shard: one request for statistics asks for a draw in all. */
 const waitingCountMax = 16;
-/** Bytes that a draw takes entries from. */
+/** Most bytes that one draw reads. */
 const readSizeBytesMax = 128 * 1_048_576;
-/** Of the memory: the part of all samples that are kept, and that of one. */
+/** Parts of the memory: for all samples that are kept, and for one sample. */
 const keptPart = 3 / 4;
 const onePart = 3 / 16;
 /** The part of the thread that a draw takes if nobody waits for it. */
@@ -61,7 +61,7 @@ const threadShare = 0.25;
 /** The rest after such draws, as a multiple of their time: while clients write, and when they have stopped. */
 const restFactors = { busy: 24, quiet: 2 };
 const restMsMax = 600_000;
-/** A sample of a wider prefix tells of a narrower one if it has this part of its entries there. */
+/** The sample of a shorter prefix is enough for a longer one if this part of its entries is under it. */
 const enoughPart = 1 / 8;
 
 /** The samples of a node. */
