@@ -9,8 +9,8 @@ import { whyInvalid } from "../shard/commands/declare.ts";
 import { declarationOf } from "../shard/journal.ts";
 
 /**
- * Returns the declarations among the changes of a way. In a catalog, one that only a later version knows would stop
- * all nodes.
+ * Returns the declarations among some changes. Refuses those of a later version: in a catalog they would stop all
+ * nodes.
  *
  * @throws {ArchiveError} `invalid_archive`
  */

@@ -31,8 +31,8 @@ import {
 } from "./picker.ts";
 
 /**
- * Entries of a dropped partition lie all over an index. So a lower number would rewrite an index more often than
- * autovacuum does for a month of hours.
+ * Entries of a dropped partition lie all over an index. With a lower number, a rule by hours would rewrite
+ * each index too often.
  */
 export const lingeringCountMax = 256;
 const blockCountMax = 16;

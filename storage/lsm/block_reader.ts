@@ -286,7 +286,7 @@ export class BlockCursor implements Cursor {
     const first = bytes[this.#at++];
     if (first < 0x80) return first;
     let value = first & 0x7f;
-    // A power would cost more than the rest of the header, and make every position a float.
+    // `2 ** shift` would cost more than the rest of the header, and make every position a float.
     for (let factor = 0x80; factor <= 0x1000_0000; factor *= 0x80) {
       if (this.#at >= this.#entriesEnd) break;
       const byte = bytes[this.#at++];

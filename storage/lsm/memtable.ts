@@ -111,7 +111,7 @@ export class Memtable {
     };
   }
 
-  /** Returns the leaf of a key that it has, with those beside it under a prefix that are not newer than a version. */
+  /** Returns the span of the leaf that has a key. If a drop is not older than that leaf, adds the neighbours that it hides. */
   spanAround(key: string, { prefix, version }: Drop): KeySpan {
     this.#tree.find(key);
     let first = this.#tree.foundLeaf;

@@ -175,7 +175,7 @@ export class SstableReader {
     return fillCache ? this.#loadIntoCache(block) : this.#loadFromDisk(block);
   }
 
-  /** Returns a data block from the disk; undefined if it cannot be read. Leaves no trace, not of damage either. */
+  /** Returns a data block from the disk; undefined if it cannot be read. Fills no cache, and notes no damage. */
   peekBlock(block: number): Block | undefined {
     try {
       return this.damage ? undefined : this.#readDataBlock(this.index.handleOf(block));

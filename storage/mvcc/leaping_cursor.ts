@@ -4,8 +4,8 @@
  * If a drop is newer than a table or some leaves of a memtable, it hides all their entries under its prefix, and one
  * seek passes them. An older drop may have later writes among them, so they are walked, as tombstones are.
  *
- * Only steps leap, and only now and then: a short way costs less than a seek. So the reader still asks for each entry
- * if it is hidden.
+ * Only `next` and `previous` leap, and only now and then: a few steps cost less than a seek. So the reader must still
+ * check each entry against the drops.
  *
  * @module
  */

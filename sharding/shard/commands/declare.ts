@@ -17,12 +17,17 @@ import {
   isDropDue,
   withDeclaration,
 } from "../declarations.ts";
-import type { Commit } from "../commit.ts";
 import { noKeys } from "../footprint.ts";
 import { prefixRange } from "../key_codec.ts";
 import { parseIndexFields, QuerySyntaxError } from "../query/language.ts";
 import { rulePrefixSizeBytesMax } from "../retention_rules.ts";
-import { type CommandKind, durationMicrosMax, type Effects, isAmount } from "./kind.ts";
+import {
+  type CommandKind,
+  durationMicrosMax,
+  type Effects,
+  type Evaluating,
+  isAmount,
+} from "./kind.ts";
 
 /** Changes the catalog. `deletedCount` is 1 if it has changed, and 0 if it was so already. */
 export interface Declare {
@@ -32,10 +37,7 @@ export interface Declare {
 
 const noWrites: Effects["writes"] = new Map();
 
-export const declare: CommandKind<Declare> & {
-  /** Returns the answer, without changing anything. */
-  evaluate(command: Declare, commit: Commit): Effects;
-} = {
+export const declare: CommandKind<Declare> & Evaluating<Declare> = {
   code: 14,
   freesRoom: true,
 

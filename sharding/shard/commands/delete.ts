@@ -19,6 +19,7 @@ import {
   decodeCondition,
   type Effects,
   encodeKeyed,
+  type Evaluating,
   isMet,
   type KeyedCommand,
 } from "./kind.ts";
@@ -70,10 +71,7 @@ export const deletion: CommandKind<Delete> = {
 /** A deletion of a range in the log. */
 export type LoggedRangeDeletion = DeleteRange;
 
-export const rangeDeletion: CommandKind<DeleteRange> & {
-  /** Returns what the deletion would do, without writing anything. */
-  evaluate(command: DeleteRange, commit: Commit): Effects;
-} = {
+export const rangeDeletion: CommandKind<DeleteRange> & Evaluating<DeleteRange> = {
   code: 3,
   freesRoom: true,
 

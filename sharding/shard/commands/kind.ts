@@ -69,6 +69,12 @@ export interface Effects {
   readonly writes: ReadonlyMap<string, Uint8Array | undefined>;
 }
 
+/** A kind of command that can be a part of a transaction over shards. */
+export interface Evaluating<Logged> {
+  /** Returns what a command would do, without writing anything. */
+  evaluate(command: Logged, commit: Commit): Effects;
+}
+
 /** Requirement on a key before a write of it. */
 export type Condition =
   | { readonly kind: "absent" }

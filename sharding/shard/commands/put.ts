@@ -9,7 +9,6 @@
  *
  * @module
  */
-import type { Commit } from "../commit.ts";
 import { noKeys } from "../footprint.ts";
 import { decodeUserKey } from "../key_codec.ts";
 import {
@@ -23,8 +22,8 @@ import { takeClaims } from "./claim.ts";
 import {
   type CommandKind,
   decodeCondition,
-  type Effects,
   encodeKeyed,
+  type Evaluating,
   type KeyedCommand,
   unmetCondition,
   valueRefusal,
@@ -36,10 +35,7 @@ export interface Put<Value = NewValue> extends KeyedCommand {
   readonly value: Value;
 }
 
-export const put: CommandKind<Put, Put<Uint8Array>> & {
-  /** Returns what the put would do, without writing anything. */
-  evaluate(command: Put<Uint8Array>, commit: Commit): Effects;
-} = {
+export const put: CommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>> = {
   code: 1,
   hasWriter: true,
 

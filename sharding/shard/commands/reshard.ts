@@ -29,12 +29,12 @@ import {
   encodeHorizons,
   EntryKind,
   type Horizons,
+  joinedChanges,
   noHorizons,
 } from "../../../storage/mod.ts";
 import type { AbandonedSpan } from "../abandoned_span.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
-import { joinedCatalog } from "../declarations.ts";
 import { type Footprint, noKeys } from "../footprint.ts";
 import { type CopyPlace, decodePlace, encodePlace, placeAt } from "../tenure.ts";
 import type { CommandKind } from "./kind.ts";
@@ -64,7 +64,7 @@ interface Complete {
   readonly abandoned: AbandonedSpan | undefined;
 }
 
-/** Tells a target of drops, before it gets entries that they hide: the sources may forget them before the end. */
+/** Gives a target drops before it gets the entries that they hide. The sources may forget them before the end. */
 interface Heed {
   readonly step: "heed";
   readonly number: 0;
@@ -154,8 +154,8 @@ export const reshard: CommandKind<Reshard> = {
 
 function addDrops(commit: Commit, added: readonly Drop[]): void {
   if (added.length === 0) return;
-  const both = [commit.catalog.drops, added].map((drops) => ({ ...emptyCatalog, drops }));
-  commit.catalog = { ...commit.catalog, drops: joinedCatalog(both)?.drops ?? added };
+  const drops = joinedChanges([{ drops: commit.catalog.drops }, { drops: added }])?.drops ?? added;
+  commit.catalog = { ...commit.catalog, drops };
 }
 
 function take(piece: Open | Copy | Complete, commit: Commit): AppliedResult {

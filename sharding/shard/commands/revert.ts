@@ -17,8 +17,8 @@ import { takeClaims } from "./claim.ts";
 import {
   type CommandKind,
   decodeCondition,
-  type Effects,
   encodeKeyed,
+  type Evaluating,
   type KeyedCommand,
   ttlRefusal,
   unmetCondition,
@@ -31,10 +31,7 @@ export interface Revert extends KeyedCommand {
   readonly ttlMicros?: number;
 }
 
-export const revert: CommandKind<Revert> & {
-  /** Returns what the revert would do, without writing anything. */
-  evaluate(command: Revert, commit: Commit): Effects;
-} = {
+export const revert: CommandKind<Revert> & Evaluating<Revert> = {
   code: 5,
 
   refusal: ({ key, ttlMicros }) => ttlRefusal(key, ttlMicros),

@@ -30,7 +30,7 @@ import {
 import type { ReadStore } from "../replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../value.ts";
 import { takeClaims } from "./claim.ts";
-import type { CommandKind, Effects } from "./kind.ts";
+import type { CommandKind, Effects, Evaluating } from "./kind.ts";
 import {
   AppendBuffers,
   decodeMutation,
@@ -71,92 +71,93 @@ export interface LoggedTransaction extends Transaction<Uint8Array> {
   readonly valueSizeBytesMax: number;
 }
 
-export const transaction: CommandKind<Transaction, LoggedTransaction> & {
-  /** Returns what the transaction would do, without writing anything. */
-  evaluate(command: LoggedTransaction, commit: Commit): Effects;
-} = {
-  code: 4,
+export const transaction:
+  & CommandKind<Transaction, LoggedTransaction>
+  & Evaluating<LoggedTransaction> = {
+    code: 4,
 
-  refusal({ mutations }, valueSizeBytesMax) {
-    for (const mutation of mutations) {
-      const refusal = mutationRefusal(mutation, valueSizeBytesMax);
-      if (refusal !== undefined) return refusal;
-    }
-    return undefined;
-  },
-
-  encode(out, { checks, mutations, reads }, { valueSizeBytesMax, writer }) {
-    out.u32(valueSizeBytesMax);
-    out.varint(checks.length);
-    for (const { key, version } of checks) {
-      encodeUserKey(out, key);
-      out.u8(version === null ? 0 : 1);
-      if (version !== null) encodeVersion(out, version);
-    }
-    out.varint(mutations.length);
-    for (const mutation of mutations) encodeMutation(out, mutation, writer);
-    out.varint(reads.length);
-    for (const key of reads) encodeUserKey(out, key);
-  },
-
-  decode(reader) {
-    const valueSizeBytesMax = reader.u32();
-    const checks: Check[] = [];
-    for (let count = reader.varint(); count > 0; count--) {
-      const key = decodeUserKey(reader);
-      const form = reader.u8();
-      if (form > 1) {
-        throw new UnknownFormatError(`A check has form ${form}, which only a later version knows`);
+    refusal({ mutations }, valueSizeBytesMax) {
+      for (const mutation of mutations) {
+        const refusal = mutationRefusal(mutation, valueSizeBytesMax);
+        if (refusal !== undefined) return refusal;
       }
-      checks.push({ key, version: form === 0 ? null : reader.u64() });
-    }
-    const mutations: Mutation<Uint8Array>[] = [];
-    for (let count = reader.varint(); count > 0; count--) mutations.push(decodeMutation(reader));
-    const reads: string[] = [];
-    for (let count = reader.varint(); count > 0; count--) reads.push(decodeUserKey(reader));
-    reader.expectEnd();
-    return { kind: "transaction", checks, mutations, reads, valueSizeBytesMax };
-  },
+      return undefined;
+    },
 
-  footprint: ({ checks, mutations, reads }) => ({
-    reads: [
-      ...checks.map(({ key }) => key),
-      ...reads,
-      ...mutations.filter(({ op }) => op !== "set" && op !== "set_stamped").map(({ key }) => key),
-    ],
-    writes: mutations.map(({ key }) => key),
-  }),
+    encode(out, { checks, mutations, reads }, { valueSizeBytesMax, writer }) {
+      out.u32(valueSizeBytesMax);
+      out.varint(checks.length);
+      for (const { key, version } of checks) {
+        encodeUserKey(out, key);
+        out.u8(version === null ? 0 : 1);
+        if (version !== null) encodeVersion(out, version);
+      }
+      out.varint(mutations.length);
+      for (const mutation of mutations) encodeMutation(out, mutation, writer);
+      out.varint(reads.length);
+      for (const key of reads) encodeUserKey(out, key);
+    },
 
-  evaluate(command, commit) {
-    const { store, version, request } = commit;
-    const sizeBytesMax = request === undefined ? readsSizeBytesMax : rememberedReadsSizeBytesMax;
-    const answer = evaluateReads(command, { store, version, sizeBytesMax });
-    if (answer.outcome !== "committed") return { result: answer, writes: noWrites };
-    const overlay: Overlay = new Map();
-    const numbers: number[] = [];
-    const refusal = evaluateMutations(command, { overlay, numbers }, commit);
-    if (refusal !== undefined) return { result: refusal, writes: noWrites };
-    // A delete of a key without a value would only be a tombstone to carry along.
-    for (const [key, envelope] of overlay) {
-      if (envelope === undefined && commit.get(key) === undefined) overlay.delete(key);
-    }
-    const key = overloadOf(overlay, commit)?.key;
-    if (key !== undefined) {
-      const reason =
-        `the old and new values under indexes, with their entries, come to more than ${loadBytesMax} bytes`;
-      return { result: { outcome: "invalid", key, reason }, writes: noWrites };
-    }
-    return { result: numbers.length === 0 ? answer : { ...answer, numbers }, writes: overlay };
-  },
+    decode(reader) {
+      const valueSizeBytesMax = reader.u32();
+      const checks: Check[] = [];
+      for (let count = reader.varint(); count > 0; count--) {
+        const key = decodeUserKey(reader);
+        const form = reader.u8();
+        if (form > 1) {
+          throw new UnknownFormatError(
+            `A check has form ${form}, which only a later version knows`,
+          );
+        }
+        checks.push({ key, version: form === 0 ? null : reader.u64() });
+      }
+      const mutations: Mutation<Uint8Array>[] = [];
+      for (let count = reader.varint(); count > 0; count--) mutations.push(decodeMutation(reader));
+      const reads: string[] = [];
+      for (let count = reader.varint(); count > 0; count--) reads.push(decodeUserKey(reader));
+      reader.expectEnd();
+      return { kind: "transaction", checks, mutations, reads, valueSizeBytesMax };
+    },
 
-  apply(command, commit) {
-    const { result, writes } = transaction.evaluate(command, commit);
-    const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
-    if (unmet) return unmet;
-    commit.write(writes);
-    return result;
-  },
-};
+    footprint: ({ checks, mutations, reads }) => ({
+      reads: [
+        ...checks.map(({ key }) => key),
+        ...reads,
+        ...mutations.filter(({ op }) => op !== "set" && op !== "set_stamped").map(({ key }) => key),
+      ],
+      writes: mutations.map(({ key }) => key),
+    }),
+
+    evaluate(command, commit) {
+      const { store, version, request } = commit;
+      const sizeBytesMax = request === undefined ? readsSizeBytesMax : rememberedReadsSizeBytesMax;
+      const answer = evaluateReads(command, { store, version, sizeBytesMax });
+      if (answer.outcome !== "committed") return { result: answer, writes: noWrites };
+      const overlay: Overlay = new Map();
+      const numbers: number[] = [];
+      const refusal = evaluateMutations(command, { overlay, numbers }, commit);
+      if (refusal !== undefined) return { result: refusal, writes: noWrites };
+      // A delete of a key without a value would only be a tombstone to carry along.
+      for (const [key, envelope] of overlay) {
+        if (envelope === undefined && commit.get(key) === undefined) overlay.delete(key);
+      }
+      const key = overloadOf(overlay, commit)?.key;
+      if (key !== undefined) {
+        const reason =
+          `the old and new values under indexes, with their entries, come to more than ${loadBytesMax} bytes`;
+        return { result: { outcome: "invalid", key, reason }, writes: noWrites };
+      }
+      return { result: numbers.length === 0 ? answer : { ...answer, numbers }, writes: overlay };
+    },
+
+    apply(command, commit) {
+      const { result, writes } = transaction.evaluate(command, commit);
+      const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
+      if (unmet) return unmet;
+      commit.write(writes);
+      return result;
+    },
+  };
 
 const noWrites: Effects["writes"] = new Map();
 

@@ -31,7 +31,7 @@ export interface DistinctSources {
 const exactCountMax = 50_000;
 const blockCountMax = 32_768;
 const stretchesPerCall = 64;
-/** To pass so many entries takes as long as to jump. */
+/** Walking over this many entries takes as long as one seek. */
 const passedCountMax = 64;
 const prefixLength = indexPrefix(0).length;
 const numberLength = encodeFieldValue(0).length;

@@ -80,7 +80,7 @@ export class WatchIndex<Watcher> {
     this.#byRange.find(key, into);
   }
 
-  /** Does so for the watches of any key under a prefix. It looks at all watches of keys and prefixes. */
+  /** Finds the watches of any key under a prefix. It looks at all watches of keys and prefixes. */
   findUnder(prefix: string, into: Watchers<Watcher>[]): void {
     into.length = 0;
     for (const [key, found] of this.#byKey) if (key.startsWith(prefix)) into.push(found);
@@ -92,7 +92,7 @@ export class WatchIndex<Watcher> {
     this.#byRange.findOverlapping(prefixRange(prefix), into);
   }
 
-  /** Does so for the watches that hear of a change. */
+  /** Finds the watches that hear of a change. */
   findFor({ key, kind }: Change, into: Watchers<Watcher>[]): void {
     if (kind === ChangeKind.drop) this.findUnder(key, into);
     else this.find(key, into);
