@@ -142,6 +142,16 @@ export class BlockCursor implements Cursor {
     this.#search(key, version);
   }
 
+  /** Changes to a block and seeks. Tries the next entry first: reads through an index often follow the keys. */
+  seekIn(block: Block, key: string, version: number): void {
+    if (block === this.#block && this.isValid && this.key < key) {
+      this.next();
+      if (this.isValid && this.key === key && this.version <= version) return;
+    }
+    this.setBlock(block);
+    this.#search(key, version);
+  }
+
   seekBefore(key: string, version: number): void {
     this.#search(key, version);
     this.#enterRunBefore(this.isValid ? this.#position : this.#entriesEnd);

@@ -145,10 +145,9 @@ export class SstableReader {
     const cached = this.#cache.get(this.#cached, block);
     const isPassing = cached === undefined && !this.#cache.admits(this.#cached, block);
     const cursor = lookup;
-    cursor.setBlock(
-      cached ?? (isPassing ? this.#loadFromDisk(block, passingBlock) : this.#loadIntoCache(block)),
-    );
-    cursor.seek(key, version);
+    const loaded = cached ??
+      (isPassing ? this.#loadFromDisk(block, passingBlock) : this.#loadIntoCache(block));
+    cursor.seekIn(loaded, key, version);
     if (!cursor.isValid || cursor.key !== key) return undefined;
     const { kind, source, valueStart, valueEnd } = cursor;
     if (!isPassing) return { version: cursor.version, kind, source, valueStart, valueEnd };

@@ -156,3 +156,27 @@ function expectInside(cursor: BlockCursor, entries: Uint8Array): void {
   ok(cursor.valueStart <= cursor.valueEnd && cursor.valueEnd <= entries.length);
   ok(Number.isSafeInteger(cursor.version));
 }
+
+Deno.test("BlockCursor.seekIn() finds what seek() does, wherever it stands", () => {
+  const places = [["a", 2], ["a", 1], ["b", 3], ["b", 1], ["bb", 2], ["c", 2]] as const;
+  const entries = places.map(([key, version]) => (
+    { key, version, kind: EntryKind.value, value: "v" }
+  ));
+  const blocks = [entries, entries.slice(1)].map((some) => blockOf(payloadOf(some, 2)));
+  const asked = blocks.flatMap((block) =>
+    ["a", "ab", "b", "bb", "c", "d"].flatMap((key) =>
+      [0, 1, 2, 3].map((version) => ({ block, key, version }))
+    )
+  );
+  const [cursor, plain] = [new BlockCursor(), new BlockCursor()];
+  const placeOf = (one: BlockCursor) => one.isValid && [one.key, one.version, one.valueStart];
+  for (const before of asked) {
+    for (const { block, key, version } of asked) {
+      cursor.seekIn(before.block, before.key, before.version);
+      cursor.seekIn(block, key, version);
+      plain.setBlock(block);
+      plain.seek(key, version);
+      deepEqual(placeOf(cursor), placeOf(plain));
+    }
+  }
+});
