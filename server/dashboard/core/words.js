@@ -230,3 +230,7 @@ export const tone = ({ kind, term }) =>
 /** A text as one word of a command, in which a shell runs nothing. */
 export const shellWord = (text) =>
   /^[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+
+/** Text with its control characters as escapes: the keys of Deno KV have some. */
+export const visible = (text) =>
+  text.replace(/\p{Cc}/gu, (one) => `\\u{${one.charCodeAt(0).toString(16)}}`);

@@ -12,6 +12,7 @@ import {
   shellWord,
   tellJob,
   tone,
+  visible,
 } from "../../../../server/dashboard/core/words.js";
 
 /** Returns a text with plain spaces: a number and its unit never part. */
@@ -120,4 +121,8 @@ Deno.test("shellWord() quotes an address in which a shell would see more", () =>
     "file:///backup",
     "'s3://b?a=1&c='\\'''",
   ]);
+});
+
+Deno.test("visible() shows the control characters of a key of Deno KV", () => {
+  equal(visible("\x02üser\0"), "\\u{2}üser\\u{0}");
 });
