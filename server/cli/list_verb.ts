@@ -112,8 +112,10 @@ async function runExplain(
 ): Promise<void> {
   const answer = await clientOf(io, options).json(pathOf(prefix, options, "true"));
   if (options.output === "json") return await printJson(io, answer);
-  const { plan, estimated, cost, examined, matched, rivals, partitions, statistics, advice } =
+  // A node without a planner tells no estimates.
+  const { plan, estimated = "", cost = "", rivals = [], ...figures } =
     answer as unknown as Explanation;
+  const { examined, matched, partitions, statistics, advice } = figures;
   await printTable(io, ["plan", "estimated", "cost", "examined", "matched"], [
     [plan, estimated, cost, examined, matched].map(String),
     ...rivals.map((rival) => [`or ${rival.plan}`, `${rival.estimated}`, `${rival.cost}`, "", ""]),

@@ -162,7 +162,12 @@ export const partitionRoutes: readonly Route[] = [
         throw unreadable({ field: "drop" }, "either it or dropBase64 must be given");
       }
       const [rule] = await rulesOf(exchange, rulePrefix);
-      if (rule === undefined) throw unreadable({ parameter: "prefix" }, "it has no partitions");
+      if (rule === undefined) {
+        throw unreadable(
+          { parameter: "prefix" },
+          "it has no rule for partitions; `ankylo partition list` shows them",
+        );
+      }
       const { prefix } = named(rule, name, { field: "drop" });
       const request = identityOf(exchange, () => ({ scope: ["POST", path], content: [prefix] }));
       const { version } = await runDeclaration(exchange, { action: "drop", prefix }, request);

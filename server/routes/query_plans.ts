@@ -80,7 +80,7 @@ export async function checkIndex(
   const named = indexes.filter((index) => index.fields === fields);
   if (named.some((index) => isUnder(index, keySpansOf(range, query.where)))) return;
   const reason = named.length === 0
-    ? "there is no index over these fields"
+    ? `there is no index over ${keyText(fields)}; \`ankylo index\` lists them`
     : "the range is not inside the prefix of that index";
   throw unreadable({ parameter: "index" }, reason);
 }

@@ -232,7 +232,11 @@ export class PlacedReads implements DistantReads {
   catalog({ at, deadlineMs }: AtVersion): Promise<Catalog> {
     return this.#retry({ deadlineMs }, async () => {
       const asked = this.#config.shardsOf({}).map((shard) =>
-        shard.ask(catalogKind, { at }, { deadlineMs }).catch(refuseOlderHolder)
+        shard.ask(catalogKind, { at }, { deadlineMs }).catch((error) => {
+          // Nothing is declared while an older program is a member.
+          if (isUnknownCall(error)) return emptyCatalog;
+          throw error;
+        })
       );
       return joinedCatalog(await Promise.all(asked)) ?? emptyCatalog;
     });
@@ -295,10 +299,14 @@ export class PlacedReads implements DistantReads {
 
 /** An older program does not know the call. So it cannot answer without the conditions. */
 export function refuseOlderHolder(error: unknown): never {
-  if (!(error instanceof PeerCallError) || error.code !== "not_implemented") throw error;
+  if (!isUnknownCall(error)) throw error;
   const message = "Cannot answer: a node that holds a shard runs an older version; " +
     "upgrade it first";
   throw new ShardError("upgrading", message);
+}
+
+function isUnknownCall(error: unknown): boolean {
+  return error instanceof PeerCallError && error.code === "not_implemented";
 }
 
 /** Returns the lane whose next key comes first; undefined if all are at their ends. */

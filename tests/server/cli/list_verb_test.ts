@@ -66,3 +66,10 @@ Deno.test("list and explain take conditions, an order, fields and groups", async
     match((await run(["list", "--where", "a"])).stderr, /query_too_large: .* 4 entries. Narrow/);
   }, { queryEntriesMax: "4" });
 });
+
+Deno.test("explain shows the answer of a node without a planner", async () => {
+  const answer = { plan: "scan", examined: 7, matched: 2, advice: null };
+  await withStub(() => Response.json(answer), async (run) => {
+    match((await run(["explain"])).stdout, /│ scan │ +│ +│ 7 +│ 2 /);
+  });
+});

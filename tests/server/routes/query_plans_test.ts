@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { PeerCallError } from "../../../consensus/mod.ts";
 import type { AppConfig } from "../../../server/context.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
 import { parseCondition, prefixRange, type QueryOptions } from "../../../sharding/mod.ts";
@@ -62,6 +63,7 @@ for (const [layout, open] of [["one node", loneNode], ["placed shards", placedCl
     equal(await planOf('where=n>-5&index="m",n'), "index m,n and sort");
     equal(await planOf(`where=n>-5&index=n&at=${before}`), "scan");
     equal((await ask("index=m")).parameter, "index");
+    match((await ask("index=m")).detail, /no index over m;/);
     match((await send("GET", "/v1/kv?index=n")).body.detail, /not inside the prefix/);
     for (const { node } of cluster.members.values()) {
       await cluster.world.scheduler.until(node.analyze("c/"));
@@ -113,6 +115,25 @@ Deno.test("advice names the index that would help, and the query passes with it"
   ]);
   match((await ask(`${query}&index=none`)).advice, /m,n would help: leave out index=/);
   match((await ask(`${query}&at=${versionstampText(version)}`)).advice, /not built at that/);
+});
+
+Deno.test("explain and advice go on while holders of an older version know of no catalog", async () => {
+  await using cluster = await placedCluster();
+  const { send, ask } = listsOf(cluster, { queryEntryCountMax: 10 });
+  await putAll(cluster, rows(30));
+  const { prototype, prototype: { ask: known } } = PlacedShard;
+  using stack = new DisposableStack();
+  stack.defer(() => void (prototype.ask = known));
+  let refusedCount = 0;
+  prototype.ask = function (this: PlacedShard, ...given: Parameters<typeof known>) {
+    if (given[0].name !== "catalog") return known.apply(this, given);
+    refusedCount++;
+    return Promise.reject(new PeerCallError("not_implemented", "Cannot answer"));
+  } as typeof known;
+  equal((await ask("explain&limit=1")).plan, "scan");
+  equal((await ask("where=m=1&count_only")).code, "query_too_large");
+  deepEqual((await send("GET", "/v1/admin/indexes")).body, { indexes: [] });
+  ok(refusedCount > 0);
 });
 
 Deno.test("conditions on the key leave partitions out", async () => {
