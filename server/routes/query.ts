@@ -7,6 +7,7 @@
  * @module
  */
 import {
+  fieldText,
   groupCountMax,
   indexFieldsText,
   type KeyRange,
@@ -170,27 +171,33 @@ export async function answerExplanation(
   const found = await (isCount ? runCounts : queryPage)(exchange, request, { isExplained: true });
   const { matchedCount, version } = found;
   exchange.sawVersion(version, request.range);
-  const advice = matchedCount === 0 ? await typeAdvice(exchange, request, version) : undefined;
+  const advice = matchedCount === 0 ? await fieldAdvice(exchange, request, version) : undefined;
   const asked = isCount ? countOf(request) : request;
   return exchange.answerObject(await explanationOf(exchange, asked, { found, advice }));
 }
 
-/** Names a field that is compared with a number, true or false, while the first entries have text there. */
-async function typeAdvice(
+/** Names a field that the first entries lack, or in which they have text while the condition has another type. */
+async function fieldAdvice(
   exchange: Exchange,
   { range, query }: QueryRequest,
   at: number,
 ): Promise<string | undefined> {
   for (const { field, operands, isNegated } of query.where) {
+    if (isNegated || typeof field === "number") continue;
+    const tryFirst = (test: Pick<Query["where"][number], "operator" | "operands">) =>
+      run(exchange, range, {
+        ...{ query: { where: [{ field, isNegated, ...test }], order: [] }, at, index: "" },
+        ...{ limit: 0, examinedCountMax: sampleCount },
+      });
+    const { matchedCount, examinedCount } = await tryFirst({ operator: "there", operands: [] });
+    if (matchedCount === 0 && examinedCount > 0) {
+      return `The first entries have no field ${fieldText(field)}: check its name, and that the ` +
+        "values have the type application/json";
+    }
     const operand = operands.find((one) => typeof one !== "string");
-    if (operand === undefined || isNegated || typeof field === "number") continue;
-    const isText = { field, operator: "^=", operands: [""], isNegated } as const;
-    const { matchedCount } = await run(exchange, range, {
-      ...{ query: { where: [isText], order: [] }, at },
-      ...{ limit: 0, examinedCountMax: sampleCount },
-    });
-    if (matchedCount === 0) continue;
-    return `The field ${field.join(".")} has text, which only text can meet: write "${operand}" ` +
+    if (operand === undefined) continue;
+    if ((await tryFirst({ operator: "^=", operands: [""] })).matchedCount === 0) continue;
+    return `The field ${fieldText(field)} has text, which only text can meet: write "${operand}" ` +
       "in quotes";
   }
   return undefined;

@@ -114,7 +114,7 @@ Deno.test("a query ends without memory, without a client and with the server, an
   equal(h.server.queries.used, 0);
 });
 
-Deno.test("explain tells what was read, and that a field has text", async () => {
+Deno.test("explain tells what was read, and that a field has text or is not there", async () => {
   const h = await filled([{ zip: "1010" }, { zip: "8010" }, { zip: "1010" }]);
   const explain = async (query: string) => {
     const { versionstamp: _, ...figures } = await ask(h, `explain&${query}`);
@@ -128,7 +128,9 @@ Deno.test("explain tells what was read, and that a field has text", async () => 
   deepEqual(await explain('where=zip="1010"&order=zip'), { ...figures, plan: "scan and sort" });
   deepEqual(await explain("limit=1"), { ...figures, estimated: 2, cost: 2, examined: 2 });
   match((await explain("where=zip=1010")).advice, /zip has text.*"1010"/);
-  equal((await explain("where=size=1010")).advice, null);
+  match((await explain("where=zip&where=size=1010")).advice, /have no field size: check/);
+  equal((await explain('where=zip="9"&where=size!=1')).advice, null);
+  equal((await explain("where=size=1&prefix=none")).advice, null);
 });
 
 Deno.test("groups show a segment that is not UTF-8 as bytes, and MessagePack has selected fields", async () => {
