@@ -1,7 +1,7 @@
 /**
  * Fields of entries, and the order of their values.
  *
- * An entry has the fields of its value if clients see that as a JSON object, and the segments of its key. A field
+ * An entry has the fields of its value if that is an object of JSON or of Deno KV, and the segments of its key. A field
  * has any number of values: none if it is absent or null, and one for each element of an array.
  *
  * Invariant: a result depends on the key, the content type and the bytes only. No locale, no size of a stack and no
@@ -11,7 +11,7 @@
  */
 import { latin1Decode } from "../../../storage/env/mod.ts";
 import { contentTypeV8 } from "../commands/kv_number.ts";
-import { jsonDepthMax, jsonOfV8 } from "./v8_values.ts";
+import { fieldsOfV8, jsonDepthMax } from "./v8_values.ts";
 
 /** The names that lead to a field of a value, or the number of a segment of the key, from 1. */
 export type FieldPath = readonly string[] | number;
@@ -83,7 +83,7 @@ function formOfType(contentType: string): ValueForm {
 
 /** Returns a value as an object with fields; undefined if it is none. */
 export function documentOf(bytes: Uint8Array, form: ValueForm): Document | undefined {
-  const json = form === "json" ? utf8Text(bytes) : form === "v8" ? jsonOfV8(bytes) : undefined;
+  const json = form === "json" ? utf8Text(bytes) : form === "v8" ? fieldsOfV8(bytes) : undefined;
   if (json === undefined || !objectStart.test(json)) return undefined;
   try {
     return { json, object: JSON.parse(json) };

@@ -10,10 +10,19 @@
  *   "o"           name and item for each field | "{" | varint number of fields
  *   "A"           varint length | items | "$" | varint 0 | varint length
  *   "a"           varint length | index and item for each | "@" | varint length | varint length
+ * only for fields:
+ *   "_" "-"       undefined, a hole                                    as null
+ *   "D"           a `Date`: a double                                   as text of RFC 3339
+ *   "Z"           a bigint: varint twice its size, and sign | bytes    as a number, or as text beyond 2^53
+ *   "'" ";"       a `Set`, a `Map`: items | "," or ":" | varint count  as an array; as {}
+ *   "B" "V" "\\"  bytes, a view of them, bytes of Node; "R" a pattern  as {}
+ *   "^"           varint number of an earlier object                   as that `Date`; else as {}
  * ```
  *
- * Only what JSON says without loss is read: no `undefined`, bigint, `Date`, hole or -0, and no object that occurs
- * twice. So time and memory grow with the number of bytes only, whatever lengths they claim. `node:v8` is not used:
+ * A value is shown as JSON only if that loses nothing: no `undefined`, bigint, `Date`, hole or -0, and no object that
+ * occurs twice. Its fields are read more freely. Entries of indexes rest on that: never change it.
+ *
+ * Time and memory grow with the number of bytes only, whatever lengths they claim. `node:v8` is not used:
  * it builds all that the bytes ask for, and writes a form that older programs cannot read.
  *
  * Source: V8, `src/objects/value-serializer.cc`.
@@ -33,16 +42,34 @@ const versionMax = 16;
 /** Node 20 reads no later one. */
 const versionWritten = 15;
 const doubleSizeBytes = 8;
+/** A longer bigint is absent: its digits would take long. */
+const bigintSizeBytesMax = 64;
 /** Made once: a list may have thousands of values that are no JSON, and an error takes long to make. */
 const noJson = new MalformedBytesError("It is no value that JSON can express");
 
 /** Returns a value of V8 as JSON on one line; undefined if JSON would change it, or if the bytes are no value. */
 export function jsonOfV8(bytes: Uint8Array): string | undefined {
-  const reader = new ByteReader(bytes);
+  return readValue(new ValueReader(bytes));
+}
+
+/** Returns a value of V8 as JSON for its fields, also if that is not exact; undefined if the bytes are no value. */
+export function fieldsOfV8(bytes: Uint8Array): string | undefined {
+  const reader = new ValueReader(bytes);
+  reader.objects = [];
+  return readValue(reader);
+}
+
+class ValueReader extends ByteReader {
+  version = 0;
+  /** The JSON for a second occurrence of each object so far. Undefined if only exact JSON is wanted. */
+  objects: string[] | undefined;
+}
+
+function readValue(reader: ValueReader): string | undefined {
   try {
     expect(reader.u8() === formStart);
-    const version = reader.varint();
-    expect(version >= versionMin && version <= versionMax);
+    reader.version = reader.varint();
+    expect(reader.version >= versionMin && reader.version <= versionMax);
     const json = readItem(reader, readTag(reader), 0);
     reader.expectEnd();
     return json;
@@ -71,7 +98,7 @@ function readTag(reader: ByteReader): string {
   return String.fromCharCode(tag);
 }
 
-function readItem(reader: ByteReader, tag: string, depth: number): string {
+function readItem(reader: ValueReader, tag: string, depth: number): string {
   expect(depth <= jsonDepthMax);
   switch (tag) {
     case "0":
@@ -86,11 +113,86 @@ function readItem(reader: ByteReader, tag: string, depth: number): string {
     case "a":
       return readArray(reader, tag === "a", depth + 1);
     default:
-      return JSON.stringify(readPlain(reader, tag));
+      return readInexact(reader, tag, depth) ?? JSON.stringify(readPlain(reader, tag));
   }
 }
 
-function readObject(reader: ByteReader, depth: number): string {
+/** Reads an item that JSON may change; undefined for another one, or if only exact JSON is wanted. */
+function readInexact(reader: ValueReader, tag: string, depth: number): string | undefined {
+  const { objects } = reader;
+  if (objects === undefined) return undefined;
+  const object = (json = "{}") => objects[objects.push(json) - 1];
+  switch (tag) {
+    case "_":
+    case "-":
+      return "null";
+    case "N":
+      return JSON.stringify(readDouble(reader));
+    case "c":
+      return JSON.stringify(Buffer.from(reader.bytesPrefixed()).toString("utf16le").toWellFormed());
+    case "Z":
+      return readBigint(reader);
+    case "D":
+      return object(JSON.stringify(new Date(readDouble(reader))));
+    case "^": {
+      const json = objects[reader.varint()] ?? "null";
+      // Two views may share their bytes.
+      return readView(reader) ? object() : json;
+    }
+    case "'":
+    case ";": {
+      object();
+      const items: string[] = [];
+      const end = tag === "'" ? "," : ":";
+      for (let next = readTag(reader); next !== end; next = readTag(reader)) {
+        items.push(readItem(reader, next, depth + 1));
+      }
+      expect(reader.varint() === items.length);
+      return tag === "'" ? `[${items.join(",")}]` : "{}";
+    }
+    case "R":
+      readPlain(reader, readTag(reader));
+      reader.varint();
+      return object();
+    case "\\":
+      reader.varint();
+      reader.bytesPrefixed();
+      return object();
+    case "B":
+      reader.bytesPrefixed();
+      object();
+      return readView(reader) ? object() : "{}";
+    default:
+      return undefined;
+  }
+}
+
+/** Passes the view that may follow bytes. Returns false if there is none. */
+function readView(reader: ValueReader): boolean {
+  const { position } = reader;
+  if (reader.remaining === 0 || readTag(reader) !== "V") {
+    reader.position = position;
+    return false;
+  }
+  // Its kind, offset, length and flags.
+  for (let count = reader.version > versionMin ? 4 : 3; count > 0; count--) reader.varint();
+  return true;
+}
+
+function readBigint(reader: ByteReader): string {
+  const head = reader.varint();
+  const bytes = reader.bytes(Math.floor(head / 2));
+  if (bytes.length > bigintSizeBytesMax) return "null";
+  const digits = `${head % 2 === 1 ? "-" : ""}${BigInt(`0x0${bytes.toReversed().toHex()}`)}`;
+  return Number.isSafeInteger(Number(digits)) ? digits : `"${digits}"`;
+}
+
+function readDouble(reader: ByteReader): number {
+  return Buffer.from(reader.bytes(doubleSizeBytes)).readDoubleLE();
+}
+
+function readObject(reader: ValueReader, depth: number): string {
+  reader.objects?.push("{}");
   const fields: string[] = [];
   for (let tag = readTag(reader); tag !== "{"; tag = readTag(reader)) {
     const name = JSON.stringify(String(readPlain(reader, tag)));
@@ -101,7 +203,8 @@ function readObject(reader: ByteReader, depth: number): string {
 }
 
 /** @param hasIndexes Set for an array that may have holes. One that had some once is written so too. */
-function readArray(reader: ByteReader, hasIndexes: boolean, depth: number): string {
+function readArray(reader: ValueReader, hasIndexes: boolean, depth: number): string {
+  reader.objects?.push("{}");
   const length = reader.varint();
   const items: string[] = [];
   while (items.length < length) {
@@ -123,7 +226,7 @@ function readPlain(reader: ByteReader, tag: string): number | string {
       return tag === "U" ? bits : (bits >>> 1) ^ -(bits & 1);
     }
     case "N": {
-      const number = Buffer.from(reader.bytes(doubleSizeBytes)).readDoubleLE();
+      const number = readDouble(reader);
       expect(Number.isFinite(number) && !Object.is(number, -0));
       return number;
     }

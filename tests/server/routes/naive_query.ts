@@ -47,6 +47,9 @@ const flatNames = ["p", "q"];
 const flatPlains: Plain[] = [0, 1, 1, 1, 2, "a", "ab", true];
 const signs = ["=", "=", "!=", "<", "<=", ">", ">=", "^=", ":", "there", "absent"];
 
+/** The fields of a value of Deno KV that lists show as bytes. */
+export const inexactFields = { a: 1, b: "1970-01-01T00:00:00.000Z" };
+
 /** Draws entries and queries. */
 export class Drawer {
   readonly random: SeededRandom;
@@ -85,8 +88,11 @@ export class Drawer {
       case 4:
         return { bytes: serialize(object), contentType: "application/x-deno-v8", object };
       case 5:
-        // No JSON, for its date.
-        return { bytes: serialize({ a: 1, b: new Date(0) }), contentType: "application/x-deno-v8" };
+        return {
+          bytes: serialize({ a: 1n, b: new Date(0) }),
+          contentType: "application/x-deno-v8",
+          object: inexactFields,
+        };
       default:
         return { ...of(json), object };
     }

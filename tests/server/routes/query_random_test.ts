@@ -20,6 +20,7 @@ import {
   Drawer,
   fieldOf,
   groupsOf,
+  inexactFields,
   matchesOf,
   type Path,
   type Seen,
@@ -178,7 +179,8 @@ class Run {
       deepEqual(entries.map(({ key, versionstamp }) => [key, versionstamp]), stamps, query);
       for (const [place, { object }] of matches.entries()) {
         const value = isKeysOnly ? undefined : select ? selected(object, select) ?? {} : object;
-        if (value || isKeysOnly) deepEqual(entries[place].value, value, query);
+        if (value === inexactFields) ok("valueBase64" in entries[place], query);
+        else if (value || isKeysOnly) deepEqual(entries[place].value, value, query);
       }
     };
     if (way === "stream") {

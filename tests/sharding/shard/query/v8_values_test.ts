@@ -1,7 +1,12 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { deserialize, serialize } from "node:v8";
+import { deserialize, serialize, Serializer } from "node:v8";
 import fc from "fast-check";
-import { jsonDepthMax, jsonOfV8, v8OfJson } from "../../../../sharding/shard/query/v8_values.ts";
+import {
+  fieldsOfV8,
+  jsonDepthMax,
+  jsonOfV8,
+  v8OfJson,
+} from "../../../../sharding/shard/query/v8_values.ts";
 import { latin1Bytes } from "../../../../storage/env/mod.ts";
 
 /** Values as `JSON.parse` makes them. */
@@ -67,6 +72,46 @@ Deno.test("jsonOfV8() believes no length, and goes no deeper than JSON may", () 
   const nested = (depth: number) => JSON.parse(`${"[".repeat(depth)}1${"]".repeat(depth)}`);
   ok(jsonOfV8(serialize(nested(jsonDepthMax))));
   equal(jsonOfV8(serialize(nested(jsonDepthMax + 1))), undefined);
+});
+
+const day = new Date("2026-12-26T10:00:00Z");
+const buffer = new ArrayBuffer(4);
+const address = { city: "Wien" };
+/** Values that JSON would change, each with its fields. Every kind of object comes before a second `day`. */
+const inexact: readonly (readonly [unknown, unknown])[] = [
+  [[undefined, NaN, -Infinity, -0, "a\ud800"], [null, null, null, 0, "a\ufffd"]],
+  [[0n, -7n, 2n ** 53n - 1n, -(2n ** 64n), 2n ** 600n], [
+    0,
+    -7,
+    2 ** 53 - 1,
+    `${-(2n ** 64n)}`,
+    null,
+  ]],
+  [[new Set(["x", 1n]), new Map([[{}, [1]]]), /a+/g], [["x", 1], {}, {}]],
+  [[buffer, new Uint8Array(buffer, 1, 2), new Uint16Array(3)], [{}, {}, {}]],
+  [[address, address], [address, {}]],
+  [[new Date(NaN), day, day], [null, day.toISOString(), day.toISOString()]],
+];
+
+Deno.test("fieldsOfV8() reads what JSON would change, as Node and as Deno KV write it", () => {
+  const value = { email: "a@b", all: inexact.map(([given]) => given) };
+  const wanted = JSON.stringify({ email: "a@b", all: inexact.map(([, fields]) => fields) });
+  const plain = new Serializer();
+  plain.writeHeader();
+  plain.writeValue(value);
+  for (const bytes of [serialize(value), plain.releaseBuffer()]) equal(fieldsOfV8(bytes), wanted);
+});
+
+Deno.test("fieldsOfV8() reads JSON as jsonOfV8() does, and makes JSON or nothing of damaged bytes", () => {
+  const changes = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 3 });
+  const property = fc.property(values, changes, (value, changes) => {
+    equal(fieldsOfV8(serialize(value)), JSON.stringify(value));
+    const bytes = serialize(inexact);
+    for (const [at, byte] of changes) bytes[at % bytes.length] = byte;
+    JSON.parse(fieldsOfV8(bytes) ?? "0");
+  });
+  fc.assert(property, { numRuns: 1_000 });
+  equal(fieldsOfV8(latin1Bytes(`\xff\x0f${"'".repeat(100_000)}`)), undefined);
 });
 
 Deno.test("jsonOfV8() makes JSON or nothing of damaged bytes", () => {
