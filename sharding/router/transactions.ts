@@ -36,6 +36,7 @@
  * @module
  */
 import {
+  buggify,
   ByteReader,
   type ByteWriter,
   type Clock,
@@ -79,7 +80,13 @@ import {
 } from "../shard/failures.ts";
 import { firstKey, type Footprint, noKeys, probe } from "../shard/footprint.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
-import { type ClaimNote, ClaimPlan, lockedKeyOf } from "../shard/index/claim_plan.ts";
+import {
+  type ClaimNote,
+  ClaimPlan,
+  firstTooLarge,
+  holdersSizeBytesMax,
+  lockedKeyOf,
+} from "../shard/index/claim_plan.ts";
 import type { AcrossShards, Leader, Offer } from "../shard/leader.ts";
 import { lockCountMax } from "../shard/locks.ts";
 import type { ShardMap } from "../shard/partition.ts";
@@ -139,6 +146,7 @@ interface Plan {
   readonly request: RequestIdentity;
   readonly firstKey: string;
   readonly writer: string;
+  readonly hasClaims?: true;
 }
 
 /** A running attempt. */
@@ -318,11 +326,16 @@ export class Transactions implements AcrossShards {
     if (checks.length === 0) return plan;
     const { reads, writes } = plan.touched;
     checkKeyCount(new Set([...reads, ...writes, ...checks.map(lockedKeyOf)]).size);
+    if (firstTooLarge(checks) !== -1) {
+      const message = "Cannot run: the keys are too long for so many new values of unique " +
+        `indexes. Their claims take more than ${holdersSizeBytesMax} bytes`;
+      throw new ShardError("request_too_large", message);
+    }
     const parts = new Map(plan.parts);
     for (const [shard, some] of Map.groupBy(checks, (one) => this.#map.shardOf(lockedKeyOf(one)))) {
       parts.set(shard, claimingPart(parts.get(shard) ?? emptyPart, some));
     }
-    return { ...plan, parts };
+    return { ...plan, parts, hasClaims: true };
   }
 
   /** Commits a declaration, on the way to the commit of a command. */
@@ -469,6 +482,7 @@ export class Transactions implements AcrossShards {
     for (const shard of asked) {
       // What home held went with the decision.
       if (shard === plan.home && version !== never) continue;
+      if (plan.hasClaims && buggify("claim_settle_lost")) continue;
       this.#inBackground(this.#settle(plan.shards[shard], name, version));
     }
   }

@@ -30,7 +30,7 @@ export interface Footprint {
   readonly range?: KeyRange & { readonly keyCountMax: number };
   /** Set if the command changes the catalog for the range: it goes to all shards, and reads no key. */
   readonly isDeclaration?: true;
-  /** Those among `writes` that are names of claims, which are read (`index/claims.ts`). */
+  /** Names of claims that are read (`index/claims.ts`). A part has them among its `writes` too. */
   readonly claims?: readonly string[];
   /** Old value that is read: the one that `key` had at `version`. */
   readonly past?: { readonly key: string; readonly version: number };

@@ -39,7 +39,7 @@ import { type Footprint, hasKeys, probe } from "./footprint.ts";
 import type { CallKind, GroupCalls, GroupView, LeaderCallOptions } from "./group_calls.ts";
 import type { ClaimNote } from "./index/claim_plan.ts";
 import { mayClaim } from "./index/claims.ts";
-import { Foresight } from "./index/foresight.ts";
+import { type Foreseen, Foresight } from "./index/foresight.ts";
 import { entryShareOf } from "./index/load.ts";
 import type { KeyRange } from "./key_codec.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
@@ -443,7 +443,11 @@ export class Leader {
     if (offer.isStep !== true && (this.#hasCeded || !replica.isServing)) {
       return Promise.reject(resharding());
     }
-    const notes = offer.isStep === true ? undefined : this.#foresee(offer);
+    const foreseen = offer.isStep === true ? undefined : this.#foresee(offer);
+    const notes = foreseen?.notes;
+    if (foreseen?.claims !== undefined) {
+      offer = { ...offer, touched: { ...offer.touched, claims: foreseen.claims } };
+    }
     if (across === undefined) return this.#offer(offer, deadlineMs).then(unlessBlocked);
     if (offer.isStep === true || !(notes || across.spans(offer.touched, group.groupId))) {
       return this.#offerUnlocked(offer, deadlineMs);
@@ -451,12 +455,12 @@ export class Leader {
     return across.run(bytesOf(offer), { deadlineMs, notes });
   }
 
-  /** Returns the claims that a command is likely to need in other shards. @throws {StorageError} */
-  #foresee(offer: Proposal): readonly ClaimNote[] | undefined {
+  /** Returns the claims that a command is likely to need. @throws {StorageError} */
+  #foresee(offer: Proposal): Foreseen | undefined {
     const { replica, met } = this.#config;
     if (!mayClaim(replica.catalog, offer.touched.writes)) return undefined;
     try {
-      return (this.#foresight ??= new Foresight(replica)).notesOf(bytesOf(offer));
+      return (this.#foresight ??= new Foresight(replica)).foresee(bytesOf(offer));
     } catch (error) {
       throw met(error) ? repairing(error) : error;
     }

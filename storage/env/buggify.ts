@@ -57,6 +57,8 @@ export const buggifyPoints = [
   "oracle_window_short",
   /** An attempt to split or merge fails between two pieces. */
   "copy_interrupted",
+  /** A transaction with claims does not settle in a shard, which has to ask for the outcome. */
+  "claim_settle_lost",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */

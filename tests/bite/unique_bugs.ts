@@ -118,6 +118,20 @@ export const uniqueBugs: readonly PlantedBug[] = [
     tests: inClusters,
   },
   {
+    name: "unique: a repeat takes claims before it asks for its answer",
+    file: "sharding/shard/index/foresight.ts",
+    find: "!== undefined) return {};",
+    replace: "=== null) return {};",
+    tests: inClusters,
+  },
+  {
+    name: "unique: a large array keeps its claims though it has changed",
+    file: claims,
+    find: "Buffer.compare(last.envelope, envelope) === 0",
+    replace: "Buffer.compare(envelope, envelope) === 0",
+    tests: inClusters,
+  },
+  {
     name: "unique: a restored folder has no claims",
     file: "sharding/backup/restored_catalog.ts",
     find: "claimsIn(this.#whole,",

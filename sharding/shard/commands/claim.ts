@@ -14,6 +14,7 @@ import {
   ClaimPlan,
   decodeClaimNotes,
   encodeClaimNotes,
+  firstTooLarge,
   lockedKeyOf,
 } from "../index/claim_plan.ts";
 import { ClaimJudge } from "../index/claims.ts";
@@ -70,5 +71,7 @@ export function takeClaims(
 
 /** Returns the answer of a shard that has notes for the coordinator. That gives up before there are too many. */
 export function unclaimed(notes: readonly ClaimNote[]): AppliedResult {
-  return { outcome: "unclaimed", notes: notes.slice(0, lockCountMax + 1) };
+  const some = notes.slice(0, lockCountMax + 1);
+  const last = firstTooLarge(some);
+  return { outcome: "unclaimed", notes: last === -1 ? some : some.slice(0, last + 1) };
 }

@@ -23,7 +23,7 @@ import { pause, untilStopped } from "../pause.ts";
 import type { ReadGate } from "../read_gate.ts";
 import type { Replica } from "../replica.ts";
 import { type ClaimNote, holderOf } from "./claim_plan.ts";
-import { claimsOf } from "./claims.ts";
+import { claimsOf, stepClaimCountMax } from "./claims.ts";
 
 /** Dependencies of an {@linkcode IndexBuilder}. */
 export interface IndexBuilderConfig {
@@ -64,8 +64,6 @@ const lockedMs = 20;
 const failedMs = 1_000;
 /** Time between two looks at the builds of other shards. */
 const othersMs = 100;
-/** Most claims of one command. A single key may have many more. */
-const claimCountMax = 1_024;
 
 /** Builds what is not whole, while its replica leads. */
 export class IndexBuilder {
@@ -134,7 +132,7 @@ export class IndexBuilder {
     const step = await this.#readAhead(index, takers);
     if (step === undefined) return 0;
     while (takers.length > 0 && !this.#stop.signal.aborted) {
-      await this.#unlessStopped(this.#config.claim(takers.splice(0, claimCountMax)));
+      await this.#unlessStopped(this.#config.claim(takers.splice(0, stepClaimCountMax)));
     }
     if (this.#stop.signal.aborted) return 0;
     // A step stops before a locked key. So it queues for its first one, which transactions may lock all the time.

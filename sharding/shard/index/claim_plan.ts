@@ -34,6 +34,17 @@ export interface ClaimNote {
   readonly taker?: ClaimHolder;
 }
 
+/** Most bytes of the holders in the checks of one commit over several shards. Each check repeats its keys. */
+export const holdersSizeBytesMax = 16_777_216;
+
+/** Returns the place of the first note or check with which there are more than that; -1 if all fit. */
+export function firstTooLarge(notes: readonly ClaimNote[]): number {
+  let sizeBytes = 0;
+  return notes.findIndex(({ holder, taker = "" }) =>
+    (sizeBytes += holder.length + taker.length) > holdersSizeBytesMax
+  );
+}
+
 /** Returns a key as a holder. @param version That of the commit that writes it, if one does. */
 export function holderOf(key: string, version?: number): ClaimHolder {
   const stamp = version === undefined ? undefined : stampOf(version);

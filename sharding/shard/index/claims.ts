@@ -25,6 +25,7 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import { latin1Decode } from "../../../storage/env/mod.ts";
 import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
@@ -57,6 +58,17 @@ type Claims = ReadonlyMap<string, DeclaredIndex>;
 type Held = ReadonlyMap<string, DeclaredIndex>;
 
 const nothingHeld: Held = new Map();
+
+/** Most claims of one command of a build. A single key may have many more. */
+export const stepClaimCountMax = 1_024;
+
+/** The last value with more than that in each store. All commands of its build ask for its claims. */
+const lastLarge = new WeakMap<ClaimState["store"], {
+  readonly indexes: readonly DeclaredIndex[];
+  readonly key: string;
+  readonly envelope: Uint8Array;
+  readonly claims: Claims;
+}>();
 
 /** Tells whether a key takes claims in an index. */
 function isClaiming(index: DeclaredIndex, key: string): boolean {
@@ -186,12 +198,22 @@ export class ClaimJudge {
   }
 
   #claimsAfter(key: string): Claims {
-    const claims = this.#after.get(key) ?? claimsOf(
-      this.#state.catalog.indexes,
-      key,
-      this.#writes.has(key) ? this.#writes.get(key) : this.#before(key),
-    );
+    const claims = this.#after.get(key) ??
+      this.#claimsOf(key, this.#writes.has(key) ? this.#writes.get(key) : this.#before(key));
     this.#after.set(key, claims);
+    return claims;
+  }
+
+  #claimsOf(key: string, envelope: Uint8Array | undefined): Claims {
+    const { store, catalog: { indexes } } = this.#state;
+    const last = lastLarge.get(store);
+    const isSame = envelope !== undefined && last?.key === key && last.indexes === indexes &&
+      Buffer.compare(last.envelope, envelope) === 0;
+    if (isSame) return last.claims;
+    const claims = claimsOf(indexes, key, envelope);
+    if (envelope !== undefined && claims.size > stepClaimCountMax) {
+      lastLarge.set(store, { indexes, key, envelope: new Uint8Array(envelope), claims });
+    }
     return claims;
   }
 }

@@ -2,30 +2,46 @@
  * Tries a command out on the leader before it goes into the log, if it may take claims (`claims.ts`).
  *
  * Among several shards, that saves the entry that would only answer `unclaimed`. A shard without others reads the
- * claims and their owners ahead, which no footprint names.
+ * claims and their owners ahead, which no footprint names, and learns how much work they are.
  *
  * @module
  */
+import { claimSpace } from "../../../storage/mod.ts";
 import { ChangeRecordBuilder } from "../change_record.ts";
-import { applyCommand, decodeCommand } from "../command.ts";
+import { applyCommand, decodeCommand, footprint } from "../command.ts";
 import { Commit } from "../commit.ts";
+import { firstKey } from "../footprint.ts";
 import { Locks } from "../locks.ts";
 import type { Replica } from "../replica.ts";
 import type { ReplicaStore } from "../replica_store.ts";
+import { RequestMemory, requestTreeKey } from "../request_memory.ts";
 import type { ClaimNote } from "./claim_plan.ts";
 
 type TriedReplica = Pick<Replica, "store" | "horizons" | "catalog" | "newestVersion" | "isShared">;
+
+/** The claims of a command, if it were applied now. */
+export interface Foreseen {
+  /** Set if it would be `unclaimed`. */
+  readonly notes?: readonly ClaimNote[];
+  /** The names of those that it would read in this shard. */
+  readonly claims?: readonly string[];
+}
 
 /** Applies commands to a replica without writing. */
 export class Foresight {
   readonly #replica: TriedReplica;
   readonly #changes = new ChangeRecordBuilder(() => {});
   readonly #commit: Commit;
+  readonly #memory: RequestMemory;
+  readonly #claims = new Set<string>();
 
   constructor(replica: TriedReplica) {
     const { store, isShared } = replica;
     const unchanging: ReplicaStore = {
-      get: (key, version) => store.get(key, version),
+      get: (key, version) => {
+        if (key.startsWith(claimSpace)) this.#claims.add(key.slice(claimSpace.length));
+        return store.get(key, version);
+      },
       entry: (key, version) => store.entry(key, version),
       versions: (key, from) => store.versions(key, from),
       cursor: (range) => store.cursor(range),
@@ -33,18 +49,26 @@ export class Foresight {
       ...{ write: () => {}, writeLate: () => {}, heedDrops: () => {} },
     };
     this.#replica = replica;
+    this.#memory = new RequestMemory(unchanging);
     this.#commit = new Commit(unchanging, this.#changes, new Locks());
     this.#commit.isShared = isShared;
   }
 
-  /** Returns the notes with which a command would be `unclaimed` now; undefined if it would not. @throws {StorageError} */
-  notesOf(bytes: Uint8Array): readonly ClaimNote[] | undefined {
+  /** Tries a command out. @throws {StorageError} */
+  foresee(bytes: Uint8Array): Foreseen {
     const { horizons, catalog, newestVersion } = this.#replica;
+    const { command, request } = decodeCommand(bytes, 0, bytes.length);
     const commit = this.#commit;
     commit.horizons = { ...horizons, catalog };
     commit.version = newestVersion + 1;
+    if (request !== undefined) {
+      // The log has the answer to a repeat. A transaction might fail before it asks there.
+      const treeKey = requestTreeKey(firstKey(footprint(command)), request);
+      if (this.#memory.recall(treeKey, request, commit.version) !== undefined) return {};
+    }
     this.#changes.discard();
-    const result = applyCommand(decodeCommand(bytes, 0, bytes.length).command, commit);
-    return result.outcome === "unclaimed" ? result.notes : undefined;
+    this.#claims.clear();
+    const result = applyCommand(command, commit);
+    return result.outcome === "unclaimed" ? { notes: result.notes } : { claims: [...this.#claims] };
   }
 }

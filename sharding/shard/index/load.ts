@@ -4,7 +4,7 @@
  *
  * A **pair** is a written key and one of its indexes. Its entries are bounded (`entries.ts`).
  *
- *  1. The leader puts only so many pairs into one entry of the log. A command with more goes alone.
+ *  1. The leader puts only so many pairs and claims into one entry of the log. A command with more goes alone.
  *  2. Such a command may still be too much. So one with many pairs is weighed before it writes, and may be refused.
  *     The write of one key never is.
  *
@@ -21,11 +21,15 @@ import { documentIn, entriesOf } from "./entries.ts";
 export const loadBytesMax = 67_108_864;
 
 const pairCountMax = 1_024;
+const claimCountMax = 4_096;
 /** Memory of an entry beside its key. */
 const entryOverheadBytes = 96;
 
-/** Returns the part of an entry of the log that a command takes by its pairs. */
-export function entryShareOf({ indexes }: Catalog, { writes, range }: Footprint): number {
+/** Returns the part of an entry of the log that a command takes by its pairs and claims. */
+export function entryShareOf(
+  { indexes }: Catalog,
+  { reads, writes, range, claims }: Footprint,
+): number {
   let pairCount = 0;
   for (const { prefix } of indexes) {
     for (const key of writes) if (treeKeyOf(key).startsWith(prefix)) pairCount++;
@@ -33,7 +37,9 @@ export function entryShareOf({ indexes }: Catalog, { writes, range }: Footprint)
     const { start, end } = treeRange(range);
     if (start < endOfPrefix(prefix) && prefix < end) pairCount += range.keyCountMax;
   }
-  return pairCount / pairCountMax;
+  // A part reads a holder for each of its checks.
+  const claimCount = claims === undefined ? 0 : claims.length + reads.length;
+  return pairCount / pairCountMax + claimCount / claimCountMax;
 }
 
 /**

@@ -91,6 +91,7 @@ export interface ArchivedOptions {
   readonly shardCount?: number;
   readonly backlogBytesMax?: number;
   readonly memtableSizeBytesMax?: number;
+  readonly segmentSizeBytes?: number;
   readonly indexWork?: { readonly buildKeyCount?: number; readonly sweepEveryMs?: number };
   readonly store?: TestStore;
   /** Returns the store as the nodes see it. */

@@ -78,6 +78,8 @@ export class SimMember {
       /** Retention of keys without a rule. */
       readonly retentionMs?: number;
       readonly memtableSizeBytesMax?: number;
+      /** A command has to fit into one. */
+      readonly segmentSizeBytes?: number;
       readonly indexWork?: { readonly buildKeyCount?: number; readonly sweepEveryMs?: number };
       readonly shardCount?: number;
       readonly archives?: readonly ArchiveTarget[];
@@ -93,6 +95,7 @@ export class SimMember {
     const { power = {}, cacheSizeBytes = 1_048_576, retentionMs = 600_000, ...more } = given;
     const {
       memtableSizeBytesMax = 33_554_432,
+      segmentSizeBytes = 16_384,
       shardCount,
       archives,
       protocolVersion,
@@ -126,7 +129,7 @@ export class SimMember {
       logger: silentLogger,
       dataDirectory,
       options: {
-        log: { segmentSizeBytes: 16_384, logSizeBytesMax: 65_536 },
+        log: { segmentSizeBytes, logSizeBytesMax: 4 * segmentSizeBytes },
         raft: { cacheSizeBytes },
         tree: { memtableSizeBytesMax },
         retentionMs,

@@ -1,4 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { unclaimed } from "../../../../sharding/shard/commands/claim.ts";
 import {
   claimingPart,
   decodePart,
@@ -7,9 +8,10 @@ import {
 } from "../../../../sharding/shard/commands/part.ts";
 import { probe } from "../../../../sharding/shard/footprint.ts";
 import { claimsIn } from "../../../../sharding/shard/index/claims.ts";
+import { entryShareOf } from "../../../../sharding/shard/index/load.ts";
 import { catalogOf } from "../../../../sharding/shard/journal.ts";
 import { ByteReader } from "../../../../storage/env/mod.ts";
-import { claimSpace, joinedChanges } from "../../../../storage/mod.ts";
+import { claimSpace, emptyCatalog, joinedChanges } from "../../../../storage/mod.ts";
 import { numbersTo } from "../../../share.ts";
 import { createIndex, identity } from "../../entry_building.ts";
 import { RecordingStore } from "../../recording_store.ts";
@@ -118,4 +120,21 @@ Deno.test("An owner whose value has expired is not passed over while its renewal
   shard.settle("renewal", version);
   const answer = ask();
   equal(answer.outcome === "prepared" && told(answer.result), "u/a");
+});
+
+const takers = (count: number, holder: string) =>
+  numbersTo(count).map((n) => ({ role: "taker", name: `${n}`, holder } as const));
+
+Deno.test("unclaimed() ends after the first note that is too much for a commit", () => {
+  const countOf = (holder: string) => {
+    const answer = unclaimed(takers(30_000, holder));
+    return "notes" in answer && answer.notes.length;
+  };
+  deepEqual([countOf("k"), countOf("k".repeat(2_048))], [22_001, 8_193]);
+});
+
+Deno.test("A part takes room in an entry of the log by its checks", () => {
+  const shareOf = ({ bytes }: typeof emptyPart) =>
+    entryShareOf(emptyCatalog, partFootprint(decodePart(new ByteReader(bytes))));
+  deepEqual([shareOf(emptyPart), shareOf(claimingPart(emptyPart, takers(2_048, "k")))], [0, 0.5]);
 });

@@ -1,9 +1,11 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { type Command, ShardError } from "../../../../sharding/mod.ts";
 import { checkFolderIndexes } from "../../../../sharding/node/index_check.ts";
 import { decodeCommand } from "../../../../sharding/shard/command.ts";
 import { stampedKey } from "../../../../sharding/shard/key_codec.ts";
 import { Leader } from "../../../../sharding/shard/leader.ts";
+import { Replica } from "../../../../sharding/shard/replica.ts";
 import { ByteWriter, SeededRandom } from "../../../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../../../share.ts";
 import { SimDisk } from "../../../sim/sim_disk.ts";
@@ -24,6 +26,7 @@ import {
   told,
   user,
 } from "../../unique_users.ts";
+import { loneNode } from "../query/indexed_cluster.ts";
 
 const names = [..."abcdefgh"];
 
@@ -188,6 +191,76 @@ Deno.test("The claims of a build count though their settles are lost", async () 
     }
     await expectAll(cluster, values.map((n) => [putUser("x", n), `u/${n}`] as const));
   }
+});
+
+const longName = "k".repeat(2_000);
+const roomy = { segmentSizeBytes: 1_048_576 };
+
+Deno.test("A repeat gets the first answer, though its write could not take its claims now", async () => {
+  await using cluster = await loneNode(3, roomy);
+  const put = putUser(longName, numbersTo(4_300));
+  const first = await run(cluster, put, identity(1, 1));
+  await commit(cluster, putUser(longName, 0));
+  await buildUnique(cluster);
+  await rejects(run(cluster, put, identity(2, 1)), { code: "request_too_large" });
+  deepEqual(await run(cluster, put, identity(1, 1)), first);
+});
+
+Deno.test("A write is told when its key is too long for so many new values", async () => {
+  await using cluster = await loneNode(3, roomy);
+  await buildUnique(cluster);
+  await commit(cluster, putUser(longName, numbersTo(50)));
+  await rejects(run(cluster, putUser(longName, numbersTo(4_300))), {
+    code: "request_too_large",
+    message: /too long for so many new values/,
+  });
+});
+
+/** Returns the number of calls of a method during some work. */
+async function countCalls<Name extends string>(
+  [owner, name]: readonly [Record<Name, (...all: never[]) => unknown>, Name],
+  work: () => Promise<unknown>,
+): Promise<number> {
+  const method = owner[name];
+  let count = 0;
+  owner[name] = function (this: unknown, ...all) {
+    count++;
+    return method.apply(this, all);
+  };
+  await work().finally(() => owner[name] = method);
+  return count;
+}
+
+for (const shardCount of [1, 3]) {
+  Deno.test(`A build does not hash a large array for each of its commands, in ${shardCount}`, async () => {
+    await using cluster = await loneNode(shardCount, roomy);
+    const values = numbersTo(4_100);
+    await commit(cluster, putUser("a", values));
+    const hash = Object.getPrototypeOf(createHash("sha256"));
+    const count = await countCalls([hash, "digest"], () => buildUnique(cluster));
+    // The builder, the leader in front of the log, and the replica.
+    ok(count >= values.length && count < 4 * values.length, `${count} hashes`);
+    await expectAll(cluster, [
+      [putUser("b", 4_099), "u/a"],
+      [putUser("a", values.with(-1, 0))],
+      [putUser("b", values.at(-1))],
+    ]);
+  });
+}
+
+Deno.test("A leader spreads writes with many claims over entries of the log", async () => {
+  await using cluster = await loneNode(1, roomy);
+  await buildUnique(cluster);
+  const { node, soon, scheduler } = cluster.member();
+  const puts = ["a", "b"].map((name) => putUser(name, numbersTo(2_100).map((n) => name + n)));
+  const entryCount = () =>
+    countCalls(
+      [Replica.prototype, "apply"],
+      () => scheduler.until(Promise.all(puts.map((put) => node.database.run(put, soon)))),
+    );
+  equal(await entryCount(), 2);
+  // Values that stay take none.
+  equal(await entryCount(), 1);
 });
 
 Deno.test("The steps of a build do not count as transactions of clients", async () => {

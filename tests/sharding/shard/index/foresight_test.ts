@@ -15,7 +15,8 @@ Deno.test("Foresight tells new claims, or reads their owners, and writes nothing
   const notesOf = (name: string, v: number, isShared: boolean) => {
     const out = new ByteWriter();
     encodeCommand(out, putUser(name, v), { valueSizeBytesMax: 100 });
-    return new Foresight({ horizons, catalog, newestVersion, store, isShared }).notesOf(out.view());
+    return new Foresight({ horizons, catalog, newestVersion, store, isShared }).foresee(out.view())
+      .notes;
   };
   equal(notesOf("b", 1, false), undefined);
   ok(read.includes("ku/a"));
