@@ -13,6 +13,7 @@ import { clusterBugs } from "./cluster_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
+import { uniqueBugs } from "./unique_bugs.ts";
 
 const names: ReadonlySet<string> = new Set([
   "a majority is half",
@@ -42,6 +43,7 @@ const names: ReadonlySet<string> = new Set([
   "a node does not hear that its folder is an older copy",
   "a write is passed on again though a node may have done it",
   "a body that breaks off counts as a whole one",
+  "unique: the decision of a step of a build is remembered where nobody asks for it",
 ]);
 
 /** Bugs of several shards that show without any fault, once transactions meet. */
@@ -52,7 +54,7 @@ const busyNames: ReadonlySet<string> = new Set([
 ]);
 
 export const simulatedBugs: readonly PlantedBug[] = [
-  ...simulated([...raftBugs, ...replicaBugs, ...clusterBugs], {
+  ...simulated([...raftBugs, ...replicaBugs, ...clusterBugs, ...uniqueBugs], {
     names,
     test: "tests/sim/cluster/simulate_cluster_test.ts",
   }),

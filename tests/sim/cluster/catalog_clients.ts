@@ -7,7 +7,8 @@
  * | readers      | a query by a drawn plan, and a list, at once    | the same keys in the same order                 |
  * | the operator | makes and drops indexes, and drops partitions   | in the end, all indexes whole and without fault |
  * | the judge    | holds all lists against the writes and drops    | a key is there unless a drop came behind it     |
- * | takers       | give names to users, under a unique index       | no name twice once the index is whole           |
+ * | takers       | give unique names to users, and ask twice       | no name twice under a whole index; one answer   |
+ * | the builder  | builds a unique index again and again           | all its claims, each time that it is whole      |
  *
  * @module
  */
@@ -19,10 +20,11 @@ import {
   parseOrder,
   prefixRange,
 } from "../../../sharding/mod.ts";
-import type { Declaration } from "../../../sharding/shard/declarations.ts";
+import { type Declaration, findIndex } from "../../../sharding/shard/declarations.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { Catalog } from "../../../storage/mod.ts";
 import { transaction } from "../../sharding/entry_building.ts";
+import { numbersTo } from "../../share.ts";
 import {
   ask,
   type ClusterStage,
@@ -49,12 +51,17 @@ interface Question {
   takes(row: Row): boolean;
 }
 
+type RequestName = Parameters<typeof identityOf>[0];
+
 const rowPrefix = "row/";
 const userPrefix = "user/";
+const memberPrefix = "member/";
+const memberCount = 24;
 const partitions = ["row/0/", "row/1/", "row/2/"];
 const indexFields = ["a", "tags", "tags,a"];
 const longTag = "t".repeat(300);
 const operatorId = 2_000;
+const takerId = 2_001;
 const requestMs = 3_000;
 const attemptCountMax = 12;
 const listedCountMax = 10_000;
@@ -75,6 +82,7 @@ export class CatalogClients {
   indexReadCount = 0;
   /** Lists of users under a unique index that was whole. */
   uniqueReadCount = 0;
+  #hasMembers = false;
   readonly #stage: ClusterStage;
   readonly #random: Random;
   /** Versions of the keys that are written once, and never deleted. */
@@ -106,11 +114,14 @@ export class CatalogClients {
     };
     await Promise.all([
       ...[0, 1].map((id) => repeat((member, count) => this.#write(member, `${id}.${count}`))),
-      ...[0, 1].map(() => repeat((member) => this.#take(member))),
+      ...[0, 1].map((id) =>
+        repeat((member, count) => this.#take(member, { id: takerId + id, count }))
+      ),
       repeat((member) =>
         this.#random.below(3) === 0 ? this.#readUsers(member) : this.#read(member)
       ),
       repeat((member, count) => this.#declare(member, count)),
+      repeat((member) => this.#rebuild(member)),
     ]);
   }
 
@@ -158,8 +169,8 @@ export class CatalogClients {
   }
 
   /** Runs a command. Returns its result, if it has committed. */
-  async #run(member: SimMember, command: Command, count?: number) {
-    const request = count === undefined ? undefined : identityOf({ id: operatorId, count });
+  async #run(member: SimMember, command: Command, name?: RequestName) {
+    const request = name && identityOf(name);
     let result: CommandResult | undefined;
     const outcome = await write(
       this.#stage,
@@ -168,7 +179,7 @@ export class CatalogClients {
         result = await node.database.run(command, { ...member.deadline(requestMs), request }),
     );
     const version = outcome === "done" && result?.outcome === "committed" ? result.version : 0;
-    return { outcome, version };
+    return { outcome, version, result };
   }
 
   async #write(member: SimMember, name: string): Promise<void> {
@@ -197,7 +208,7 @@ export class CatalogClients {
     );
   }
 
-  async #take(member: SimMember): Promise<void> {
+  async #take(member: SimMember, name: RequestName): Promise<void> {
     const set = () => ({
       op: "set" as const,
       key: `${userPrefix}${this.#random.below(5)}`,
@@ -210,7 +221,14 @@ export class CatalogClients {
       { kind: "delete", key },
       transaction({ mutations: [set(), set()] }),
     ];
-    await this.#run(member, this.#one(commands));
+    const command = this.#one(commands);
+    if (this.#random.below(3) > 0) return void await this.#run(member, command);
+    // At once, so that one may be a plain command and the other a transaction.
+    const [one, other] = (await Promise.all(
+      [member, memberOf(this.#stage) ?? member].map((asked) => this.#run(asked, command, name)),
+    )).map(({ result }) => result && JSON.stringify(result));
+    if (one === undefined || other === undefined || one === other) return;
+    this.#stage.notes.wrongs.push(`One request has two answers: ${one} and ${other}`);
   }
 
   async #declare(member: SimMember, count: number): Promise<void> {
@@ -231,7 +249,10 @@ export class CatalogClients {
     let isUnknown = false;
     for (let attempt = 0; attempt < attemptCountMax; attempt++) {
       const asked = memberOf(this.#stage) ?? member;
-      const { outcome, version } = await this.#run(asked, { kind: "declare", declaration }, count);
+      const { outcome, version } = await this.#run(asked, { kind: "declare", declaration }, {
+        id: operatorId,
+        count,
+      });
       isUnknown = outcome !== "done" && (isUnknown || outcome === "unknown");
       if (version > 0 && declaration.action === "drop") {
         this.#drops.push({ prefix: declaration.prefix, version });
@@ -240,6 +261,33 @@ export class CatalogClients {
     }
     if (isUnknown && declaration.action === "drop") this.#uncertain.add(declaration.prefix);
     await sleep(this.#stage, this.#random.below(Math.min(thinkMsMax, 400)));
+  }
+
+  /** Members stay as they are. So only the build gives them claims, and no later write makes up for a lost one. */
+  async #rebuild(member: SimMember): Promise<void> {
+    if (!this.#hasMembers) {
+      const mutations = numbersTo(memberCount).map((n) => ({
+        op: "set" as const,
+        key: memberPrefix + n,
+        value: { ...this.#value(`m${n}`), ttlMicros: undefined },
+      }));
+      this.#hasMembers = (await this.#run(member, transaction({ mutations }))).version > 0;
+      return;
+    }
+    const catalog = await this.#catalog(member);
+    if (catalog === undefined) return;
+    const unique = { prefix: memberPrefix, fields: "name", isUnique: true };
+    const index = findIndex(catalog, unique);
+    if (index?.clash !== undefined) this.#stage.notes.wrongs.push(`Members clash: ${index.clash}`);
+    if (index?.wholeVersion === 0) return;
+    if (index !== undefined && member.node?.cluster.holdsData === true) {
+      const report = await ask(this.#stage, member, (node) => node.checkIndexes());
+      for (const fault of report?.faults ?? []) {
+        this.#stage.notes.wrongs.push(`${member.name} finds ${JSON.stringify(fault)}`);
+      }
+    }
+    const action = index === undefined ? "create_index" : "drop_index";
+    await this.#run(member, { kind: "declare", declaration: { action, ...unique } });
   }
 
   #catalog(member: SimMember): Promise<Catalog | undefined> {
@@ -299,7 +347,8 @@ export class CatalogClients {
 
   /** A unique index counts in a list if it was whole before, and is still there afterwards. */
   async #readUsers(member: SimMember): Promise<void> {
-    const unique = (await this.#catalog(member))?.indexes.find(({ isUnique }) => isUnique);
+    const catalog = await this.#catalog(member);
+    const unique = catalog && findIndex(catalog, { prefix: userPrefix, fields: "name" });
     const list = await this.#list(member, userPrefix);
     const isThere = (await this.#catalog(member))?.indexes.some((one) =>
       one.version === unique?.version

@@ -217,7 +217,12 @@ export async function simulateCluster(
   for (const [place, each] of asked.entries()) {
     await scheduler.until(judgeHttp(place + 1, each, judge));
   }
-  if (declaring !== undefined) await scheduler.until(declaring.judge(nemesis.members), builtMsMax);
+  if (declaring !== undefined) {
+    // If every third proposal is refused, few steps of a unique build get through all their shards.
+    const calming = scheduler.after(builtMsMax / 2, () => rareWays[Symbol.dispose]());
+    await scheduler.until(declaring.judge(nemesis.members), builtMsMax);
+    calming.cancel();
+  }
   const restoredCount = archive === undefined
     ? 0
     : await scheduler.until(judgeArchive(stage, archive), archivedMsMax);
