@@ -6,7 +6,7 @@
 import { MalformedBytesError } from "../../storage/env/mod.ts";
 import { ArchiveError, type CatalogChanges, type Declared } from "../../storage/mod.ts";
 import { whyInvalid } from "../shard/commands/declare.ts";
-import { declarationOf } from "../shard/journal.ts";
+import { declarationOf } from "../shard/catalog_journal.ts";
 
 /**
  * Returns the declarations among some changes. Refuses those of a later version: in a catalog they would stop all

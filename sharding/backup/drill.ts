@@ -27,7 +27,7 @@ import {
 import { dataGroupIds, groupDirectory } from "../cluster/data_folder.ts";
 import type { ShardLayout } from "../cluster/shard_layout.ts";
 import { MergedStore } from "../router/merged_store.ts";
-import { ShardMap } from "../shard/partition.ts";
+import { ShardMap } from "../shard/shard_map.ts";
 import { hashState, type StateHash } from "../shard/state_hash.ts";
 import { expiryFlag } from "../shard/value.ts";
 import type { JobProgress } from "./archive_admin.ts";

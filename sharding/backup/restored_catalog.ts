@@ -27,7 +27,7 @@ import {
   keepingsAt,
   madeWhole,
   restoredJournal,
-} from "../shard/journal.ts";
+} from "../shard/catalog_journal.ts";
 import { userKeyOf } from "../shard/key_codec.ts";
 import { valueExpiry } from "../shard/value.ts";
 import { archivedJournal } from "./archived_journal.ts";

@@ -57,10 +57,10 @@ import { restoredMetaState } from "../cluster/meta_state.ts";
 import { layoutFrom, type ShardLayout } from "../cluster/shard_layout.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import { expiryTreeKey } from "../shard/expiry_index.ts";
-import type { Keeping } from "../shard/journal.ts";
+import type { Keeping } from "../shard/catalog_journal.ts";
 import { treeKeyOf, userKeyOf } from "../shard/key_codec.ts";
 import { encodeMachineState } from "../shard/machine_state.ts";
-import { type PartitionRule, ShardMap } from "../shard/partition.ts";
+import { type PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
 import { expiryFlag, withLaterExpiry } from "../shard/value.ts";
 import { RestoredCatalog } from "./restored_catalog.ts";
 
@@ -131,7 +131,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   }
   const layout = layoutFrom(request.layout, {
     shardCount: cluster.shardCount,
-    partition: cluster.partition as PartitionRule,
+    partition: cluster.partition as PartitionKeyRule,
   });
   // A run that was broken off has taken its room already.
   if (!isBegun) checkRoom(disk, dataDirectory, request.isBesideNode ? 2 * totalBytes : totalBytes);

@@ -25,7 +25,7 @@ import { type FollowRequest, isStandby, type StandbyChange } from "../cluster/st
 import { catalogSince } from "../shard/declarations.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import type { ShardMap } from "../shard/shard_map.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
 import {
   ArchiveFollower,

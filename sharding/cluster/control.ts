@@ -16,7 +16,7 @@ import {
 import { catalogSince } from "../shard/declarations.ts";
 import { toCallError } from "../shard/failures.ts";
 import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_calls.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import type { ShardMap } from "../shard/shard_map.ts";
 import {
   type AdminContext,
   reshardSince,

@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import type { LeaderView } from "../shard/group_calls.ts";
-import type { HashRange, ShardMap } from "../shard/partition.ts";
+import type { HashRange, ShardMap } from "../shard/shard_map.ts";
 
 /**
  * The roles of a node. `data` holds data and votes, `learner` holds data and does not vote, `witness`

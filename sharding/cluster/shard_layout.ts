@@ -5,12 +5,12 @@
  * @module
  */
 
-import type { PartitionRule } from "../shard/partition.ts";
+import type { PartitionKeyRule } from "../shard/shard_map.ts";
 
 /** Number of shards, and the rule that gives each key its shard. */
 export interface ShardLayout {
   readonly shardCount: number;
-  readonly partition: PartitionRule;
+  readonly partition: PartitionKeyRule;
 }
 
 /** The layout of a cluster that was made without another one. */

@@ -18,7 +18,7 @@ import { heldShards, readIdentity } from "../cluster/identity.ts";
 import { toShardError } from "../shard/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
 import { spanOf, type SpanReader } from "../shard/index/claim_check.ts";
-import { hashOfKey } from "../shard/partition.ts";
+import { hashOfKey } from "../shard/shard_map.ts";
 import { Replica } from "../shard/replica.ts";
 import { expiryFlag } from "../shard/value.ts";
 import { CheckDisk, type FolderCheckRequest, lockForCheck, openLog } from "./check.ts";

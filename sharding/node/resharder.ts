@@ -39,7 +39,7 @@ import {
 } from "../cluster/shards_state.ts";
 import { ShardError } from "../errors.ts";
 import { toShardError } from "../shard/failures.ts";
-import { hashOfKey } from "../shard/partition.ts";
+import { hashOfKey } from "../shard/shard_map.ts";
 import type { ShardParts } from "./shard.ts";
 import { type CopyConfig, copyShards, holdToResume, runReshardStep } from "./shard_copy.ts";
 import type { ShardSet } from "./shard_set.ts";

@@ -22,7 +22,7 @@ import { IndexBuilder } from "../shard/index/builder.ts";
 import type { ClaimNote } from "../shard/index/claim_plan.ts";
 import { sweepClaims } from "../shard/index/sweeper.ts";
 import { type AcrossShards, Leader } from "../shard/leader.ts";
-import { hashOfKey, type PartitionRule } from "../shard/partition.ts";
+import { hashOfKey, type PartitionKeyRule } from "../shard/shard_map.ts";
 import { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
 import { StateComparison, type StateDifference } from "../shard/state_comparison.ts";
@@ -64,7 +64,7 @@ export interface ShardConfig {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly options: NodeOptions;
-  readonly partition: PartitionRule;
+  readonly partition: PartitionKeyRule;
   /** Shards on this node. */
   readonly shardCount: number;
   /** The source of versions, and who runs what spans several shards; unless the shard has versions of its own. */

@@ -34,7 +34,7 @@ import type { AppliedResult } from "../shard/command_result.ts";
 import { groupDirectory, groupIdsIn, logDirectory, metaGroupId } from "../cluster/data_folder.ts";
 import { heldShards, type NodeIdentity } from "../cluster/identity.ts";
 import { dataGroupId, idsOf, type ShardRecord } from "../cluster/shards_state.ts";
-import { hashCount } from "../shard/partition.ts";
+import { hashCount } from "../shard/shard_map.ts";
 import type { NodeOptions } from "./options.ts";
 import type { ShardGroup, ShardTree } from "./shard.ts";
 import { Replica } from "../shard/replica.ts";

@@ -18,7 +18,7 @@ import type { Clock } from "../../storage/env/mod.ts";
 import { largestHorizon } from "../../storage/mod.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { checkDeadline } from "../shard/failures.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import type { ShardMap } from "../shard/shard_map.ts";
 import { checkGiven, type GateOptions, type ReadGate } from "../shard/read_gate.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
 

@@ -8,7 +8,7 @@ import { ShardError } from "../errors.ts";
 import type { CommandResult } from "../shard/database.ts";
 import { firstKey, hasKeys } from "../shard/footprint.ts";
 import type { Leader, Offer } from "../shard/leader.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import type { ShardMap } from "../shard/shard_map.ts";
 
 /** The leaders of several shards as one. */
 export class MergedLeader {

@@ -18,7 +18,7 @@ import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import { joinedCatalog } from "../shard/declarations.ts";
 import type { ArchivePosition } from "../shard/horizon_drawing.ts";
 import type { KeyRange } from "../shard/key_codec.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import type { ShardMap } from "../shard/shard_map.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
 import type { Sample } from "../shard/statistics/sample.ts";
 import { MergedStore } from "./merged_store.ts";

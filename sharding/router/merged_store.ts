@@ -10,7 +10,7 @@
 import { type RangeSize, sumOfSizes, userSpace } from "../../storage/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
 import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/key_codec.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import type { ShardMap } from "../shard/shard_map.ts";
 import type {
   ReadStore,
   StoreCursor,

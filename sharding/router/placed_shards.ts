@@ -20,7 +20,7 @@ import type { ShardRecord } from "../cluster/shards_state.ts";
 import type { KeyRange } from "../shard/database.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import type { ArchivedLog } from "../shard/horizon_drawing.ts";
-import type { HashRange, ShardMap } from "../shard/partition.ts";
+import type { HashRange, ShardMap } from "../shard/shard_map.ts";
 import { prefixRange } from "../shard/key_codec.ts";
 import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import type { Replica } from "../shard/replica.ts";

@@ -21,7 +21,7 @@ import type { ShardRecord } from "../cluster/shards_state.ts";
 import type { KeyRange, RequestIdentity } from "../shard/database.ts";
 import type { Footprint } from "../shard/footprint.ts";
 import type { Leader } from "../shard/leader.ts";
-import { ShardMap } from "../shard/partition.ts";
+import { ShardMap } from "../shard/shard_map.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
 import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";

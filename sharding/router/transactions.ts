@@ -89,7 +89,7 @@ import {
 } from "../shard/index/claim_plan.ts";
 import type { AcrossShards, Leader, Offer } from "../shard/leader.ts";
 import { lockCountMax } from "../shard/locks.ts";
-import type { ShardMap } from "../shard/partition.ts";
+import type { ShardMap } from "../shard/shard_map.ts";
 import type { Replica } from "../shard/replica.ts";
 import { commitOf, identitySizeBytes, requestTreeKey } from "../shard/request_memory.ts";
 import { valueWriter } from "../shard/value.ts";

@@ -24,7 +24,7 @@ import { type Change, ChangeKind, ChangeRecordBuilder } from "./change_record.ts
 import { type CommandResult, noReads } from "./command_result.ts";
 import type { Declaration } from "./declarations.ts";
 import { indexWrite } from "./index/maintenance.ts";
-import { withJournaled } from "./journal.ts";
+import { withJournaled } from "./catalog_journal.ts";
 import type { Following } from "./following.ts";
 import type { LockedKey, LockingAttempt, Locks } from "./locks.ts";
 import { LockKind } from "./locks.ts";

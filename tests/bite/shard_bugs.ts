@@ -264,7 +264,7 @@ export const shardBugs: readonly PlantedBug[] = [
   },
   {
     name: "a second versionstamp moves a key to another shard",
-    file: "sharding/shard/partition.ts",
+    file: "sharding/shard/shard_map.ts",
     find: "withoutStamps(start)",
     replace: "start",
     tests: ["tests/sharding/router/router_test.ts"],

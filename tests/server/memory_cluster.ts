@@ -13,7 +13,7 @@ import type {
   ShardView,
 } from "../../sharding/mod.ts";
 import type { LeaderView } from "../../sharding/shard/group_calls.ts";
-import { ShardMap } from "../../sharding/shard/partition.ts";
+import { ShardMap } from "../../sharding/shard/shard_map.ts";
 
 /** Returns a healthy member, with some properties replaced. */
 export function memberView(name: string, given: Partial<MemberView> = {}): MemberView {

@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import { ShardError } from "../../../sharding/mod.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { harness, problem, put } from "../harness.ts";
 import { memberView } from "../memory_cluster.ts";
 

@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, match } from "node:assert/strict";
 import { ShardError } from "../../../sharding/mod.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { harness, idleNode, problem } from "../harness.ts";
 
 Deno.test("a healthy single node is live, ready, leader and replica", async () => {

@@ -5,7 +5,7 @@ import type { AbandonedSpan } from "../../../sharding/shard/abandoned_span.ts";
 import { decodeCommand, type ImportCommand } from "../../../sharding/shard/command.ts";
 import type { AppliedResult } from "../../../sharding/shard/command_result.ts";
 import { type Following, nothingFollowed } from "../../../sharding/shard/following.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import { noHorizons, pieceName } from "../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, throws } from "node:assert/strict";
 import { archivedJournal } from "../../../sharding/backup/archived_journal.ts";
-import { declaredAt } from "../../../sharding/shard/journal.ts";
+import { declaredAt } from "../../../sharding/shard/catalog_journal.ts";
 
 Deno.test("archivedJournal() refuses a declaration that this version does not know", () => {
   const index = { action: "create_index", prefix: "a/", fields: "n", isUnique: false } as const;

@@ -9,7 +9,7 @@ import { MergedReplica } from "../../../sharding/router/merged_replica.ts";
 import type { Command } from "../../../sharding/shard/database.ts";
 import { GivenVersions } from "../../../sharding/shard/given_versions.ts";
 import { treeKeyOf, userKeyOf } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { Replica } from "../../../sharding/shard/replica.ts";
 import { decodeValue, expiryFlag } from "../../../sharding/shard/value.ts";
 import { type Clock, SeededRandom, silentLogger, type Timer } from "../../../storage/env/mod.ts";

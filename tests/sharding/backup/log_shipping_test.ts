@@ -2,7 +2,7 @@ import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { LogShipping } from "../../../sharding/backup/log_shipping.ts";
 import type { WrittenBytes } from "../../../sharding/backup/written_bytes.ts";
 import type { ArchiveState } from "../../../sharding/cluster/archive_state.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { openScratch } from "../../../storage/backup/scratch.ts";
 import { DiskError, SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { type Engine, StorageError } from "../../../storage/mod.ts";

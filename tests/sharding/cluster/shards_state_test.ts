@@ -14,7 +14,7 @@ import {
   stepOf,
   withShardsChange,
 } from "../../../sharding/cluster/shards_state.ts";
-import { hashOfKey } from "../../../sharding/shard/partition.ts";
+import { hashOfKey } from "../../../sharding/shard/shard_map.ts";
 
 const founders = { voters: [1], votersOutgoing: [], learners: [], witnesses: [] };
 const layout = { ...plainLayout, shardCount: 3 };

@@ -1,6 +1,6 @@
 import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
 import { readIdentity } from "../../../sharding/cluster/identity.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { crashed, damageName, damages } from "../../sim/disk_damage.ts";
 import {

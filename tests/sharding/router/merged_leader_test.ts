@@ -4,7 +4,7 @@ import { MergedLeader } from "../../../sharding/router/merged_leader.ts";
 import { footprint } from "../../../sharding/shard/command.ts";
 import type { Command, CommandResult } from "../../../sharding/shard/database.ts";
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { putText, transaction } from "../entry_building.ts";
 
 const map = new ShardMap(3, { kind: "tag" });

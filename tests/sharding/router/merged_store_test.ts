@@ -2,7 +2,7 @@ import { deepEqual, equal, throws } from "node:assert/strict";
 import fc from "fast-check";
 import { MergedStore } from "../../../sharding/router/merged_store.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import type { StoreCursor } from "../../../sharding/shard/replica_store.ts";
 import { EntryKind } from "../../../storage/mod.ts";
 import { ModelStore } from "../model_store.ts";

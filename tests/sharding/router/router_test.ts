@@ -8,7 +8,7 @@ import type {
   WatchEvent,
 } from "../../../sharding/shard/database.ts";
 import { stampedKey } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { TestCluster } from "../test_cluster.ts";
 import { TestNode } from "../test_node.ts";

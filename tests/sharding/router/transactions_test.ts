@@ -7,7 +7,7 @@ import type { Reshard } from "../../../sharding/shard/commands/reshard.ts";
 import type { AppliedResult } from "../../../sharding/shard/command_result.ts";
 import type { Offer } from "../../../sharding/shard/leader.ts";
 import { stampedKey, treeKeyOf } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/partition.ts";
+import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { decodeValue } from "../../../sharding/shard/value.ts";
 import { ByteWriter, SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import type { AdminCommand, ClusterAdmin } from "../../../sharding/mod.ts";
-import type { ShardMap } from "../../../sharding/shard/partition.ts";
+import type { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { ClusterStage } from "./cluster_clients.ts";
 import type { SimMember } from "./sim_member.ts";

@@ -9,7 +9,7 @@ import {
 import { probe } from "../../../../sharding/shard/footprint.ts";
 import { claimsIn } from "../../../../sharding/shard/index/claims.ts";
 import { entryShareOf } from "../../../../sharding/shard/index/load.ts";
-import { catalogOf } from "../../../../sharding/shard/journal.ts";
+import { catalogOf } from "../../../../sharding/shard/catalog_journal.ts";
 import { ByteReader } from "../../../../storage/env/mod.ts";
 import { claimSpace, emptyCatalog, joinedChanges } from "../../../../storage/mod.ts";
 import { numbersTo } from "../../../share.ts";

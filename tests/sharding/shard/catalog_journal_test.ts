@@ -6,7 +6,7 @@ import {
   keepingsAt,
   restoredJournal,
   withJournaled,
-} from "../../../sharding/shard/journal.ts";
+} from "../../../sharding/shard/catalog_journal.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { type Catalog, emptyCatalog } from "../../../storage/mod.ts";
 

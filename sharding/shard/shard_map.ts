@@ -21,7 +21,7 @@ import type { Footprint } from "./footprint.ts";
 import { type KeyRange, prefixRange, withoutStamp } from "./key_codec.ts";
 
 /** The part of a key that decides about its shard. */
-export type PartitionRule =
+export type PartitionKeyRule =
   | { readonly kind: "tag" }
   | { readonly kind: "whole" }
   | { readonly kind: "segments"; readonly count: number };
@@ -65,12 +65,12 @@ function scrambled(word: number): number {
 }
 
 /** Returns the hash that decides about the shard of a key. */
-export function hashOfKey(key: string, rule: PartitionRule): number {
+export function hashOfKey(key: string, rule: PartitionKeyRule): number {
   return hashOf(partitionKeyOf(key, rule));
 }
 
 /** Returns the partition key of a key. */
-export function partitionKeyOf(key: string, rule: PartitionRule): string {
+export function partitionKeyOf(key: string, rule: PartitionKeyRule): string {
   switch (rule.kind) {
     case "whole":
       return withoutStamps(key);
@@ -108,11 +108,11 @@ function segmentsEnd(text: string, count: number): number | undefined {
 /** The shards of a cluster. They are counted from 0. */
 export class ShardMap {
   readonly count: number;
-  readonly rule: PartitionRule;
+  readonly rule: PartitionKeyRule;
   readonly #shards: readonly MappedShard[];
 
   /** @param shards In the order of their hashes, or a number of equal ones. */
-  constructor(shards: number | readonly MappedShard[], rule: PartitionRule) {
+  constructor(shards: number | readonly MappedShard[], rule: PartitionKeyRule) {
     const count = typeof shards === "number" ? shards : shards.length;
     invariant(Number.isSafeInteger(count) && count >= 1, () => `There are 1 or more: ${count}`);
     this.#shards = typeof shards !== "number" ? shards : Array.from(

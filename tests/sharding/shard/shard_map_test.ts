@@ -4,12 +4,12 @@ import { prefixRange, stampedKey } from "../../../sharding/shard/key_codec.ts";
 import {
   hashOf,
   partitionKeyOf,
-  type PartitionRule,
+  type PartitionKeyRule,
   ShardMap,
-} from "../../../sharding/shard/partition.ts";
+} from "../../../sharding/shard/shard_map.ts";
 import { isInRange } from "./watch/in_range.ts";
 
-const tag: PartitionRule = { kind: "tag" };
+const tag: PartitionKeyRule = { kind: "tag" };
 
 Deno.test("hashOf() has the published values of MurmurHash3, for ever", () => {
   const vectors: [text: string, hash: number][] = [
@@ -26,7 +26,7 @@ Deno.test("hashOf() has the published values of MurmurHash3, for ever", () => {
 });
 
 Deno.test("partitionKeyOf() takes the tag, the whole key, or its first parts", () => {
-  const cases: [rule: PartitionRule, key: string, partitionKey: string][] = [
+  const cases: [rule: PartitionKeyRule, key: string, partitionKey: string][] = [
     [tag, "cart/{7}/a", "7"],
     [tag, "cart/{7}/{8}", "7"],
     [tag, "cart/{}/{8}", "cart/{}/{8}"],
@@ -46,8 +46,8 @@ Deno.test("partitionKeyOf() takes the tag, the whole key, or its first parts", (
   for (const [rule, key, partitionKey] of cases) equal(partitionKeyOf(key, rule), partitionKey);
 });
 
-const anyRule: fc.Arbitrary<PartitionRule> = fc.oneof(
-  fc.constantFrom<PartitionRule>(tag, { kind: "whole" }),
+const anyRule: fc.Arbitrary<PartitionKeyRule> = fc.oneof(
+  fc.constantFrom<PartitionKeyRule>(tag, { kind: "whole" }),
   fc.integer({ min: 1, max: 3 }).map((count) => ({ kind: "segments" as const, count })),
 );
 const anyKey = fc.string({ unit: fc.constantFrom(..."ab/{}\xff"), minLength: 1, maxLength: 10 });
