@@ -17,7 +17,7 @@ import {
   type DerivedEntry,
   emptyCatalog,
 } from "../../storage/mod.ts";
-import { holderOf } from "../shard/index/claim_plan.ts";
+import { claimantOf } from "../shard/index/claim_plan.ts";
 import { claimsIn } from "../shard/index/claims.ts";
 import { documentIn, entriesOf, entryValue } from "../shard/index/entries.ts";
 import { isIndexed } from "../shard/index/maintenance.ts";
@@ -94,7 +94,7 @@ export class RestoredCatalog {
     if (due <= this.#expiredThrough) return derived;
     const key = userKeyOf(treeKey);
     for (const name of claimsIn(this.#whole, key, document).keys()) {
-      derived.push({ key: claimSpace + name, value: latin1Bytes(holderOf(key)) });
+      derived.push({ key: claimSpace + name, value: latin1Bytes(claimantOf(key)) });
     }
     return derived;
   }

@@ -81,10 +81,10 @@ import {
 import { firstKey, type Footprint, noKeys, probe } from "../shard/footprint.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
 import {
+  claimantsSizeBytesMax,
   type ClaimNote,
   ClaimPlan,
   firstTooLarge,
-  holdersSizeBytesMax,
   lockedKeyOf,
 } from "../shard/index/claim_plan.ts";
 import type { AcrossShards, Leader, Offer } from "../shard/leader.ts";
@@ -328,7 +328,7 @@ export class Transactions implements AcrossShards {
     checkKeyCount(new Set([...reads, ...writes, ...checks.map(lockedKeyOf)]).size);
     if (firstTooLarge(checks) !== -1) {
       const message = "Cannot run: the keys are too long for so many new values of unique " +
-        `indexes. Their claims take more than ${holdersSizeBytesMax} bytes`;
+        `indexes. Their claims take more than ${claimantsSizeBytesMax} bytes`;
       throw new ShardError("request_too_large", message);
     }
     const parts = new Map(plan.parts);

@@ -14,8 +14,8 @@ export const uniqueBugs: readonly PlantedBug[] = [
   {
     name: "unique: two holders of one value, as a claim is taken without a look at it",
     file: claims,
-    find: "if (owner !== holder) notes.push(",
-    replace: "if (owner === holder + holder + role) notes.push(",
+    find: "if (owner !== claimant) notes.push(",
+    replace: "if (owner === claimant + claimant + role) notes.push(",
     tests: inShard,
   },
   {
@@ -42,9 +42,9 @@ export const uniqueBugs: readonly PlantedBug[] = [
   {
     name: "unique: the owner is judged by its value before the commit",
     file: claims,
-    find: "this.#claimsAfter(keyOfHolder(holder, version))",
-    replace: '(role === "rival" ? claimsOf(this.#state.catalog.indexes, holder.slice(1), ' +
-      "this.#before(holder.slice(1))) : this.#claimsAfter(keyOfHolder(holder, version)))",
+    find: "this.#claimsAfter(keyOfClaimant(claimant, version))",
+    replace: '(role === "rival" ? claimsOf(this.#state.catalog.indexes, claimant.slice(1), ' +
+      "this.#before(claimant.slice(1))) : this.#claimsAfter(keyOfClaimant(claimant, version)))",
     tests: inClusters,
   },
   {
@@ -71,8 +71,8 @@ export const uniqueBugs: readonly PlantedBug[] = [
   {
     name: "unique: a stamped key owns its claim under the version of the prepare",
     file: claims,
-    find: "holderOf(key, state.version)",
-    replace: "holderOf(key)",
+    find: "claimantOf(key, state.version)",
+    replace: "claimantOf(key)",
     tests: inClusters,
   },
   {
@@ -106,8 +106,8 @@ export const uniqueBugs: readonly PlantedBug[] = [
   {
     name: "unique: a sweep takes the claim of an owner that has come back",
     file: "sharding/shard/index/claim_plan.ts",
-    find: 'holder !== taker && holder !== ""',
-    replace: 'holder !== taker && holder !== "" && taker !== ""',
+    find: 'claimant !== taker && claimant !== ""',
+    replace: 'claimant !== taker && claimant !== "" && taker !== ""',
     tests: ["tests/sharding/shard/index/sweeper_test.ts"],
   },
   {

@@ -7,7 +7,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import type { Command, CommandResult } from "../../sharding/mod.ts";
 import type { Mutation } from "../../sharding/shard/commands/mutation.ts";
 import { isBeingBuilt } from "../../sharding/shard/declarations.ts";
-import { type ClaimNote, holderOf } from "../../sharding/shard/index/claim_plan.ts";
+import { claimantOf, type ClaimNote } from "../../sharding/shard/index/claim_plan.ts";
 import { claimsOf, ownerIn } from "../../sharding/shard/index/claims.ts";
 import { claimSpace, type DeclaredIndex, endOfPrefix } from "../../storage/mod.ts";
 import type { ArchivedCluster } from "./backup/archive_fixture.ts";
@@ -72,7 +72,7 @@ export class UniqueShard extends IndexedShard {
   noteOf(role: ClaimNote["role"], key: string): ClaimNote {
     const { store, lastVersion } = this.replica;
     const [name] = claimsOf([this.declared], key, store.get(`k${key}`, lastVersion)?.bytes).keys();
-    return { role, name, holder: holderOf(key) };
+    return { role, name, claimant: claimantOf(key) };
   }
 }
 

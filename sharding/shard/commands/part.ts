@@ -21,7 +21,7 @@ import { type CommandResult, decodeClientResult, encodeResult } from "../command
 import type { Commit } from "../commit.ts";
 import { type Footprint, hasKeys } from "../footprint.ts";
 import {
-  type ClaimHolder,
+  type Claimant,
   type ClaimNote,
   decodeClaimNotes,
   encodeClaimNotes,
@@ -71,7 +71,7 @@ export type LoggedPart =
 /** The effects of a part. */
 export interface PartEffects extends Effects {
   /** New owners of claims by name. */
-  readonly owners?: ReadonlyMap<string, ClaimHolder>;
+  readonly owners?: ReadonlyMap<string, Claimant>;
   /** Set if the plan of its claims is wrong. Nothing else counts then. */
   readonly notes?: readonly ClaimNote[];
 }

@@ -22,7 +22,7 @@ import type { Leader } from "../leader.ts";
 import { pause, untilStopped } from "../pause.ts";
 import type { ReadGate } from "../read_gate.ts";
 import type { Replica } from "../replica.ts";
-import { type ClaimNote, holderOf } from "./claim_plan.ts";
+import { claimantOf, type ClaimNote } from "./claim_plan.ts";
 import { claimsOf, stepClaimCountMax } from "./claims.ts";
 
 /** Dependencies of an {@linkcode IndexBuilder}. */
@@ -191,7 +191,7 @@ export class IndexBuilder {
           const key = userKeyOf(cursor.key);
           const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
           for (const name of claimsOf([index], key, envelope).keys()) {
-            takers.push({ role: "taker", name, holder: holderOf(key) });
+            takers.push({ role: "taker", name, claimant: claimantOf(key) });
           }
         }
         cursor.next();

@@ -4,14 +4,14 @@
  *
  * ```
  * tree key: "h" | name: byte 255, then 22 characters of the SHA-256 of the index's version and the value
- * value:    the owner as a holder (`claim_plan.ts`). A stamp is that of the claim's own version
+ * value:    the owner as a claimant (`claim_plan.ts`). A stamp is that of the claim's own version
  * ```
  *
  * To shards and locks the name is a key like any other. A commit that gives a key a new value also writes the claim,
  * and locks the owner for reading. It finds them by trying: a shard that meets something else than the plan says
  * writes nothing, and answers `unclaimed`. A shard without others does all of that within the command.
  *
- * A commit that would leave two holders is refused. While the index is being built, the commit first makes the build
+ * A commit that would leave two keys with one value is refused. While the index is being built, the commit first makes the build
  * fail, and then succeeds.
  *
  * Invariants:
@@ -35,7 +35,7 @@ import { treeKeyOf, withoutStamp } from "../key_codec.ts";
 import { lockCountMax } from "../locks.ts";
 import { type Document, valuesOf } from "../query/fields.ts";
 import type { ReadStore, StoreValue } from "../replica_store.ts";
-import { type ClaimHolder, type ClaimNote, holderOf, keyOfHolder } from "./claim_plan.ts";
+import { type Claimant, claimantOf, type ClaimNote, keyOfClaimant } from "./claim_plan.ts";
 import { documentIn, fieldsOf } from "./entries.ts";
 
 /** A shard as a commit finds it. */
@@ -49,7 +49,7 @@ export interface ClaimState {
 export type ClaimVerdict =
   | { readonly outcome: "unclaimed"; readonly notes: readonly ClaimNote[] }
   | Extract<CommandResult, { readonly outcome: "not_unique" | "invalid" }>
-  | { readonly outcome: "claimed"; readonly owners: ReadonlyMap<string, ClaimHolder> };
+  | { readonly outcome: "claimed"; readonly owners: ReadonlyMap<string, Claimant> };
 
 /** The indexes of the claims that a key needs, by name. */
 type Claims = ReadonlyMap<string, DeclaredIndex>;
@@ -126,7 +126,7 @@ function nameOf(text: string): string {
 
 /** Returns the key that a stored claim names. */
 export function ownerIn({ bytes, version }: StoreValue): string {
-  return keyOfHolder(latin1Decode(bytes, 0, bytes.length), version);
+  return keyOfClaimant(latin1Decode(bytes, 0, bytes.length), version);
 }
 
 /** Judges the writes of one command in one shard. It changes nothing. */
@@ -146,8 +146,8 @@ export class ClaimJudge {
       const before = after.size === 0 ? nothingHeld : heldOf(indexes, key, this.#before(key));
       for (const [text, index] of after) {
         if (before.has(text) && isBuiltFor(index, key)) continue;
-        const holder = holderOf(key, state.version);
-        if (this.needs.push({ role: "taker", name: nameOf(text), holder }) > lockCountMax) return;
+        const claimant = claimantOf(key, state.version);
+        if (this.needs.push({ role: "taker", name: nameOf(text), claimant }) > lockCountMax) return;
       }
     }
   }
@@ -156,13 +156,13 @@ export class ClaimJudge {
   judge(checks: readonly ClaimNote[]): ClaimVerdict {
     const { store, version } = this.#state;
     const listed = new Set(
-      checks.flatMap((one) => one.role === "taker" ? one.name + one.holder : []),
+      checks.flatMap((one) => one.role === "taker" ? one.name + one.claimant : []),
     );
-    const notes = this.needs.filter(({ name, holder }) => !listed.has(name + holder));
-    const needed = new Set(this.needs.map(({ name, holder }) => name + holder));
-    const owners = new Map<string, ClaimHolder>();
+    const notes = this.needs.filter(({ name, claimant }) => !listed.has(name + claimant));
+    const needed = new Set(this.needs.map(({ name, claimant }) => name + claimant));
+    const owners = new Map<string, Claimant>();
     let refusal: Extract<ClaimVerdict, { outcome: "not_unique" }> | undefined;
-    for (const { role, name, holder, taker = "" } of checks) {
+    for (const { role, name, claimant, taker = "" } of checks) {
       if (role === "owner") {
         if (this.#writes.has(name)) {
           return {
@@ -172,23 +172,25 @@ export class ClaimJudge {
           };
         }
         const found = store.get(claimSpace + name, version);
-        const owner = found === undefined ? "" : holderOf(ownerIn(found));
-        if (owner !== holder) notes.push({ role, name, holder: owner });
+        const owner = found === undefined ? "" : claimantOf(ownerIn(found));
+        if (owner !== claimant) notes.push({ role, name, claimant: owner });
         owners.set(name, taker);
         continue;
       }
-      if (role === "taker" && needed.has(name + holder)) continue;
-      const index = this.#claimsAfter(keyOfHolder(holder, version)).get(name);
+      if (role === "taker" && needed.has(name + claimant)) continue;
+      const index = this.#claimsAfter(keyOfClaimant(claimant, version)).get(name);
       if ((role === "taker") === (index !== undefined)) continue;
-      if (index === undefined || taker === "") notes.push({ role: "leaver", name, holder });
+      if (index === undefined || taker === "") notes.push({ role: "leaver", name, claimant });
       // A refusal goes before the end of another index's build.
-      else if (refusal === undefined || refusal.failure) refusal = clashOf(index, [holder, taker]);
+      else if (refusal === undefined || refusal.failure) {
+        refusal = clashOf(index, [claimant, taker]);
+      }
     }
     if (notes.length > 0) return { outcome: "unclaimed", notes };
     const excess = this.needs.at(lockCountMax);
     if (excess !== undefined) {
       const reason = `a commit takes up to ${lockCountMax} new values of unique indexes`;
-      return { outcome: "invalid", key: excess.holder.slice(1), reason };
+      return { outcome: "invalid", key: excess.claimant.slice(1), reason };
     }
     return refusal ?? { outcome: "claimed", owners };
   }
@@ -218,8 +220,8 @@ export class ClaimJudge {
   }
 }
 
-function clashOf(index: DeclaredIndex, holders: readonly [ClaimHolder, ClaimHolder]) {
-  const clash = [holders[0].slice(1), holders[1].slice(1)] as const;
+function clashOf(index: DeclaredIndex, claimants: readonly [Claimant, Claimant]) {
+  const clash = [claimants[0].slice(1), claimants[1].slice(1)] as const;
   const refusal = { outcome: "not_unique", key: clash[0], field: index.fields } as const;
   if (index.wholeVersion !== 0) return refusal;
   return { ...refusal, failure: { ...endOfBuild(index), clash } };

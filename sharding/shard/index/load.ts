@@ -37,7 +37,7 @@ export function entryShareOf(
     const { start, end } = treeRange(range);
     if (start < endOfPrefix(prefix) && prefix < end) pairCount += range.keyCountMax;
   }
-  // A part reads a holder for each of its checks.
+  // A part reads a claimant for each of its checks.
   const claimCount = claims === undefined ? 0 : claims.length + reads.length;
   return pairCount / pairCountMax + claimCount / claimCountMax;
 }

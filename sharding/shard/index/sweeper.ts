@@ -13,7 +13,7 @@ import type { Database } from "../database.ts";
 import { pause, untilStopped } from "../pause.ts";
 import { documentOf, valueForm } from "../query/fields.ts";
 import type { Replica } from "../replica.ts";
-import { type ClaimNote, holderOf } from "./claim_plan.ts";
+import { claimantOf, type ClaimNote } from "./claim_plan.ts";
 import { claimsIn, ownerIn } from "./claims.ts";
 
 /** Dependencies of `sweepClaims`. */
@@ -79,7 +79,9 @@ async function sweepStep(start: string, config: SweepConfig): Promise<string | u
     const document = value && documentOf(value.bytes, valueForm(value.contentType));
     const held = value && claimsIn(replica.catalog.indexes, owner, document);
     for (const { name } of owned) {
-      if (held?.has(name) !== true) stale.push({ role: "owner", name, holder: holderOf(owner) });
+      if (held?.has(name) !== true) {
+        stale.push({ role: "owner", name, claimant: claimantOf(owner) });
+      }
     }
     // An array takes a hash for each element.
     if (held !== undefined && held.size > stepClaimCount) await clock.yield();

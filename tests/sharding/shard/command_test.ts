@@ -268,7 +268,7 @@ const golden: readonly Golden[] = [
   },
   {
     name: "a claim",
-    command: { kind: "claim", notes: [{ role: "taker", name: "n", holder: "ka" }] },
+    command: { kind: "claim", notes: [{ role: "taker", name: "n", claimant: "ka" }] },
     hex: "01800100016e026b6100",
   },
 ];

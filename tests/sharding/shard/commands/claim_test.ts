@@ -50,7 +50,7 @@ Deno.test("A shard without others takes no more values in a commit than several 
 
 Deno.test("The claims of a part are read in front of the log", () => {
   const name = "\xffname";
-  const { bytes } = claimingPart(emptyPart, [{ role: "owner", name, holder: "" }]);
+  const { bytes } = claimingPart(emptyPart, [{ role: "owner", name, claimant: "" }]);
   const store = new RecordingStore();
   probe(partFootprint(decodePart(new ByteReader(bytes))), {
     request: undefined,
@@ -122,12 +122,12 @@ Deno.test("An owner whose value has expired is not passed over while its renewal
   equal(answer.outcome === "prepared" && told(answer.result), "u/a");
 });
 
-const takers = (count: number, holder: string) =>
-  numbersTo(count).map((n) => ({ role: "taker", name: `${n}`, holder } as const));
+const takers = (count: number, claimant: string) =>
+  numbersTo(count).map((n) => ({ role: "taker", name: `${n}`, claimant } as const));
 
 Deno.test("unclaimed() ends after the first note that is too much for a commit", () => {
-  const countOf = (holder: string) => {
-    const answer = unclaimed(takers(30_000, holder));
+  const countOf = (claimant: string) => {
+    const answer = unclaimed(takers(30_000, claimant));
     return "notes" in answer && answer.notes.length;
   };
   deepEqual([countOf("k"), countOf("k".repeat(2_048))], [22_001, 8_193]);

@@ -1,20 +1,20 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import {
+  claimantOf,
   type ClaimNote,
   ClaimPlan,
   decodeClaimNotes,
   encodeClaimNotes,
-  holderOf,
-  keyOfHolder,
+  keyOfClaimant,
 } from "../../../../sharding/shard/index/claim_plan.ts";
 import { stampedKey } from "../../../../sharding/shard/key_codec.ts";
 import { ByteReader, ByteWriter, UnknownFormatError } from "../../../../storage/env/mod.ts";
 
-Deno.test("A plan has every other holder checked, and forgets a claim that nobody takes", () => {
+Deno.test("A plan has every other claimant checked, and forgets a claim that nobody takes", () => {
   const plan = new ClaimPlan();
   const amend = (...notes: [ClaimNote["role"], string][]) => {
-    plan.amend(notes.map(([role, holder]) => ({ role, name: "x", holder })));
-    return plan.checks.map(({ role, holder, taker }) => [role, holder, taker].join());
+    plan.amend(notes.map(([role, claimant]) => ({ role, name: "x", claimant })));
+    return plan.checks.map(({ role, claimant, taker }) => [role, claimant, taker].join());
   };
   deepEqual(amend(["taker", "ka"]), ["owner,,ka", "taker,ka,"]);
   deepEqual(amend(["owner", "ka"]), ["owner,ka,ka", "taker,ka,"]);
@@ -27,13 +27,13 @@ Deno.test("A plan has every other holder checked, and forgets a claim that nobod
   deepEqual(amend(["leaver", "ko"]), []);
 });
 
-Deno.test("A holder that its commit stamps is the same at every version", () => {
-  equal(keyOfHolder(holderOf(stampedKey("a", 7), 7), 9), stampedKey("a", 9));
-  equal(keyOfHolder(holderOf(stampedKey("a", 6), 7), 9), stampedKey("a", 6));
+Deno.test("A claimant that its commit stamps is the same at every version", () => {
+  equal(keyOfClaimant(claimantOf(stampedKey("a", 7), 7), 9), stampedKey("a", 9));
+  equal(keyOfClaimant(claimantOf(stampedKey("a", 6), 7), 9), stampedKey("a", 6));
 });
 
 Deno.test("Notes have their bytes", () => {
-  const notes = [{ role: "rival", name: "n", holder: "ka", taker: "" }] as const;
+  const notes = [{ role: "rival", name: "n", claimant: "ka", taker: "" }] as const;
   const out = new ByteWriter();
   encodeClaimNotes(out, notes);
   deepEqual([...out.view()], [1, 2, 1, 110, 2, 107, 97, 0]);

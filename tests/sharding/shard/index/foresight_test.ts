@@ -21,7 +21,7 @@ Deno.test("Foresight tells new claims, or reads their owners, and writes nothing
   equal(notesOf("b", 1, false), undefined);
   ok(read.includes("ku/a"));
   equal(notesOf("a", 1, true), undefined);
-  deepEqual(notesOf("b", 1, true), [{ ...shard.noteOf("taker", "u/a"), holder: "ku/b" }]);
+  deepEqual(notesOf("b", 1, true), [{ ...shard.noteOf("taker", "u/a"), claimant: "ku/b" }]);
   equal(notesOf("b", 2, false), undefined);
   shard.run(putUser("other", null));
   deepEqual([shard.owners, tree.get("ku/b", shard.replica.lastVersion)], [["u/a"], undefined]);
