@@ -65,7 +65,7 @@ export async function* follow(
         if (!isOpen || (isFinal(error) && from !== null)) throw error;
         if (isFinal(error)) version = null;
       }
-      await pauseBefore(4);
+      if (!signal.aborted) await pauseBefore(4);
     }
   } finally {
     ending.clear();
