@@ -226,7 +226,8 @@ async function complaint(wanted: Wanted, response: Response): Promise<string | u
   }
   if (status < 400 || wanted.method === "HEAD") return undefined;
   // KV Connect tells mistakes as text.
-  const isKvConnect = wanted.method === "POST" && /^\/(?:$|\?|#|v2\/|db\/)/.test(wanted.path);
+  const { pathname } = new URL(`http://127.0.0.1${wanted.path}`);
+  const isKvConnect = wanted.method === "POST" && /^\/(?:$|v2\/|db\/)/.test(pathname);
   const type = response.headers.get("content-type") ?? "";
   if (isKvConnect && type.startsWith("text/plain")) return undefined;
   if (type !== "application/problem+json") return `${status} typed`;

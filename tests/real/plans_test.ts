@@ -115,6 +115,10 @@ async function tryPlans(node: Node): Promise<void> {
     } as const;
     await node.database.run({ kind: "declare", declaration }, options);
   }
+  // A build that is not over would fall behind the import.
+  while ((await node.database.catalog(options)).indexes.some((one) => one.wholeVersion === 0)) {
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
   const { samplesOf } = Replica.prototype;
   using stack = new DisposableStack();
   stack.defer(() => void (Replica.prototype.samplesOf = samplesOf));

@@ -93,6 +93,7 @@ Deno.test("an index answers as a scan does for arrays, objects, long text, and w
       for (;; page = await ask(`cursor=${page.cursor}`)) {
         keys.push(...page.entries.map(({ key }: { key: string }) => key));
         if (page.cursor === null) return { count, keys };
+        ok(keys.length < keyed.length, `The pages of ${query} do not end`);
       }
     };
     deepEqual(await answerBy("n"), await answerBy("none"), query);
