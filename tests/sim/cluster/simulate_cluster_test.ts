@@ -22,6 +22,9 @@ const least: Partial<SeedTotals["counts"]> = {
   comparedReplicaCount: 600,
   comparedEntryCount: 20_000,
   restoredCount: 1_000,
+  indexReadCount: 5_000,
+  uniqueReadCount: 2_000,
+  dropCount: 1_500,
 };
 
 Deno.test(
