@@ -1,14 +1,16 @@
 /**
  * Three nodes over memory disks and a network in memory, for tests of what they do together.
+ * Time is virtual, and passes by itself while the cluster is open.
  *
  * @module
  */
 import { deepEqual } from "node:assert/strict";
 import { type Database, Node } from "../../sharding/mod.ts";
 import type { NodeOptions } from "../../sharding/node/options.ts";
-import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
+import { SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { MemoryHub } from "../consensus/memory_transport.ts";
 import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";
+import { FlowingClock } from "../sim/flowing_clock.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
 import { dataDirectory } from "./test_node.ts";
 
@@ -17,7 +19,7 @@ const founders = names.map((name) => ({ name, address: `${name}:4513` }));
 
 /** Three nodes, `a`, `b` and `c`, all founders. */
 export class TestCluster {
-  readonly clock: SystemClock;
+  readonly clock: FlowingClock;
   readonly hub: MemoryHub;
   readonly nodes = new Map<string, Node>();
   readonly #disks = new Map<string, MemoryDisk>();
@@ -28,8 +30,9 @@ export class TestCluster {
 
   private constructor(options: Partial<NodeOptions>, shardCount: number) {
     this.#shardCount = shardCount;
-    this.clock = new SystemClock();
-    this.hub = new MemoryHub(this.clock);
+    this.clock = new FlowingClock();
+    // Without a delay, a client that asks again and again would stop the time.
+    this.hub = new MemoryHub(this.clock, { delayMs: 0.25 });
     this.#options = { log: { segmentSizeBytes: 1_048_576 }, ...options };
   }
 
@@ -149,7 +152,8 @@ export class TestCluster {
 
   /** Closes all; fails where one met something fatal. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all([...this.nodes.keys()].map((name) => this.stop(name)));
+    await Promise.all([...this.nodes.keys()].map((name) => this.stop(name)))
+      .finally(() => this.clock.halt());
     deepEqual(this.#fatal, []);
   }
 }

@@ -59,7 +59,13 @@ Deno.test("import names the lines that it could not write, and writes the others
 Deno.test("import says from where to go on when the server is not there", async () => {
   const args = ["import", "-", "--url", "http://127.0.0.1:1", "--token", "t"];
   const stdin = `no json\n{"key":"a","value":1}`;
+  const pausesMs: number[] = [];
+  const { sleep } = SystemClock.prototype;
+  using stack = new DisposableStack();
+  stack.defer(() => void (SystemClock.prototype.sleep = sleep));
+  SystemClock.prototype.sleep = (delayMs) => Promise.resolve(void pausesMs.push(delayMs));
   const outcome = await cli([...args, "--skip-lines", "1"], { stdin });
+  deepEqual(pausesMs, [100, 200, 400, 800, 1_600, 3_200, 5_000]);
   equal(outcome.exitCode, 1);
   match(outcome.stderr, /^ankylo: unreachable: [^\n]*--skip-lines 1$/m);
 });
