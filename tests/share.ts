@@ -26,6 +26,7 @@ export const isWholeRun = environment.seconds === Infinity;
 
 const startMs = performance.now();
 let testCount = 0;
+let drawCount = 0;
 
 /** The cases that one run of a long test takes. */
 export class Share {
@@ -90,6 +91,15 @@ export function withShare(
       );
     }
   };
+}
+
+/**
+ * Returns a few cases, which the commit draws, and all in a long run. It is for a table that a long run
+ * must take whole, or whose rows are tests of their own.
+ */
+export function fewOf<Case>(few: number, cases: readonly Case[]): readonly Case[] {
+  if (isLongRun) return cases;
+  return [...new Share(few, { name: String(++drawCount), endMs: 0 }).of(cases)];
 }
 
 /** Returns the numbers from 1 to a last one. */

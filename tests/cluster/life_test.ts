@@ -203,7 +203,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
 
 Deno.test(
   "a cluster of processes lives through",
-  withShare(2, async (share, context) => {
+  withShare(1, async (share, context) => {
     for (const [name, live] of share.of(Object.entries(lives))) {
       if (!await context.step(name, live)) throw new Error(`The cluster did not: ${name}`);
     }

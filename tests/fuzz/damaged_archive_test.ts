@@ -165,7 +165,7 @@ const other = makeArchive(2);
 
 Deno.test(
   "a damaged archive is named by verify, and never restored wrongly",
-  withShare(60, async (share) => {
+  withShare(20, async (share) => {
     const archive = await made;
     const { writes, end } = archive;
     const cases = damagesOf(archive, await other);

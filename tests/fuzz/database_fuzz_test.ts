@@ -268,7 +268,7 @@ function storedLine(key: string, value: StoredValue | undefined): string {
 
 Deno.test(
   "a node equals a map of versions under any calls, flushes, VACUUM and restarts",
-  withShare(20, async (share) => {
+  withShare(6, async (share) => {
     const steps = fc.array(step, { maxLength: 250, size: "max" });
     const property = fc.asyncProperty(tableOptions, steps, async (table, list) => {
       const pair = new Pair(table);

@@ -11,7 +11,7 @@ import { SimDisk } from "./sim_disk.ts";
 import { SimNode } from "./single_node.ts";
 
 /** The changes of the disk are spread over so many parts. A case crashes at those of one part. */
-const partCount = 40;
+const partCount = 120;
 const options = { buildKeyCount: 3, buildPauseMs: 1 };
 const keyOf = (at: number) => `e/${at % 3}/${at}`;
 

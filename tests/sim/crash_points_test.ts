@@ -3,7 +3,7 @@ import { combinations, numbersTo, withShare } from "../share.ts";
 import { crashEverywhere, type ReferenceRun, referenceRun } from "./crash_points.ts";
 
 /** The changes of the disk are spread over so many parts. A case crashes at those of one part. */
-const partCount = 40;
+const partCount = 100;
 
 Deno.test(
   "a crash at any change of the disk loses nothing acknowledged",

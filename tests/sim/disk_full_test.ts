@@ -6,7 +6,7 @@ const stepBytes = 700;
 
 Deno.test(
   "a disk that is full refuses writes, answers reads, and goes on when freed",
-  withShare(8, async (share) => {
+  withShare(4, async (share) => {
     const seed = 21;
     const { usedBytes } = await runFull({ seed, capacityBytes: Infinity });
     let refusedRunCount = 0;

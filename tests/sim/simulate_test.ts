@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { numbersTo, withShare } from "../share.ts";
+import { fewOf, numbersTo, withShare } from "../share.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import type { LifeCounts } from "./judge.ts";
 import { faultNames } from "./nemesis.ts";
@@ -23,7 +23,7 @@ const least: Partial<Record<keyof LifeCounts, number>> = {
 
 Deno.test(
   "one node keeps its word under faults by chance",
-  withShare(6, async (share) => {
+  withShare(2, async (share) => {
     const faults = new Set<string>();
     const counts = noCounts();
     for (const seed of share.of(numbersTo(120))) {
@@ -40,7 +40,7 @@ Deno.test(
 );
 
 Deno.test("a seed repeats its run to the byte", async () => {
-  for (const seed of [1, 2]) {
+  for (const seed of fewOf(1, [1, 2])) {
     equal((await simulate(seed)).fingerprint, (await simulate(seed)).fingerprint);
   }
 });

@@ -231,7 +231,7 @@ async function settled(turnCount: number): Promise<void> {
 
 Deno.test(
   "Engine agrees with a model that forgets nothing, under rules that come, count and go",
-  withShare(8, async (share) => {
+  withShare(3, async (share) => {
     let droppedCount = 0;
     const property = fc.asyncProperty(
       fc.array(stepArbitrary, { minLength: 40, maxLength: 200, size: "max" }),

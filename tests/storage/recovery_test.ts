@@ -93,7 +93,7 @@ async function operationCountOf(): Promise<number> {
 
 Deno.test(
   "recoverTree() finds all durable entries after a power cut before any operation",
-  withShare(25, async (share) => {
+  withShare(10, async (share) => {
     const operationCount = await operationCountOf();
     ok(operationCount > 200, `the script does enough: ${operationCount} operations`);
     for (const point of share.of(numbersTo(operationCount))) {

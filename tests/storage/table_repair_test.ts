@@ -437,7 +437,7 @@ async function damagedMembers(random: Random): Promise<{ log: TestLog; members: 
 
 Deno.test(
   "Engine.repair() mends trees that are damaged in different places, at every version that is kept",
-  withShare(6, async (share) => {
+  withShare(2, async (share) => {
     let mendedCount = 0;
     for (const seed of share.of(numbersTo(300))) {
       const random = new SeededRandom(seed);

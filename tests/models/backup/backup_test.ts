@@ -7,7 +7,7 @@ const roundSize = 250;
 
 Deno.test(
   "the protocol of archives holds in histories by chance",
-  withShare(2, (share) => {
+  withShare(1, (share) => {
     for (const round of share.of(numbersTo(400))) {
       for (let seed = round * roundSize; seed < (round + 1) * roundSize; seed++) {
         equal(whyWrong(seed), undefined, `history ${seed}`);

@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { withShare } from "../../share.ts";
+import { fewOf, withShare } from "../../share.ts";
 import { explore } from "../shards/explore.ts";
 import { type Loss, recovery, type Slip } from "./recovery.ts";
 
@@ -30,13 +30,13 @@ const slips: Record<string, readonly [string, Loss, string]> = {
   any_survivor: ["logs are not compared", majority, "a majority loses a committed entry"],
 };
 
-for (const [about, loss] of Object.entries(losses)) {
+for (const [about, loss] of fewOf(1, Object.entries(losses))) {
   Deno.test(`recovery() holds if ${about}`, () => {
     assertFinds(loss);
   });
 }
 
-for (const [slip, [about, loss, expected]] of Object.entries(slips)) {
+for (const [slip, [about, loss, expected]] of fewOf(1, Object.entries(slips))) {
   Deno.test(`recovery() breaks if ${about}`, () => {
     assertFinds(loss, slip as Slip, expected);
   });

@@ -1,6 +1,6 @@
 import { equal, notEqual } from "node:assert/strict";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { numbersTo, withShare } from "../../share.ts";
+import { fewOf, numbersTo, withShare } from "../../share.ts";
 import { explore, type Findings, wander } from "./explore.ts";
 import { protocol } from "./protocol.ts";
 import { type Mistake, mistakes, type Scenario } from "./scenario.ts";
@@ -10,13 +10,13 @@ function assertHolds({ about }: Scenario, { violation, trace }: Findings): void 
   equal(violation, undefined, `${about}:\n${[...trace, violation].join("\n")}`);
 }
 
-for (const scenario of Object.values<Scenario>(small)) {
+for (const scenario of fewOf(2, Object.values<Scenario>(small))) {
   Deno.test(`protocol() holds: ${scenario.about}`, () => {
     assertHolds(scenario, explore(protocol(scenario)));
   });
 }
 
-for (const mistake of Object.keys(mistakes) as Mistake[]) {
+for (const mistake of fewOf(4, Object.keys(mistakes) as Mistake[])) {
   Deno.test(`protocol() breaks if ${mistakes[mistake]}`, () => {
     notEqual(explore(protocol(shownBy[mistake], mistake)).violation, undefined);
   });

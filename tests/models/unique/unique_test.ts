@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { withShare } from "../../share.ts";
+import { fewOf, withShare } from "../../share.ts";
 import { explore } from "../shards/explore.ts";
 import { protocol } from "./protocol.ts";
 import { large, type Mistake, mistakes, type Scenario, small } from "./scenarios.ts";
@@ -9,11 +9,11 @@ function assertHolds(scenario: Scenario): void {
   equal(violation, undefined, [...trace, violation].join("\n"));
 }
 
-for (const [about, scenario] of Object.entries(small)) {
+for (const [about, scenario] of fewOf(1, Object.entries(small))) {
   Deno.test(`protocol() holds in ${about}`, () => assertHolds(scenario));
 }
 
-for (const [mistake, [about, scenario, expected]] of Object.entries(mistakes)) {
+for (const [mistake, [about, scenario, expected]] of fewOf(3, Object.entries(mistakes))) {
   Deno.test(`protocol() breaks if ${about}`, () => {
     const { violation, trace } = explore(protocol(scenario, mistake as Mistake));
     equal(violation, expected, [...trace, violation].join("\n"));

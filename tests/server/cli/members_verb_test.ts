@@ -1,5 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { cli, withNode, withStub } from "./harness.ts";
+import { shortPauses } from "../../short_pauses.ts";
 
 const member = {
   name: "node1",
@@ -87,6 +88,7 @@ Deno.test("events shows what happened, by the names of the groups", async () => 
 });
 
 Deno.test("events --follow goes on behind the last one, until the server refuses", async () => {
+  using _ = shortPauses();
   let count = 0;
   const answer = () => {
     count++;

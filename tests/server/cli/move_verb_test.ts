@@ -1,5 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { withStub } from "./harness.ts";
+import { shortPauses } from "../../short_pauses.ts";
 
 const moves = [{ shard: 2, from: ["n1"], to: ["n4"] }];
 const move = ["move", "2", "--from", "n1", "--to", "n4"];
@@ -17,6 +18,7 @@ function showing(...looks: object[][]) {
 }
 
 Deno.test("move shows what moves, and waits until it has arrived", async () => {
+  using _ = shortPauses();
   await withStub(showing(before, before, during, after), async (run, sent) => {
     const { exitCode, stdout } = await run(move);
     match(stdout, /2 +│ 2\.00 KiB │ n1 +│ n4 /);
@@ -27,6 +29,7 @@ Deno.test("move shows what moves, and waits until it has arrived", async () => {
 });
 
 Deno.test("move fails if the shard stays where it was", async () => {
+  using _ = shortPauses();
   await withStub(showing(before, during, before), async (run) => {
     const { exitCode, stderr } = await run(move);
     equal(exitCode, 1);
@@ -80,6 +83,7 @@ Deno.test("move and rebalance send nothing if they are used wrongly", async () =
 });
 
 Deno.test("drain --shards waits until the node has none", async () => {
+  using _ = shortPauses();
   const shown = showing(before, during, after);
   const answer = (request: { method: string; path: string }) =>
     request.path === "/v1/cluster" ? Response.json({ removed: "" }) : shown(request);

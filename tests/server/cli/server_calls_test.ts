@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { ServerCalls } from "../../../server/cli/server_calls.ts";
 import { withStub } from "./harness.ts";
+import { shortPauses } from "../../short_pauses.ts";
 
 interface Seen {
   readonly line: string;
@@ -57,6 +58,7 @@ Deno.test("ServerCalls.send() repeats a write under one identity, its own or the
 });
 
 Deno.test("ServerCalls.send() never says that a write was not done behind an attempt that may have been", async () => {
+  using _ = shortPauses();
   for (const answer of [undefined, "503 Unavailable", "504 Timeout", "429 Too Many"]) {
     await hangUp(async (url) => {
       const client = new ServerCalls({ url: `${url},${url}` });
@@ -119,6 +121,7 @@ Deno.test("ServerCalls repeats no secret that it refuses", () => {
 });
 
 Deno.test("ServerCalls.send() tells the answer of a node, not the silence of those behind it", async () => {
+  using _ = shortPauses();
   const problem = { code: "no_leader", detail: "No leader", retryable: true };
   await using alone = Deno.serve(
     { hostname: "127.0.0.1", port: 0, onListen() {} },
@@ -134,6 +137,7 @@ Deno.test("ServerCalls.send() tells the answer of a node, not the silence of tho
 });
 
 Deno.test("ServerCalls.send() stays in doubt about a lost write while other servers are away", async () => {
+  using _ = shortPauses();
   await hangUp(async (url, writes) => {
     const client = new ServerCalls({ url: `${url},http://127.0.0.1:1` });
     await rejects(() => client.send("/v1/kv/a", put), { code: "outcome_unknown" });

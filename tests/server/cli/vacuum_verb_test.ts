@@ -1,8 +1,10 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { printHolders, printReport, resultPairs } from "../../../server/cli/vacuum_verb.ts";
 import { cli, fakeIo, withNode, withStub } from "./harness.ts";
+import { shortPauses } from "../../short_pauses.ts";
 
 Deno.test("vacuum sends what is asked for, and follows the job", async () => {
+  using _ = shortPauses();
   await withStub(
     ({ method }) =>
       method === "POST"

@@ -58,7 +58,7 @@ async function untilLost({ scheduler }: SimWorld, power: Power, member: Promise<
 
 Deno.test(
   "ArchiveFollower goes on where it was, wherever its node loses power",
-  withShare(12, async (share) => {
+  withShare(4, async (share) => {
     for (const lostAt of share.of(numbersTo(240))) {
       const pairs = await PairArchive.begun();
       await pairs.log(3);
@@ -158,7 +158,7 @@ Deno.test("ArchiveFollower has another node go on once its own is gone", async (
 
 Deno.test(
   "ArchiveFollower ends a promotion though its node loses power in it",
-  withShare(8, async (share) => {
+  withShare(4, async (share) => {
     for (const lostAfter of share.of(numbersTo(60))) {
       const pairs = await PairArchive.begun();
       await pairs.log(3);
@@ -385,7 +385,7 @@ async function followsHistory(member: SimMember, history: DeclaredHistory): Prom
 
 Deno.test(
   "ArchiveFollower brings drops and declarations, and a promotion ends with whole indexes",
-  withShare(2, async (share) => {
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(200))) {
       await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
       const history = new DeclaredHistory(cluster, seed);

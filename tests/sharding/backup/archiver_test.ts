@@ -213,7 +213,7 @@ Deno.test("Archiver removes what a drill has left where the power was lost, also
 
 Deno.test(
   "Archiver has every write in the archive, whatever nodes and store do",
-  withShare(3, async (share) => {
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(1_000))) await weather(seed);
   }),
 );

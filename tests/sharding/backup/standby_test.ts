@@ -216,7 +216,7 @@ async function weather(seed: number): Promise<void> {
 
 Deno.test(
   "Standby shows nothing but the truth, whatever nodes and store do",
-  withShare(2, async (share) => {
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(1_000))) await weather(seed);
   }),
 );

@@ -19,6 +19,7 @@ import {
   settled,
   watchAt,
 } from "../router/placed_cluster.ts";
+import { fewOf } from "../../share.ts";
 
 const lost = ["d", "e"];
 
@@ -238,7 +239,7 @@ Deno.test("Nodes that were given up disturb nothing, though they have elected a 
 });
 
 // The steps take some milliseconds, a look of the keeper and an election.
-for (const afterMs of [4, 7, 60, 210, 420, 1_100]) {
+for (const afterMs of fewOf(2, [4, 7, 60, 210, 420, 1_100])) {
   Deno.test(`A recovery goes on if all nodes lose power after ${afterMs} ms`, async () => {
     await using cluster = await fiveNodes({ first: "bcde", second: "abcd" });
     await kill(cluster);
@@ -270,7 +271,7 @@ Deno.test("A second order recovers a shard whose chosen copy is lost too", async
   await setAll(cluster, "1");
 });
 
-for (const afterMs of [20, 230, 420, 900]) {
+for (const afterMs of fewOf(1, [20, 230, 420, 900])) {
   for (const kind of ["move", "split"] as const) {
     Deno.test(`giveUp() recovers a shard ${afterMs} ms into a ${kind}`, async () => {
       await using cluster = await fiveNodes();
@@ -286,7 +287,7 @@ for (const afterMs of [20, 230, 420, 900]) {
 }
 
 for (const [role, home] of [["home", 0], ["other shard", 1]] as const) {
-  for (const afterMs of [2, 6, 10, 14]) {
+  for (const afterMs of fewOf(1, [2, 6, 10, 14])) {
     Deno.test(`No lock stays if the ${role} of a transaction loses all after ${afterMs} ms`, async () => {
       await using cluster = await fiveNodes();
       await cluster.member().run({ kind: "transfer", to: "d" });

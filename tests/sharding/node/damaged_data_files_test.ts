@@ -84,7 +84,7 @@ const all = [...losses, ...emptied];
 
 Deno.test(
   "A member that has lost a part of its folder comes back as somebody new, with all data",
-  withShare(6, async (share) => {
+  withShare(2, async (share) => {
     for (const loss of share.of(all)) {
       const world = simWorld();
       const { scheduler } = world;

@@ -57,7 +57,7 @@ Deno.test("Clients of all nodes see no error while shards are split and merged, 
 
 Deno.test(
   "A split ends, and loses nothing, whenever its worker is lost after the cede",
-  withShare(2, async (share) => {
+  withShare(1, async (share) => {
     for (const delayMs of share.of(numbersTo(16))) {
       await using cluster = await ArchivedCluster.open(names);
       await setAll(cluster, "0");

@@ -29,7 +29,7 @@ const least: Partial<SeedTotals["counts"]> = {
 
 Deno.test(
   "a cluster keeps its word under faults by chance",
-  withShare(2, async (share) => {
+  withShare(1, async (share) => {
     const totals = noTotals();
     for (const seed of share.of(numbersTo(coveredSeedCount))) {
       addReport(totals, await simulateCluster(seed));

@@ -80,7 +80,7 @@ function keyOf(random: SeededRandom): string {
 
 Deno.test(
   "Drops equal tombstones, through flushes, merges, rising horizons and power cuts",
-  withShare(2, async (share) => {
+  withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(2_000))) {
       const random = new SeededRandom(seed);
       const scheduler = new Scheduler();
