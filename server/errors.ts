@@ -32,6 +32,8 @@ export const problemKinds = {
   request_timeout: { status: 408, title: "The body came too slowly", isRetryable: true },
   check_failed: { status: 409, title: "A check did not hold" },
   not_unique: { status: 409, title: "Another key has this value" },
+  not_home: { status: 409, title: "Another cluster takes the writes of this key" },
+  conflicts_open: { status: 409, title: "The key has too many open conflicts" },
   refused: { status: 409, title: "The cluster refuses this change" },
   changing: { status: 409, title: "Another change has to end first", isRetryable: true },
   cursor_expired: { status: 410, title: "The cursor is too old" },

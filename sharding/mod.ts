@@ -168,3 +168,14 @@ export {
   verifyArchive,
   versionMax,
 } from "../storage/mod.ts";
+export {
+  type LinkAdmin,
+  type LinkCaller,
+  type LinkCheck,
+  type LinkDirection,
+  LinkError,
+  type LinkPeer,
+  type LinksView,
+  type LinkView,
+  type LinkWish,
+} from "./links/link_admin.ts";

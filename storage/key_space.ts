@@ -8,6 +8,11 @@
  * "i" + version (8 bytes, big-endian) + values + 0 + key   an entry of a declared index; the values have no 0
  * "k" + user key                                           the value of a client's key
  * "l" + attempt (16 bytes) + user key                      what a transaction over several trees holds
+ * "md" + version (8 bytes, big-endian) + user key          a linked key whose record is due
+ * "me" + name of a write (16 bytes) + user key             the envelope of a write that is not shown
+ * "mr" + user key                                          the record of a linked key
+ * "ms" + name                                              a state of links; it belongs to the key ""
+ * "mx" + user key                                          the marker of a key with lost writes
  * "r" + key length (2 bytes, big-endian) + first key + id  a remembered request
  * ```
  *
@@ -17,7 +22,7 @@
  * | --- | --- |
  * | user | of those at or below the key's horizon all but the newest; that one too if it is a tombstone or has expired at the horizon, and no deeper file may hold the key |
  * | index | as of its user key, but no rule keeps a number of them |
- * | claim | as of a user key under no rule |
+ * | claim, link | as of a user key under no rule |
  * | lock | all but the newest; that one too if it is a tombstone and no deeper file may hold the key |
  * | user, under a rule that counts | the same, but the rule's number of newest entries always stays |
  * | user, index, under a drop | also all that it hides, once it is at or below the key's horizon |
@@ -44,6 +49,16 @@ export const indexSpace = "i";
 export const userSpace = "k";
 /** The tag of locks. */
 export const lockSpace = "l";
+/** The tag of what links keep beside user keys. */
+export const linkSpace = "m";
+/** The parts of that space. */
+export const linkSpaces = {
+  due: "md",
+  envelope: "me",
+  record: "mr",
+  state: "ms",
+  marker: "mx",
+} as const;
 
 /** The tag of remembered requests. */
 export const requestSpace = "r";
@@ -91,10 +106,19 @@ export function indexPrefix(version: number): string {
   return indexSpace + String.fromCharCode(...bytes);
 }
 
-/** Tells whether a tree key keeps old versions for readers: a user key, an entry of an index, or a claim. */
+/** Tells whether a tree key keeps old versions for readers: a user key, or what belongs to one. */
 export function hasHistory(treeKey: string): boolean {
   const space = treeKey[0];
-  return space === userSpace || space === indexSpace || space === claimSpace;
+  return space === userSpace || space === indexSpace || space === claimSpace ||
+    space === linkSpace;
+}
+
+/** Returns the user key that a tree key in the space of links belongs to. */
+export function linkedKeyOf(treeKey: string): string {
+  const part = treeKey.slice(0, linkSpaces.state.length);
+  if (part === linkSpaces.state) return "";
+  const versionCount = part === linkSpaces.due ? 1 : part === linkSpaces.envelope ? 2 : 0;
+  return treeKey.slice(part.length + versionCount * versionSizeBytes);
 }
 
 /** Returns the user key that an entry of an index is for. */

@@ -253,8 +253,8 @@ const clusterFields: readonly ConfigField[] = [
     kind: "integer",
     shape: "N",
     description: "newest version of the peers' protocol to speak; an older one allows a way back",
-    default: 11,
-    bounds: [3, 11],
+    default: 12,
+    bounds: [3, 12],
   },
   {
     name: "handOver",

@@ -265,6 +265,7 @@ function answerOf(result: CommandResult, sizeBytesMax: number): Uint8Array<Array
       return refuse(`Value too large (max ${sizeBytesMax} bytes)`);
     // Not as a check that has failed: programs repeat those.
     case "not_unique":
+    case "refused":
     case "request_mismatch":
       throw refusalOf(result);
     default:

@@ -138,6 +138,8 @@ export function refusalOf(
       } has the same ${field}, which is unique`;
       return refusal("not_unique", message, { ...keyDetails(result.key), field });
     }
+    case "refused":
+      return refusalByLinks(result);
     case "too_many_rules": {
       const message = tooManyText(result.limit, command);
       return refusal("invalid_request", message, { limit: result.limit });
@@ -148,6 +150,26 @@ export function refusalOf(
         "Cannot answer: the Idempotency-Key was used for another request",
       );
   }
+}
+
+function refusalByLinks(
+  { reason, key, home, url }: Extract<CommandResult, { outcome: "refused" }>,
+): RequestError {
+  const shown = keyShown(key);
+  if (reason === "not_home") {
+    const message = `Cannot write ${shown} here: its home is ${home}`;
+    return new RequestError(reason, message, { ...keyDetails(key), home, url: url ?? null });
+  }
+  if (reason === "conflicts_open") {
+    const message = `Cannot write ${shown}: decide some of its conflicts first`;
+    return new RequestError(reason, message, keyDetails(key));
+  }
+  const message = {
+    linked: `Cannot declare it: the prefix ${shown} is linked`,
+    indexed_unique: `Cannot link it: the prefix ${shown} has a unique index`,
+    partitioned: `Cannot link it: the prefix ${shown} has partitions`,
+  }[reason];
+  return new RequestError("refused", message, { reason });
 }
 
 function tooManyText(limit: number, command: Command | undefined): string {

@@ -119,8 +119,7 @@ async function readHeld(
     if (sizeBytes >= share * sizeBytesMax || writes.length >= share * writeCountMax) {
       return { writes, through: reached };
     }
-    for (const { key: userKey } of changes) {
-      const key = treeKeyOf(userKey);
+    for (const { key: userKey, entry: key = treeKeyOf(userKey) } of changes) {
       const entry = store.entry(key, version);
       if (entry?.version !== version) return undefined;
       const { kind, source, valueStart, valueEnd } = entry;

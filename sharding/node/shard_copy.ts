@@ -28,6 +28,8 @@ import {
   type Horizons,
   indexedKeyOf,
   indexSpace,
+  linkedKeyOf,
+  linkSpace,
   lockSpace,
   requestSpace,
   type RetentionRule,
@@ -289,6 +291,7 @@ class ShardCopy implements Disposable {
     if (space === lockSpace) return [];
     if (space === changeSpace) return targets.length === 1 ? [[0, entry]] : cut(entry, targetOf);
     if (space === indexSpace) return [[targetOf(indexedKeyOf(treeKey)), entry]];
+    if (space === linkSpace) return [[targetOf(linkedKeyOf(treeKey)), entry]];
     const key = space === expirySpace
       ? parseExpiryKey(treeKey).key
       : space === requestSpace
@@ -475,7 +478,7 @@ function joined(left: ContentEntry, right: ContentEntry): ContentEntry {
   let { value } = left;
   const record = new ChangeRecordBuilder((_key, _version, bytes) => value = bytes.slice());
   record.begin(left.version, { writer: commits[0].writer, changeCount: changes.length });
-  for (const { key, kind } of changes) record.add(key, kind);
+  for (const { key, kind, entry = key } of changes) record.add(entry, kind);
   record.flush();
   return { ...left, value };
 }
@@ -501,7 +504,7 @@ function cut(
       if (byTarget.size > 1) record.discard();
       last = target;
       record.begin(version, { writer, changeCount: some.length });
-      for (const { key, kind } of some) record.add(key, kind);
+      for (const { key, kind, entry = key } of some) record.add(entry, kind);
     }
     if (byTarget.size > 1) record.flush();
   }

@@ -7,7 +7,13 @@
  *
  * @module
  */
-import { type RangeSize, sumOfSizes, userSpace } from "../../storage/mod.ts";
+import {
+  linkedKeyOf,
+  linkSpace,
+  type RangeSize,
+  sumOfSizes,
+  userSpace,
+} from "../../storage/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
 import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/key_codec.ts";
 import type { ShardMap } from "../shard/shard_map.ts";
@@ -60,6 +66,7 @@ export class MergedStore implements ReadStore {
 
   #storeOf(treeKey: string): ReadStore {
     if (this.#stores.length === 1) return this.#stores[0];
+    if (treeKey[0] === linkSpace) return this.#stores[this.#map.shardOf(linkedKeyOf(treeKey))];
     invariant(treeKey[0] === userSpace, "Only keys of users belong to one of the shards");
     return this.#stores[this.#map.shardOf(userKeyOf(treeKey))];
   }

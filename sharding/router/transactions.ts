@@ -65,6 +65,7 @@ import {
   declarationPart,
   emptyPart,
   keyedPart,
+  linkParts,
   outlastingSince,
   type PartAnswer,
   rangeDeletionPart,
@@ -311,6 +312,8 @@ export class Transactions implements AcrossShards {
       )
       : whole.kind === "transaction"
       ? cutTransaction(reader, (key) => map.shardOf(key))
+      : whole.kind === "link"
+      ? linkParts(reader, (key) => map.shardOf(key))
       : new Map().set(
         home,
         whole.kind === "claim" ? emptyPart : keyedPart(body(), { code, hasCondition }),

@@ -58,6 +58,7 @@ export function shortened(journal: readonly Declared[], horizon: number): readon
     const subject = JSON.stringify([prefix, "fields" in declaration ? declaration.fields : null]);
     if (action === "drop_index") inForce.delete(`end ${subject}`);
     if (action === "drop_index" || action === "unset_partitions") inForce.delete(subject);
+    else if (action === "set_links") inForce.set(action, declared);
     else if (action === "end_build") inForce.set(`end ${subject}`, declared);
     else inForce.set(subject, declared);
   }

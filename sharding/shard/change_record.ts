@@ -12,8 +12,8 @@
  * commit:   varint versions since the commit before (0 for the first)
  *           varint count of changes × 2 + 1 if the writer differs from the commit before
  *           [varint length, UTF-8 writer]                         (before the first: "")
- * change:   varint length of the user key × 4 + kind: 0 delete, 1 set, 2 expire
- *           user key
+ * change:   varint length of the user key × 4 + kind: 0 delete, 1 set, 2 expire, 3 an entry of links
+ *           user key; of 3 the tree key
  * ```
  *
  * On disk since format 1: never renumber.
@@ -27,11 +27,12 @@ import {
   MalformedBytesError,
   UnknownFormatError,
 } from "../../storage/env/mod.ts";
-import { changeSpace, versionMax } from "../../storage/mod.ts";
+import { changeSpace, linkedKeyOf, linkSpace, versionMax } from "../../storage/mod.ts";
 import { versionCharacters } from "./key_codec.ts";
 import type { ReadStore } from "./replica_store.ts";
 
 const recordFormat = 1;
+const entryCode = 3;
 const recordSizeBytesTarget = 262_144;
 /** The first tree key after all change records. */
 const changeSpaceEnd = String.fromCharCode(changeSpace.charCodeAt(0) + 1);
@@ -48,6 +49,8 @@ export const ChangeKind = {
   expire: 2,
   /** All keys that begin with the key are gone. No record has it: the catalog does. */
   drop: 3,
+  /** An entry that links keep for the key has changed. A record has it as 3. */
+  link: 4,
 } as const;
 
 /** One of {@linkcode ChangeKind}. */
@@ -58,6 +61,8 @@ export interface Change {
   /** The user key. */
   readonly key: string;
   readonly kind: ChangeKind;
+  /** Of `link`: the tree key. */
+  readonly entry?: string;
 }
 
 /** One commit of a record. */
@@ -127,9 +132,9 @@ export class ChangeRecordBuilder {
     this.#openCount = changeCount;
   }
 
-  /** Adds a change of a user key to the current commit. */
+  /** Adds a change to the current commit. @param key A user key; of `link` the tree key. */
   add(key: string, kind: ChangeKind): void {
-    this.#out.varint(key.length * 4 + kind);
+    this.#out.varint(key.length * 4 + Math.min(kind, entryCode));
     this.#out.latin1(key);
     this.#openCount--;
   }
@@ -224,9 +229,11 @@ export function decodeChangeRecord(record: Uint8Array): ChangeCommit[] {
 
 function decodeChange(reader: ByteReader): Change {
   const head = reader.varint();
-  const kind = head % 4;
-  if (kind !== ChangeKind.delete && kind !== ChangeKind.set && kind !== ChangeKind.expire) {
-    throw new UnknownFormatError(`A change has kind ${kind}, which only a later version knows`);
+  const kind = (head % 4) as ChangeKind;
+  const key = reader.latin1(Math.floor(head / 4));
+  if (kind !== entryCode) return { kind, key };
+  if (key[0] !== linkSpace) {
+    throw new UnknownFormatError("A change is of a space that only a later version knows");
   }
-  return { kind, key: reader.latin1(Math.floor(head / 4)) };
+  return { kind: ChangeKind.link, key: linkedKeyOf(key), entry: key };
 }

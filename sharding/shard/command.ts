@@ -29,6 +29,7 @@ import { declare } from "./commands/declare.ts";
 import { deletion, rangeDeletion } from "./commands/delete.ts";
 import { importing } from "./commands/import.ts";
 import type { CommandContext, CommandKind } from "./commands/kind.ts";
+import { link } from "./commands/link.ts";
 import { put } from "./commands/put.ts";
 import { type Reshard, reshard } from "./commands/reshard.ts";
 import { retention } from "./commands/retention.ts";
@@ -48,6 +49,7 @@ const clientKinds = {
   revert,
   retention,
   declare,
+  link,
 };
 
 const kinds = {

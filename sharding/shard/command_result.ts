@@ -19,6 +19,7 @@
  *  12 decided:           u8 1 by this attempt, 0 by another | result, to the end
  *  13 not_unique:        varint length, key | varint length, field | [declaration, to the end]
  *  14 unclaimed:         notes (index/claim_plan.ts) | [declaration, to the end]
+ *  15 refused:           u8 reason | varint length, key | varint length, home | varint length, its address
  * ```
  *
  * A mismatch is never remembered and has no bytes. On disk since format 1: never renumber.
@@ -75,6 +76,15 @@ export type CommandResult =
     /** Only between shards: the index is being built, and this ends it. */
     readonly failure?: Declaration;
   }
+  /** Links forbid it. `key` is the key, or the prefix that is in the way. */
+  | {
+    readonly outcome: "refused";
+    readonly reason: typeof refusalReasons[number];
+    readonly key: string;
+    /** Of `not_home`: the cluster that takes the write, and its address if that is known. */
+    readonly home?: string;
+    readonly url?: string;
+  }
   /** The request id is remembered with another body. */
   | { readonly outcome: "request_mismatch" };
 
@@ -114,7 +124,16 @@ const outcomeCodes = {
   decided: 12,
   not_unique: 13,
   unclaimed: 14,
+  refused: 15,
 } as const;
+
+const refusalReasons = [
+  "not_home",
+  "conflicts_open",
+  "linked",
+  "indexed_unique",
+  "partitioned",
+] as const;
 
 /** Reads of a result that has none. */
 export const noReads: readonly (StoredValue | undefined)[] = Object.freeze([]);
@@ -173,6 +192,10 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
     case "unclaimed":
       encodeClaimNotes(out, result.notes);
       if (result.failure !== undefined) encodeDeclaration(out, result.failure);
+      break;
+    case "refused":
+      out.u8(refusalReasons.indexOf(result.reason));
+      for (const text of [result.key, result.home, result.url]) out.latin1Prefixed(text ?? "");
       break;
     case "version_vacuumed":
       out.u64(result.oldestVersion);
@@ -264,6 +287,12 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
     }
     case outcomeCodes.unclaimed:
       return { outcome: "unclaimed", notes: decodeClaimNotes(reader), ...decodeFailure(reader) };
+    case outcomeCodes.refused: {
+      const reason = refusalReasons.at(reader.u8());
+      if (reason === undefined) throw new UnknownFormatError("A refusal has an unknown reason");
+      const [key, home, url] = [0, 1, 2].map(() => reader.latin1Prefixed());
+      return { outcome: "refused", reason, key, ...home && { home }, ...url && { url } };
+    }
     default:
       throw new UnknownFormatError(
         `A result has outcome ${outcome}, which only a later version knows`,

@@ -7,6 +7,8 @@
  * both   ─▶ the entry's change record, and the key's entries in indexes
  * ```
  *
+ * Once a cluster has had a link, each write goes through `link/change.ts` first, which adds the key's record.
+ *
  * @module
  */
 import { invariant, latin1Bytes } from "../../storage/env/mod.ts";
@@ -22,6 +24,7 @@ import {
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import { type Change, ChangeKind, ChangeRecordBuilder } from "./change_record.ts";
 import { type CommandResult, noReads } from "./command_result.ts";
+import type { Effects } from "./commands/kind.ts";
 import type { Declaration } from "./declarations.ts";
 import { indexWrite } from "./index/maintenance.ts";
 import { withJournaled } from "./catalog_journal.ts";
@@ -30,6 +33,15 @@ import type { LockedKey, LockingAttempt, Locks } from "./locks.ts";
 import { LockKind } from "./locks.ts";
 import { expiryTreeKey } from "./expiry_index.ts";
 import { stampedKey, stampOf, treeKeyOf, userKeyOf } from "./key_codec.ts";
+import {
+  changeWrites,
+  decodeLinkChange,
+  localWrites,
+  refusalOfKeys,
+  type TreeWrite,
+} from "./link/change.ts";
+import type { EntryWrite } from "./link/record.ts";
+import { type Links, linksOf } from "./link/settings.ts";
 import type { ReplicaStore, StoreValue } from "./replica_store.ts";
 import type { RequestIdentity } from "./request_memory.ts";
 import { firstTenure, type Tenure } from "./tenure.ts";
@@ -159,6 +171,49 @@ export class Commit {
     this.#bury(treeKeyOf(key));
   }
 
+  /** The settings of links; undefined if the cluster never had one. */
+  get links(): Links | undefined {
+    return linksOf(this.#horizons.catalog, this.abandoned);
+  }
+
+  /** Returns the answer to a command whose writes links forbid; undefined for all others. */
+  refusalOf({ writes }: Effects): CommandResult | undefined {
+    const { links, store, version } = this;
+    return links && refusalOfKeys(writes.keys(), { links, store, version });
+  }
+
+  /** Writes the effects of a client's command, unless links forbid them. Returns its answer. */
+  end(effects: Effects): CommandResult {
+    const refusal = this.refusalOf(effects);
+    if (refusal === undefined) this.take(effects);
+    return refusal ?? effects.result;
+  }
+
+  /** Writes the effects of a command. */
+  take({ writes, intents, changes, entries }: Effects): void {
+    const { links, store, version, writer } = this;
+    if (links === undefined) return this.write(writes);
+    const context = { links, store, version, writer };
+    const all: TreeWrite[] = [...entries ?? []];
+    for (const [key, envelope] of writes) {
+      all.push(...localWrites({ key, envelope, intent: intents?.get(key) }, context));
+    }
+    for (const [key, bytes] of changes ?? []) {
+      all.push(...changeWrites(key, decodeLinkChange(bytes), context));
+    }
+    this.writeTree(all);
+  }
+
+  /** Writes keys and entries of links as they are, in a commit of these changes alone. */
+  writeTree(writes: readonly TreeWrite[]): void {
+    if (writes.length > 0) this.begin(writes.length);
+    for (const write of writes) {
+      if ("entry" in write) this.#writeEntry(write, this.version, this.#changes);
+      else if (write.envelope === undefined) this.remove(write.key);
+      else this.set(write.key, write.envelope);
+    }
+  }
+
   /** Gives keys new envelopes, and removes those without one. */
   write(writes: ReadonlyMap<string, Uint8Array | undefined>): void {
     if (writes.size === 0) return;
@@ -187,20 +242,45 @@ export class Commit {
     const writes = attempt.range === undefined
       ? all.filter(({ kind }) => kind !== LockKind.claim)
       : all.filter(({ key }) => store.get(treeKeyOf(key), version) !== undefined);
-    if (writes.length === 0) return;
-    this.following = undefined;
     const { writer } = attempt;
-    // It may lie before that of the last record.
-    this.#lateChanges.discard();
-    this.#lateChanges.begin(version, { writer, changeCount: writes.length });
+    const { links } = this;
+    const context = links && { links, store, version, writer };
     const prepared = stampOf(attempt.version);
-    for (const { key: locked, kind, envelope = noBytes } of writes) {
+    const settled = writes.flatMap(({ key: locked, kind, envelope = noBytes, intent }) => {
+      if (kind === LockKind.link) {
+        invariant(context !== undefined, "A cluster that joins keys has settings of links");
+        return changeWrites(locked, decodeLinkChange(envelope), context);
+      }
       // Only a key of this attempt can end in the version at which it was prepared.
       const key = locked.endsWith(prepared)
         ? stampedKey(locked.slice(0, -prepared.length), version)
         : locked;
+      const value = kind === LockKind.setForTime
+        ? withLaterExpiry(envelope, version - attempt.version)
+        : envelope;
+      const write = { key, envelope: kind === LockKind.delete ? undefined : value, intent };
+      return context === undefined ? write : localWrites(write, context);
+    });
+    if (settled.length > 0) this.#writeLate(settled, { version, writer });
+  }
+
+  #writeLate(
+    writes: readonly TreeWrite[],
+    { version, writer }: { readonly version: number; readonly writer: string },
+  ): void {
+    const { store } = this;
+    this.following = undefined;
+    // It may lie before that of the last record.
+    this.#lateChanges.discard();
+    this.#lateChanges.begin(version, { writer, changeCount: writes.length });
+    for (const write of writes) {
+      if ("entry" in write) {
+        this.#writeEntry(write, version, this.#lateChanges);
+        continue;
+      }
+      const { key, envelope: settled } = write;
       const treeKey = treeKeyOf(key);
-      if (kind === LockKind.delete) {
+      if (settled === undefined) {
         const tombstone = encodeTombstone(TombstoneCause.deleted, writer);
         this.#index(key, undefined, version);
         store.writeLate(treeKey, version, EntryKind.tombstone, tombstone, 0, tombstone.length);
@@ -208,9 +288,6 @@ export class Commit {
         this.observed?.push({ key, kind: ChangeKind.delete, version, envelope: undefined });
         continue;
       }
-      const settled = kind === LockKind.setForTime
-        ? withLaterExpiry(envelope, version - attempt.version)
-        : envelope;
       this.#index(key, settled, version);
       store.writeLate(treeKey, version, EntryKind.value, settled, 0, settled.length);
       this.#lateChanges.add(key, ChangeKind.set);
@@ -255,6 +332,12 @@ export class Commit {
     const { catalog } = this.horizons;
     if (catalog === undefined) return;
     this.catalog = indexWrite(this.store, catalog, { key, envelope, version });
+  }
+
+  #writeEntry({ entry, bytes }: EntryWrite, version: number, record: ChangeRecordBuilder): void {
+    const kind = bytes === undefined ? EntryKind.tombstone : EntryKind.value;
+    this.store.writeLate(entry, version, kind, bytes ?? noBytes, 0, bytes?.length ?? 0);
+    record.add(entry, ChangeKind.link);
   }
 
   #claim(name: string, owner: Uint8Array, version: number): void {

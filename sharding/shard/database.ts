@@ -392,7 +392,7 @@ export type WatchBatch =
 
 /** One change of a key, or the drop of all keys under a prefix. */
 export interface WatchEvent {
-  readonly kind: "set" | "delete" | "expire" | "drop";
+  readonly kind: "set" | "delete" | "expire" | "drop" | "conflict";
   /** Of a `drop`: the whole prefix, of which the watch may have only some keys. */
   readonly key: string;
   readonly version: number;

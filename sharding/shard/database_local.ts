@@ -50,6 +50,7 @@ import { readHistory } from "./history.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
 import type { Leader, OrderedCommand, ProbedReplica } from "./leader.ts";
+import { linksSince } from "./link/settings.ts";
 import { documentOf, valueForm } from "./query/fields.ts";
 import { type Rank, rankOf } from "./query/ranking.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
@@ -606,7 +607,9 @@ export class LocalDatabase implements Database {
 
 /** Returns the version of the peers' protocol that all members need for a command; 0 for any. */
 function protocolOf(command: Command): number {
-  if (command.kind === "declare") return catalogSince;
+  if (command.kind === "declare") {
+    return command.declaration.action === "set_links" ? linksSince : catalogSince;
+  }
   return command.kind === "transaction" ? protocolFor(command.mutations) : 0;
 }
 

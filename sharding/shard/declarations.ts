@@ -10,6 +10,7 @@
  * 4 drop:             varint version at which it was found too old, or 0
  * 5 end_build:        varint length, fields | varint version of the index | u8 1 if it has failed
  *                     | 1: varint length, user key, twice
+ * 6 set_links:        varint version of the settings before, or 0 | varint length, settings; its prefix is empty
  * ```
  *
  * A declaration is one commit over all shards, which locks its prefix (`commands/declare.ts`). So at each closed
@@ -52,6 +53,8 @@ export type Declaration =
     /** Makes a unique index whole, or has it fail. Only the first one counts. */
     | { readonly action: "end_build"; readonly fields: string; readonly indexVersion: number }
       & Pick<DeclaredIndex, "clash">
+    /** Replaces the settings of links, if they have the version `before`. They are JSON (`link/settings.ts`). */
+    | { readonly action: "set_links"; readonly before: number; readonly settings: string }
   );
 
 /** Most indexes, and most partitioned prefixes. */
@@ -75,6 +78,7 @@ const actions = [
   "unset_partitions",
   "drop",
   "end_build",
+  "set_links",
 ] as const;
 
 /** Appends a declaration. */
@@ -88,6 +92,10 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
     out.varint(declaration.indexVersion);
     out.u8(declaration.clash === undefined ? 0 : 1);
     for (const key of declaration.clash ?? []) out.latin1Prefixed(key);
+  }
+  if (declaration.action === "set_links") {
+    out.varint(declaration.before);
+    out.latin1Prefixed(declaration.settings);
   }
   if (declaration.action !== "set_partitions") return;
   out.u8(partitionUnits.indexOf(declaration.unit));
@@ -123,6 +131,8 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
       if (reader.u8() === 0) return end;
       return { ...end, clash: [reader.latin1Prefixed(), reader.latin1Prefixed()] };
     }
+    case "set_links":
+      return { action, prefix, before: reader.varint(), settings: reader.latin1Prefixed() };
     default:
       return { action, prefix };
   }
@@ -225,6 +235,9 @@ export function withDeclaration(
       return others.length < partitionings.length ? { ...catalog, partitionings: others } : catalog;
     case "drop":
       return { ...catalog, drops: byPrefix([...drops, { prefix, version }]) };
+    case "set_links":
+      // They stand in the journal alone.
+      return { ...catalog };
   }
 }
 

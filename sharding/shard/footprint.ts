@@ -11,11 +11,14 @@ import {
   claimSpace,
   emptyCatalog,
   EntryKind,
+  linkSpaces,
   versionMax,
 } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { isIndexed } from "./index/maintenance.ts";
 import { type KeyRange, treeKeyOf, treeRange } from "./key_codec.ts";
+import { readRecord, type RecordReading } from "./link/record.ts";
+import { linksOf, mayHaveRecord } from "./link/settings.ts";
 import type { ReadStore } from "./replica_store.ts";
 import { type RequestIdentity, requestTreeKey } from "./request_memory.ts";
 import { valueBodyStart } from "./value.ts";
@@ -32,6 +35,8 @@ export interface Footprint {
   readonly isDeclaration?: true;
   /** Names of claims that are read (`index/claims.ts`). A part has them among its `writes` too. */
   readonly claims?: readonly string[];
+  /** Names of states of links that are read and written. Set for each command `link`. */
+  readonly states?: readonly string[];
   /** Old value that is read: the one that `key` had at `version`. */
   readonly past?: { readonly key: string; readonly version: number };
 }
@@ -84,8 +89,16 @@ export function probe(
     if (found !== undefined) valueBodyStart(found.bytes, 0, found.bytes.length);
   }
   for (const name of footprint.claims ?? noKeys) store.get(claimSpace + name, version);
+  const links = linksOf(catalog);
+  if (links !== undefined) probeRecords(footprint, { store, links, version });
   if (range !== undefined && isDeclaration !== true) probeRange(range, store, version);
   if (past !== undefined) probePast(past, store, version);
+}
+
+function probeRecords({ writes, states }: Footprint, reading: RecordReading): void {
+  const { store, links, version } = reading;
+  for (const name of states ?? noKeys) store.get(linkSpaces.state + name, version);
+  for (const key of writes) if (mayHaveRecord(links, key)) readRecord(key, reading);
 }
 
 function probeRange(range: Required<Footprint>["range"], store: ReadStore, version: number): void {

@@ -11,8 +11,9 @@
  *           | varint length, writer | u8 0 no range, 1 a range, 2 one without an end | 1, 2: varint length, start | 1: varint length, end
  *           | [declaration, to the end]
  * tree key: "l" | attempt, 16 bytes | user key         a key that it holds
- * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name
- *           | 1, 3: value envelope | 4: the claim's new value, or nothing if it goes
+ * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name,
+ *           5 a change by a link; + 128 with an intent | [intent] | 1, 3: value envelope
+ *           | 4: the claim's new value, or nothing if it goes | 5: the change (`link/change.ts`)
  * ```
  *
  * All of it is replicated state: in the tree, and once more in memory without the values.
@@ -35,11 +36,13 @@ import { EntryKind, lockSpace, StorageError, versionMax } from "../../storage/mo
 import { type Declaration, decodeDeclaration, encodeDeclaration } from "./declarations.ts";
 import type { Footprint } from "./footprint.ts";
 import { type KeyRange, withoutStamp } from "./key_codec.ts";
+import { decodeIntent, encodeIntent } from "./link/change.ts";
+import type { Intent } from "./link/rule.ts";
 import type { ReadStore, ReplicaStore } from "./replica_store.ts";
 import { identitySizeBytes } from "./request_memory.ts";
 
 /** Kinds of holds on a key. On disk: never renumber. */
-export const LockKind = { read: 0, set: 1, delete: 2, setForTime: 3, claim: 4 } as const;
+export const LockKind = { read: 0, set: 1, delete: 2, setForTime: 3, claim: 4, link: 5 } as const;
 /** One of {@linkcode LockKind}. */
 export type LockKind = typeof LockKind[keyof typeof LockKind];
 
@@ -63,8 +66,9 @@ export interface LockingAttempt {
 export interface LockedKey {
   readonly key: string;
   readonly kind: LockKind;
-  /** The new value, of `set`, `setForTime` and `claim`. */
+  /** The new value, of `set`, `setForTime` and `claim`; the change of `link`. */
   readonly envelope?: Uint8Array;
+  readonly intent?: Intent;
 }
 
 interface Held extends LockingAttempt {
@@ -82,6 +86,7 @@ const lockCountMaxOfAll = 100_000;
 
 const attemptStart = lockSpace.length;
 const attemptSizeBytes = 16;
+const intentFlag = 0x80;
 const spaceEnd = String.fromCharCode(lockSpace.charCodeAt(0) + 1);
 const noBytes = new Uint8Array(0);
 
@@ -159,7 +164,7 @@ export class Locks {
         } else if (held === undefined) {
           throw new MalformedBytesError("A key is locked by an attempt that is not known");
         } else {
-          this.#hold(held, key, checkedKind(source[valueStart]));
+          this.#hold(held, key, checkedKind(source[valueStart] & ~intentFlag));
         }
       }
     } finally {
@@ -225,9 +230,10 @@ export class Locks {
     write(lockSpace + attempt.name);
     // In the order of the tree, as after a restart: they settle in it, and change records have to be equal.
     const ordered = keys.toSorted((left, right) => left.key < right.key ? -1 : 1);
-    for (const { key, kind, envelope = noBytes } of ordered) {
+    for (const { key, kind, envelope = noBytes, intent } of ordered) {
       out.clear();
-      out.u8(kind);
+      out.u8(intent === undefined ? kind : kind | intentFlag);
+      if (intent !== undefined) encodeIntent(out, intent);
       out.bytes(envelope);
       write(lockSpace + attempt.name + key);
       this.#hold(held, key, kind);
@@ -246,7 +252,9 @@ export class Locks {
       if (kind === LockKind.read) continue;
       const found = store.get(lockSpace + name + key, version);
       invariant(found !== undefined, "A key that is locked has its new value beside it");
-      writes.push({ key, kind, envelope: found.bytes.subarray(1) });
+      const reader = new ByteReader(found.bytes);
+      const intended = reader.u8() >= intentFlag && { intent: decodeIntent(reader) };
+      writes.push({ key, kind, ...intended, envelope: reader.bytes(reader.remaining) });
     }
     return { attempt: held, writes };
   }

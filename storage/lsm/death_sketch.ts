@@ -22,6 +22,7 @@ import {
   claimSpace,
   expirySpace,
   indexSpace,
+  linkSpace,
   requestSpace,
   userSpace,
 } from "../key_space.ts";
@@ -142,6 +143,7 @@ export class DeathTally {
       case userSpace:
       case indexSpace:
       case claimSpace:
+      case linkSpace:
         // A tombstone can go at its own version, shadowed or not.
         if (kind === EntryKind.tombstone) {
           this.#tally(DeathCause.tombstone).add(key, version, sizeBytes);

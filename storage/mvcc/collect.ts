@@ -36,6 +36,7 @@ import {
   expirySpace,
   indexSpace,
   keyOfOwner,
+  linkSpace,
   lockSpace,
   requestSpace,
   userSpace,
@@ -82,6 +83,7 @@ export class Collector {
       case userSpace:
       case indexSpace:
       case claimSpace:
+      case linkSpace:
       case lockSpace:
         return this.#dropsUser(key, version, kind === EntryKind.tombstone ? version : expiry);
       case changeSpace:

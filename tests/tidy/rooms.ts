@@ -54,7 +54,7 @@ const doors: ReadonlySet<string> = new Set([
  */
 const floors: Readonly<Partial<Record<Room, readonly string[]>>> = {
   consensus: ["raft", "log", "peers", "group"],
-  sharding: ["shard", "cluster", "router", "backup", "node"],
+  sharding: ["shard", "cluster", "router", "backup", "links", "node"],
 };
 
 /** The composition root joins all rooms, and so may open every door. */

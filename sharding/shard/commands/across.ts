@@ -178,7 +178,7 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
       if (effects.owners !== undefined) commit.claim(effects.owners, version);
       // The other shards have change records of this version. It must not lie inside one with other commits.
       commit.cutRecord();
-      commit.write(effects.writes);
+      commit.take(effects);
       if (part.kind === "declare") commit.declare(part.declaration, version);
       commit.cutRecord();
     }
@@ -218,7 +218,7 @@ function footprintOf(part: LoggedPart | Uint8Array): Footprint {
 /** Returns all keys of a part, with what it is to write once it commits. */
 function lockedKeys(
   { reads, writes }: Footprint,
-  { writes: effects, owners }: PartEffects,
+  { writes: effects, owners, intents, changes = [] }: PartEffects,
   commit: Commit,
 ): LockedKey[] {
   const keys = new Map<string, LockedKey>();
@@ -234,8 +234,11 @@ function lockedKeys(
     const before = due !== Infinity && read.has(key) ? commit.get(key)?.bytes : undefined;
     const isKept = before !== undefined && valueExpiry(before, 0, before.length) === due;
     const kind = due === Infinity || isKept ? LockKind.set : LockKind.setForTime;
-    keys.set(key, { key, kind, envelope });
+    keys.set(key, { key, kind, envelope, intent: intents?.get(key) });
   }
+  for (const [key, envelope] of changes) keys.set(key, { key, kind: LockKind.link, envelope });
+  // It stands for the states of links, which only the decision writes.
+  keys.delete("");
   for (const [key, owner] of owners ?? []) {
     keys.set(key, { key, kind: LockKind.claim, envelope: latin1Bytes(owner) });
   }

@@ -6,7 +6,9 @@
  *
  * @module
  */
-import { keySizeBytesMax, standingDrops } from "../../../storage/mod.ts";
+import { type Catalog, keySizeBytesMax, standingDrops } from "../../../storage/mod.ts";
+import type { CommandResult } from "../command_result.ts";
+import type { Commit } from "../commit.ts";
 import {
   countDrops,
   type Declaration,
@@ -18,7 +20,8 @@ import {
   withDeclaration,
 } from "../declarations.ts";
 import { noKeys } from "../footprint.ts";
-import { prefixRange } from "../key_codec.ts";
+import { prefixRange, userKeyOf } from "../key_codec.ts";
+import { type LinkSettings, overlaps } from "../link/settings.ts";
 import { parseIndexFields, QuerySyntaxError } from "../query/language.ts";
 import { rulePrefixSizeBytesMax } from "../retention_rules.ts";
 import {
@@ -64,6 +67,8 @@ export const declare: CommandKind<Declare> & Evaluating<Declare> = {
   }),
 
   evaluate({ declaration }, commit) {
+    const refusal = refusalBesideLinks(declaration, commit);
+    if (refusal !== undefined) return { result: refusal, writes: noWrites };
     // Some replicas may have forgotten the other drops.
     const catalog = { ...commit.catalog, drops: standingDrops(commit.horizons) };
     if (declaration.action === "drop" && !isDropDue(catalog, declaration, commit.version)) {
@@ -87,6 +92,38 @@ export const declare: CommandKind<Declare> & Evaluating<Declare> = {
     return result;
   },
 };
+
+/** Refuses what does not go with links: a join cannot be refused, and a drop names no keys. */
+function refusalBesideLinks(
+  declaration: Declaration,
+  { catalog, links }: Commit,
+): CommandResult | undefined {
+  if (declaration.action === "set_links") {
+    if (declaration.before !== (links?.version ?? 0)) {
+      return { outcome: "condition_failed", current: links?.version };
+    }
+    const { prefixes }: LinkSettings = JSON.parse(declaration.settings);
+    return refusalOfPrefixes(prefixes, catalog);
+  }
+  const { action, prefix } = declaration;
+  const isAgainst = action === "drop" || action === "set_partitions" ||
+    (action === "create_index" && declaration.isUnique);
+  const key = isAgainst ? links?.prefixes.find((linked) => overlaps(linked, prefix)) : undefined;
+  return key === undefined ? undefined : { outcome: "refused", reason: "linked", key };
+}
+
+/** Returns the refusal of a link for some prefixes; undefined if the catalog has nothing against it. */
+export function refusalOfPrefixes(
+  prefixes: readonly string[],
+  { indexes, partitionings }: Catalog,
+): CommandResult | undefined {
+  const isMet = ({ prefix }: { readonly prefix: string }) =>
+    prefixes.some((linked) => overlaps(linked, userKeyOf(prefix)));
+  const index = indexes.find((one) => one.isUnique && isMet(one));
+  const found = index ?? partitionings.find(isMet);
+  const reason = index === undefined ? "partitioned" : "indexed_unique";
+  return found && { outcome: "refused", reason, key: userKeyOf(found.prefix) };
+}
 
 /** Says why no catalog can have a declaration; undefined if one can. */
 export function whyInvalid(declaration: Declaration): string | undefined {

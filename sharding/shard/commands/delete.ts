@@ -62,6 +62,9 @@ export const deletion: CommandKind<Delete> = {
       return { outcome: "condition_failed", current };
     }
     if (current === undefined) return commit.committed();
+    if (commit.links !== undefined) {
+      return commit.end({ result: commit.committed(1), writes: new Map([[key, undefined]]) });
+    }
     commit.begin(1);
     commit.remove(key);
     return commit.committed(1);
@@ -114,6 +117,12 @@ export const rangeDeletion: CommandKind<DeleteRange> & Evaluating<DeleteRange> =
     const treeKeys = keysOf(range, keyCountMax, commit);
     const limit = limitOf(treeKeys, keyCountMax, commit);
     if (treeKeys.length > limit) return { outcome: "too_many_keys", limit };
+    if (commit.links !== undefined) {
+      return commit.end({
+        result: commit.committed(treeKeys.length),
+        writes: removalsOf(treeKeys),
+      });
+    }
     commit.removeAll(treeKeys);
     return commit.committed(treeKeys.length);
   },

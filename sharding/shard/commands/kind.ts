@@ -16,6 +16,8 @@ import type { AppliedResult, CommandResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import type { Footprint } from "../footprint.ts";
 import { encodeUserKey, encodeVersion } from "../key_codec.ts";
+import type { EntryWrite } from "../link/record.ts";
+import type { Intent } from "../link/rule.ts";
 import type { RequestIdentity } from "../request_memory.ts";
 import { contentTypeLengthMax, type NewValue } from "../value.ts";
 
@@ -67,6 +69,12 @@ export interface Effects {
   readonly result: CommandResult;
   /** New envelopes by key; undefined for a key that is to be removed. */
   readonly writes: ReadonlyMap<string, Uint8Array | undefined>;
+  /** The way to the numbers among them, if there are links. */
+  readonly intents?: ReadonlyMap<string, Intent | undefined>;
+  /** Changes of linked keys, as bytes (`link/change.ts`). */
+  readonly changes?: readonly (readonly [key: string, change: Uint8Array])[];
+  /** States of links. Only the shard that decides has any. */
+  readonly entries?: readonly EntryWrite[];
 }
 
 /** A kind of command that can be a part of a transaction over shards. */

@@ -23,14 +23,13 @@ import {
   type ByteReader,
   ByteWriter,
   invariant,
-  latin1Bytes,
-  latin1Decode,
   MalformedBytesError,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
 import { keySizeBytesMax } from "../../../storage/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import { decodeUserKey, encodeUserKey, stampedKey } from "../key_codec.ts";
+import { isJson, numberEnvelope, numberOf } from "../numbers.ts";
 import {
   contentTypeJson,
   decodeValue,
@@ -114,9 +113,6 @@ const flagLowest = 0x10;
 const flagHighest = 0x20;
 const flagClamped = 0x40;
 const sumFlags = flagLowest | flagHighest | flagClamped;
-
-/** Longer text is not parsed: no number needs as many digits. */
-const numberTextLengthMax = 1_024;
 
 /** Returns the version of the peers' protocol that all members need for some mutations; 0 for any. */
 export function protocolFor(mutations: readonly Pick<Mutation, "op">[]): number {
@@ -421,7 +417,7 @@ function arithmetic(
   if (!isJson(contentType)) {
     return { kind: "invalid", reason: `Cannot ${op}: the value is ${contentType}` };
   }
-  const number = numberIn(current);
+  const number = numberOf(current);
   if (number === undefined) {
     return { kind: "invalid", reason: `Cannot ${op}: the value is not a JSON number` };
   }
@@ -433,26 +429,6 @@ function arithmetic(
   return numberValue(result, { contentType, expiry, writer });
 }
 
-function isJson(contentType: string): boolean {
-  return contentType === contentTypeJson ||
-    contentType.split(";", 1)[0].trim().toLowerCase() === contentTypeJson;
-}
-
-function numberIn(envelope: Uint8Array): number | undefined {
-  const bodyStart = valueBodyStart(envelope, 0, envelope.length);
-  if (envelope.length - bodyStart > numberTextLengthMax) return undefined;
-  try {
-    const found: unknown = JSON.parse(latin1Decode(envelope, bodyStart, envelope.length));
-    return typeof found === "number" && Number.isFinite(found) ? found : undefined;
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined;
-    throw error;
-  }
-}
-
 function numberValue(number: number, head: EnvelopeHead): MutationOutcome {
-  const out = new ByteWriter(64);
-  encodeHead(out, head);
-  out.bytes(latin1Bytes(JSON.stringify(number)));
-  return { kind: "value", envelope: out.copy(), number };
+  return { kind: "value", envelope: numberEnvelope(number, head), number };
 }

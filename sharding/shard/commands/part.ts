@@ -33,6 +33,7 @@ import type { StoredValue } from "../value.ts";
 import { type Declare, declare } from "./declare.ts";
 import { type LoggedRangeDeletion, rangeDeletion } from "./delete.ts";
 import type { Effects } from "./kind.ts";
+import { cutLink, type Link, link } from "./link.ts";
 import { decodeMutation, hasNumber, type Mutation } from "./mutation.ts";
 import { type Put, put } from "./put.ts";
 import { type Revert, revert } from "./revert.ts";
@@ -65,6 +66,7 @@ export type LoggedPart =
     | Put<Uint8Array>
     | Revert
     | Declare
+    | Link<Uint8Array>
     | LoggedRangeDeletion & { readonly outlastsExpiry?: boolean }
   );
 
@@ -169,6 +171,13 @@ export function declarationPart(body: Uint8Array): CommandPart {
   return { bytes: Uint8Array.of(declare.code, ...body), places: noPlaces };
 }
 
+/** Cuts the body of a command `link` by shard. */
+export function linkParts(...given: Parameters<typeof cutLink>): Map<number, CommandPart> {
+  return new Map(
+    [...cutLink(...given)].map(([shard, bytes]) => [shard, { bytes, places: noPlaces }]),
+  );
+}
+
 /** Returns a put or a revert as a part. @param body That of the command. */
 export function keyedPart(
   body: Uint8Array,
@@ -195,6 +204,7 @@ export function decodePart(reader: ByteReader): LoggedPart {
   if (code === transaction.code) return transaction.decode(reader, false);
   if (code === rangeDeletion.code) return rangeDeletion.decode(reader, false);
   if (code === declare.code) return declare.decode(reader, false);
+  if (code === link.code) return link.decode(reader, false);
   if (code === claimingCode) {
     return { claimChecks: decodeClaimNotes(reader), ...decodePart(reader) };
   }
@@ -225,6 +235,8 @@ export function hasOnlyClaims(part: LoggedPart): boolean {
 /** Evaluates a part without writing anything. */
 export function evaluatePart(part: LoggedPart, commit: Commit): PartEffects {
   const effects = kindOf(part).evaluate(part, commit);
+  const refusal = commit.refusalOf(effects);
+  if (refusal !== undefined) return { result: refusal, writes: new Map() };
   const { claimChecks = [] } = part;
   const mayClaim = claimChecks.length > 0 || commit.hasUniqueIndex;
   if (!mayClaim || effects.result.outcome !== "committed") return effects;
@@ -240,7 +252,7 @@ interface PartKind {
 }
 
 function kindOf({ kind }: LoggedPart): PartKind {
-  return { transaction, put, revert, declare, delete_range: rangeDeletion }[kind] as PartKind;
+  return { transaction, put, revert, declare, link, delete_range: rangeDeletion }[kind] as PartKind;
 }
 
 /** Appends an answer. */

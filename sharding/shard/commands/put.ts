@@ -73,6 +73,10 @@ export const put: CommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>
     const { key, value } = command;
     const unmet = commit.hasUniqueIndex && takeClaims(new Map([[key, value]]), commit);
     if (unmet) return unmet;
+    if (commit.links !== undefined) {
+      commit.writer = valueWriter(value, 0, value.length);
+      return commit.end(put.evaluate(command, commit));
+    }
     commit.begin(1, valueWriter(value, 0, value.length));
     commit.set(key, settledEnvelope(value, commit.version));
     return commit.committed();

@@ -89,8 +89,7 @@ export const revert: CommandKind<Revert> & Evaluating<Revert> = {
     const { result, writes } = revert.evaluate(command, commit);
     const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
     if (unmet) return unmet;
-    commit.write(writes);
-    return result;
+    return commit.end({ result, writes });
   },
 };
 

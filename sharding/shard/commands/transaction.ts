@@ -27,6 +27,8 @@ import {
   stampedKey,
   treeKeyOf,
 } from "../key_codec.ts";
+import type { Intent } from "../link/rule.ts";
+import { finite } from "../numbers.ts";
 import type { ReadStore } from "../replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../value.ts";
 import { takeClaims } from "./claim.ts";
@@ -36,6 +38,7 @@ import {
   decodeMutation,
   encodeMutation,
   evaluateMutation,
+  hasNumber,
   type Mutation,
   mutationRefusal,
 } from "./mutation.ts";
@@ -147,15 +150,17 @@ export const transaction:
           `the old and new values under indexes, with their entries, come to more than ${loadBytesMax} bytes`;
         return { result: { outcome: "invalid", key, reason }, writes: noWrites };
       }
-      return { result: numbers.length === 0 ? answer : { ...answer, numbers }, writes: overlay };
+      const result = numbers.length === 0 ? answer : { ...answer, numbers };
+      if (commit.links === undefined || numbers.length === 0) return { result, writes: overlay };
+      return { result, writes: overlay, intents: intentsOf(command.mutations) };
     },
 
     apply(command, commit) {
-      const { result, writes } = transaction.evaluate(command, commit);
+      const effects = transaction.evaluate(command, commit);
+      const { writes } = effects;
       const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
       if (unmet) return unmet;
-      commit.write(writes);
-      return result;
+      return commit.end(effects);
     },
   };
 
@@ -193,6 +198,20 @@ export function evaluateReads(
     values.push(found === undefined ? undefined : decodeValue(found.bytes, found.version));
   }
   return { outcome: "committed", version, deletedCount: 0, reads: values };
+}
+
+/** Returns for each key how its mutations have come to a number; undefined if one has set or deleted it. */
+function intentsOf(mutations: LoggedTransaction["mutations"]): Effects["intents"] {
+  const intents = new Map<string, Intent | undefined>();
+  for (const mutation of mutations) {
+    const { op, key } = mutation;
+    const before = intents.has(key) ? intents.get(key) : { kind: "sum", delta: undefined } as const;
+    if (before === undefined || !hasNumber(mutation)) intents.set(key, undefined);
+    else if (op === "max" || op === "min") intents.set(key, { ...before, kind: op });
+    else if (op !== "add") intents.set(key, before);
+    else intents.set(key, { ...before, delta: finite((before.delta ?? 0) + mutation.operand) });
+  }
+  return intents;
 }
 
 /** Envelopes that mutations leave behind, by key; undefined for a deleted key. */

@@ -316,7 +316,10 @@ function* withDrops(
     while (place < dropped.length && dropped[place].version < (commit?.version ?? 0)) {
       yield dropped[place++];
     }
-    yield commit;
+    yield commit && {
+      version: commit.version,
+      changes: commit.changes.filter(({ kind }) => kind !== ChangeKind.link),
+    };
   }
   yield* dropped.slice(place);
 }

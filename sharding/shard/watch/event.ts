@@ -20,6 +20,7 @@ const kinds = {
   [ChangeKind.set]: "set",
   [ChangeKind.expire]: "expire",
   [ChangeKind.drop]: "drop",
+  [ChangeKind.link]: "conflict",
 } as const;
 
 /** A {@linkcode WatchEvent} that may be in many queues. */

@@ -1,0 +1,129 @@
+/**
+ * The interfaces between links and the server: the orders of operators, and the way to other clusters.
+ *
+ * @module
+ */
+
+/** Links, as the server uses them. Any node answers. Every call may reject with a `ShardError`. */
+export interface LinkAdmin {
+  list(options: LinkDeadline): Promise<LinksView>;
+  /** Makes a link, or changes address, token, certificate or rate of one that is there. @throws {LinkError} */
+  put(name: string, wish: LinkWish, options: LinkDeadline): Promise<LinkView>;
+  /** @throws {LinkError} */
+  order(name: string, order: "pause" | "resume" | "remove", options: LinkDeadline): Promise<void>;
+  /** Compares both sides while they run. @throws {LinkError} */
+  check(name: string, options: LinkDeadline): Promise<LinkCheck>;
+  /** Answers a message of another cluster. @throws {LinkError} `invalid` if it does not decode. */
+  answer(message: Uint8Array, options: { readonly signal: AbortSignal }): Promise<Uint8Array>;
+}
+
+/** The end of a call, on the monotonic clock. */
+export interface LinkDeadline {
+  readonly deadlineMs: number;
+}
+
+/** The way to other clusters. */
+export interface LinkCaller {
+  /** Gives a message to `answer` of another cluster. @throws {LinkError} `unreachable`, `denied`, `invalid` */
+  call(
+    peer: LinkPeer,
+    message: Uint8Array,
+    options: LinkDeadline & { readonly signal: AbortSignal },
+  ): Promise<Uint8Array>;
+}
+
+/** The address of another cluster. */
+export interface LinkPeer {
+  readonly url: string;
+  readonly token?: string;
+  /** Certificates to trust, as PEM. */
+  readonly ca?: string;
+}
+
+/** Seen from this cluster: `in` only takes, `out` only gives. */
+export type LinkDirection = "both" | "in" | "out";
+
+/** A link as an operator asks for it. A new one needs `url`, and the first one `as`. */
+export interface LinkWish extends Partial<LinkPeer> {
+  /** The name of this cluster. */
+  readonly as?: string;
+  /** The address at which the operator has reached this cluster. Others name it if it is the home of a key. */
+  readonly ownUrl?: string;
+  /** All keys by default. */
+  readonly prefixes?: readonly string[];
+  readonly direction?: LinkDirection;
+  /** Bytes a second in each direction; 0 for any. */
+  readonly rateBytes?: number;
+}
+
+/** All links of this cluster. */
+export interface LinksView {
+  /** Undefined until it has had a link. */
+  readonly name: string | undefined;
+  readonly links: readonly LinkView[];
+  /** Number of lost writes that have had to make room, since the work on links came to its node. */
+  readonly droppedCount: number;
+}
+
+/** A link and its state. */
+export interface LinkView {
+  readonly name: string;
+  /** Undefined if the other cluster calls this one. */
+  readonly url: string | undefined;
+  readonly prefixes: readonly string[];
+  readonly direction: LinkDirection;
+  readonly rateBytes: number;
+  readonly state: "copying" | "running" | "paused" | "down" | "refused";
+  /** A stable word such as `restored` or `peer_rolled_back`, and a sentence. */
+  readonly reason?: string;
+  readonly detail?: string;
+  /** The start of the state, as versions have the time. */
+  readonly sinceMicros: number;
+  /** Age of the oldest write that the peer lacks; 0 if it has all. */
+  readonly lagMicros: number;
+  /** Estimates. */
+  readonly waitingKeyCount: number;
+  readonly waitingBytes: number;
+  /** One for each direction that copies. `part` is an estimate from 0 to 1. */
+  readonly copies: readonly { readonly direction: "in" | "out"; readonly part: number }[];
+  /** The peer's clock less ours; undefined until they have spoken. */
+  readonly clockAheadMicros: number | undefined;
+  /** Number of lost writes under its prefixes. */
+  readonly conflictCount: number;
+  /** Since the work on links came to its node. */
+  readonly counts: {
+    readonly sentKeys: number;
+    readonly sentBytes: number;
+    readonly takenKeys: number;
+    readonly takenBytes: number;
+    /** Messages that did not decode. */
+    readonly badMessages: number;
+  };
+}
+
+/** The outcome of a comparison. */
+export interface LinkCheck {
+  readonly keyCount: number;
+  readonly differingCount: number;
+  /** The first of those that differ. Keys whose writes are on their way do not. */
+  readonly differing: readonly string[];
+}
+
+/**
+ * A failure of links.
+ *
+ *  - `invalid`, `not_found`, `refused`: of an order or a message. Nothing was changed.
+ *  - `unreachable`: the peer has not answered. `denied`: it does not take token or certificate, or has no links.
+ */
+export class LinkError extends Error {
+  override readonly name = "LinkError";
+  readonly code: "invalid" | "not_found" | "refused" | "unreachable" | "denied";
+  /** A stable word; of `invalid` the field. */
+  readonly reason: string | undefined;
+
+  constructor(code: LinkError["code"], message: string, reason?: string) {
+    super(message);
+    this.code = code;
+    this.reason = reason;
+  }
+}

@@ -1,0 +1,163 @@
+/**
+ * The rule by which linked clusters agree. All functions are pure.
+ *
+ * A key holds the writes that no other has knowingly replaced: nearly always one. A local write replaces what its
+ * cluster shows, and leaves what had lost: who never saw a conflict cannot end it. A **join** of two states keeps a
+ * write if both hold it, or if the other side does not know it. So order and repeats do not matter.
+ *
+ * @module
+ */
+import { ByteWriter } from "../../../storage/env/mod.ts";
+import { finite, numberEnvelope, numberOf } from "../numbers.ts";
+import { encodeHead, expiresAtOf, valueContentType } from "../value.ts";
+import { byRank, expiryOfWrite, hasValue, isOver, type View, viewOf } from "./view.ts";
+import { covers, isSameName, nameText, type Seen, type Write, type WriteName } from "./write.ts";
+
+/** Most lost writes that a local write leaves. */
+export const lostCountMax = 16;
+
+/** The way in which the mutations of a commit have come to a number. */
+export interface Intent {
+  /** `sum` if they have only added, or changed the expiry. */
+  readonly kind: "sum" | "max" | "min";
+  /** The total of the additions; undefined if there was none. */
+  readonly delta: number | undefined;
+}
+
+/** A write by a client of this cluster. */
+export interface LocalWrite {
+  /** The value that it leaves; undefined for a delete. */
+  readonly envelope: Uint8Array | undefined;
+  readonly intent?: Intent;
+  /** Lost writes that it replaces too. */
+  readonly decided?: readonly Write[];
+  readonly identity: number;
+  readonly version: number;
+  readonly writer: string;
+  /** Makes ranks of versions. */
+  readonly correctionMicros: number;
+}
+
+/** The state of a key in another cluster. */
+export interface Offer {
+  /** Its writes that this cluster knows. */
+  readonly known: readonly WriteName[];
+  /** Its other writes. */
+  readonly fresh: readonly Write[];
+  /** All that it knows of the key. */
+  readonly seen: Seen;
+  /** Set if a write has gone there, and no new one says so. */
+  readonly isTold: boolean;
+}
+
+/** The writes of a key after a change. */
+export interface Outcome {
+  readonly writes: readonly Write[];
+  /** Set if other clusters have to get the state though they know all its writes. */
+  readonly isTold?: boolean;
+  /** Number of lost writes that had to make room. */
+  readonly droppedCount?: number;
+}
+
+/** Joins the state of another cluster. Returns undefined if nothing has changed, and nothing is to be told. */
+export function joined(
+  mine: readonly Write[],
+  { known, fresh, seen, isTold }: Offer,
+): Outcome | undefined {
+  const kept = mine.filter((write) =>
+    !covers(seen, write) || has(known, write) || has(fresh, write)
+  );
+  const added = fresh.filter((write) => !has(mine, write));
+  const writes = [...kept, ...added];
+  const hasGone = kept.length < mine.length;
+  // The other side holds what is gone here, and would get nothing that says so.
+  const isRefused = known.some((name) => !has(kept, name)) &&
+    writes.every((write) => covers(seen, write));
+  if (!hasGone && !isRefused && added.length === 0) return undefined;
+  return { writes, isTold: isRefused || added.length === 0 || (isTold && hasGone) };
+}
+
+/** Returns the writes of a key after a local one. */
+export function written(before: readonly Write[], local: LocalWrite): Outcome {
+  const { envelope, intent, version, decided = [] } = local;
+  const view = viewOf(before, version);
+  const surplus = view.lost.filter((one) => !one.isAmount && !decided.includes(one))
+    .sort(byRank).slice(lostCountMax);
+  const droppedCount = surplus.length;
+  let writes = before.filter((one) =>
+    !surplus.includes(one) && !(one.isAmount ? isOver(one, version) : decided.includes(one))
+  );
+  if (envelope !== undefined && intent?.delta !== undefined) {
+    const own = writes.find((one) => one.isAmount && one.identity === local.identity);
+    const amount = nextAmount(own, { ...local, envelope, delta: intent.delta }, view);
+    writes = [...writes.filter((one) => one !== own), amount];
+    // A delete or an expired value stays beneath: without it an older loser would stand there.
+    const isAlone = view.shown.every((one) => one === own || !hasValue(one, version));
+    const isRenewed = !isAlone && view.envelope !== undefined &&
+      expiryOfWrite({ envelope }) !== expiryOfWrite({ envelope: view.envelope });
+    if (intent.kind === "sum" && !isRenewed) return { writes, droppedCount };
+  }
+  const left = writes.filter((one) => one.isAmount || !view.shown.includes(one));
+  return { writes: [...left, nextTop(left, local, view)], droppedCount };
+}
+
+function nextAmount(
+  own: Write | undefined,
+  local: LocalWrite & { readonly envelope: Uint8Array; readonly delta: number },
+  { top }: View,
+): Write {
+  const { identity, version, envelope, writer } = local;
+  const name = { identity, version, isAmount: true };
+  const birth = own?.birth ?? nameText(name);
+  const amount = finite((own ? numberOf(own.envelope) ?? 0 : 0) + local.delta);
+  const deleted = hasValue(top, version)
+    ? undefined
+    : (top as Write | undefined)?.noted?.get(birth);
+  return {
+    ...name,
+    kind: "add",
+    rank: Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1),
+    birth,
+    floor: deleted ?? own?.floor ?? 0,
+    envelope: numberEnvelope(amount, {
+      contentType: valueContentType(envelope, 0, envelope.length),
+      expiry: expiresAtOf(envelope, 0, envelope.length),
+      writer,
+    }),
+  };
+}
+
+/** Returns a write that takes the place of all that is shown. @param left The writes that stay beside it. */
+function nextTop(left: readonly Write[], local: LocalWrite, { top }: View): Write {
+  const { identity, version, envelope, intent } = local;
+  const amounts = left.filter(({ isAmount }) => isAmount).sort(byRank).reverse();
+  const noted = amounts.length === 0
+    ? undefined
+    : new Map(amounts.map((one) => [one.birth ?? "", numberOf(one.envelope) ?? 0]));
+  // Whoever has seen a value can replace it.
+  const above = (top?.rank ?? 0) + 1;
+  const rank = Math.max(version + local.correctionMicros, above);
+  const write = { identity, version, isAmount: false, rank, noted };
+  if (envelope === undefined) return { ...write, kind: "none", envelope: deleteBy(local.writer) };
+  if (intent === undefined) return { ...write, kind: "value", envelope };
+  if (intent.kind !== "sum") return { ...write, kind: intent.kind, envelope };
+  const base = hasValue(top, version) ? top : undefined;
+  if (base?.kind === "max" || base?.kind === "min") return { ...write, kind: base.kind, envelope };
+  if (noted === undefined || numberOf(envelope) === undefined) {
+    return { ...write, kind: "value", envelope };
+  }
+  // It sets nothing, so it must not beat what was set elsewhere meanwhile.
+  const root = base === undefined ? "" : base.root ?? nameText(base);
+  return { ...write, kind: "sum", rank: above, root, envelope };
+}
+
+/** Returns the envelope of a write of kind `none`. @param expiry That of the value for which it stands. */
+export function deleteBy(writer: string, expiry?: number): Uint8Array {
+  const out = new ByteWriter(16 + writer.length);
+  encodeHead(out, { contentType: "application/octet-stream", writer, expiry });
+  return out.view();
+}
+
+function has(names: readonly WriteName[], name: WriteName): boolean {
+  return names.some((one) => isSameName(one, name));
+}

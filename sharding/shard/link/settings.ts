@@ -1,0 +1,129 @@
+/**
+ * The settings of links, as shards need them. They are the last declaration `set_links` in the journal of the
+ * catalog, as JSON. So all shards have the same at each version, and archives have them too.
+ *
+ * @module
+ */
+import type { Catalog, Declared } from "../../../storage/mod.ts";
+import type { AbandonedSpan } from "../abandoned_span.ts";
+import { declarationOf } from "../catalog_journal.ts";
+import { hashOf } from "../shard_map.ts";
+
+/** One history of this cluster. */
+export interface Past {
+  readonly identity: number;
+  /** It has the versions above this one, up to the next past. */
+  readonly after: number;
+}
+
+/** The way in which conflicts under a prefix are met. The longest prefix counts. */
+export interface ConflictPolicy {
+  readonly prefix: string;
+  /** `none` is a policy that was removed. It stays, so that it wins over older ones. */
+  readonly kind: "last" | "merge" | "both" | "home" | "none";
+  /** Of `home`: the name of the only cluster that takes writes, and its address if that is known. */
+  readonly home?: string;
+  readonly url?: string;
+  /** Time for which lost writes stay. */
+  readonly keepMicros: number;
+  /** Of two policies for one prefix, that of the higher rank counts, then that of the greater identity. */
+  readonly rank: number;
+  readonly identity: number;
+}
+
+/** The settings as they are declared. Prefixes are those of user keys. */
+export interface LinkSettings {
+  /** The name of this cluster. */
+  readonly name: string;
+  /** Oldest first. The first begins at 0. */
+  readonly pasts: readonly Past[];
+  /** It is added to versions to get ranks. */
+  readonly correctionMicros: number;
+  readonly prefixes: readonly string[];
+  /** Prefixes that were linked once. A key there that has a record keeps it up; no key gets a new one. */
+  readonly formerPrefixes: readonly string[];
+  readonly policies: readonly ConflictPolicy[];
+}
+
+/** The settings that are in force. */
+export interface Links extends LinkSettings {
+  /** That of their declaration. */
+  readonly version: number;
+  /** Set if the cluster was restored since. Then `pasts` has one more than was declared. */
+  readonly isRestored: boolean;
+}
+
+/** Version of the peers' protocol from which on a program knows links. */
+export const linksSince = 12;
+
+/** Time for which lost writes stay without a policy: 30 days. */
+export const keepMicrosDefault = 30 * 86_400_000_000;
+
+const known = new WeakMap<
+  readonly Declared[],
+  { readonly abandoned: AbandonedSpan | undefined; readonly links: Links | undefined }
+>();
+
+/** Returns the settings in a catalog; undefined if no link was ever made. */
+export function linksOf(
+  catalog: Pick<Catalog, "declarations"> | undefined,
+  abandoned?: AbandonedSpan,
+): Links | undefined {
+  const journal = catalog?.declarations;
+  if (journal === undefined) return undefined;
+  let found = known.get(journal);
+  if (found === undefined || (abandoned !== undefined && found.abandoned !== abandoned)) {
+    known.set(journal, found = { abandoned, links: lastIn(journal, abandoned) });
+  }
+  return found.links;
+}
+
+function lastIn(journal: readonly Declared[], abandoned?: AbandonedSpan): Links | undefined {
+  for (const declared of journal.toReversed()) {
+    const declaration = declarationOf(declared);
+    if (declaration.action !== "set_links") continue;
+    const { version } = declared;
+    const settings: LinkSettings = JSON.parse(declaration.settings);
+    if (abandoned === undefined || version > abandoned.after) {
+      return { ...settings, version, isRestored: false };
+    }
+    // Clients write from the first moment on. So the new identity comes from what all shards know.
+    const seed = `${settings.pasts.at(-1)?.identity} ${abandoned.after} ${abandoned.before}`;
+    const identity = 1 + hashOf(seed) * 0x10000 + hashOf(`${seed}.`) % 0x10000;
+    const pasts = [...settings.pasts, { identity, after: abandoned.after }];
+    return { ...settings, pasts, version, isRestored: true };
+  }
+  return undefined;
+}
+
+/** Returns the identity of this cluster's write at a version. */
+export function identityAt({ pasts }: Pick<LinkSettings, "pasts">, version: number): number {
+  let place = pasts.length - 1;
+  while (place > 0 && pasts[place].after >= version) place--;
+  return pasts[place].identity;
+}
+
+/** Tells whether a link has a key. */
+export function isLinked({ prefixes }: LinkSettings, key: string): boolean {
+  return prefixes.some((prefix) => key.startsWith(prefix));
+}
+
+/** Tells whether a key may have a record. */
+export function mayHaveRecord(links: LinkSettings, key: string): boolean {
+  return isLinked(links, key) || links.formerPrefixes.some((prefix) => key.startsWith(prefix));
+}
+
+/** Returns the policy of a key; undefined if it has none, or is not linked. */
+export function policyOf(links: LinkSettings, key: string): ConflictPolicy | undefined {
+  let found: ConflictPolicy | undefined;
+  for (const policy of links.policies) {
+    const isLonger = policy.prefix.length >= (found?.prefix.length ?? 0);
+    if (isLonger && policy.kind !== "none" && key.startsWith(policy.prefix)) found = policy;
+  }
+  return found && isLinked(links, key) ? found : undefined;
+}
+
+/** Tells whether some key begins with two prefixes. */
+export function overlaps(left: string, right: string): boolean {
+  return left.startsWith(right) || right.startsWith(left);
+}

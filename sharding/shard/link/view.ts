@@ -1,0 +1,142 @@
+/**
+ * The view of a linked key: what readers see of its writes, and which of them have lost. It depends on the set of
+ * writes and on the time, never on their order or on a setting. So clusters that hold the same show the same.
+ *
+ * | writes           | shown                                                                        |
+ * | ---------------- | ---------------------------------------------------------------------------- |
+ * | values, deletes  | the **top**: that of the highest rank, then of the greater identity          |
+ * | amounts          | the number on top, plus all that it has not noted, in the order of identities |
+ * | `max`, `min`     | of those at the top, each with what it has not noted, the largest or smallest |
+ *
+ * A value that has expired counts as a delete of the same name and rank: it uncovers no older loser.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { finite, numberEnvelope, numberOf } from "../numbers.ts";
+import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../value.ts";
+import { nameText, type Write } from "./write.ts";
+
+/** The sight of a key's writes at a time. Each is in one of `shown`, `lost` and `spent`. */
+export interface View {
+  /** The value; undefined if there is none. */
+  readonly envelope: Uint8Array | undefined;
+  /** Undefined if there are only amounts. */
+  readonly top: Write | undefined;
+  /** They are in the value, equal to it, or over. */
+  readonly shown: readonly Write[];
+  /** They stay until somebody decides, or they are too old. */
+  readonly lost: readonly Write[];
+  /** Amounts that the top has noted in whole. */
+  readonly spent: readonly Write[];
+}
+
+const none: readonly Write[] = [];
+
+/** Returns the version at which a write expires; `Infinity` if it stays. */
+export function expiryOfWrite({ envelope }: Pick<Write, "envelope">): number {
+  return valueExpiry(envelope, 0, envelope.length);
+}
+
+/** Tells whether a write has expired: here, or in a cluster that has passed it on without its value. */
+export function isOver(write: Write, now: number): boolean {
+  const expiry = expiryOfWrite(write);
+  return expiry <= now || (write.kind === "none" && expiry !== Infinity);
+}
+
+/** Tells whether a write is there and gives its key a value. */
+export function hasValue(write: Write | undefined, now: number): write is Write {
+  return write !== undefined && write.kind !== "none" && !isOver(write, now);
+}
+
+/** Orders writes: the one that wins comes first. */
+export function byRank(left: Write, right: Write): number {
+  return right.rank - left.rank || right.identity - left.identity || right.version - left.version;
+}
+
+/** Returns the view of some writes. */
+export function viewOf(writes: readonly Write[], now: number): View {
+  if (writes.length === 1 && !writes[0].isAmount) {
+    const envelope = hasValue(writes[0], now) ? writes[0].envelope : undefined;
+    return { envelope, top: writes[0], shown: writes, lost: none, spent: none };
+  }
+  const standing = writes.filter(({ isAmount }) => !isAmount).sort(byRank);
+  const top = standing.at(0);
+  const value = hasValue(top, now) ? top : undefined;
+  const isExtreme = value?.kind === "max" || value?.kind === "min";
+  const end = standing.findIndex((one, place) =>
+    place > 0 && !(isExtreme && one.kind === value.kind && !isOver(one, now))
+  );
+  const run = end < 0 ? standing : standing.slice(0, end);
+  const shown = [...run];
+  const lost: Write[] = [];
+  for (const write of standing.slice(run.length)) {
+    (isOver(write, now) || isSame(write, value) ? shown : lost).push(write);
+  }
+  const amounts = writes.filter(({ isAmount }) => isAmount)
+    .sort((left, right) => left.identity - right.identity || left.version - right.version);
+  const isNumber = value === undefined || numberOf(value.envelope) !== undefined;
+  const spent: Write[] = [];
+  const counted: Write[] = [];
+  for (const amount of amounts) {
+    // A cluster that was set back has gone on from an older state of it.
+    const isOutdone = amounts.some((one) => one.birth === amount.birth && byRank(one, amount) < 0);
+    if (isOver(amount, now)) shown.push(amount);
+    else if (isOutdone) lost.push(amount);
+    else if (run.length <= 1 && isSpent(amount, top)) spent.push(amount);
+    else (isNumber ? counted : lost).push(amount);
+  }
+  const isPlain = counted.length === 0 && run.length <= 1;
+  const envelope = isPlain ? value?.envelope : sumOf({ run, value, counted });
+  return { envelope, top, shown: [...shown, ...counted], lost, spent };
+}
+
+/** Returns the part of an amount that a write has not met. */
+export function restOf(amount: Write, top: Write | undefined): number {
+  const met = top?.noted?.get(amount.birth ?? "") ?? amount.floor ?? 0;
+  return finite((numberOf(amount.envelope) ?? 0) - met);
+}
+
+/** Tells whether an amount adds nothing. Additions that come to 0 still give a key a value, unless a delete met them. */
+function isSpent(amount: Write, top: Write | undefined): boolean {
+  const isMet = top?.noted?.get(amount.birth ?? "") !== undefined;
+  return isMet && restOf(amount, top) === 0;
+}
+
+function sumOf(
+  { run, value, counted }: {
+    readonly run: readonly Write[];
+    readonly value: Write | undefined;
+    readonly counted: readonly Write[];
+  },
+): Uint8Array {
+  const totalOver = (write: Write | undefined) =>
+    counted.reduce(
+      (sum, amount) => finite(sum + restOf(amount, write)),
+      value && write ? numberOf(write.envelope) ?? 0 : 0,
+    );
+  const totals = run.length === 0 ? [totalOver(undefined)] : run.map(totalOver);
+  const [{ envelope: last }] = [...value ? [value] : [], ...counted].sort(byRank);
+  const expiry = Math.max(...(value ? [value] : counted).map(expiryOfWrite));
+  return numberEnvelope(value?.kind === "min" ? Math.min(...totals) : Math.max(...totals), {
+    contentType: valueContentType(last, 0, last.length),
+    expiry: expiry === Infinity ? undefined : expiry,
+    writer: valueWriter(last, 0, last.length),
+  });
+}
+
+/** Tells whether a write has nothing that the top lacks. @param value The top, if it has a value. */
+function isSame(write: Write, value: Write | undefined): boolean {
+  if (write.kind === "sum" && write.root === "") return true;
+  if (value === undefined) return write.kind === "none";
+  if (write.kind === "sum" && write.root === (value.root ?? nameText(value))) return true;
+  return write.kind !== "none" && isSameValue(write.envelope, value.envelope);
+}
+
+/** Tells whether two envelopes differ in their writers at most. */
+export function isSameValue(left: Uint8Array, right: Uint8Array): boolean {
+  const bodyOf = (bytes: Uint8Array) => bytes.subarray(valueBodyStart(bytes, 0, bytes.length));
+  return valueExpiry(left, 0, left.length) === valueExpiry(right, 0, right.length) &&
+    Buffer.compare(bodyOf(left), bodyOf(right)) === 0 &&
+    valueContentType(left, 0, left.length) === valueContentType(right, 0, right.length);
+}

@@ -1,0 +1,164 @@
+/**
+ * The writes of a linked key, their names, and their bytes: the same in records, commands and pages.
+ *
+ * ```
+ * name:  varint identity | varint version × 2, + 1 for an amount
+ * write: name | u8 kind, + 0x10 with a rank, 0x20 with notes | [varint rank] | [varint count: birth | number]
+ *        | add: birth | floor | sum: root | varint length, envelope
+ * seen:  varint count: varint identity | varint version
+ * ```
+ *
+ * Births, roots and numbers are texts after their lengths. On disk: never renumber.
+ *
+ * @module
+ */
+import {
+  type ByteReader,
+  type ByteWriter,
+  MalformedBytesError,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
+
+/** Names a write in all clusters. It is never used twice. */
+export interface WriteName {
+  /** That of the cluster which took it, in the past in which it did: 1 to 2^48. */
+  readonly identity: number;
+  /** Its version there. */
+  readonly version: number;
+  /** One commit may leave an amount and another write. */
+  readonly isAmount: boolean;
+}
+
+/**
+ * Kinds of writes. On disk: never renumber.
+ *
+ *  - `value`, `none`: a key was set or deleted.
+ *  - `add`: the running **amount** of all additions of one identity.
+ *  - `max`, `min`: a number that merges with others of its kind.
+ *  - `sum`: a number that was written again only to give it another expiry.
+ */
+export const writeKinds = ["value", "none", "add", "max", "min", "sum"] as const;
+
+/** A write that no other is known to have replaced. */
+export interface Write extends WriteName {
+  readonly kind: typeof writeKinds[number];
+  /** Its time as the clusters agree on it: the greatest is shown. */
+  readonly rank: number;
+  /** As in the tree. That of `none` has no bytes, and an expiry if it stands for a value that has expired. */
+  readonly envelope: Uint8Array;
+  /** The part of each amount that its writer had met, by birth. */
+  readonly noted?: ReadonlyMap<string, number>;
+  /** Of `add`: the name of the first write of this amount. */
+  readonly birth?: string;
+  /** Of `add`: the part that a delete had met. It stays out of the sum once that delete is forgotten. */
+  readonly floor?: number;
+  /** Of `sum`: the name of the write to which it has added; empty if there was none. */
+  readonly root?: string;
+}
+
+/** For each identity, the version up to which its writes are known. One that is known and not held was replaced. */
+export type Seen = ReadonlyMap<number, number>;
+
+const kindMask = 0x0f;
+const flagRank = 0x10;
+const flagNoted = 0x20;
+
+/** Tells whether a write is known. */
+export function covers(seen: Seen, { identity, version }: WriteName): boolean {
+  return version <= (seen.get(identity) ?? 0);
+}
+
+export function isSameName(left: WriteName, right: WriteName): boolean {
+  return left.version === right.version && left.identity === right.identity &&
+    left.isAmount === right.isAmount;
+}
+
+/** Returns a name as a short text. */
+export function nameText({ identity, version, isAmount }: WriteName): string {
+  return `${identity.toString(36)}${isAmount ? "+" : "-"}${version.toString(36)}`;
+}
+
+/** Appends a name. */
+export function encodeName(out: ByteWriter, { identity, version, isAmount }: WriteName): void {
+  out.varint(identity);
+  out.varint(version * 2 + (isAmount ? 1 : 0));
+}
+
+/** Reads a name. @throws {MalformedBytesError} */
+export function decodeName(reader: ByteReader): WriteName {
+  const identity = reader.varint();
+  const rest = reader.varint();
+  return { identity, version: Math.floor(rest / 2), isAmount: rest % 2 === 1 };
+}
+
+/** Appends a write. */
+export function encodeWrite(out: ByteWriter, write: Write): void {
+  const { kind, rank, version, noted } = write;
+  encodeName(out, write);
+  out.u8(writeKinds.indexOf(kind) | (rank === version ? 0 : flagRank) | (noted ? flagNoted : 0));
+  if (rank !== version) out.varint(rank);
+  if (noted !== undefined) out.varint(noted.size);
+  for (const [birth, amount] of noted ?? []) encodeAmount(out, birth, amount);
+  if (kind === "add") encodeAmount(out, write.birth ?? "", write.floor ?? 0);
+  if (kind === "sum") out.latin1Prefixed(write.root ?? "");
+  out.bytesPrefixed(write.envelope);
+}
+
+/** Reads a write. Its envelope is a view, and is not checked. @throws {MalformedBytesError} */
+export function decodeWrite(reader: ByteReader): Write {
+  const { identity, version, isAmount } = decodeName(reader);
+  const head = reader.u8();
+  const kind = writeKinds.at(head & kindMask);
+  if (kind === undefined || head > (kindMask | flagRank | flagNoted)) {
+    throw new UnknownFormatError(`A write begins with ${head}, which only a later version knows`);
+  }
+  if (isAmount !== (kind === "add")) throw new MalformedBytesError("A write has a wrong name");
+  const rank = (head & flagRank) === 0 ? version : reader.varint();
+  const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeAmount));
+  const [birth, floor] = kind === "add" ? decodeAmount(reader) : [];
+  const root = kind === "sum" ? reader.latin1Prefixed() : undefined;
+  const envelope = reader.bytesPrefixed();
+  return { identity, version, isAmount, kind, rank, envelope, noted, birth, floor, root };
+}
+
+/** Appends what is known. */
+export function encodeSeen(out: ByteWriter, seen: Seen): void {
+  out.varint(seen.size);
+  for (const [identity, version] of seen) {
+    out.varint(identity);
+    out.varint(version);
+  }
+}
+
+/** Reads what is known. @throws {MalformedBytesError} */
+export function decodeSeen(reader: ByteReader): Seen {
+  return new Map(decodeList(reader, () => [reader.varint(), reader.varint()] as const));
+}
+
+/** Reads a count and as many items. Each takes a byte at least, so a wrong count ends where the bytes do. */
+export function decodeList<Item>(reader: ByteReader, decode: (reader: ByteReader) => Item): Item[] {
+  const items: Item[] = [];
+  for (let count = reader.varint(); count > 0; count--) items.push(decode(reader));
+  return items;
+}
+
+/** Appends a number as JSON text, whose rounding the language fixes. */
+export function encodeNumber(out: ByteWriter, number: number): void {
+  out.latin1Prefixed(JSON.stringify(number));
+}
+
+/** Reads a finite number. @throws {MalformedBytesError} */
+export function decodeNumber(reader: ByteReader): number {
+  const number = Number(reader.latin1Prefixed());
+  if (!Number.isFinite(number)) throw new MalformedBytesError("A write has a number that is none");
+  return number;
+}
+
+function encodeAmount(out: ByteWriter, birth: string, amount: number): void {
+  out.latin1Prefixed(birth);
+  encodeNumber(out, amount);
+}
+
+function decodeAmount(reader: ByteReader): [string, number] {
+  return [reader.latin1Prefixed(), decodeNumber(reader)];
+}
