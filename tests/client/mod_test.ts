@@ -11,11 +11,17 @@ for (const [name, run] of Object.entries(examples)) {
     await using db = connect("http://test", { fetch: memory() });
     await run(db);
   });
-  Deno.test(`in memory, half of the answers lost: ${name}`, async () => {
+}
+
+Deno.test("in memory, half of the answers lost", async (test) => {
+  // Side by side, since they mostly pause between two tries.
+  const runs = Object.values(examples).map(async (run) => {
     await using db = connect("http://test", { fetch: memory({ loseAnswers: 0.5 }) });
     await run(db);
   });
-}
+  await Promise.allSettled(runs);
+  for (const [at, name] of Object.keys(examples).entries()) await test.step(name, () => runs[at]);
+});
 
 Deno.test("on a node", (test) =>
   withNode(async (_run, { url }) => {

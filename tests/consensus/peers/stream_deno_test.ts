@@ -7,6 +7,7 @@ import { certificates, hasOpenssl } from "../../certificates.ts";
 import { limitedCommand } from "../../limited_process.ts";
 import { bytes, isError } from "../../suites/transport_suite.ts";
 import { drained, introduce, secret, tcpNode, until } from "../tcp_fixture.ts";
+import { fewOf } from "../../share.ts";
 
 const addresses = [
   { address: "127.0.0.1:4513", want: { hostname: "127.0.0.1", port: 4513 } },
@@ -126,7 +127,7 @@ Deno.test({
   },
 });
 
-for (const isTls of [false, true]) {
+for (const isTls of fewOf(1, [false, true])) {
   Deno.test({
     name: `listenStreams() accepts again after a shortage of descriptors${
       isTls ? ", over TLS" : ""

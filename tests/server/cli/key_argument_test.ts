@@ -8,11 +8,12 @@ import {
   queryOf,
 } from "../../../server/cli/key_argument.ts";
 import { percentDecode } from "../../../server/wire/url.ts";
+import { anyText } from "../any_text.ts";
 
 Deno.test("keyPath() survives a URL parser and decodes to the key's bytes", () => {
   const segment = fc.constantFrom(".", "..", "", "a", "%2e", "ä", "\0", "?", "#", "\\");
   const keys = fc.array(segment, { minLength: 1 }).map((parts) => parts.join("/"));
-  fc.assert(fc.property(fc.oneof(keys, fc.string({ unit: "binary", minLength: 1 })), (text) => {
+  fc.assert(fc.property(fc.oneof(keys, anyText(1)), (text) => {
     fc.pre(text !== "." && text !== "..");
     const bytes = new TextEncoder().encode(text);
     const { pathname } = new URL(`http://a${keyPath(bytes)}`);

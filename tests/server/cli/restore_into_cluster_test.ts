@@ -56,6 +56,7 @@ Deno.test("restore into a running cluster leaves out keys that have run out sinc
     });
     return left;
   };
-  deepEqual(await hoursLeft([]), { "for ever": null, "lives on": 3 });
-  deepEqual(await hoursLeft(["--renew-ttl"]), { "for ever": null, "gone since": 2, "lives on": 8 });
+  const [kept, renewed] = await Promise.all([hoursLeft([]), hoursLeft(["--renew-ttl"])]);
+  deepEqual(kept, { "for ever": null, "lives on": 3 });
+  deepEqual(renewed, { "for ever": null, "gone since": 2, "lives on": 8 });
 });

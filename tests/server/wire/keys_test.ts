@@ -12,9 +12,10 @@ import {
   prefixDetails,
   readKey,
 } from "../../../server/wire/keys.ts";
+import { anyText } from "../any_text.ts";
 
 Deno.test("keyText() undoes bytesOfText() for every well-formed text", () => {
-  fc.assert(fc.property(fc.string({ unit: "binary" }), (text) => {
+  fc.assert(fc.property(anyText(), (text) => {
     equal(keyText(bytesOfText(text)), text);
   }));
 });

@@ -17,6 +17,7 @@ import { putText, transaction } from "../entry_building.ts";
 import { dataDirectory, TestNode } from "../test_node.ts";
 import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 import { folder, HandArchive, write } from "./hand_archive.ts";
+import { fewOf } from "../../share.ts";
 
 const second = 1_000_000;
 const hour = 3_600 * second;
@@ -102,7 +103,7 @@ Deno.test("restoreFolder() brings back 200 moments, each exactly as it was", asy
   const edges = [versions[20], versions[20] + 1, versions[150] + 5, versions[150] + 6, last];
   const moments = versions.slice(21).flatMap((version) => [version - 1, version, version + 1]);
   while (edges.length < 200) edges.push(moments[random.below(moments.length)]);
-  for (const [at, to] of edges.entries()) {
+  for (const [at, to] of fewOf(30, [...edges.entries()])) {
     const layout = { shardCount: 1 + at % 3 };
     const { node, report } = await restored(archive, to, { layout });
     await using _ = node;

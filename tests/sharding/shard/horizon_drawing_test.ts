@@ -5,6 +5,7 @@ import type { DiskImage } from "../../sim/disk_image.ts";
 import { foundersOf, SimMember, type SimWorld, simWorld } from "../cluster/sim_members.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
 import { buildEntry, putText } from "../entry_building.ts";
+import { fewOf } from "../../share.ts";
 
 function driven(options: { readonly isFollower?: boolean } = {}): DrivenReplica {
   return new DrivenReplica(new SetClock(), undefined, options);
@@ -282,7 +283,7 @@ const changes: Record<string, (cluster: HeldCluster) => Promise<void>> = {
   "a sleep of the group": (cluster) => cluster.world.scheduler.run(120_000),
 };
 
-for (const [what, change] of Object.entries(changes)) {
+for (const [what, change] of fewOf(2, Object.entries(changes))) {
   Deno.test(`What a follower holds beyond the retention survives ${what}`, async () => {
     using cluster = await HeldCluster.open();
     const check = await cluster.hold("c");

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { numbersTo, withShare } from "../../share.ts";
+import { isLongRun, numbersTo, withShare } from "../../share.ts";
 import { addReport, coveredSeedCount, noTotals, rareFaults, type SeedTotals } from "./seed_pool.ts";
 import { simulateCluster } from "./simulate_cluster.ts";
 
@@ -45,7 +45,7 @@ Deno.test(
 
 Deno.test(
   "a seed of the cluster repeats its run, line for line",
-  withShare(1, async (share) => {
+  withShare(isLongRun ? 1 : 0, async (share) => {
     for (const seed of share.of(numbersTo(20))) {
       const { fingerprint } = await simulateCluster(seed);
       equal((await simulateCluster(seed)).fingerprint, fingerprint);
