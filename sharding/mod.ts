@@ -179,3 +179,4 @@ export {
   type LinkView,
   type LinkWish,
 } from "./links/link_admin.ts";
+export type { LinksConfig } from "./links/links.ts";

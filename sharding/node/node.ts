@@ -17,6 +17,8 @@ import type { PeerChannel } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
 import type { ClusterAdmin } from "../cluster/member.ts";
+import type { LinkAdmin } from "../links/link_admin.ts";
+import { Links } from "../links/links.ts";
 import type { Database } from "../shard/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
@@ -51,6 +53,8 @@ export class Node {
   readonly cluster: ClusterAdmin;
   /** The archives of the cluster, and the work of this node for them. */
   readonly archives: ArchiveAdmin;
+  /** The links of the cluster to others. */
+  readonly links: LinkAdmin;
   /** The node's part in a cluster that takes its data from an archive; undefined without data. */
   readonly standby: Standby | undefined;
   /** Calls to and from the other nodes, for the rooms above. */
@@ -107,6 +111,7 @@ export class Node {
     opened.defer(() => keeper.stop());
     this.cluster = parts.control;
     this.archives = parts.archives;
+    this.links = new Links();
     this.standby = parts.standby;
     this.peers = parts.channel;
   }

@@ -41,6 +41,7 @@ import { keeps } from "../cluster/placement_state.ts";
 import { mapOf, type ShardRecord } from "../cluster/shards_state.ts";
 import { proposeMeta } from "../cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
+import type { LinksConfig } from "../links/links.ts";
 import { Router } from "../router/router.ts";
 import { heldShards, IdentityFile, type NodeIdentity, writeRemoval } from "../cluster/identity.ts";
 import { LogEnds } from "../cluster/log_ends.ts";
@@ -87,6 +88,8 @@ export interface NodeClusterConfig {
 export interface NodeConfig extends StoresConfig {
   /** Archives that this node may work for. */
   readonly archives?: readonly ArchiveTarget[];
+  /** Without it the node calls no other cluster, and has the default limits. */
+  readonly links?: LinksConfig;
   readonly options?: Partial<NodeOptions>;
   /** The node's name, unique in its cluster. */
   readonly nodeName: string;
