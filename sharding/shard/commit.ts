@@ -24,7 +24,6 @@ import {
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import { type Change, ChangeKind, ChangeRecordBuilder } from "./change_record.ts";
 import { type CommandResult, noReads } from "./command_result.ts";
-import type { Effects } from "./commands/kind.ts";
 import type { Declaration } from "./declarations.ts";
 import { indexWrite } from "./index/maintenance.ts";
 import { withJournaled } from "./catalog_journal.ts";
@@ -41,6 +40,7 @@ import {
   type TreeWrite,
 } from "./link/change.ts";
 import type { EntryWrite } from "./link/record.ts";
+import type { Intent } from "./link/rule.ts";
 import { type Links, linksOf } from "./link/settings.ts";
 import type { ReplicaStore, StoreValue } from "./replica_store.ts";
 import type { RequestIdentity } from "./request_memory.ts";
@@ -49,6 +49,20 @@ import { encodeTombstone, TombstoneCause, valueExpiry, withLaterExpiry } from ".
 
 const noBytes = new Uint8Array(0);
 const tombstonesKeptMax = 64;
+
+/** Effects that a command would have at the version of its commit. */
+export interface Effects {
+  /** If it is not `committed`, nothing is to be written. */
+  readonly result: CommandResult;
+  /** New envelopes by key; undefined for a key that is to be removed. */
+  readonly writes: ReadonlyMap<string, Uint8Array | undefined>;
+  /** The way to the numbers among them, if there are links. */
+  readonly intents?: ReadonlyMap<string, Intent | undefined>;
+  /** Changes of linked keys, as bytes (`link/change.ts`). */
+  readonly changes?: readonly (readonly [key: string, change: Uint8Array])[];
+  /** States of links. Only the shard that decides has any. */
+  readonly entries?: readonly EntryWrite[];
+}
 
 /** A change of the entry that is being applied, for watches. */
 export interface AppliedChange extends Change {

@@ -13,11 +13,9 @@
  */
 import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
 import type { AppliedResult, CommandResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
+import type { Commit, Effects } from "../commit.ts";
 import type { Footprint } from "../footprint.ts";
 import { encodeUserKey, encodeVersion } from "../key_codec.ts";
-import type { EntryWrite } from "../link/record.ts";
-import type { Intent } from "../link/rule.ts";
 import type { RequestIdentity } from "../request_memory.ts";
 import { contentTypeLengthMax, type NewValue } from "../value.ts";
 
@@ -63,19 +61,7 @@ export interface CommandKind<Asked, Logged = Asked> {
   apply(command: Logged, commit: Commit): AppliedResult;
 }
 
-/** Effects that a command would have at the version of its commit. */
-export interface Effects {
-  /** If it is not `committed`, nothing is to be written. */
-  readonly result: CommandResult;
-  /** New envelopes by key; undefined for a key that is to be removed. */
-  readonly writes: ReadonlyMap<string, Uint8Array | undefined>;
-  /** The way to the numbers among them, if there are links. */
-  readonly intents?: ReadonlyMap<string, Intent | undefined>;
-  /** Changes of linked keys, as bytes (`link/change.ts`). */
-  readonly changes?: readonly (readonly [key: string, change: Uint8Array])[];
-  /** States of links. Only the shard that decides has any. */
-  readonly entries?: readonly EntryWrite[];
-}
+export type { Effects };
 
 /** A kind of command that can be a part of a transaction over shards. */
 export interface Evaluating<Logged> {

@@ -4,10 +4,10 @@
  *
  * @module
  */
+import { createHash } from "node:crypto";
 import type { Catalog, Declared } from "../../../storage/mod.ts";
 import type { AbandonedSpan } from "../abandoned_span.ts";
 import { declarationOf } from "../catalog_journal.ts";
-import { hashOf } from "../shard_map.ts";
 
 /** One history of this cluster. */
 export interface Past {
@@ -89,7 +89,7 @@ function lastIn(journal: readonly Declared[], abandoned?: AbandonedSpan): Links 
     }
     // Clients write from the first moment on. So the new identity comes from what all shards know.
     const seed = `${settings.pasts.at(-1)?.identity} ${abandoned.after} ${abandoned.before}`;
-    const identity = 1 + hashOf(seed) * 0x10000 + hashOf(`${seed}.`) % 0x10000;
+    const identity = createHash("sha256").update(seed).digest().readUIntBE(0, 6) || 1;
     const pasts = [...settings.pasts, { identity, after: abandoned.after }];
     return { ...settings, pasts, version, isRestored: true };
   }

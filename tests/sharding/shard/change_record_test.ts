@@ -24,7 +24,7 @@ function build(commits: readonly ChangeCommit[]): Record[] {
   );
   for (const { version, writer, changes } of commits) {
     builder.begin(version, { writer, changeCount: changes.length });
-    for (const { key, kind } of changes) builder.add(key, kind);
+    for (const { key, kind, entry = key } of changes) builder.add(entry, kind);
   }
   builder.flush();
   return records;
@@ -38,7 +38,8 @@ const commits = fc.array(
     step: fc.oneof(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 2 ** 40 })),
     writer: fc.constantFrom("", "a", "löwe"),
     changes: fc.array(
-      fc.record({ key: anyKey, kind: fc.constantFrom(...recordedKinds) }),
+      fc.record({ key: anyKey, kind: fc.constantFrom(...recordedKinds) })
+        .map((one) => one.kind === ChangeKind.link ? { ...one, entry: `mr${one.key}` } : one),
       { minLength: 1, maxLength: 4 },
     ),
   }),

@@ -271,6 +271,24 @@ const golden: readonly Golden[] = [
     command: { kind: "claim", notes: [{ role: "taker", name: "n", claimant: "ka" }] },
     hex: "01800100016e026b6100",
   },
+  {
+    name: "the settings of links",
+    command: {
+      kind: "declare",
+      declaration: { action: "set_links", prefix: "", before: 9, settings: "{}" },
+    },
+    hex: "010e06016b09027b7d",
+  },
+  {
+    name: "a state of links, and a record that is tidied",
+    command: {
+      kind: "link",
+      settingsVersion: 9,
+      states: [{ name: "s", before: 5, bytes }],
+      changes: [["a", { met: new Map(), awayMicros: 3 }]],
+    },
+    hex: "0181090101730502070801026b6103000000020003",
+  },
 ];
 
 // They stand in logs since format 1: whatever becomes of the code, these bytes stay.
