@@ -61,6 +61,8 @@ export interface LinksView {
   /** Undefined until it has had a link. */
   readonly name: string | undefined;
   readonly links: readonly LinkView[];
+  /** All clusters in the directory, this one too, with their addresses where those are known. Each may be a home. */
+  readonly clusters: readonly { readonly name: string; readonly url?: string }[];
   /** Number of lost writes that have had to make room, since the work on links came to its node. */
   readonly droppedCount: number;
 }

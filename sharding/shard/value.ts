@@ -7,7 +7,8 @@
  *    bits 0–5  the code; 0: the content type follows in full
  *    bit 6     an expiry follows: in the tree the version from which on the value has expired, in a
  *              command the time to live after the command's version, in microseconds
- *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8
+ *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8.
+ *              A write that came over a link has the name of its cluster as a third line
  * ```
  *
  * Code 63 is free for an envelope with more fields: behind the writer, and with the code of the content type among them.
@@ -279,6 +280,8 @@ export interface WriterNames {
   readonly token: string;
   /** Label of the transaction, if it had one. */
   readonly label?: string;
+  /** The cluster that took the write, if it came over a link. */
+  readonly cluster?: string;
 }
 
 /** Makes the writers that one node names in commands. */
@@ -306,10 +309,11 @@ export class WriterTexts {
 
 /** Returns the names in a writer. */
 export function writerNames(writer: string): WriterNames {
-  const [who, label] = new TextDecoder().decode(latin1Bytes(writer)).split("\n");
+  const [who, label, cluster] = new TextDecoder().decode(latin1Bytes(writer)).split("\n");
   const slash = who.indexOf("/");
   const names = slash < 0
     ? { node: who, token: "" }
     : { node: who.slice(0, slash), token: who.slice(slash + 1) };
+  if (cluster !== undefined) return { ...names, ...label !== "" && { label }, cluster };
   return label === undefined ? names : { ...names, label };
 }

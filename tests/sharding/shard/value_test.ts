@@ -223,3 +223,9 @@ Deno.test("writerNames() of the node itself has no token, and of nobody no node"
   deepEqual(writerNames("node1"), { node: "node1", token: "" });
   deepEqual(writerNames(""), { node: "", token: "" });
 });
+
+Deno.test("writerNames() reads a third line as the cluster, with or without a label", () => {
+  const names = { node: "n", token: "t", cluster: "west" };
+  deepEqual(writerNames("n/t\n\nwest"), names);
+  deepEqual(writerNames("n/t\nrefund\nwest"), { ...names, label: "refund" });
+});
