@@ -13,14 +13,15 @@ for (const [name, run] of Object.entries(examples)) {
   });
 }
 
-Deno.test("in memory, half of the answers lost", async (test) => {
+Deno.test("in memory, half of the answers lost", async () => {
   // Side by side, since they mostly pause between two tries.
-  const runs = Object.values(examples).map(async (run) => {
+  const runs = Object.entries(examples).map(async ([name, run]) => {
     await using db = connect("http://test", { fetch: memory({ loseAnswers: 0.5 }) });
-    await run(db);
+    await run(db).catch((cause) => {
+      throw new Error(`This example failed: ${name}`, { cause });
+    });
   });
-  await Promise.allSettled(runs);
-  for (const [at, name] of Object.keys(examples).entries()) await test.step(name, () => runs[at]);
+  await Promise.all(runs);
 });
 
 Deno.test("on a node", (test) =>
