@@ -1,5 +1,5 @@
 /**
- * The version that all archives have: no horizon passes it, on any leader of a shard.
+ * The version that all archives and the peers of all links have: no horizon passes it, on any leader of a shard.
  *
  * Each node takes it from its own copy of the meta state. An old copy has an older position, which keeps more
  * than is needed. But an old copy may know of no archive at all. So after a start nothing is let go until this
@@ -64,7 +64,9 @@ export class ArchivePositions implements ArchivedLog {
   }
 
   get archives(): readonly ArchivePosition[] {
-    return this.#sources?.machine.state.archives ?? [];
+    const { archives = [], links = [] } = this.#sources?.machine.state ?? {};
+    if (links.length === 0) return archives;
+    return [...archives, ...links.map((link) => ({ ...link, isLink: true }))];
   }
 
   #knowsAll(): boolean {

@@ -206,6 +206,8 @@ export interface ClusterEvent {
     /** An archive was asked for the state of the cluster, and gave it back or did not. */
     | "drill"
     | "drill_failed"
+    /** Lost writes of linked keys had to make room for others. */
+    | "conflicts_dropped"
     /** The cluster follows an archive, or does not any more. */
     | "standby"
     /** A split or a merge of shards begins, is done or is given up. */

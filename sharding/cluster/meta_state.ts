@@ -52,6 +52,8 @@ export interface MetaState {
   /** The end of the last window of versions: see `oracle.ts`. 0 while there is one shard. */
   readonly windowEnd: number;
   readonly archives: readonly ArchiveState[];
+  /** Absent until a link has needed the log. */
+  readonly links?: readonly LinkPosition[];
   /** The archive that the cluster takes its data from, or has taken it from. */
   readonly standby?: StandbyState;
   /** Replicas that each shard was to have when the cluster was made; absent for one on each node with data. */
@@ -61,6 +63,14 @@ export interface MetaState {
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
+}
+
+/** The version that no horizon passes, for the link of a name: see `links/holds.ts`. */
+export interface LinkPosition {
+  readonly target: string;
+  readonly position: number;
+  /** Bytes that are known to be written behind it. */
+  readonly sizeBytes: number;
 }
 
 /** An event without the fields that are added when it is applied. */
@@ -114,6 +124,8 @@ export type MetaCommand =
   | { readonly kind: "shards"; readonly change: ShardsChange }
   /** Known since version 9. */
   | { readonly kind: "place"; readonly change: PlacementChange }
+  /** Replaces all positions of links. Known since version 12. */
+  | { readonly kind: "links"; readonly positions: readonly LinkPosition[] }
   /**
    * Removes lost members at once, and begins the recovery of the shards that they stop. This and `inherit` are
    * proposed only after all other members have answered a call that came with them (`shard_recovery.ts`).
@@ -205,6 +217,8 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       const changed = { ...state, archives };
       return done(event === undefined ? changed : withEvent(changed, event, atMicros));
     }
+    case "links":
+      return done({ ...state, links: command.positions });
     case "shards": {
       if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
       const changed = withShardsChange(state.shards, command.change);

@@ -30,6 +30,7 @@ import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
 import { checkNodeIndexes } from "./index_check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
+import { type LinkData, openLinkData } from "./link_data.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
 import {
@@ -55,6 +56,8 @@ export class Node {
   readonly archives: ArchiveAdmin;
   /** The links of the cluster to others. */
   readonly links: LinkAdmin;
+  /** The data as links read and hold it. */
+  readonly linkData: LinkData;
   /** The node's part in a cluster that takes its data from an archive; undefined without data. */
   readonly standby: Standby | undefined;
   /** Calls to and from the other nodes, for the rooms above. */
@@ -75,7 +78,7 @@ export class Node {
     const { replica, leader, gate, watches } = router;
     const damaged = () =>
       parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards.at(0);
-    this.database = new LocalDatabase({
+    const database = new LocalDatabase({
       replica,
       leader,
       gate: new StandbyGate({
@@ -98,6 +101,8 @@ export class Node {
         (!router.isPlaced || error instanceof StorageError) &&
         await damaged()?.repair.mend(error, options) === true,
     });
+    this.database = database;
+    this.linkData = openLinkData({ ...config, parts, database }, opened);
     const keeper = new PartitionKeeper({
       database: this.database,
       clock: config.clock,

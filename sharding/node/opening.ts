@@ -113,6 +113,7 @@ export interface NodeParts extends StatisticsSources {
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
   readonly archives: Archives;
+  readonly calls: GroupCalls;
   readonly sampler: Sampler;
   /** Undefined without data. */
   readonly standby: Standby | undefined;
@@ -248,6 +249,7 @@ export async function openParts(
     get shards() {
       return shards.serving;
     },
+    calls,
     formerShards,
     damagedSetCount: damagedSetCount(config),
   };

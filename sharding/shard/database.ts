@@ -267,21 +267,21 @@ export interface HoldOptions extends ReadScope {
 
 /** Owner of a snapshot, as an operator sees it. */
 export interface SnapshotHolder {
-  readonly kind: "cursor" | "stream" | "read" | "export" | "backup" | "watch" | "copy";
+  readonly kind: "cursor" | "stream" | "read" | "export" | "backup" | "watch" | "copy" | "link";
   /** Name of a token, or an address. */
   readonly owner: string;
 }
 
 /** A reason for which VACUUM keeps old versions. */
 export interface Holder {
-  /** Names the holder. Retentions and archives cannot be released. */
+  /** Names the holder. Retentions, archives and links cannot be released. */
   readonly id: string;
   /** A kind of snapshot, or the retention of the node or of a rule. */
   readonly kind: SnapshotHolder["kind"] | "retention" | "rule";
   readonly owner: string;
   /** Oldest version that it keeps readable. */
   readonly version: number;
-  /** Time since the hold began; undefined for retentions and archives. */
+  /** Time since the hold began; undefined for retentions, archives and links. */
   readonly ageMs: number | undefined;
   /** Set if this holder alone keeps the watermark from moving on. */
   readonly isHoldingBack: boolean;

@@ -278,6 +278,14 @@ export class LocalDatabase implements Database {
     );
   }
 
+  /** Runs a read of the tree itself, and again if damage could be mended. @throws {ShardError} */
+  mending<Answer>(
+    options: { readonly deadlineMs: number },
+    read: () => Promise<Answer>,
+  ): Promise<Answer> {
+    return this.#attempt(options, read);
+  }
+
   /** Takes a step of a query that another node runs. */
   queryStep(step: QueryStep, { deadlineMs }: { readonly deadlineMs: number }): Promise<StepResult> {
     const options = { at: step.at, range: step.range, deadlineMs };

@@ -1,5 +1,5 @@
 /**
- * The view of an operator on retention: snapshots, archives, the node's retention and the rules, each of
+ * The view of an operator on retention: snapshots, archives, links, the node's retention and the rules, each of
  * which keeps old versions from VACUUM.
  *
  * @module
@@ -11,6 +11,7 @@ import type { ReplicaView } from "./replica_view.ts";
 const retentionId = "retention";
 const ruleIdStart = "rule:";
 const archiveIdStart = "archive:";
+const linkIdStart = "link:";
 
 /** Returns everything that keeps old versions, oldest version first. */
 export function holdersOf(
@@ -35,9 +36,9 @@ export function holdersOf(
       isHoldingBack: !holders[index].isNarrow && holder.version === oldest &&
         oldest < retained,
     })),
-    ...archives.map(({ target, position }): Holder => ({
-      id: archiveIdStart + target,
-      kind: "backup",
+    ...archives.map(({ target, position, isLink }): Holder => ({
+      id: (isLink ? linkIdStart : archiveIdStart) + target,
+      kind: isLink ? "link" : "backup",
       owner: target,
       version: position,
       ageMs: undefined,

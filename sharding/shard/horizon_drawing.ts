@@ -35,8 +35,9 @@ export interface HorizonSources {
   heldInCluster?(): number;
 }
 
-/** The version up to which an archive has the log. */
+/** The version up to which an archive has the log, or the peer of a link. */
 export interface ArchivePosition {
+  readonly isLink?: boolean;
   readonly target: string;
   readonly position: number;
 }

@@ -217,6 +217,7 @@ const tones = {
   clock: "warning",
   archive_late: "warning",
   archive_gap: "warning",
+  conflicts_dropped: "warning",
   damage: "critical",
   drill_failed: "critical",
   backup_failed: "critical",
