@@ -110,7 +110,7 @@ export function localWrites(
   const { store, links, version } = context;
   if (!mayHaveRecord(links, key)) return [write];
   const isPlain = envelope !== undefined && intent === undefined && links.correctionMicros === 0 &&
-    expiryOfWrite({ envelope }) === Infinity;
+    expiryOfWrite({ envelope }) === Infinity && policyOf(links, key)?.kind !== "merge";
   const needsNone = isPlain || !isLinked(links, key);
   if (needsNone && store.get(linkSpaces.record + key, version) === undefined) return [write];
   return writesOver(readRecord(key, context), write, context);
@@ -130,6 +130,7 @@ export function writesOver(
     version,
     writer,
     correctionMicros,
+    isMerging: policyOf(links, write.key)?.kind === "merge",
   };
   const outcome = written(before.writes, local);
   return treeWrites(write.key, { before, outcome, isLocal: true }, context);
@@ -223,7 +224,7 @@ export function treeWrites(
   const dueAt = wanted === Infinity ? 0 : isKept ? before.dueAt : wanted;
   const toldAt = isTold ? version : before.toldAt;
   const isPlain = isLocal && dueAt === 0 && writes.length === 1 && writes[0].kind === "value" &&
-    writes[0].rank === version;
+    writes[0].rank === version && writes[0].past === undefined;
   const record = isPlain
     ? undefined
     : { writes, toldAt, dueAt, deadSince, droppedCount, lostSince };

@@ -24,7 +24,14 @@ import type { ReadStore, StoreValue } from "../replica_store.ts";
 import { deleteBy } from "./rule.ts";
 import { identityAt, type LinkSettings } from "./settings.ts";
 import { expiryOfWrite, type View } from "./view.ts";
-import { decodeList, decodeWrite, encodeWrite, type Write } from "./write.ts";
+import {
+  decodeList,
+  decodeWrite,
+  encodeWrite,
+  type Fields,
+  type Stamp,
+  type Write,
+} from "./write.ts";
 
 /** All that a cluster holds of a linked key. Times are its own versions; 0 for never. */
 export interface KeyRecord {
@@ -118,6 +125,10 @@ export function recordOf(
       if (shown === undefined) kind = "none";
     }
     const write = { ...stored, identity, kind, envelope };
+    if (write.fields !== undefined) {
+      write.fields = renamed(write.fields, (one) => one.identity || identityAt(links, one.version));
+      if (stored.identity === 0) write.past = withFormerPasts(write, links);
+    }
     if (since > 0) lostSince.set(write, since);
     return write;
   });
@@ -136,6 +147,20 @@ export function recordOf(
     isStored: true,
     entries,
   };
+}
+
+/** Returns the past of an own write with the cluster's former ones, which may have been declared after it. */
+function withFormerPasts({ past, version }: Write, { pasts }: LinkSettings): Write["past"] {
+  const all = new Map(past);
+  for (let place = 1; place < pasts.length && pasts[place].after < version; place++) {
+    const { identity } = pasts[place - 1];
+    all.set(identity, Math.max(all.get(identity) ?? 0, pasts[place].after));
+  }
+  return all.size === 0 ? undefined : all;
+}
+
+function renamed({ stamps, open }: Fields, identityOf: (stamp: Stamp) => number): Fields {
+  return { stamps: stamps.map((stamp) => ({ ...stamp, identity: identityOf(stamp) })), open };
 }
 
 function plainRecord(shown: StoreValue | undefined, links: LinkSettings): StoredRecord {
@@ -225,6 +250,8 @@ function encodeRecord(
 ): Uint8Array {
   const { envelope: shown } = view;
   const expiry = shown === undefined ? 0 : expiryOfWrite({ envelope: shown });
+  const storedIdentity = ({ identity, version }: Stamp) =>
+    identity === identityAt(links, version) ? 0 : identity;
   out.clear();
   out.u8(recordFormat);
   out.varint(record.toldAt);
@@ -234,11 +261,15 @@ function encodeRecord(
   out.varint(record.droppedCount);
   out.varint(record.writes.length);
   for (const write of record.writes) {
-    const { envelope, version } = write;
+    const { envelope } = write;
     const isSmall = envelope.length <= insideSizeBytesMax;
     const place = envelope === shown ? Place.key : isSmall ? Place.inside : Place.entry;
-    const identity = write.identity === identityAt(links, version) ? 0 : write.identity;
-    const stored = { ...write, identity, envelope: place === Place.inside ? envelope : noBytes };
+    const stored = {
+      ...write,
+      identity: storedIdentity(write),
+      fields: write.fields && renamed(write.fields, storedIdentity),
+      envelope: place === Place.inside ? envelope : noBytes,
+    };
     if (place === Place.entry) envelopes.set(entryKeyOf(key, stored), envelope);
     out.u8(place);
     out.varint(record.lostSince.get(write) ?? 0);

@@ -10,6 +10,7 @@
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import { finite, numberEnvelope, numberOf } from "../numbers.ts";
 import { encodeHead, expiresAtOf, valueContentType } from "../value.ts";
+import { fieldsOf } from "./merge.ts";
 import { byRank, expiryOfWrite, hasValue, isOver, type View, viewOf } from "./view.ts";
 import { covers, isSameName, nameText, type Seen, type Write, type WriteName } from "./write.ts";
 
@@ -36,6 +37,8 @@ export interface LocalWrite {
   readonly writer: string;
   /** Makes ranks of versions. */
   readonly correctionMicros: number;
+  /** Set under the policy `merge`. */
+  readonly isMerging?: boolean;
 }
 
 /** The state of a key in another cluster. */
@@ -98,7 +101,23 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
     if (intent.kind === "sum" && !isRenewed) return { writes, droppedCount };
   }
   const left = writes.filter((one) => one.isAmount || !view.shown.includes(one));
-  return { writes: [...left, nextTop(left, local, view)], droppedCount };
+  const top = nextTop(left, local, view);
+  if (!local.isMerging) return { writes: [...left, top], droppedCount };
+  const lost = left.filter(({ isAmount }) => !isAmount);
+  const base = { merge: view.merge, top: hasValue(view.top, version) ? view.top : undefined, lost };
+  const fields = top.kind === "value" ? fieldsOf(top, base) : undefined;
+  const past = pastOf(before, local.identity);
+  const merging: Write = fields ? { ...top, past, kind: "fields", fields } : { ...top, past };
+  return { writes: [...left, merging], droppedCount };
+}
+
+/** Returns all that the writes of a key have met, and themselves. Deletes and other values pass it on too. */
+function pastOf(writes: readonly Write[], ownIdentity: number): Seen | undefined {
+  const met = writes.filter(({ isAmount }) => !isAmount)
+    .flatMap(({ identity, version, past }) => [[identity, version] as const, ...past ?? []]);
+  const past = new Map(met.sort((left, right) => left[0] - right[0] || left[1] - right[1]));
+  past.delete(ownIdentity);
+  return past.size === 0 ? undefined : past;
 }
 
 function nextAmount(

@@ -7,6 +7,7 @@
  * | values, deletes  | the **top**: that of the highest rank, then of the greater identity          |
  * | amounts          | the number on top, plus all that it has not noted, in the order of identities |
  * | `max`, `min`     | of those at the top, each with what it has not noted, the largest or smallest |
+ * | documents | if one is on top: all that have not lost before, field by field (`merge.ts`) |
  *
  * A value that has expired counts as a delete of the same name and rank: it uncovers no older loser.
  *
@@ -15,7 +16,10 @@
 import { Buffer } from "node:buffer";
 import { finite, numberEnvelope, numberOf } from "../numbers.ts";
 import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../value.ts";
-import { nameText, type Write } from "./write.ts";
+import { type Merge, mergeOf } from "./merge.ts";
+import { byRank, nameText, type Write } from "./write.ts";
+
+export { byRank };
 
 /** The sight of a key's writes at a time. Each is in one of `shown`, `lost` and `spent`. */
 export interface View {
@@ -29,6 +33,8 @@ export interface View {
   readonly lost: readonly Write[];
   /** Amounts that the top has noted in whole. */
   readonly spent: readonly Write[];
+  /** Set if the top is a document, and not alone. Then a lost write may have fields in the value, and be the top. */
+  readonly merge?: Merge;
 }
 
 const none: readonly Write[] = [];
@@ -49,11 +55,6 @@ export function hasValue(write: Write | undefined, now: number): write is Write 
   return write !== undefined && write.kind !== "none" && !isOver(write, now);
 }
 
-/** Orders writes: the one that wins comes first. */
-export function byRank(left: Write, right: Write): number {
-  return right.rank - left.rank || right.identity - left.identity || right.version - left.version;
-}
-
 /** Returns the view of some writes. */
 export function viewOf(writes: readonly Write[], now: number): View {
   if (writes.length === 1 && !writes[0].isAmount) {
@@ -68,10 +69,15 @@ export function viewOf(writes: readonly Write[], now: number): View {
     place > 0 && !(isExtreme && one.kind === value.kind && !isOver(one, now))
   );
   const run = end < 0 ? standing : standing.slice(0, end);
-  const shown = [...run];
+  const merge = value && mergeOf(standing, (write) => isOver(write, now));
+  const whole = value && merge ? { ...value, envelope: merge.envelope } : value;
+  const shown: Write[] = [];
   const lost: Write[] = [];
-  for (const write of standing.slice(run.length)) {
-    (isOver(write, now) || isSame(write, value) ? shown : lost).push(write);
+  for (const write of standing) {
+    const isShown = merge?.parts.includes(write)
+      ? !merge.beaten.has(write)
+      : run.includes(write) || isOver(write, now) || isSame(write, whole);
+    (isShown ? shown : lost).push(write);
   }
   const amounts = writes.filter(({ isAmount }) => isAmount)
     .sort((left, right) => left.identity - right.identity || left.version - right.version);
@@ -87,8 +93,8 @@ export function viewOf(writes: readonly Write[], now: number): View {
     else (isNumber ? counted : lost).push(amount);
   }
   const isPlain = counted.length === 0 && run.length <= 1;
-  const envelope = isPlain ? value?.envelope : sumOf({ run, value, counted });
-  return { envelope, top, shown: [...shown, ...counted], lost, spent };
+  const envelope = isPlain ? whole?.envelope : sumOf({ run, value, counted });
+  return { envelope, top, shown: [...shown, ...counted], lost, spent, merge };
 }
 
 /** Returns the part of an amount that a write has not met. */

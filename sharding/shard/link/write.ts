@@ -3,8 +3,11 @@
  *
  * ```
  * name:  varint identity | varint version × 2, + 1 for an amount
- * write: name | u8 kind, + 0x10 with a rank, 0x20 with notes | [varint rank] | [varint count: birth | number]
- *        | add: birth | floor | sum: root | varint length, envelope
+ * write: name | u8 kind, + 0x10 with a rank, 0x20 with notes, 0x40 with a past | [varint rank]
+ *        | [varint count: birth | number] | [seen] | add: birth | floor | sum: root | fields: stamps | open
+ *        | varint length, envelope
+ * stamps: varint count: varint identity | varint version | varint rank | varint count: varint place among these
+ * open:  varint count: u32 hash
  * seen:  varint count: varint identity | varint version
  * ```
  *
@@ -29,6 +32,17 @@ export interface WriteName {
   readonly isAmount: boolean;
 }
 
+/** A write with its time. */
+export type Stamp = Pick<Write, "identity" | "version" | "rank">;
+
+/** The history of a document (`merge.ts`). */
+export interface Fields {
+  /** For each field the write that last changed it. */
+  readonly stamps: readonly Stamp[];
+  /** Hashes of leaves that had lost when it was written. */
+  readonly open: readonly number[];
+}
+
 /**
  * Kinds of writes. On disk: never renumber.
  *
@@ -36,8 +50,9 @@ export interface WriteName {
  *  - `add`: the running **amount** of all additions of one identity.
  *  - `max`, `min`: a number that merges with others of its kind.
  *  - `sum`: a number that was written again only to give it another expiry.
+ *  - `fields`: a document that merges with others of its kind.
  */
-export const writeKinds = ["value", "none", "add", "max", "min", "sum"] as const;
+export const writeKinds = ["value", "none", "add", "max", "min", "sum", "fields"] as const;
 
 /** A write that no other is known to have replaced. */
 export interface Write extends WriteName {
@@ -54,6 +69,10 @@ export interface Write extends WriteName {
   readonly floor?: number;
   /** Of `sum`: the name of the write to which it has added; empty if there was none. */
   readonly root?: string;
+  /** Under `merge`: the writes of its key that its cluster had met, but for those of its own identity. */
+  readonly past?: Seen;
+  /** Of `fields`. */
+  readonly fields?: Fields;
 }
 
 /** For each identity, the version up to which its writes are known. One that is known and not held was replaced. */
@@ -62,10 +81,22 @@ export type Seen = ReadonlyMap<number, number>;
 const kindMask = 0x0f;
 const flagRank = 0x10;
 const flagNoted = 0x20;
+const flagPast = 0x40;
 
 /** Tells whether a write is known. */
 export function covers(seen: Seen, { identity, version }: WriteName): boolean {
   return version <= (seen.get(identity) ?? 0);
+}
+
+/** Tells whether a write is another one, or is known to have come after it. */
+export function knew(write: Write, other: Stamp): boolean {
+  const { identity, version, past } = write;
+  return other.version <= (identity === other.identity ? version : past?.get(other.identity) ?? 0);
+}
+
+/** Orders writes: the one that wins comes first. */
+export function byRank(left: Stamp, right: Stamp): number {
+  return right.rank - left.rank || right.identity - left.identity || right.version - left.version;
 }
 
 export function isSameName(left: WriteName, right: WriteName): boolean {
@@ -93,12 +124,15 @@ export function decodeName(reader: ByteReader): WriteName {
 
 /** Appends a write. */
 export function encodeWrite(out: ByteWriter, write: Write): void {
-  const { kind, rank, version, noted } = write;
+  const { kind, rank, version, noted, past } = write;
   encodeName(out, write);
-  out.u8(writeKinds.indexOf(kind) | (rank === version ? 0 : flagRank) | (noted ? flagNoted : 0));
+  const flags = (rank === version ? 0 : flagRank) | (noted ? flagNoted : 0) | (past ? flagPast : 0);
+  out.u8(writeKinds.indexOf(kind) | flags);
   if (rank !== version) out.varint(rank);
   if (noted !== undefined) out.varint(noted.size);
   for (const [birth, amount] of noted ?? []) encodeAmount(out, birth, amount);
+  if (past !== undefined) encodeSeen(out, past);
+  if (kind === "fields") encodeFields(out, write.fields ?? { stamps: [], open: [] });
   if (kind === "add") encodeAmount(out, write.birth ?? "", write.floor ?? 0);
   if (kind === "sum") out.latin1Prefixed(write.root ?? "");
   out.bytesPrefixed(write.envelope);
@@ -109,16 +143,31 @@ export function decodeWrite(reader: ByteReader): Write {
   const { identity, version, isAmount } = decodeName(reader);
   const head = reader.u8();
   const kind = writeKinds.at(head & kindMask);
-  if (kind === undefined || head > (kindMask | flagRank | flagNoted)) {
+  if (kind === undefined || head > (kindMask | flagRank | flagNoted | flagPast)) {
     throw new UnknownFormatError(`A write begins with ${head}, which only a later version knows`);
   }
   if (isAmount !== (kind === "add")) throw new MalformedBytesError("A write has a wrong name");
   const rank = (head & flagRank) === 0 ? version : reader.varint();
   const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeAmount));
+  const past = (head & flagPast) === 0 ? undefined : decodeSeen(reader);
+  const fields = kind === "fields" ? decodeFields(reader) : undefined;
   const [birth, floor] = kind === "add" ? decodeAmount(reader) : [];
   const root = kind === "sum" ? reader.latin1Prefixed() : undefined;
   const envelope = reader.bytesPrefixed();
-  return { identity, version, isAmount, kind, rank, envelope, noted, birth, floor, root };
+  return {
+    identity,
+    version,
+    isAmount,
+    kind,
+    rank,
+    envelope,
+    noted,
+    birth,
+    floor,
+    root,
+    past,
+    fields,
+  };
 }
 
 /** Appends what is known. */
@@ -152,6 +201,38 @@ export function decodeNumber(reader: ByteReader): number {
   const number = Number(reader.latin1Prefixed());
   if (!Number.isFinite(number)) throw new MalformedBytesError("A write has a number that is none");
   return number;
+}
+
+function encodeFields(out: ByteWriter, { stamps, open }: Fields): void {
+  const known = new Map<string, { readonly place: number; readonly stamp: Stamp }>();
+  const places = stamps.map((stamp) => {
+    const name = `${stamp.identity} ${stamp.version} ${stamp.rank}`;
+    const found = known.get(name) ?? { place: known.size, stamp };
+    known.set(name, found);
+    return found.place;
+  });
+  out.varint(known.size);
+  for (const { stamp } of known.values()) {
+    for (const number of [stamp.identity, stamp.version, stamp.rank]) out.varint(number);
+  }
+  out.varint(places.length);
+  for (const place of places) out.varint(place);
+  out.varint(open.length);
+  for (const hash of open) out.u32(hash);
+}
+
+function decodeFields(reader: ByteReader): Fields {
+  const known = decodeList(reader, () => ({
+    identity: reader.varint(),
+    version: reader.varint(),
+    rank: reader.varint(),
+  }));
+  const stamps = decodeList(reader, () => {
+    const stamp = known.at(reader.varint());
+    if (stamp === undefined) throw new MalformedBytesError("A field names no write");
+    return stamp;
+  });
+  return { stamps, open: decodeList(reader, () => reader.u32()) };
 }
 
 function encodeAmount(out: ByteWriter, birth: string, amount: number): void {
