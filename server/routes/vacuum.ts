@@ -153,7 +153,9 @@ function release(
   if (!database.holders().some((holder) => holderId(holder) === id)) {
     throw new RequestError("not_found", "Cannot release: there is no holder with that id");
   }
-  const message = "Cannot release a retention: change it with `ankylo retention set`";
+  const message = String(id).startsWith("link:")
+    ? "Cannot release the position of a link: it goes with `ankylo link remove`"
+    : "Cannot release a retention: change it with `ankylo retention set`";
   throw new RequestError("invalid_request", message, { field: "release" });
 }
 

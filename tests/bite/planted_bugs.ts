@@ -15,6 +15,7 @@ import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { dropBugs } from "./drop_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
+import { linkReadsBugs } from "./link_reads_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
@@ -597,6 +598,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...indexBugs,
   ...indexAdminBugs,
   ...kvConnectBugs,
+  ...linkReadsBugs,
   ...mistakeBugs,
   ...simulatedBugs,
 ];
