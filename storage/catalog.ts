@@ -76,6 +76,16 @@ export interface Catalog {
 /** The catalog of a tree for which nothing was ever declared. */
 export const emptyCatalog: Catalog = { indexes: [], partitionings: [], drops: [] };
 
+/** Tells whether a declaration has the settings of links. Its first byte says so. */
+export function isOfLinks({ text }: Declared): boolean {
+  return text.charCodeAt(0) === 6;
+}
+
+/** Tells whether a cluster has had a link. It stays so. */
+export function hasLinks(catalog: Pick<Catalog, "declarations"> | undefined): boolean {
+  return catalog?.declarations?.some(isOfLinks) === true;
+}
+
 /** Appends a catalog. */
 export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
   const { indexes, partitionings, drops, declarations = [] } = catalog;

@@ -29,7 +29,8 @@
  * | change, request | all at or below the horizon of their space |
  * | expiry | all that expire at or below the horizon of expiries |
  *
- * The horizon of a user key is that of the longest rule whose prefix it begins with, or the watermark.
+ * The horizon of a user key is that of the longest rule whose prefix it begins with, or the watermark. So a reader of
+ * a key with its record needs a hold that is not narrow (`mvcc/snapshot.ts`): that keeps both.
  *
  * @module
  */
@@ -59,6 +60,9 @@ export const linkSpaces = {
   state: "ms",
   marker: "mx",
 } as const;
+
+/** The tree keys that archives carry: user keys and entries of links. The locks between them do not count. */
+export const carriedKeys = { start: userSpace, end: "n" } as const;
 
 /** The tag of remembered requests. */
 export const requestSpace = "r";

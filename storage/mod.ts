@@ -109,6 +109,8 @@ export {
   type Drop,
   emptyCatalog,
   encodeCatalog,
+  hasLinks,
+  isOfLinks,
   type Partitioning,
   partitionUnits,
 } from "./catalog.ts";
@@ -118,6 +120,7 @@ export type { EngineSnapshot } from "./engine_snapshot.ts";
 export type { EngineStatistics } from "./engine_statistics.ts";
 export { isCorruption, StorageError, type StorageErrorCode } from "./errors.ts";
 export {
+  carriedKeys,
   changeSpace,
   claimSpace,
   expirySpace,

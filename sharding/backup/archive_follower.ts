@@ -19,12 +19,14 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
+  carriedKeys,
   type Catalog,
   type Declared,
   type Drop,
   EntryKind,
   type FollowedRoute,
   followRoute,
+  hasLinks,
   isFull,
   type ObjectStore,
   type Piece,
@@ -32,22 +34,22 @@ import {
   planRoute,
   type RetentionRule,
   type Scratch,
-  userSpace,
   versionMax,
   versionName,
 } from "../../storage/mod.ts";
 import { isStandby, type StandbyState } from "../cluster/standby_state.ts";
 import { ShardError } from "../errors.ts";
 import { type Command, encodeCommand } from "../shard/command.ts";
-import type { ImportedWrite, ImportEnd } from "../shard/commands/import.ts";
-import { isBeingBuilt } from "../shard/declarations.ts";
+import { importedName, type ImportedWrite, type ImportEnd } from "../shard/commands/import.ts";
+import { catalogSince, isBeingBuilt } from "../shard/declarations.ts";
 import { type Following, isFollowing } from "../shard/following.ts";
 import { noKeys } from "../shard/footprint.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import { catalogOf, keepingsAt, restoredJournal, shortened } from "../shard/catalog_journal.ts";
-import { userKeyOf, userSpaceEnd } from "../shard/key_codec.ts";
+import { userKeyOf } from "../shard/key_codec.ts";
 import type { Leader } from "../shard/leader.ts";
+import { type Links, linksOf, linksSince, mayRenew, withNewPast } from "../shard/link/settings.ts";
 import type { ShardMap } from "../shard/shard_map.ts";
 import type { Replica } from "../shard/replica.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
@@ -89,6 +91,7 @@ export interface FollowerConfig {
   /** All shards in order. This node leads the first one. */
   readonly shards: readonly FollowingShard[];
   readonly map: ShardMap;
+  readonly clusterId: string;
   readonly calls: Pick<GroupCalls, "retry">;
   /** The data of all shards on this node. */
   readonly replica: Pick<ReplicaView, "store" | "watermark">;
@@ -104,8 +107,8 @@ export interface FollowerConfig {
   readonly progress: FollowerProgress;
   /** Returns the state as this node knows it now. */
   standby(): StandbyState | undefined;
-  /** Returns the name of a member whose program knows no catalog; undefined if there is none. */
-  olderMember?(): string | undefined;
+  /** Returns the name of a member that keeps to an older protocol; undefined if there is none. */
+  olderMember?(protocol: number): string | undefined;
   /** Called after each step. */
   onStep(): void;
   /** As in `ImportFeedConfig`. */
@@ -325,6 +328,7 @@ export class ArchiveFollower {
       first: pieces[0],
       keeps: isWhole ? "all" : "newest",
       drops,
+      links: linksOf(catalog ?? { declarations: this.#journal }),
     });
     if (catalog !== undefined) await this.#end("none", { catalog });
     if (!isWhole) await this.#end("cut");
@@ -340,9 +344,10 @@ export class ArchiveFollower {
       replica.horizons.catalog !== undefined
     );
     if (changes === undefined && !(isAnew && hasAny)) return undefined;
-    const older = this.#config.olderMember?.();
+    const older = this.#config.olderMember?.(hasLinks(changes) ? linksSince : catalogSince);
     if (older !== undefined) {
-      const found = `${older} runs an older version, which knows no indexes and partitions`;
+      const lack = hasLinks(changes) ? "links" : "indexes and partitions";
+      const found = `${older} runs an older version, which knows no ${lack}`;
       throw new ShardError("upgrading", `Cannot go on: ${found}`);
     }
     // The worker before may have brought later ones.
@@ -353,8 +358,11 @@ export class ArchiveFollower {
 
   /** Returns the catalog with which the shards are released; undefined if they have it. */
   #releasedCatalog(position: number): Catalog | undefined {
-    if (this.#pausedAt(position).length === 0) return undefined;
-    return catalogOf(restoredJournal(this.#journal, position));
+    const own = this.#journal.filter(({ version }) => version <= position);
+    const isPaused = this.#pausedAt(position).length > 0;
+    if (!isPaused && !hasLinks({ declarations: own })) return undefined;
+    const journal = isPaused ? restoredJournal(own, position) : own;
+    return catalogOf(withNewPast(journal, { to: position, clusterId: this.#config.clusterId }));
   }
 
   /** Returns the rules that are to drop nothing from now on: those of a restore. A standby goes on with its own. */
@@ -368,11 +376,12 @@ export class ArchiveFollower {
 
   async #importWrites(
     steps: FollowedRoute["steps"],
-    { from, first, keeps, drops }: {
+    { from, first, keeps, drops, links }: {
       readonly from: number;
       readonly first: Piece;
       readonly keeps: "newest" | "all";
       readonly drops: readonly Drop[] | undefined;
+      readonly links: Links | undefined;
     },
   ): Promise<void> {
     const { scratch, clock, signal } = this.#config;
@@ -390,44 +399,53 @@ export class ArchiveFollower {
           continue;
         }
         const treeKey = merge.cursor.key;
+        const name = importedName(treeKey);
         const writes: ImportedWrite[] = [];
         while (merge.cursor?.key === treeKey) {
           const { version, kind, source, valueStart, valueEnd } = merge.cursor;
           const value = source.subarray(valueStart, valueEnd);
-          if (version > from) writes.push({ key: userKeyOf(treeKey), version, kind, value });
+          if (version > from) writes.push({ ...name, version, kind, value });
           merge.next();
         }
         for (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);
         const isHere = own?.take(treeKey) ?? true;
         // The newest comes first, and a tombstone of what is not here says nothing.
         if (!isHere && writes.at(0)?.kind === EntryKind.tombstone) continue;
-        for (const write of writes.reverse()) await this.#add(renewed(write, standby));
+        const renewing = name.entry === undefined && mayRenew(links, name.key)
+          ? standby
+          : undefined;
+        for (const write of writes.reverse()) await this.#add(renewed(write, renewing));
       }
-      for (const key of own?.before(userSpaceEnd) ?? []) await this.#bury(key, first.to);
+      for (const key of own?.before(carriedKeys.end) ?? []) await this.#bury(key, first.to);
     } finally {
       own?.close();
       merge.close();
     }
   }
 
-  /** Returns a cursor over all living keys that are here, also those of a step that was not ended. */
+  /** Returns a cursor over all living keys and entries of links, also those of a step that was not ended. */
   #openOwn(): StoreCursor {
     const { replica, shards } = this.#config;
     const targets = shards.map(({ replica: { following } }) => following?.target ?? 0);
     const version = Math.max(replica.watermark, ...targets);
-    return replica.store.cursor({ start: userSpace, end: userSpaceEnd, version });
+    return replica.store.cursor({ ...carriedKeys, version });
   }
 
   /** Deletes a key that a full backup lacks: it was deleted before. */
   async #bury(treeKey: string, version: number): Promise<void> {
-    await this.#add({ key: userKeyOf(treeKey), version, kind: EntryKind.tombstone, value: buried });
+    await this.#add({
+      ...importedName(treeKey),
+      version,
+      kind: EntryKind.tombstone,
+      value: buried,
+    });
   }
 
   async #add(write: ImportedWrite): Promise<void> {
     const { map, progress } = this.#config;
-    const { kind, value } = write;
+    const { entry, kind, value } = write;
     // In the log, a value that only a later version knows would stop all nodes.
-    if (kind === EntryKind.value) valueBodyStart(value, 0, value.length);
+    if (kind === EntryKind.value && entry === undefined) valueBodyStart(value, 0, value.length);
     progress.doneBytes = Math.min(
       progress.doneBytes + write.key.length + write.value.length,
       progress.totalBytes,

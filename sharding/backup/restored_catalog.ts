@@ -16,6 +16,7 @@ import {
   type DeclaredIndex,
   type DerivedEntry,
   emptyCatalog,
+  isOfLinks,
 } from "../../storage/mod.ts";
 import { claimantOf } from "../shard/index/claim_plan.ts";
 import { claimsIn } from "../shard/index/claims.ts";
@@ -29,6 +30,7 @@ import {
   restoredJournal,
 } from "../shard/catalog_journal.ts";
 import { userKeyOf } from "../shard/key_codec.ts";
+import { linksOf, mayRenew, withNewPast } from "../shard/link/settings.ts";
 import { valueExpiry } from "../shard/value.ts";
 import { archivedJournal } from "./archived_journal.ts";
 
@@ -52,6 +54,11 @@ export class RestoredCatalog {
     this.#expiredThrough = renewedAt;
   }
 
+  /** Tells whether a restore may give a key another expiry. */
+  mayRenew(treeKey: string): boolean {
+    return mayRenew(linksOf(this.#unbuilt), userKeyOf(treeKey));
+  }
+
   /** The catalog once all values have passed; undefined if nothing is declared. */
   get catalog(): Catalog | undefined {
     if (this.#unbuilt.declarations === undefined) return undefined;
@@ -63,11 +70,20 @@ export class RestoredCatalog {
     return { ...this.#unbuilt, indexes };
   }
 
-  /** See `BuildRequest.derive`. @throws {ArchiveError} `invalid_archive` */
-  begin(changes: CatalogChanges | undefined): ReturnType<Required<BuildRequest>["derive"]> {
-    const journal = archivedJournal(changes);
+  /**
+   * See `BuildRequest.derive`.
+   *
+   * @param options.isPartial Only some keys come back. Then it forgets links: its peers would delete all others.
+   * @throws {ArchiveError} `invalid_archive`
+   */
+  begin(
+    changes: CatalogChanges | undefined,
+    { clusterId, isPartial }: { readonly clusterId: string; readonly isPartial: boolean },
+  ): ReturnType<Required<BuildRequest>["derive"]> {
+    const journal = archivedJournal(changes).filter((one) => !isPartial || !isOfLinks(one));
     this.paused = keepingsAt(journal, this.#to);
-    this.#unbuilt = catalogOf(restoredJournal(journal, this.#to));
+    const restored = restoredJournal(journal, this.#to);
+    this.#unbuilt = catalogOf(withNewPast(restored, { to: this.#to, clusterId }));
     const ended = this.#unbuilt.declarations?.map(madeWhole) ?? [];
     this.#whole = this.#unbuilt.indexes.filter((one) =>
       !one.isUnique || ended.includes(one.version)

@@ -58,7 +58,7 @@ import { layoutFrom, type ShardLayout } from "../cluster/shard_layout.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
 import { expiryTreeKey } from "../shard/expiry_index.ts";
 import type { Keeping } from "../shard/catalog_journal.ts";
-import { treeKeyOf, userKeyOf } from "../shard/key_codec.ts";
+import { carriedKeyOf, treeKeyOf, userKeyOf } from "../shard/key_codec.ts";
 import { encodeMachineState } from "../shard/machine_state.ts";
 import { type PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
 import { expiryFlag, withLaterExpiry } from "../shard/value.ts";
@@ -157,16 +157,19 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   const map = new ShardMap(layout.shardCount, layout.partition);
   const scratchDirectory = `${dataDirectory}/${scratchName}`;
   const declared = new RestoredCatalog(to, renewsTtl ? renewedAt : to);
+  const clusterId = random.bytes(clusterIdSizeBytes).toHex();
+  const renewed = (envelope: Uint8Array, treeKey: string) =>
+    declared.mayRenew(treeKey) ? withLaterExpiry(envelope, renewedAt - to) : envelope;
   const built = await buildTrees({
     ...request,
     prefix,
     scratch: openScratch({ disk, directory: scratchDirectory, isKept: true }),
     directories: groupIds.map((groupId) => groupDirectory(dataDirectory, groupId)),
     treeOf: (treeKey) =>
-      map.shardOf((treeKey[0] === indexSpace ? indexedKeyOf : userKeyOf)(treeKey)),
+      map.shardOf((treeKey[0] === indexSpace ? indexedKeyOf : carriedKeyOf)(treeKey)),
     indexKeyOf: (due, treeKey) => expiryTreeKey(due, userKeyOf(treeKey)),
-    envelopeOf: renewsTtl ? (envelope) => withLaterExpiry(envelope, renewedAt - to) : undefined,
-    derive: (changes) => declared.begin(changes),
+    envelopeOf: renewsTtl ? renewed : undefined,
+    derive: (changes) => declared.begin(changes, { clusterId, isPartial: prefix !== undefined }),
     appliedOf: ({ rules }) => appliedAt(drawn(), rules, declared.catalog),
     options: treeOptions({ table: { ...treeOptions().table, expiryFlag } }),
     cluster: layout,
@@ -177,7 +180,6 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },
     restoredMetaState(reason, { windowEnd: drawn().before, atMicros: clock.wallMicros() }),
   );
-  const clusterId = random.bytes(clusterIdSizeBytes).toHex();
   const nonce = random.bytes(clusterIdSizeBytes).toHex();
   const identity = loneIdentity(request.nodeName, { clusterId, nonce, layout });
   const lastSegment = await beginLog(request, [metaGroupId, ...groupIds], identity.nodeId);

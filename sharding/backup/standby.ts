@@ -22,7 +22,6 @@ import type { AdminOutcome } from "../cluster/member.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { type FollowRequest, isStandby, type StandbyChange } from "../cluster/standby_state.ts";
-import { catalogSince } from "../shard/declarations.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
 import type { ShardMap } from "../shard/shard_map.ts";
@@ -63,7 +62,7 @@ export interface StandbyConfig {
   readonly oracle: VersionGiver | undefined;
   readonly calls: GroupCalls;
   readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
-  readonly identity: Pick<NodeIdentity, "nodeId">;
+  readonly identity: Pick<NodeIdentity, "nodeId" | "clusterId">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly disk: Disk;
@@ -363,7 +362,8 @@ export class Standby {
       worker: group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax,
       progress: this.#progress,
       standby: () => machine.state.standby,
-      olderMember: () => olderMember(this.#config, catalogSince)?.name,
+      clusterId: this.#config.identity.clusterId,
+      olderMember: (protocol) => olderMember(this.#config, protocol)?.name,
       onStep: () => this.#waiting = undefined,
       onAttempt: (failure) => this.#importFailure = failure,
       end: async (reason) => {

@@ -4,6 +4,7 @@
  * @module
  */
 import {
+  carriedKeys,
   type CatalogChanges,
   changesWithin,
   type Engine,
@@ -13,7 +14,6 @@ import {
 } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import type { SnapshotHold } from "../shard/database.ts";
-import { treeRange } from "../shard/key_codec.ts";
 import type { ReplicaView } from "../shard/replica_view.ts";
 
 /**
@@ -37,7 +37,7 @@ export async function takeSnapshots(
     hold.release();
   }
   const snapshots = engines.map((engine) => engine.snapshot());
-  const { start, end } = treeRange({});
+  const { start, end } = carriedKeys;
   const isWhole = snapshots.every(({ index, applied }, tree) =>
     index >= closedIndexes[tree] && horizonOver(applied.horizons, start, end) <= version
   );

@@ -14,6 +14,7 @@ import {
   type RoleChange,
 } from "../../consensus/mod.ts";
 import { catalogSince } from "../shard/declarations.ts";
+import { linksSince } from "../shard/link/settings.ts";
 import { toCallError } from "../shard/failures.ts";
 import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_calls.ts";
 import type { ShardMap } from "../shard/shard_map.ts";
@@ -379,6 +380,10 @@ export class ClusterControl implements ClusterAdmin {
     if (this.#parts.hasCatalog?.() === true && (asked.protocolVersion ?? 0) < catalogSince) {
       const message = `${who.name} runs an older version, and indexes or partitions were ` +
         "declared: upgrade it first";
+      throw new PeerCallError("refused", message);
+    }
+    if (this.#parts.hasLinks?.() === true && (asked.protocolVersion ?? 0) < linksSince) {
+      const message = `${who.name} runs an older version, which knows no links: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;

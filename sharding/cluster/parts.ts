@@ -87,6 +87,8 @@ export interface ClusterParts {
   readonly whyStaysAlone?: string;
   /** Tells whether the shards know of an index, a partition or a drop, now or in the past. */
   hasCatalog?(): boolean;
+  /** Tells whether the cluster has had a link. */
+  hasLinks?(): boolean;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;
 }

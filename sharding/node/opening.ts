@@ -15,6 +15,7 @@
  * @module
  */
 import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
+import { hasLinks } from "../../storage/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
 import { Archives } from "../backup/archives.ts";
@@ -409,6 +410,7 @@ function openShards(
     hints: hintsOf(config.cluster ?? {}),
     whyStaysAlone: config.cluster?.whyStaysAlone,
     hasCatalog: () => router.replica.horizons.catalog !== undefined,
+    hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

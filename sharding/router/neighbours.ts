@@ -27,6 +27,7 @@ export interface ShardReport {
   readonly closedVersion: number;
   /** A catalog may be large. So it is empty here, and tells only that there is one. */
   readonly horizons: Horizons;
+  readonly hasLinks?: true;
   readonly abandoned?: AbandonedSpan;
   readonly membership: Membership;
   readonly isChanging: boolean;

@@ -9,7 +9,7 @@
  * @module
  */
 import { ConsensusError, type Membership, type NodeId } from "../../consensus/mod.ts";
-import type { Horizons } from "../../storage/mod.ts";
+import { hasLinks, type Horizons } from "../../storage/mod.ts";
 import type { KnownGroup } from "../cluster/parts.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
 import type { AbandonedSpan } from "../shard/abandoned_span.ts";
@@ -147,6 +147,10 @@ export class PlacedShard implements KnownGroup {
 
   get horizons(): Horizons {
     return this.readable?.replica.horizons ?? this.#told?.report.horizons ?? noHorizons;
+  }
+
+  get hasLinks(): boolean {
+    return hasLinks(this.horizons.catalog) || this.#told?.report.hasLinks === true;
   }
 
   get abandoned(): AbandonedSpan | undefined {

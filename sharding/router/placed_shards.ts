@@ -14,7 +14,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
-import { emptyCatalog } from "../../storage/mod.ts";
+import { emptyCatalog, hasLinks } from "../../storage/mod.ts";
 import type { Oracle } from "../cluster/oracle.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
 import type { KeyRange } from "../shard/database.ts";
@@ -190,6 +190,11 @@ export class PlacedShards {
     shard.use(record, local, () => this.neighbours.tell());
   }
 
+  /** True if a placed shard is known to have the settings of links. */
+  get hasLinks(): boolean {
+    return this.#shards.some((shard) => shard.hasLinks);
+  }
+
   #shardsOf(range: KeyRange): readonly PlacedShard[] {
     const only = this.#map?.onlyShardOf(range);
     return only === undefined ? this.#shards : [this.#shards[only]];
@@ -209,7 +214,16 @@ export class PlacedShards {
       shards: led.map(({ groupId, group: { term, membership, isChanging }, replica }) => {
         const { closedVersion, abandoned } = replica;
         const horizons = { ...replica.horizons, catalog: replica.horizons.catalog && emptyCatalog };
-        return { groupId, term, membership, isChanging, closedVersion, horizons, abandoned };
+        const report = {
+          groupId,
+          term,
+          membership,
+          isChanging,
+          closedVersion,
+          horizons,
+          abandoned,
+        };
+        return hasLinks(replica.horizons.catalog) ? { ...report, hasLinks: true } : report;
       }),
       heldVersion: heldVersion === Infinity ? undefined : heldVersion,
       isWatched: this.changes.isWatched,

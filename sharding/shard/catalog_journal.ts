@@ -8,7 +8,7 @@
  * @module
  */
 import { ByteReader, ByteWriter, latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
-import { type Catalog, type Declared, emptyCatalog } from "../../storage/mod.ts";
+import { type Catalog, type Declared, emptyCatalog, isOfLinks } from "../../storage/mod.ts";
 import {
   type Declaration,
   decodeDeclaration,
@@ -64,6 +64,15 @@ export function shortened(journal: readonly Declared[], horizon: number): readon
   }
   const kept = new Set(inForce.values());
   return journal.filter((declared) => declared.version > horizon || kept.has(declared));
+}
+
+/** Returns a catalog without settings of links that were replaced at or below a version: each may be large. */
+export function withoutSpentSettings(catalog: Catalog, horizon: number): Catalog {
+  const { declarations = [] } = catalog;
+  const passed = declarations.filter((one) => one.version <= horizon && isOfLinks(one));
+  return passed.length < 2
+    ? catalog
+    : { ...catalog, declarations: shortened(declarations, horizon) };
 }
 
 /** Returns the catalog that a journal gives in a tree without entries: no index is built, and nothing dropped. */

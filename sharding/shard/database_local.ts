@@ -615,6 +615,7 @@ export class LocalDatabase implements Database {
 
 /** Returns the version of the peers' protocol that all members need for a command; 0 for any. */
 function protocolOf(command: Command): number {
+  if (command.kind === "link") return linksSince;
   if (command.kind === "declare") {
     return command.declaration.action === "set_links" ? linksSince : catalogSince;
   }

@@ -24,7 +24,7 @@ import {
   invariant,
   MalformedBytesError,
 } from "../../storage/env/mod.ts";
-import { keySizeBytesMax, userSpace } from "../../storage/mod.ts";
+import { keySizeBytesMax, linkedKeyOf, linkSpace, userSpace } from "../../storage/mod.ts";
 
 const userTag = userSpace.charCodeAt(0);
 
@@ -53,6 +53,11 @@ export function treeKeyOf(key: string): string {
 /** Returns the user key of a tree key. */
 export function userKeyOf(treeKey: string): string {
   return treeKey.slice(userSpace.length);
+}
+
+/** Returns the user key that a carried tree key belongs to: its own, or that of an entry of links. */
+export function carriedKeyOf(treeKey: string): string {
+  return treeKey[0] === linkSpace ? linkedKeyOf(treeKey) : userKeyOf(treeKey);
 }
 
 /** Returns a range of user keys as a range of tree keys: empty unless `start` is before `end`. */

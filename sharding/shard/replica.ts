@@ -47,6 +47,7 @@ import {
 } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { type AppliedEntry, Applier, type ApplyCounts } from "./apply.ts";
+import { withoutSpentSettings } from "./catalog_journal.ts";
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import type { AppliedChange } from "./commit.ts";
 import type { AppliedResult } from "./command_result.ts";
@@ -613,6 +614,7 @@ function horizonsAfter(
   const requestVersion = Math.min(requestHorizon(lastVersion), windowEnd);
   return withoutSpentRules({
     ...horizons,
+    ...horizons.catalog && { catalog: withoutSpentSettings(horizons.catalog, watermark) },
     userVersion: watermark,
     changeVersion: watermark,
     requestVersion: Math.max(horizons.requestVersion, requestVersion),

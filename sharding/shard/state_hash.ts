@@ -1,6 +1,6 @@
 /**
  * The hash of all keys at one version: their number, and the sum modulo 2^52 of the CRC-32 of each key with
- * its version and stored value.
+ * its version and stored value. Entries of links are in the sum, but not in the number.
  *
  * A sum does not depend on the order of keys. So the hashes of shards add up to that of their cluster, however
  * the keys are divided, and a restored folder can be compared with where it came from.
@@ -9,9 +9,9 @@
  */
 import { crc32 } from "node:zlib";
 import { ByteWriter, type Clock } from "../../storage/env/mod.ts";
+import { carriedKeys, linkSpace, lockSpace } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import type { SnapshotHold } from "./database.ts";
-import { treeRange } from "./key_codec.ts";
 import { walkRange } from "./range_walk.ts";
 import type { ReadStore, StoreCursor } from "./replica_store.ts";
 
@@ -71,7 +71,7 @@ export class StateSum {
     entry.latin1Prefixed(key);
     entry.u64(version);
     entry.bytesPrefixed(source.subarray(valueStart, valueEnd));
-    this.#keyCount++;
+    if (key[0] !== linkSpace) this.#keyCount++;
     this.#sum = (this.#sum + crc32(entry.view())) % sumEnd;
   }
 }
@@ -91,10 +91,10 @@ export async function hashState(options: StateHashOptions): Promise<StateHash> {
       if (!options.isWanted()) throw new ShardError("stopped", "Cannot hash: the node is closing");
     },
   };
-  const range = treeRange({});
+  const range = carriedKeys;
   const { hold } = options;
   await walkRange({ store, clock: pace, range, version, deadlineMs, hold }, (cursor) => {
-    sum.add(cursor);
+    if (cursor.key[0] !== lockSpace) sum.add(cursor);
     return true;
   });
   return sum.hash;

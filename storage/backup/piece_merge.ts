@@ -1,5 +1,5 @@
 /**
- * The merge of fetched pieces: the entries of user keys in key order, the newest of each key first.
+ * The merge of fetched pieces: the entries of user keys and of links in key order, the newest of each key first.
  *
  * An entry of a step counts only if `after < version ≤ to` of that step. So pieces may overlap, come twice, and
  * have more than their names say; the same write from two of them comes once.
@@ -14,7 +14,7 @@ import type { Drop } from "../catalog.ts";
 import { RunMerge } from "../compaction/run_merge.ts";
 import { type Cursor, versionMax } from "../cursor.ts";
 import type { Clock } from "../env/mod.ts";
-import { userSpace } from "../key_space.ts";
+import { carriedKeys, lockSpace } from "../key_space.ts";
 import { BlockCache } from "../lsm/block_cache.ts";
 import { BlockCursor } from "../lsm/block_reader.ts";
 import { SstableReader } from "../lsm/sstable_reader.ts";
@@ -48,7 +48,7 @@ export interface MergeOptions {
   readonly keeps: "newest" | "all";
   /** Entries that these hide may be left out. For those that are not, `isDropped` is true. */
   readonly drops?: readonly Drop[];
-  /** All user keys by default. */
+  /** All user keys and entries of links by default. */
   readonly range?: TreeKeyRange;
   readonly signal?: AbortSignal;
 }
@@ -61,12 +61,6 @@ export const jobThreadShare = 0.25;
 
 /** Entries between two looks at the clock. */
 export const entriesPerStep = 128;
-
-/** All user keys. */
-export const userKeys: TreeKeyRange = {
-  start: userSpace,
-  end: String.fromCharCode(userSpace.charCodeAt(0) + 1),
-};
 
 /** Sorted tables without a common key, and what counts of them. */
 interface Run {
@@ -87,7 +81,7 @@ export class PieceMerge {
 
   private constructor(
     runs: readonly Run[],
-    { scratch, keeps, drops = [], range = userKeys }: MergeOptions,
+    { scratch, keeps, drops = [], range = carriedKeys }: MergeOptions,
     onClose: () => void,
   ) {
     const cursors: PieceRun[] = [];
@@ -116,7 +110,7 @@ export class PieceMerge {
    * @throws {StorageError} `corruption`, `disk_full`, `io` of the scratch folder: so does `next`.
    */
   static async open(steps: readonly MergeStep[], options: MergeOptions): Promise<PieceMerge> {
-    const { scratch, drops = [], range = userKeys } = options;
+    const { scratch, drops = [], range = carriedKeys } = options;
     const counts = (after: number, to: number) => (meta: TableMeta) =>
       meta.newestVersion > after && meta.oldestVersion <= to &&
       meta.largestKey >= range.start && meta.smallestKey < range.end &&
@@ -258,7 +252,7 @@ class PieceRun extends BlockCursor {
         if (!this.#enterNextBlock()) return;
       } else if (this.key >= end) {
         return this.close();
-      } else if (this.version > after && this.version <= to) {
+      } else if (this.version > after && this.version <= to && this.key[0] !== lockSpace) {
         return;
       } else {
         super.next();

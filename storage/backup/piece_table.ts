@@ -20,7 +20,7 @@ import type { CatalogChanges } from "./catalog_changes.ts";
 import { type Piece, pieceName, seedOf } from "./piece.ts";
 import type { Scratch } from "./scratch.ts";
 
-/** A write of a user key, as it stands in the tree. */
+/** A write of a user key or of an entry of links, as it stands in the tree. */
 export interface PieceWrite {
   /** The tree key. */
   readonly key: string;

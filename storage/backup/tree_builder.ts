@@ -23,7 +23,7 @@ import type { Drop } from "../catalog.ts";
 import { EntryKind, versionMax } from "../cursor.ts";
 import { type Clock, DiskError } from "../env/mod.ts";
 import { attempt, syncNames, syncNewFile } from "../errors.ts";
-import { expirySpace, type RetentionRule, userSpace } from "../key_space.ts";
+import { carriedKeys, expirySpace, type RetentionRule, userSpace } from "../key_space.ts";
 import { Manifest } from "../lsm/manifest.ts";
 import { tableFileName, type TableMeta } from "../lsm/table_footer.ts";
 import type { LeveledTable } from "../lsm/version_edit.ts";
@@ -44,7 +44,6 @@ import {
   type MergeStep,
   PieceMerge,
   type TreeKeyRange,
-  userKeys,
 } from "./piece_merge.ts";
 import { RunWriter } from "./run_writer.ts";
 import type { Scratch } from "./scratch.ts";
@@ -62,12 +61,12 @@ export interface BuildRequest extends Omit<RouteRequest, "from">, FollowOptions 
   readonly cluster: Pick<ArchivedCluster, "shardCount" | "partition">;
   /** Options of the trees, with the flag of values that expire. */
   readonly options: TreeOptions;
-  /** Returns the place in `directories` of a user key, or of a derived entry. */
+  /** Returns the place in `directories` of a user key, an entry of links, or a derived entry. */
   treeOf(treeKey: string): number;
   /** Returns the key in the index of expiries for a tree key whose value expires. */
   indexKeyOf(due: number, treeKey: string): string;
   /** Changes each value that expires. */
-  envelopeOf?(envelope: Uint8Array): Uint8Array;
+  envelopeOf?(envelope: Uint8Array, treeKey: string): Uint8Array;
   /** Is told the changes of the catalog up to `to`. Returns undefined if values have no derived entries. */
   derive?(changes: CatalogChanges | undefined): Deriving | undefined;
   /** Returns the state for the manifests. Its last version is at or above all in the trees. */
@@ -213,7 +212,7 @@ async function mergeInto(
 ): Promise<void> {
   const { clock, prefix, signal, treeOf, indexKeyOf, envelopeOf, entriesOf } = request;
   const { expiryFlag } = request.options.table;
-  const range = prefix === undefined ? userKeys : { start: prefix, end: endOfPrefix(prefix) };
+  const range = prefix === undefined ? carriedKeys : { start: prefix, end: endOfPrefix(prefix) };
   const merge = await PieceMerge.open(steps, { ...request, keeps: "newest", range });
   const slices = new Slices(clock, request);
   try {
@@ -234,7 +233,7 @@ async function mergeInto(
         continue;
       }
       const found = source.subarray(valueStart, valueEnd);
-      const envelope = due === Infinity ? found : envelopeOf?.(found) ?? found;
+      const envelope = due === Infinity ? found : envelopeOf?.(found, key) ?? found;
       users.add(key, version, kind, envelope, 0, envelope.length);
       const end = expiryOf(key, kind, envelope, 0, envelope.length, expiryFlag);
       if (end !== Infinity) index.add({ key: indexKeyOf(end, key), value: noBytes }, version);
@@ -292,7 +291,7 @@ class NewTree {
     }
     const writer = this.#writer(options);
     try {
-      for (const range of [indexKeys, userKeys]) {
+      for (const range of [indexKeys, carriedKeys]) {
         const step = { fetched: { runs: [[meta]] }, after: -1, to };
         const merge = await PieceMerge.open([step], { ...this.#request, keeps: "all", range });
         try {

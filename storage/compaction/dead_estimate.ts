@@ -7,7 +7,8 @@
  * {@linkcode ReclaimMemory} prevents that: it remembers the merges that made the tables. It lives in
  * memory: after a restart each table may be merged once more for nothing.
  *
- * Entries of indexes count as user keys, under the rules of their index's prefix. The part that drops hide comes from
+ * Entries of indexes count as user keys, under the rules of their index's prefix; those of links under no rule.
+ * The part that drops hide comes from
  * `dropped.ts`.
  *
  * Invariant: at unchanged horizons the result of a merge to the deepest level is never worth another
@@ -15,8 +16,8 @@
  *
  * @module
  */
-import type { Drop } from "../catalog.ts";
-import { type Horizons, type RetentionRule, userSpace } from "../key_space.ts";
+import { type Drop, hasLinks } from "../catalog.ts";
+import { type Horizons, linkSpace, type RetentionRule, userSpace } from "../key_space.ts";
 import { deadShare, DeathCause, type DeathSketch } from "../lsm/death_sketch.ts";
 import type { TableMeta } from "../lsm/table_footer.ts";
 import type { KeyRange } from "../mvcc/collect.ts";
@@ -195,9 +196,11 @@ function rangeOf({ smallestKey, largestKey }: TableMeta): TreeRange & { end: str
 }
 
 function rulesOver(range: TreeRange & { end: string }, horizons: Horizons): GoverningRule[] {
-  if (range.end <= userSpace || range.start[0] > userSpace) return [];
-  const outer = coveringRule(horizons, range) ??
-    { prefix: "", version: horizons.userVersion, versionCount: 0 };
+  const watermark = { prefix: "", version: horizons.userVersion, versionCount: 0 };
+  if (range.end <= userSpace || range.start[0] > userSpace) {
+    return touchesPrefix(range, linkSpace) && hasLinks(horizons.catalog) ? [watermark] : [];
+  }
+  const outer = coveringRule(horizons, range) ?? watermark;
   const inside = horizons.rules.filter(({ prefix }) =>
     prefix.length > outer.prefix.length && touchesPrefix(range, prefix)
   );

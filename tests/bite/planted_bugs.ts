@@ -7,6 +7,7 @@ import { accessBugs } from "./access_bugs.ts";
 import { apiBugs } from "./api_bugs.ts";
 import { archiveBugs } from "./archive_bugs.ts";
 import { archivedCatalogBugs } from "./archived_catalog_bugs.ts";
+import { archivedLinkBugs } from "./archived_link_bugs.ts";
 import { backupBugs } from "./backup_bugs.ts";
 import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
@@ -585,6 +586,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...archiveBugs,
   ...standbyBugs,
   ...archivedCatalogBugs,
+  ...archivedLinkBugs,
   ...accessBugs,
   ...apiBugs,
   ...partitionBugs,

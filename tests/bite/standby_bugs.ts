@@ -104,7 +104,8 @@ export const standbyBugs: readonly PlantedBug[] = [
   {
     ...follower,
     name: "a value of a later version stops all nodes of a standby",
-    find: "if (kind === EntryKind.value) valueBodyStart(value, 0, value.length);",
+    find:
+      "if (kind === EntryKind.value && entry === undefined) valueBodyStart(value, 0, value.length);",
     replace: "",
   },
   {

@@ -13,6 +13,7 @@ import { MemoryDisk } from "../storage/memory_disk.ts";
 import {
   briefMicros,
   filesOf,
+  joinLinked,
   type KeptFolder,
   request,
   requested,
@@ -64,8 +65,8 @@ async function changesAfter(test: TestNode, from: number, count: number): Promis
   const watch = test.database.watch({ range: {}, withPrevious: false, owner: "test", from });
   while (events.length < count) {
     const batch = await watch.next();
-    if (batch?.kind === "events") events.push(...batch.events);
-    else equal(batch?.kind, "progress");
+    if (batch?.kind !== "events") equal(batch?.kind, "progress");
+    else events.push(...batch.events.filter(({ key }) => !key.startsWith("linked/")));
   }
   watch.close();
   return events.map(({ version, key, kind }) => `${version} ${key} ${kind}`).sort();
@@ -76,7 +77,7 @@ const cases = [
   ...kept.map((name) => ({ name, read: () => readKept(name) })),
   ...[1, 4].map((count) => ({
     name: `of now with ${count} shards`,
-    read: () => writeFolder(count),
+    read: () => writeFolder(count, count > 1),
   })),
 ];
 for (const { name, read } of cases) {
@@ -119,6 +120,11 @@ for (const { name, read } of cases) {
     equal(await test.text("hour"), undefined);
     await test.node.vacuum();
     equal(await test.text("key/2"), "second 2");
+    if (folder.links === undefined) return;
+    const { settingsVersion, stateVersion: before } = folder.links;
+    equal(await test.text("linked/sum"), "22");
+    await joinLinked(test, { settingsVersion, version: 3, before });
+    equal(await test.text("linked/sum"), "33");
   });
 }
 

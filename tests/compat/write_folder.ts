@@ -2,16 +2,17 @@
  * Writes the data folder of a node that has done a little of everything, packed in one file:
  *
  * ```
- * deno run -A tests/compat/write_folder.ts NAME [SHARDS]
+ * deno run -A tests/compat/write_folder.ts NAME [SHARDS] [links]
  * ```
  *
  * The file is JSON under gzip: each file of the folder in base64, and what a later version has to find in it. Half of
- * the data is in tables, the other half in the log alone. This file uses only what older versions have too, so that it
- * runs in their trees.
+ * the data is in tables, the other half in the log alone. Without `links` this file uses only what older versions have
+ * too, so that it runs in their trees.
  *
  * @module
  */
-import type { Disk } from "../../storage/env/mod.ts";
+import { encodeHead } from "../../sharding/shard/value.ts";
+import { ByteWriter, type Disk } from "../../storage/env/mod.ts";
 import { identity, putText, transaction } from "../sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../sharding/test_node.ts";
 
@@ -32,6 +33,8 @@ export interface KeptFolder {
   readonly histories: Readonly<Record<string, readonly ToldVersion[]>>;
   /** Version of the put of `request` to the key `once`. */
   readonly requestVersion: number;
+  /** Of a folder with links: the versions of their settings and of the state `known`. */
+  readonly links?: { readonly settingsVersion: number; readonly stateVersion: number };
 }
 
 /** Time to live of the key `brief`, which has expired, and of `hour`, which has not. */
@@ -45,10 +48,19 @@ export const requested = putText("once", "1");
 /** Keys that one transaction writes. With four shards they lie in several. */
 export const togetherKeys = Array.from({ length: 8 }, (_, at) => `together/${at}`);
 
+const settings = JSON.stringify({
+  ...{ name: "east", pasts: [{ identity: 5, after: 0 }], correctionMicros: 0 },
+  ...{ prefixes: ["linked/"], formerPrefixes: [], policies: [] },
+});
+const setLinks = {
+  kind: "declare",
+  declaration: { action: "set_links", prefix: "", before: 0, settings },
+} as const;
+
 const options = { log: { segmentSizeBytes: 65_536, logSizeBytesMax: 1_048_576 } };
 
 /** Writes a folder with this version. */
-export async function writeFolder(shardCount: number): Promise<KeptFolder> {
+export async function writeFolder(shardCount: number, hasLinks = false): Promise<KeptFolder> {
   const test = await TestNode.open(options, { shardCount });
   const histories: Record<string, ToldVersion[]> = {};
   const note = (key: string, version: number, text?: string) => {
@@ -74,19 +86,57 @@ export async function writeFolder(shardCount: number): Promise<KeptFolder> {
   const { outcome, ...first } = await test.run(requested, request);
   if (outcome !== "committed" || !("version" in first)) throw new Error(`It came to ${outcome}`);
   note("once", first.version, "1");
+  const settingsVersion = hasLinks ? await test.commit(setLinks) : 0;
+  const stateVersion = hasLinks
+    ? await joinLinked(test, { settingsVersion, version: 1, before: 0 })
+    : 0;
   await test.node.flush();
   for (let at = 0; at < 12; at += 2) await put(`key/${at}`, `second ${at}`);
   for (const key of ["key/0", "key/1"]) note(key, await test.commit({ kind: "delete", key }));
   await putTogether("two");
   test.clock.pass(2 * briefMicros);
   await putForTime("hour", hourMicros);
+  const links = hasLinks && {
+    links: {
+      settingsVersion,
+      stateVersion: await joinLinked(test, { settingsVersion, version: 2, before: stateVersion }),
+    },
+  };
   await test[Symbol.asyncDispose]();
   return {
     files: filesOf(test.disk, dataDirectory),
     writtenAtMicros: test.clock.wallMicros(),
     histories,
     requestVersion: first.version,
+    ...links,
   };
+}
+
+/** Adds 1 to `linked/sum`, and joins the amount of another cluster, which is 10 times its version. */
+export async function joinLinked(
+  test: TestNode,
+  { settingsVersion, version, before }: {
+    settingsVersion: number;
+    version: number;
+    before: number;
+  },
+): Promise<number> {
+  const key = "linked/sum";
+  await test.commit(transaction({ mutations: [{ op: "add", key, operand: 1 }] }));
+  const out = new ByteWriter();
+  encodeHead(out, { contentType: "application/json" });
+  out.latin1(`${10 * version}`);
+  const name = { identity: 9, version, isAmount: true };
+  const amount = {
+    ...name,
+    kind: "add",
+    rank: version,
+    birth: "9+1",
+    envelope: out.copy(),
+  } as const;
+  const offer = { known: [], fresh: [amount], seen: new Map([[9, version]]), isTold: false };
+  const states = [{ name: "known", before, bytes: Uint8Array.of(version) }];
+  return await test.commit({ kind: "link", settingsVersion, states, changes: [[key, offer]] });
 }
 
 /** Returns the files under a folder in base64. */
@@ -107,8 +157,8 @@ export function filesOf(disk: Disk, directory: string): Record<string, string> {
 }
 
 if (import.meta.main) {
-  const [name, shards = "1"] = Deno.args;
-  const text = JSON.stringify(await writeFolder(Number(shards)));
+  const [name, shards = "1", links] = Deno.args;
+  const text = JSON.stringify(await writeFolder(Number(shards), links === "links"));
   const packed = new Blob([text]).stream().pipeThrough(new CompressionStream("gzip"));
   await Deno.writeFile(new URL(`folders/${name}.json.gz`, import.meta.url), packed);
 }

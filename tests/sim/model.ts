@@ -146,6 +146,7 @@ export class Model {
   #evaluate(command: Command, version: number): CommandResult {
     switch (command.kind) {
       case "declare":
+      case "link":
         throw new Error("This model has no catalog");
       case "put":
         return this.#conditional(command, version, () => {
@@ -319,6 +320,7 @@ export function resultLine(result: CommandResult): string {
     case "value_too_large":
     case "no_value":
     case "not_unique":
+    case "refused":
       return `${result.outcome} ${result.key}`;
     case "too_many_keys":
     case "too_many_rules":

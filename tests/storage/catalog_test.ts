@@ -57,3 +57,16 @@ Deno.test("decodeCatalog() refuses bytes that end early, and a unit of a later v
   }
   throws(() => decodePartitionUnit(new ByteReader(Uint8Array.of(5))), UnknownFormatError);
 });
+
+Deno.test("encodeHorizons() gives a catalog with links a form that older programs refuse", () => {
+  for (const [text, form] of [["\x05", 3], ["\x06", 4]] as const) {
+    const horizons = {
+      ...noHorizons,
+      catalog: { ...catalog, declarations: [{ version: 3, text }] },
+    };
+    const out = new ByteWriter();
+    encodeHorizons(horizons, out);
+    deepEqual([...out.view().subarray(4, 8)], [1, 0, form, 0]);
+    deepEqual(decodeHorizons(new ByteReader(out.copy())), horizons);
+  }
+});

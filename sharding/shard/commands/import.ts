@@ -6,7 +6,8 @@
  * | [catalog] | each write, to the end: varint length, tree key | u64 version | u8 kind | varint length, value
  * ```
  *
- * Kind and value are those of the tree: an envelope or a tombstone. There are no change records of these writes, so
+ * The tree key is that of a user key or of an entry of links. Kind and value are those of the tree.
+ * There are no change records of these writes, so
  * no watch begins before the cluster is released. They have no entries in indexes either: builds wait until then.
  *
  * Invariants:
@@ -25,6 +26,8 @@ import {
   encodeCatalog,
   EntryKind,
   joinedChanges,
+  linkSpace,
+  userSpace,
   versionMax,
 } from "../../../storage/mod.ts";
 import type { AppliedResult } from "../command_result.ts";
@@ -32,13 +35,15 @@ import type { Commit } from "../commit.ts";
 import { expiryTreeKey } from "../expiry_index.ts";
 import type { Following } from "../following.ts";
 import { noKeys } from "../footprint.ts";
-import { decodeUserKey, encodeUserKey, encodeVersion, treeKeyOf } from "../key_codec.ts";
+import { carriedKeyOf, encodeUserKey, encodeVersion, treeKeyOf } from "../key_codec.ts";
 import { valueBodyStart, valueExpiry } from "../value.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** A write of an archive. */
 export interface ImportedWrite {
   readonly key: string;
+  /** Of an entry of links that belongs to the key: its tree key. */
+  readonly entry?: string;
   readonly version: number;
   readonly kind: EntryKind;
   /** The envelope or the tombstone, as it stands in the tree. */
@@ -87,8 +92,9 @@ export const importing: CommandKind<Import> = {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);
     out.u8(ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag));
     if (catalog !== undefined) encodeCatalog(catalog, out);
-    for (const { key, version, kind, value } of writes) {
-      encodeUserKey(out, key);
+    for (const { key, entry, version, kind, value } of writes) {
+      if (entry === undefined) encodeUserKey(out, key);
+      else out.latin1Prefixed(entry);
       encodeVersion(out, version);
       out.u8(kind);
       out.bytesPrefixed(value);
@@ -106,13 +112,15 @@ export const importing: CommandKind<Import> = {
     const given = (code & catalogFlag) !== 0 && { catalog: decodeCatalog(reader) };
     const writes: ImportedWrite[] = [];
     while (reader.remaining > 0) {
-      const key = decodeUserKey(reader);
+      const name = importedName(reader.latin1Prefixed());
       const version = reader.u64();
       const kind = reader.u8() === EntryKind.value ? EntryKind.value : EntryKind.tombstone;
       const value = reader.bytesPrefixed();
       // Throws unless it is an envelope.
-      if (kind === EntryKind.value) valueBodyStart(value, 0, value.length);
-      writes.push({ key, version, kind, value });
+      if (kind === EntryKind.value && name.entry === undefined) {
+        valueBodyStart(value, 0, value.length);
+      }
+      writes.push({ ...name, version, kind, value });
     }
     return { kind: "import", worker, number, from, to, end, ...given, writes };
   },
@@ -133,6 +141,14 @@ export const importing: CommandKind<Import> = {
       : take(command, following, commit);
   },
 };
+
+/** Returns the names that the write of a tree key has. @throws {MalformedBytesError} */
+export function importedName(treeKey: string): Pick<ImportedWrite, "key" | "entry"> {
+  const key = carriedKeyOf(treeKey);
+  if (treeKey[0] === linkSpace) return { key, entry: treeKey };
+  if (treeKey[0] === userSpace && key !== "") return { key };
+  throw new MalformedBytesError("An import names a key that no archive has");
+}
 
 function take(
   { worker, number, from, to, end, catalog, writes }: Import,
@@ -179,8 +195,9 @@ function takeCatalog(catalog: Catalog | undefined, commit: Commit): void {
   commit.catalog = { ...catalog, drops: joinedChanges([commit.catalog, catalog])?.drops ?? [] };
 }
 
-function takeWrite({ key, version, kind, value }: ImportedWrite, commit: Commit): void {
-  if (!writeOnce(treeKeyOf(key), { version, kind, value }, commit)) return;
+function takeWrite({ key, entry, version, kind, value }: ImportedWrite, commit: Commit): void {
+  const isNew = writeOnce(entry ?? treeKeyOf(key), { version, kind, value }, commit);
+  if (!isNew || entry !== undefined) return;
   const due = kind === EntryKind.value ? valueExpiry(value, 0, value.length) : Infinity;
   if (due === Infinity) return;
   writeOnce(expiryTreeKey(due, key), { version, kind, value: noBytes }, commit);

@@ -6,8 +6,8 @@
  */
 import { createHash } from "node:crypto";
 import type { Catalog, Declared } from "../../../storage/mod.ts";
-import type { AbandonedSpan } from "../abandoned_span.ts";
-import { declarationOf } from "../catalog_journal.ts";
+import { type AbandonedSpan, isAbandoned } from "../abandoned_span.ts";
+import { declarationOf, declaredAt } from "../catalog_journal.ts";
 
 /** One history of this cluster. */
 export interface Past {
@@ -49,7 +49,7 @@ export interface LinkSettings {
 export interface Links extends LinkSettings {
   /** That of their declaration. */
   readonly version: number;
-  /** Set if the cluster was restored since. Then `pasts` has one more than was declared. */
+  /** Set if a restore has declared them. It has begun the last of the `pasts`. */
   readonly isRestored: boolean;
 }
 
@@ -84,16 +84,28 @@ function lastIn(journal: readonly Declared[], abandoned?: AbandonedSpan): Links 
     if (declaration.action !== "set_links") continue;
     const { version } = declared;
     const settings: LinkSettings = JSON.parse(declaration.settings);
-    if (abandoned === undefined || version > abandoned.after) {
-      return { ...settings, version, isRestored: false };
-    }
-    // Clients write from the first moment on. So the new identity comes from what all shards know.
-    const seed = `${settings.pasts.at(-1)?.identity} ${abandoned.after} ${abandoned.before}`;
-    const identity = createHash("sha256").update(seed).digest().readUIntBE(0, 6) || 1;
-    const pasts = [...settings.pasts, { identity, after: abandoned.after }];
-    return { ...settings, pasts, version, isRestored: true };
+    return { ...settings, version, isRestored: isAbandoned(abandoned, version) };
   }
   return undefined;
+}
+
+/**
+ * Returns the journal of a cluster that is restored to a version, with a new past if it has links: clients write from
+ * the first moment on. That is declared at a version which the restore gives up, so later restores have it too.
+ *
+ * @param options.clusterId That of the new cluster. The identity comes from it, so all shards get the same.
+ */
+export function withNewPast(
+  journal: readonly Declared[],
+  { to, clusterId }: { readonly to: number; readonly clusterId: string },
+): readonly Declared[] {
+  const links = lastIn(journal);
+  if (links === undefined) return journal;
+  const { version: before, isRestored: _, ...old } = links;
+  const identity = createHash("sha256").update(`${clusterId} ${to}`).digest().readUIntBE(0, 6) || 1;
+  const settings = JSON.stringify({ ...old, pasts: [...old.pasts, { identity, after: to }] });
+  const version = Math.max(to, journal[journal.length - 1].version) + 1;
+  return [...journal, declaredAt({ action: "set_links", prefix: "", before, settings }, version)];
 }
 
 /** Returns the identity of this cluster's write at a version. */
@@ -111,6 +123,11 @@ export function isLinked({ prefixes }: LinkSettings, key: string): boolean {
 /** Tells whether a key may have a record. */
 export function mayHaveRecord(links: LinkSettings, key: string): boolean {
   return isLinked(links, key) || links.formerPrefixes.some((prefix) => key.startsWith(prefix));
+}
+
+/** Tells whether a restore may give a key another expiry. A write of a record has to be the same everywhere. */
+export function mayRenew(links: LinkSettings | undefined, key: string): boolean {
+  return links === undefined || !mayHaveRecord(links, key);
 }
 
 /** Returns the policy of a key; undefined if it has none, or is not linked. */

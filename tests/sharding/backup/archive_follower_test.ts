@@ -1,5 +1,6 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, notEqual } from "node:assert/strict";
 import { ArchiveFollower, type FollowerConfig } from "../../../sharding/backup/archive_follower.ts";
+import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
 import type { StandbyState } from "../../../sharding/cluster/standby_state.ts";
 import type { AbandonedSpan } from "../../../sharding/shard/abandoned_span.ts";
 import { decodeCommand, type ImportCommand } from "../../../sharding/shard/command.ts";
@@ -13,7 +14,7 @@ import { SimClock } from "../../sim/sim_clock.ts";
 import { createIndex } from "../entry_building.ts";
 import { commit } from "../router/placed_cluster.ts";
 import { buildUnique, putUser, setUsers, told } from "../unique_users.ts";
-import { ArchivedCluster } from "./archive_fixture.ts";
+import { ArchivedCluster, target, TestStore } from "./archive_fixture.ts";
 import {
   centuryMicros,
   DeclaredHistory,
@@ -23,6 +24,7 @@ import {
   paused,
   protect,
 } from "./declared_history.ts";
+import { LinkedHistory, setLinks, treesOf } from "./linked_history.ts";
 import {
   foundersOf,
   type Power,
@@ -268,6 +270,7 @@ function bareFollower(
 ): ArchiveFollower {
   return new ArchiveFollower({
     worker: 2,
+    clusterId: "ab",
     map: new ShardMap(shards.length, { kind: "whole" }),
     shards: shards.map((shard) => ({
       replica: {
@@ -352,13 +355,14 @@ Deno.test("ArchiveFollower shows no history with holes in a step that another wo
 
 /** Opens a new cluster in the world of another one, with a way to its archive. */
 function openBeside(
-  { world, store }: ArchivedCluster,
+  { world, store }: Pick<ArchivedCluster, "world" | "store">,
   { names = ["s"], image, isStandby = true, ...given }: {
     readonly names?: readonly string[];
     readonly image?: ReturnType<SimMember["kill"]>;
     readonly isStandby?: boolean;
     readonly shardCount?: number;
     readonly protocolVersion?: number;
+    readonly archives?: readonly ArchiveTarget[];
   } = {},
 ): Promise<SimMember[]> {
   const follow = isStandby ? { url, delayMs: 0 } : undefined;
@@ -502,4 +506,71 @@ Deno.test("ArchiveFollower ends a restore once the builds of unique indexes have
   deepEqual(indexes.map(({ clash }) => clash?.toSorted()), [undefined, ["u/a/x", "u/b/x"]]);
   equal(told(await scheduler.until(database.run(putUser("c", 2), member.soon))), "u/b/x");
   member.kill();
+});
+
+Deno.test("ArchiveFollower brings links, also behind a gap, and each promotion begins a past", async () => {
+  await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
+  const history = await LinkedHistory.begin(cluster, 1);
+  await history.go(15);
+  const store = new TestStore();
+  const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
+  const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }];
+  const [first] = await openBeside(cluster, { shardCount: 3, archives });
+  await cluster.run(4_000);
+  const image = first.kill();
+  await history.go(25);
+  const { to } = await new DeclaredHistory(cluster, 1).job("full") as { to: number };
+  for (const piece of await cluster.store.pieces(cluster.state().past)) {
+    if (piece.to < to) await cluster.store.delete(pieceName(piece));
+  }
+  await history.go(5);
+  const [second] = await openBeside(cluster, { shardCount: 3, archives, image });
+  const promoted = async (member: SimMember) => {
+    await cluster.run(4_000);
+    done(await member.scheduler.until(standbyOf(member).promote(member.soon)));
+    await ended(member);
+    return await treesOf(member);
+  };
+  await using once = await promoted(second);
+  await using truth = await treesOf(cluster.member());
+  await cluster.until(() => second.node.archives.status(target)?.isProtected === true);
+  const [third] = await openBeside({ world: cluster.world, store }, { names: ["t"] });
+  await using twice = await promoted(third);
+  const pasts = twice.links?.pasts ?? [];
+  for (const [place, trees] of [once, twice].entries()) {
+    const { after, identity } = pasts[place + 1];
+    deepEqual(trees.at(after), truth.at(after));
+    deepEqual([trees.links?.pasts, trees.links?.isRestored], [pasts.slice(0, place + 2), true]);
+    notEqual(identity, pasts[place].identity);
+  }
+  for (const member of [second, third]) member.kill();
+});
+
+Deno.test("ArchiveFollower renews no linked key", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const { last: until } = await LinkedHistory.begin(cluster, 1);
+  await cluster.run(3_000);
+  const [member] = await openBeside(cluster, { isStandby: false });
+  const request = { from: url, until, renewsTtl: true };
+  done(await member.scheduler.until(standbyOf(member).follow(request, member.soon)));
+  await ended(member);
+  await using trees = await treesOf(member);
+  await using truth = await treesOf(cluster.member());
+  const [[unlinked, ...linked], [then, ...others]] = [trees.at(until), truth.at(until)];
+  deepEqual(linked, others);
+  notEqual(unlinked, then);
+  member.kill();
+});
+
+Deno.test("ArchiveFollower brings no links to a member that runs an older version", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  await commit(cluster, setLinks());
+  await cluster.run(3_000);
+  const members = await openBeside(cluster, { names: ["s", "t"], protocolVersion: 11 });
+  const [member] = members;
+  await cluster.run(3_000);
+  const view = await member.scheduler.until(standbyOf(member).view(member.soon));
+  match(String(view?.waiting), /knows no links/);
+  equal(view?.position, 0);
+  for (const one of members) one.kill();
 });

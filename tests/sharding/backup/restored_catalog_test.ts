@@ -1,19 +1,22 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, notDeepEqual, ok } from "node:assert/strict";
 import { archivedKeys } from "../../../sharding/backup/archived_keys.ts";
 import { findWrites } from "../../../sharding/backup/archived_writes.ts";
 import type { DrillReport } from "../../../sharding/backup/drill.ts";
 import { pausedText } from "../../../sharding/backup/restored_catalog.ts";
 import { restoreFolder, type RestoreRequest } from "../../../sharding/backup/restored_folder.ts";
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
+import { linksOf } from "../../../sharding/shard/link/settings.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { Gatherer, openScratch, piecesIn } from "../../../storage/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { transaction } from "../entry_building.ts";
 import { commit, place, unplacedCluster } from "../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../test_node.ts";
 import { builtIndex, createUnique, putUser, told } from "../unique_users.ts";
 import { ArchivedCluster, TestStore } from "./archive_fixture.ts";
 import { centuryMicros, DeclaredHistory, hasMoment, paused, protect } from "./declared_history.ts";
+import { LinkedHistory, setLinks, settings, Trees, treesOf } from "./linked_history.ts";
 
 const clock = new SystemClock();
 
@@ -213,4 +216,96 @@ Deno.test("restoreFolder() heeds a drop and has an index that the cluster has lo
   deepEqual([drops, declarations?.length], [[], 2]);
   await history.job("full");
   await restoreAll(cluster, history);
+});
+
+async function restoredTrees(...given: Parameters<typeof restored>): Promise<Trees> {
+  await using node = (await restored(...given)).node;
+  deepEqual((await node.node.check()).problems, []);
+  return await Trees.of(node);
+}
+
+Deno.test(
+  "restoreFolder() brings back records, states and settings of links, by all kinds of pieces",
+  withShare(1, async (share) => {
+    for (const seed of share.of(numbersTo(100))) {
+      const shardCount = 2 + seed % 2;
+      const options = { shardCount, memtableSizeBytesMax: 1_024 };
+      await using cluster = await protect(await ArchivedCluster.open(["a"], options));
+      const history = await LinkedHistory.begin(cluster, seed);
+      const moments: number[] = [];
+      for (const kind of ["full", "incremental", "differential", "drill"] as const) {
+        await history.go(12);
+        const { to, reason } = await new DeclaredHistory(cluster, seed).job(kind) as DrillReport & {
+          to?: number;
+        };
+        equal(reason, undefined);
+        moments.push(to ?? history.last, history.versions[history.versions.length - 4]);
+      }
+      await using truth = await treesOf(cluster.member());
+      for (const [place, to] of moments.entries()) {
+        const layout = { shardCount: place % 2 === 0 ? shardCount : 1 + place % 4 };
+        await using trees = await restoredTrees(cluster, to, { layout });
+        deepEqual(trees.at(to), truth.at(to));
+        const { pasts: [old, ...others] = [], policies, isRestored } = trees.links ?? {};
+        deepEqual([[old], policies, isRestored], [settings.pasts, settings.policies, true]);
+        deepEqual(others.map(({ after }) => after), [to]);
+      }
+    }
+  }),
+);
+
+Deno.test("restoreFolder() renews no linked key, and a prefix comes back without links", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const { last: to } = await LinkedHistory.begin(cluster, 1);
+  await cluster.run(3_000);
+  await using truth = await treesOf(cluster.member());
+  await using renewed = await restoredTrees(cluster, to, { renewsTtl: true });
+  const [[unlinked, ...linked], [then, ...others]] = [renewed.at(to), truth.at(to)];
+  deepEqual(linked, others);
+  notDeepEqual(unlinked, then);
+  await using partial = await restoredTrees(cluster, to, { prefix: "l/" });
+  deepEqual(partial.at(to), others.filter((entry) => entry.startsWith("k")));
+  equal(partial.links, undefined);
+  const keys = await Array.fromAsync(archivedKeys(readingOf(cluster), { to }), ({ key }) => key);
+  deepEqual(keys, ["hour", "l/0", "l/hour"]);
+  const { writes } = await findWrites(readingOf(cluster), { range: {}, after: 0, limit: 99 });
+  deepEqual(writes.map(({ key }) => key), ["hour", "l/hour", "l/0"]);
+});
+
+Deno.test("A counter under a former prefix begins anew after a drop, also in a restored folder", async () => {
+  await using cluster = await protect(await ArchivedCluster.open());
+  const add = transaction({ mutations: [{ op: "add", key: "l/n", operand: 2 }] });
+  const before = await commit(cluster, setLinks());
+  await commit(cluster, add);
+  const unlinked = await commit(
+    cluster,
+    setLinks(before, { prefixes: [], formerPrefixes: ["l/"] }),
+  );
+  const to = await commit(cluster, {
+    kind: "declare",
+    declaration: { action: "drop", prefix: "l/" },
+  });
+  await cluster.run(3_000);
+  for (const [moment, total] of [[unlinked, "4"], [to, "2"]] as const) {
+    await using node = (await restored(cluster, moment)).node;
+    const { version: before = 0 } = linksOf(await node.database.catalog(node.soon)) ?? {};
+    await node.commit(setLinks(before));
+    await node.commit(add);
+    equal(await node.text("l/n"), total);
+  }
+});
+
+Deno.test("A drill of placed shards with links is passed, and their replicas are equal", async () => {
+  await using cluster = await protect(await unplacedCluster({ store: new TestStore() }));
+  const history = await LinkedHistory.begin(cluster, 2);
+  await history.go(8);
+  const { name } = await cluster.shipping();
+  await place(cluster, cluster.names.filter((other) => other !== name));
+  for (const job of ["full", "drill"] as const) {
+    await history.go(8);
+    equal((await new DeclaredHistory(cluster, 1).job(job) as DrillReport).reason, undefined);
+  }
+  for (const { node, scheduler, soon } of cluster.members.values()) {
+    deepEqual((await scheduler.until(node.compareReplicas(soon))).differences, []);
+  }
 });

@@ -1,4 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
+import type { DrillReport } from "../../../sharding/backup/drill.ts";
 import { restoreFolder } from "../../../sharding/backup/restored_folder.ts";
 import { joinedHorizons } from "../../../sharding/node/shard_copy.ts";
 import type { Watch } from "../../../sharding/shard/database.ts";
@@ -7,6 +8,7 @@ import { Engine, noHorizons } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { countRule, timeRule } from "../../storage/mvcc/rule_fixture.ts";
 import { ArchivedCluster, target } from "../backup/archive_fixture.ts";
+import { LinkedHistory, treesOf } from "../backup/linked_history.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { keysIn, settle, unplacedCluster } from "../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../test_node.ts";
@@ -230,4 +232,22 @@ Deno.test("joinedHorizons() lets the horizon of no key fall, and hides no gap", 
     [12, 20],
     6,
   ]);
+});
+
+Deno.test("A split and a merge keep records and states of links", async () => {
+  await using cluster = await ArchivedCluster.open(["a"]);
+  const history = await LinkedHistory.begin(cluster, 1);
+  await history.go(10);
+  await using before = await treesOf(cluster.member());
+  const [...versions] = history.versions;
+  for (const command of [split, merge]) {
+    await reshard(cluster, command);
+    // Each join needs the state of the one before.
+    await history.go(10);
+    await using trees = await treesOf(cluster.member());
+    for (const version of versions) deepEqual(trees.at(version), before.at(version));
+  }
+  const { node, scheduler } = await cluster.shipping();
+  const report = await scheduler.until(node.archives.run(target, "drill"), 200_000);
+  equal((report as DrillReport).reason, undefined);
 });

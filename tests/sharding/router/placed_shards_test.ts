@@ -1,5 +1,7 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { catalogSince } from "../../../sharding/shard/declarations.ts";
+import { linksSince } from "../../../sharding/shard/link/settings.ts";
+import { setLinks } from "../backup/linked_history.ts";
 import { packBody } from "../../../sharding/shard/group_calls.ts";
 import { all, keys, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
 import { drop } from "../partitioned_cluster.ts";
@@ -127,16 +129,20 @@ Deno.test("Nodes tell each other of their shards without the drops", async () =>
   ok(before > 0 && after < before + 2_000, `${before}, then ${after}`);
 });
 
-Deno.test("A node without shards lets no older program join once something was dropped", async () => {
+Deno.test("A node without shards lets no older program join once something was dropped, or linked", async () => {
   await using cluster = await placedCluster();
   const { node: { peers }, scheduler, soon } = cluster.member("b");
-  const askOlder = (name: string) => {
+  const askOlder = (name: string, since = catalogSince) => {
     const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "" };
-    const question = { ...who, nonce: name.repeat(32), protocolVersion: catalogSince - 1 };
+    const question = { ...who, nonce: name.repeat(32), protocolVersion: since - 1 };
     return scheduler.until(peers.ask("a", "join", packBody(question), soon));
   };
   await askOlder("d");
   await commit(cluster, drop("key"));
   await cluster.run(500);
   await rejects(askOlder("e"), { code: "refused", message: /upgrade it first/ });
+  await askOlder("f", linksSince);
+  await commit(cluster, setLinks());
+  await cluster.run(500);
+  await rejects(askOlder("e", linksSince), { code: "refused", message: /knows no links/ });
 });

@@ -9,6 +9,9 @@ import {
 } from "../../../sharding/shard/catalog_journal.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { type Catalog, emptyCatalog } from "../../../storage/mod.ts";
+import { ArchivedCluster } from "../backup/archive_fixture.ts";
+import { setLinks } from "../backup/linked_history.ts";
+import { commit } from "../router/placed_cluster.ts";
 
 function draw(random: SeededRandom): Declaration {
   const prefix = ["a", "b"][random.below(2)];
@@ -62,4 +65,22 @@ Deno.test("restoredJournal() has rules drop nothing, and still tells what they d
   deepEqual(keepingsAt(restored, 10), [rule]);
   equal(keepingsAt(restored, 11).length, 0);
   deepEqual(restoredJournal(restored, 10), restored);
+});
+
+Deno.test("A journal lets old settings of links go once the watermark has passed them", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { retentionMs: 5_000 });
+  const { node, scheduler } = cluster.member();
+  const journal = async () => {
+    const { declarations = [] } = await scheduler.until(
+      node.database.catalog(cluster.member().soon),
+    );
+    return declarations.map(({ version }) => version);
+  };
+  const first = await commit(cluster, setLinks());
+  const second = await commit(cluster, setLinks(first));
+  deepEqual(await journal(), [first, second]);
+  await cluster.run(6_000);
+  await cluster.put("a", "1");
+  await cluster.run(6_000);
+  deepEqual(await journal(), [second]);
 });

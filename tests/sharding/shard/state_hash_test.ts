@@ -2,6 +2,7 @@ import { deepEqual, equal, notDeepEqual, rejects } from "node:assert/strict";
 import { hashState } from "../../../sharding/shard/state_hash.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
+import { setLinks } from "../backup/linked_history.ts";
 import { putText } from "../entry_building.ts";
 
 /** A clock by which every look at it takes a millisecond. */
@@ -99,4 +100,18 @@ Deno.test("hashState() of several shards adds up to that of one", async () => {
   const { keyCount, sum } = await hash(all, { version });
   equal(keyCount, left.keyCount + right.keyCount);
   equal(sum, (left.sum + right.sum) % 2 ** 52);
+});
+
+Deno.test("hashState() has entries of links in its sum, and not among its keys", async () => {
+  const hashes = [];
+  for (const byte of [1, 2]) {
+    const replica = driven();
+    replica.run(setLinks());
+    const states = [{ name: "s", before: 0, bytes: Uint8Array.of(byte) }];
+    const settingsVersion = replica.replica.lastVersion;
+    replica.run({ kind: "link", settingsVersion, states, changes: [] });
+    hashes.push(await hash(replica));
+  }
+  deepEqual(hashes.map(({ keyCount }) => keyCount), [0, 0]);
+  notDeepEqual(hashes[0], hashes[1]);
 });

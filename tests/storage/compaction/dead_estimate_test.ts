@@ -6,6 +6,7 @@ import {
   isWhollyDead,
   ReclaimMemory,
 } from "../../../storage/compaction/dead_estimate.ts";
+import { emptyCatalog } from "../../../storage/catalog.ts";
 import type { Horizons } from "../../../storage/key_space.ts";
 import type { DeathSketch } from "../../../storage/lsm/death_sketch.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
@@ -184,4 +185,14 @@ Deno.test("isSettled() is true where every horizon of a table's user keys has pa
   equal(settled({ userVersion: 10, rules: [countRule("kb", 10, 1)] }), true);
   equal(settled({ userVersion: 10, rules: [countRule("kb", 10, 2)] }), false);
   equal(isSettled(tableOf(1, "c1-c2", { newestVersion: 1 }), at({ userVersion: 10 })), false);
+});
+
+Deno.test("governingRules() has the watermark for entries of links", () => {
+  const catalog = { ...emptyCatalog, declarations: [{ version: 1, text: "\x06" }] };
+  const found = (range: string, given: Partial<Horizons>) =>
+    governingRules(tableOf(1, range), at({ userVersion: 10, rules, ...given }));
+  for (const range of ["mra-mrz", "l1-r1"]) {
+    deepEqual(found(range, { catalog }), [{ prefix: "", version: 10, versionCount: 0 }]);
+  }
+  deepEqual([found("r1-r9", { catalog }), found("l1-r1", {})], [[], []]);
 });
