@@ -351,6 +351,7 @@ export class MemoryDatabase implements Database {
     };
     switch (command.kind) {
       case "declare":
+      case "link":
         throw new Error("This model has no catalog");
       case "put":
       case "delete":

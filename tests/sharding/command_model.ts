@@ -80,6 +80,7 @@ export class CommandModel {
   #run(command: Command | UpkeepCommand, version: number): CommandResult {
     switch (command.kind) {
       case "declare":
+      case "link":
         throw new Error("This model has no catalog");
       case "put":
       case "delete":

@@ -311,7 +311,7 @@ function ttlOf(value: Draft[1]): number {
   return typeof value === "object" && value !== null && "ttl" in value ? value.ttl : Infinity;
 }
 
-function kindOf(value: Draft[1]): WatchEvent["kind"] {
+function kindOf(value: Draft[1]): "set" | "delete" | "expire" {
   if (typeof value === "string" || (value !== null && "text" in value)) return "set";
   return value === null ? "delete" : "expire";
 }

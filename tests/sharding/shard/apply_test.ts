@@ -136,6 +136,7 @@ Deno.test("Applier.counts tells commands by kind, conflicts and remembered answe
     decide: 0,
     settle: 0,
     import: 0,
+    link: 0,
     reshard: 0,
     declare: 0,
     build: 0,
