@@ -17,7 +17,6 @@
  * @module
  */
 import { invariant } from "../../storage/env/mod.ts";
-import type { Footprint } from "./footprint.ts";
 import { type KeyRange, prefixRange, withoutStamp } from "./key_codec.ts";
 
 /** The part of a key that decides about its shard. */
@@ -155,7 +154,9 @@ export class ShardMap {
 
   /** Returns the shards of what a command or a read touches: all of them, if it names no keys. */
   shardsOf(
-    { reads = [], writes = [], range }: Partial<Omit<Footprint, "range">> & {
+    { reads = [], writes = [], range }: {
+      readonly reads?: readonly string[];
+      readonly writes?: readonly string[];
       readonly range?: KeyRange;
     },
   ): ReadonlySet<number> {
