@@ -10,6 +10,10 @@ export type ErrorCode =
   | "conflict"
   /** Another key has the value in a unique index. It is `problem.key`. */
   | "not_unique"
+  /** Another cluster takes the writes of the key: `problem.home`, at `problem.url`. */
+  | "not_home"
+  /** The key has too many lost writes. Decide about some first. */
+  | "conflicts_open"
   /** The call can never work as it is. A schema's issues are in `problem`. */
   | "invalid"
   /** The token is missing, or may not do this. */
@@ -55,6 +59,9 @@ export interface ShownProblem {
   readonly retryable?: boolean;
 }
 
+/** They are 409 too, but to read again and retry does not help. */
+const ownCodes = ["not_unique", "not_home", "conflicts_open"];
+
 /** Returns the error that a problem of the server stands for. */
 export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
   const { status, code = "", detail = `Status ${status}`, retryable } = problem;
@@ -65,8 +72,8 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
     410: "gone",
     412: "conflict",
   };
-  const own = code === "not_unique"
-    ? code
+  const own = ownCodes.includes(code)
+    ? code as ErrorCode
     : status < 500 && status !== 408 && status !== 429
     ? finalCodes[status] ?? "invalid"
     : isWrite && !retryable
@@ -80,7 +87,7 @@ export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {
 /** Tells whether another try would change nothing. */
 export function isFinal(error: unknown): boolean {
   return error instanceof AnkyloError &&
-    ["conflict", "not_unique", "invalid", "denied", "gone"].includes(error.code);
+    ["conflict", ...ownCodes, "invalid", "denied", "gone"].includes(error.code);
 }
 
 export function isConflict(error: unknown): error is AnkyloError {

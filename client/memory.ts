@@ -111,6 +111,8 @@ class MemoryStore {
         const more = query.limit === undefined ? undefined : all.length > keys.length;
         return { deleted: keys.length, more, versionstamp };
       }
+      case "GET /v1/conflicts":
+        return { conflicts: [], cursor: null };
       case "POST /v1/batch":
         return { results: JSON.parse(body).operations.map((one: Fields) => this.#operate(one)) };
       case "POST /v1/txn":

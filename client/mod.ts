@@ -15,6 +15,7 @@
  * @module
  */
 import { batchPath, CallQueue } from "./call_queue.ts";
+import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { holdLock } from "./lock.ts";
@@ -33,6 +34,8 @@ export type {
   Change,
   Client,
   Condition,
+  Conflict,
+  ConflictSide,
   ConnectOptions,
   Duration,
   Entries,
@@ -138,12 +141,18 @@ export function connect(urls: string | readonly string[], options: ConnectOption
     async *watch(range, options = {}) {
       for await (const { changes } of follow(connection, range, options, options.from)) {
         for (const change of changes) {
-          const { type, key, prefix, versionstamp: version } = change;
-          if (type === "set") yield { type, ...await entryOf(range, change) };
-          else yield type === "drop" ? { type, prefix, version } : { type, key, version };
+          const { type, key, prefix, versionstamp: version, cluster } = change;
+          const origin = cluster ? { cluster } : {};
+          if (type === "set") yield { type, ...await entryOf(range, change), ...origin };
+          else {yield type === "drop"
+              ? { type, prefix, version }
+              : { type, key, version, ...origin };}
         }
       }
     },
+    conflicts: (of = {}, options = {}) => conflictsOf(connection, of, options),
+    decide: (id, take, options) =>
+      connection.during(() => decide(connection, { id, take }, options)),
     mirror: (range, options) => mirrorOf(connection, range, options),
     atomic: () => changesOver(connection),
     transaction: (run, options) => connection.during(() => transact(connection, run, options)),

@@ -123,16 +123,45 @@ export interface Entry<Stored = unknown> {
   readonly expiresAt: Date | null;
 }
 
-/** Change of a key, or the drop of a partition: all keys that begin with `prefix` are gone. */
+/**
+ * Change of a key, or the drop of a partition: all keys that begin with `prefix` are gone. `cluster` has taken a
+ * write that came over a link.
+ */
 export type Change<Stored = unknown> =
-  | ({ readonly type: "set" } & Entry<Stored>)
-  | { readonly type: "delete" | "expire"; readonly key: string; readonly version: string }
+  | ({ readonly type: "set"; readonly cluster?: string } & Entry<Stored>)
+  | {
+    readonly type: "delete" | "expire" | "conflict";
+    readonly key: string;
+    readonly version: string;
+    readonly cluster?: string;
+  }
   | {
     readonly type: "drop";
     readonly prefix: string;
     readonly key?: undefined;
     readonly version: string;
   };
+
+/** A write that has lost to one of a linked cluster. No schema checks the values. */
+export interface Conflict {
+  /** The same on all clusters. */
+  readonly id: string;
+  readonly key: string;
+  readonly shown: ConflictSide;
+  readonly lost: ConflictSide;
+}
+
+/** One of the two writes of a conflict. */
+export interface ConflictSide {
+  readonly op: "set" | "delete" | "add";
+  readonly value: unknown;
+  readonly cluster: string;
+  /** Of `shown` that of the key, for `ifVersion`; of `lost` that in its cluster. */
+  readonly version: string | null;
+  readonly time: Date;
+  /** Name of the access token. */
+  readonly token: string;
+}
 
 /** Entries of a range, page by page. */
 export interface Entries<Stored> extends AsyncIterable<Entry<Stored>> {
@@ -215,11 +244,22 @@ export interface Client extends AsyncDisposable {
   explain(range: Range, options?: Listing): Promise<Explanation>;
   /** Returns the number of keys that were deleted. */
   deleteAll(range: Range, options?: Call): Promise<number>;
-  /** Tells of every change after the version `from`; left out, from now on. */
+  /** Tells of every change after the version `from`; left out, from now on. With `conflicts`, of those too. */
   watch<R extends Range>(
     range: R,
-    options?: Call & { readonly from?: string },
+    options?: Call & { readonly from?: string; readonly conflicts?: boolean },
   ): AsyncIterable<Change<Value<R>>>;
+  /** Lists the open conflicts of a prefix or a key; left out, all. */
+  conflicts(
+    of?: { readonly prefix?: string; readonly key?: string },
+    options?: Reading,
+  ): AsyncIterable<Conflict>;
+  /** Ends a conflict on all clusters. Returns the version of its key. */
+  decide(
+    id: string,
+    take: "lost" | "shown",
+    options?: Call & { readonly ifVersion?: string | null },
+  ): Promise<string>;
   mirror<R extends Range>(range: R, options?: Call): Promise<Mirror<Value<R>>>;
   atomic(): Atomic;
   /** Runs until nobody else has changed what it read. */

@@ -11,7 +11,8 @@ import { entryOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
 
 /** An event of a watch. */
 interface WatchEvent extends Shown {
-  readonly type: "set" | "delete" | "expire" | "drop";
+  readonly type: "set" | "delete" | "expire" | "drop" | "conflict";
+  readonly cluster?: string;
   /** A drop has it in place of a key. */
   readonly prefix: string;
 }
@@ -30,7 +31,7 @@ interface News {
 export async function* follow(
   connection: Connection,
   range: Range,
-  options: Call,
+  options: Call & { readonly conflicts?: boolean },
   from: string | null | undefined,
 ): AsyncGenerator<News> {
   refuseWhere(range, options);
@@ -44,7 +45,7 @@ export async function* follow(
         let isWhole = version === null;
         const start = isWhole ? { initial: true } : { from: version };
         const answer = await connection.send({
-          path: pathOf("/v1/watch", { ...range, ...start }),
+          path: pathOf("/v1/watch", { ...range, ...start, conflicts: options.conflicts }),
           options: { ...options, signal },
           read: (answer) => answer,
         });
@@ -127,7 +128,11 @@ export async function mirrorOf<R extends Range>(
   options: Call = {},
 ): Promise<Mirror<Value<R>>> {
   const ending = alarm(Infinity, options.signal);
-  const news = follow(connection, range, { ...options, signal: ending.signal }, null);
+  const news = follow(connection, range, {
+    ...options,
+    conflicts: undefined,
+    signal: ending.signal,
+  }, null);
   const values = new Map<string, Value<R>>();
   const next = async () => {
     const { done, value } = await news.next();

@@ -20,6 +20,7 @@ import { archiveRoutes } from "./routes/archive.ts";
 import { backupRoutes } from "./routes/backups.ts";
 import { batchRoutes } from "./routes/batch.ts";
 import { clusterRoutes } from "./routes/cluster.ts";
+import { conflictRoutes } from "./routes/conflicts.ts";
 import { dashboardRoutes } from "./routes/dashboard.ts";
 import { documentRoutes } from "./routes/documents.ts";
 import { healthRoutes } from "./routes/health.ts";
@@ -81,6 +82,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...transactionRoutes,
     ...batchRoutes,
     ...historyRoutes,
+    ...conflictRoutes,
     ...watchRoutes(context, timeouts),
     ...queueRoutes(context),
     ...retentionRoutes,

@@ -198,6 +198,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     node: {
       standby: node.standby,
       archives: node.archives,
+      links: node.links,
       // Emptied by the first job that needs it, and shared by all later ones.
       scratch: () => scratch ??= openScratch({ disk, directory: `${dataDirectory}/archives/jobs` }),
       agreedMicros: () => node.agreedMicros(),

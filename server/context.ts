@@ -7,6 +7,7 @@ import type {
   ArchiveAdmin,
   ClusterAdmin,
   Database,
+  LinkAdmin,
   Node,
   PeerChannel,
   Scratch,
@@ -31,6 +32,8 @@ export interface NodeView {
   readonly standby?: Pick<Standby, "view" | "follow" | "promote" | "ended" | "here">;
   /** The archives of the cluster. */
   readonly archives: ArchiveAdmin;
+  /** The links of the cluster to others. */
+  readonly links: LinkAdmin;
   /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
   agreedMicros(): number | undefined;
   /** Returns a place for pieces of an archive that are looked at. */

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { ArchiveError, ShardError, type ShardErrorCode } from "../sharding/mod.ts";
+import { ArchiveError, LinkError, ShardError, type ShardErrorCode } from "../sharding/mod.ts";
 import { oldestDetails, timeText } from "./wire/times.ts";
 
 /** Meaning of a code. */
@@ -140,8 +140,16 @@ export function problemOf(error: unknown): { problem: ProblemBody; isOurs: boole
   if (error instanceof ArchiveError) {
     return { problem: problemBody("archive_failed", error.message), isOurs: false };
   }
+  if (error instanceof LinkError) return { problem: problemOfLink(error), isOurs: false };
   const detail = "The server failed unexpectedly; a write may or may not have happened";
   return { problem: problemBody("internal_error", detail), isOurs: true };
+}
+
+function problemOfLink({ code, message, reason }: LinkError): ProblemBody {
+  const detail = withTimes(message);
+  if (code === "invalid") return problemBody("invalid_request", detail, { field: reason });
+  if (code === "not_found") return problemBody("not_found", detail);
+  return problemBody("refused", detail, { reason: reason ?? code });
 }
 
 /**

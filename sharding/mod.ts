@@ -180,3 +180,6 @@ export {
   type LinkWish,
 } from "./links/link_admin.ts";
 export type { LinksConfig } from "./links/links.ts";
+export { changedPolicies, policyLimits, type PolicyWish } from "./links/policies.ts";
+export type { Conflict, ConflictName, ConflictSide } from "./shard/link/conflicts.ts";
+export { type ConflictPolicy, linksOf } from "./shard/link/settings.ts";

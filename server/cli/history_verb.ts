@@ -68,7 +68,10 @@ function rowOf(version: HistoryVersion, withValues: boolean): string[] {
   return row;
 }
 
-function shownValue({ value, valueBase64 }: HistoryVersion): string {
+/** Returns a value as it stands in a table. */
+export function shownValue(
+  { value, valueBase64 }: Pick<HistoryVersion, "value" | "valueBase64">,
+): string {
   if (valueBase64 !== undefined) return shorten(`base64:${valueBase64}`, 60);
   if (value === undefined) return "";
   return shorten(typeof value === "string" ? value : JSON.stringify(value), 60);
@@ -86,6 +89,7 @@ interface HistoryVersion {
   readonly node?: string;
   readonly token?: string;
   readonly label?: string;
+  readonly cluster?: string;
 }
 
 /** A page of a key's history, newest version first. */

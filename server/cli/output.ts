@@ -158,15 +158,17 @@ export class Progress {
   }
 }
 
-/** Returns who has written a version: `node1/shop (restore to …)`. */
+/** Returns who has written a version: `node1/shop (restore to …)`, or `west:node1/shop` over a link. */
 export function writerText(
-  { node, token, label }: {
+  { node, token, label, cluster }: {
     readonly node?: string;
     readonly token?: string;
     readonly label?: string;
+    readonly cluster?: string;
   },
 ): string {
-  const names = [node, token].filter((name) => name !== undefined && name !== "").join("/");
+  const names = (cluster === undefined ? "" : `${cluster}:`) +
+    [node, token].filter((name) => name !== undefined && name !== "").join("/");
   return label === undefined ? names : `${names} (${label})`;
 }
 

@@ -18,6 +18,7 @@ import type { CliIo } from "./cli_io.ts";
 import { addCluster } from "./cluster_verb.ts";
 import { addComplete } from "./complete_verb.ts";
 import { addCompletions } from "./completions.ts";
+import { addConflicts } from "./conflicts_verb.ts";
 import { addDelete } from "./delete_verb.ts";
 import { addExport } from "./export_verb.ts";
 import { addGen } from "./gen_verb.ts";
@@ -109,6 +110,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addTransaction(program, io);
   addHistory(program, io);
   addUndelete(program, io);
+  addConflicts(program, io);
   addWatch(program, io);
   addLockVerbs(program, io);
   addShell(program, io, runCli);

@@ -27,6 +27,7 @@ interface WatchVerbOptions extends ServerVerbOptions {
   readonly from?: string;
   readonly initial?: boolean;
   readonly prev?: boolean;
+  readonly conflicts?: boolean;
   readonly count?: number;
 }
 
@@ -40,6 +41,7 @@ interface EventData {
   readonly value?: unknown;
   readonly valueBase64?: string;
   readonly versionstamp?: string;
+  readonly cluster?: string;
   readonly prev?: EventData | null;
 }
 
@@ -55,6 +57,7 @@ export function addWatch(program: Command, io: CliIo): void {
     .option("--from <version>", "start after this versionstamp or time, such as 14:05", moment)
     .addOption(new Option("--initial", "show the present values first").conflicts("from"))
     .option("--prev", "with the previous value")
+    .option("--conflicts", "also show when a write has lost to one of a linked cluster")
     .option("-n, --count <n>", "number of events after which to end", wholeNumber(1));
   withExamples(withServer(command), [
     "watch --prefix user/",
@@ -74,6 +77,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     // On later connections the last id counts.
     initial: options.initial === true ? "true" : undefined,
     prev: options.prev === true ? "true" : undefined,
+    conflicts: options.conflicts === true ? "true" : undefined,
   });
   const stopping = new AbortController();
   const stop = () => stopping.abort();
@@ -110,7 +114,8 @@ function lineOf({ type: kind, id, data }: Commit["events"][number], output: Outp
     ? ""
     : ` (was ${prev === null ? "nothing" : shownValue(prev).trim()})`;
   const value = kind === "set" ? shownValue(rest) : "";
-  return visible(`${versionstamp} ${kind.padEnd(6)} ${name}${value}${before}`) + "\n";
+  const origin = rest.cluster === undefined ? "" : ` (from ${rest.cluster})`;
+  return visible(`${versionstamp} ${kind.padEnd(6)} ${name}${value}${origin}${before}`) + "\n";
 }
 
 function shownValue({ value, valueBase64 }: EventData): string {

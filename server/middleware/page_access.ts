@@ -28,6 +28,7 @@ const allowed = {
   "access-control-max-age": "7200",
 };
 const shown = [
+  "ankylo-conflicts",
   "ankylo-consistency",
   "ankylo-expires-at",
   "ankylo-node",

@@ -68,6 +68,13 @@ export const writeProblems: readonly ProblemCode[] = [
   "disk_full",
 ];
 
+/** Errors of routes that write keys. */
+export const keyWriteProblems: readonly ProblemCode[] = [
+  ...writeProblems,
+  "not_home",
+  "conflicts_open",
+];
+
 /** Returns the route. Lets the compiler derive the types of its query. */
 export function route<Query extends Fields>(declared: Route<Query>): Route {
   return declared;

@@ -128,6 +128,9 @@ export function refusalOf(
       return refusal("version_vacuumed", message, oldestDetails(result.oldestVersion));
     }
     case "no_value": {
+      if (command?.kind === "resolve") {
+        return refusal("not_found", "Cannot decide: there is no such conflict, or it is over");
+      }
       const message = "Cannot revert: the key had no value at that version";
       return refusal("key_not_found", message, keyDetails(result.key));
     }

@@ -8,10 +8,10 @@ import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
   jsonOrMsgpack,
+  keyWriteProblems,
   readProblems,
   type Route,
   route,
-  writeProblems,
 } from "../middleware/route.ts";
 import {
   contentJson,
@@ -79,6 +79,7 @@ export const historyRoutes: readonly Route[] = [
         node: described("string", "Node that took the request; empty for an expiry and a drop"),
         token: described("string", "Name of the access token; empty without one"),
         "label?": described("string", "Label of the transaction, if it had one"),
+        "cluster?": described("string", "Cluster that took the write, if it came over a link"),
       })),
       oldest: described(versionstamp, "Older versions may be gone"),
       oldestTime: time,
@@ -115,7 +116,7 @@ export const historyRoutes: readonly Route[] = [
     body: { title: "Revert", ...schemaOf(revertFields) },
     forms: jsonOrMsgpack,
     answer: written,
-    problems: [...writeProblems, "key_not_found", "version_vacuumed", "not_unique"],
+    problems: [...keyWriteProblems, "key_not_found", "version_vacuumed", "not_unique"],
     async handle(exchange) {
       const key = keyOfPath(exchange, pathPrefix);
       const condition = readCondition(exchange);
@@ -164,11 +165,11 @@ function answerHistory(
 
 /** Returns a version as a JSON object. */
 export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
-  const { version, kind, value, node, token, label } = entry;
+  const { version, kind, value, node, token, label, cluster } = entry;
   const stored = value === undefined
     ? ""
     : `,${contentJson(value, shape)},"expiresAt":${expiresAtJson(value)}`;
-  const writer = JSON.stringify({ node, token, label }).slice(1, -1);
+  const writer = JSON.stringify({ node, token, label, cluster }).slice(1, -1);
   return `{"versionstamp":"${versionstampText(version)}","time":"${
     timeText(version)
   }","op":"${kind}"${stored},${writer}}`;
@@ -176,12 +177,12 @@ export function keyVersionJson(entry: KeyVersion, shape: EntryShape): string {
 
 /** Returns a version as an object for MessagePack. */
 export function keyVersionObject(entry: KeyVersion, shape: EntryShape): Record<string, unknown> {
-  const { version, kind, value, node, token, label } = entry;
+  const { version, kind, value, node, token, label, cluster } = entry;
   const stored = value === undefined ? {} : {
     ...contentObject(value, shape),
     expiresAt: value.expiresAt === undefined ? null : timeText(value.expiresAt),
   };
   const versionstamp = versionstampText(version);
-  const writer = label === undefined ? { node, token } : { node, token, label };
+  const writer = { node, token, ...label !== undefined && { label }, ...cluster && { cluster } };
   return { versionstamp, time: timeText(version), op: kind, ...stored, ...writer };
 }

@@ -15,10 +15,10 @@ import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
   jsonOrMsgpack,
+  keyWriteProblems,
   readProblems,
   type Route,
   route,
-  writeProblems,
 } from "../middleware/route.ts";
 import { contentType as typeField, parseType } from "../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../wire/etags.ts";
@@ -76,7 +76,7 @@ export const keyRoutes: readonly Route[] = [
     body: "bytes",
     forms: jsonOrMsgpack,
     answer: written,
-    problems: [...writeProblems, "not_unique"],
+    problems: [...keyWriteProblems, "not_unique"],
     handle(exchange, { ttl: ttlMicros }) {
       const key = keyOfPath(exchange, keyPathPrefix);
       const contentType = typeOfBody(exchange);
@@ -91,7 +91,7 @@ export const keyRoutes: readonly Route[] = [
     headers: ["If-Match", "Idempotency-Key"],
     forms: jsonOrMsgpack,
     answer: deleted,
-    problems: writeProblems,
+    problems: keyWriteProblems,
     async handle(exchange) {
       const key = keyOfPath(exchange, keyPathPrefix);
       const condition = readCondition(exchange);
@@ -113,14 +113,25 @@ export const keyRoutes: readonly Route[] = [
 ];
 
 /** Answers that the client has the newest value, or knows that there is none. */
-function answerSame(exchange: Exchange, key: string, { value, version }: GetResult): Response {
+function answerSame(exchange: Exchange, key: string, found: GetResult): Response {
+  const { value, version } = found;
   exchange.sawVersion(version, key);
-  const response = exchange.answerEmpty(304);
+  const response = withConflicts(exchange.answerEmpty(304), found);
   return value === undefined ? response : withValidators(response, value);
 }
 
 /** Answers a `GET`. */
-function answerValue(exchange: Exchange, key: string, { value, version }: GetResult): Response {
+function answerValue(exchange: Exchange, key: string, found: GetResult): Response {
+  return withConflicts(answerRead(exchange, key, found), found);
+}
+
+/** Marks every answer about a key with lost writes: also a delete may have won. */
+function withConflicts(response: Response, { hasConflicts }: GetResult): Response {
+  if (hasConflicts === true) response.headers.append("ankylo-conflicts", "1");
+  return response;
+}
+
+function answerRead(exchange: Exchange, key: string, { value, version }: GetResult): Response {
   exchange.sawVersion(version, key);
   const ifMatch = exchange.header("if-match");
   if (ifMatch !== null && !matchesVersion("If-Match", ifMatch, value?.version)) {

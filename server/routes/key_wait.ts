@@ -79,9 +79,13 @@ export async function whenNewer(
     }
     if (batch === "over") return { found, isNews: false };
     const event = batch?.kind === "events" ? batch.events.at(-1) : undefined;
-    if (event !== undefined) return { found: event, isNews: true };
-    // The watch has ended, for example since the data was fetched anew.
-    return { found: await database.get(key, { ...soon(), freshness }), isNews: true };
+    // An event does not say whether a linked key has conflicts.
+    if (event !== undefined && found.hasConflicts === undefined) {
+      return { found: event, isNews: true };
+    }
+    // Or the watch has ended, for example since the data was fetched anew.
+    const since = event && freshness ? { ...freshness, sessionVersion: event.version } : freshness;
+    return { found: await database.get(key, { ...soon(), freshness: since }), isNews: true };
   });
 }
 

@@ -7,7 +7,7 @@ import type { Command } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../middleware/route.ts";
 import { contentJson, contentObject, type EntryShape } from "../wire/entries.ts";
 import { flag, time } from "../wire/fields.ts";
 import { checkKey } from "../wire/keys.ts";
@@ -64,7 +64,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       body: "bytes",
       forms: jsonOrMsgpack,
       answer: objectSchema("Queued", { id, versionstamp }),
-      problems: [...writeProblems, "key_too_large", "not_unique"],
+      problems: [...keyWriteProblems, "key_too_large", "not_unique"],
       async handle(exchange, { delay: delayMs = 0 }) {
         const { deadlineMs, path } = exchange;
         const prefix = prefixOf(path.slice(pathPrefix.length));
@@ -106,7 +106,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         until: described("string", "Time from which on another worker may get it"),
       }),
       others: { 204: "Nothing is due" },
-      problems: [...writeProblems, "key_too_large"],
+      problems: [...keyWriteProblems, "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0, exact: isExact }) {
         const { path, tokenName: writer } = exchange;
         exchange.admitAnswer();
@@ -145,7 +145,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         until: described("string", "Time from which on another worker may get it"),
         versionstamp,
       }),
-      problems: [...writeProblems, "not_found", "key_too_large"],
+      problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault }) {
         const worker = { heldMicros: holdMs * 1_000, writer: exchange.tokenName };
         const kept = await keepItem(context, itemKeyOf(exchange), worker);
@@ -170,7 +170,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       headers: ["Idempotency-Key"],
       forms: jsonOrMsgpack,
       answer: deleted,
-      problems: [...writeProblems, "not_found", "key_too_large"],
+      problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange) {
         const key = itemKeyOf(exchange);
         const request = identityOfWrite(exchange, { pathPrefix, key, contentType: "" });

@@ -277,7 +277,7 @@ export class QueueLine {
     const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
     const command = { kind: "transaction", checks, mutations, reads: [] } as const;
     let result = await database.run(command, { deadlineMs, writer });
-    if (result.outcome === "not_unique" && isDead) {
+    if ((result.outcome === "not_unique" || result.outcome === "refused") && isDead) {
       // Else it would stand in the way of all other items for ever.
       const aside = [mutations[0], { op: "set", key: dead, value }] as const;
       result = await database.run({ ...command, mutations: aside }, { deadlineMs, writer });

@@ -19,10 +19,10 @@ import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
   jsonOrMsgpack,
+  keyWriteProblems,
   readProblems,
   type Route,
   route,
-  writeProblems,
 } from "../middleware/route.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
 import {
@@ -198,7 +198,7 @@ const deleteRange = route({
     "more?": described("boolean", "With a limit: true if the range has more keys"),
     versionstamp,
   }),
-  problems: [...writeProblems, "key_too_large"],
+  problems: [...keyWriteProblems, "key_too_large"],
   async handle(exchange, query) {
     if (!hasRange(query)) {
       const message = "Cannot delete without a range: give prefix=, start= or end=";

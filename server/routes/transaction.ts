@@ -4,7 +4,7 @@
  * @module
  */
 import { type Check, type Command, hasNumber, type Mutation } from "../../sharding/mod.ts";
-import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../middleware/route.ts";
 import { entryJson, entryObject, readValue, valueFields } from "../wire/entries.ts";
 import {
   type Field,
@@ -85,7 +85,7 @@ export const transactionRoutes: readonly Route[] = [route({
       "New numbers of add, min and max, and for touch if there was a value, in their order",
     ),
   }),
-  problems: [...writeProblems, "key_too_large", "check_failed", "not_unique", "value_too_large"],
+  problems: [...keyWriteProblems, "key_too_large", "check_failed", "not_unique", "value_too_large"],
   async handle(exchange) {
     const { form, bytes, value } = await exchange.readMessage({
       sizeBytesMax: transactionSizeBytesMax,

@@ -35,6 +35,7 @@ const watchQuery = {
   initial: flag,
   prev: flag,
   exact: flag,
+  conflicts: flag,
   progress: duration(100, 600_000),
 };
 
@@ -55,7 +56,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       const range = readWatched(query);
       const lastId = readLastId(exchange);
       const { prev: withPrevious = false, progress: progressMs, initial = false } = query;
-      const { exact: isExact = false } = query;
+      const { exact: isExact = false, conflicts: withConflicts } = query;
       if (initial && query.from !== undefined) {
         throw unreadable({ parameter: "initial" }, "it does not go with from=");
       }
@@ -68,7 +69,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       await reachStart(exchange, from);
       exchange.admitStream("watches");
       const { owner } = exchange;
-      const watch = database.watch({ range, from, withPrevious, progressMs, owner });
+      const watch = database.watch({ range, from, withPrevious, withConflicts, progressMs, owner });
       using unanswered = new DisposableStack();
       unanswered.defer(() => watch.close());
       exchange.sawVersion(watch.version, range);

@@ -257,7 +257,7 @@ export function eventBytes(event: WatchEvent, shape: EventShape): Uint8Array<Arr
 
 function eventText(event: WatchEvent, shape: EventShape): string {
   const { withPrevious, isCommitEnd } = shape;
-  const { kind, key, version, value, previous } = event;
+  const { kind, key, version, value, previous, cluster } = event;
   const versionstamp = versionstampText(version);
   const id = isCommitEnd ? `id: ${versionstamp}\n` : "";
   if (kind === "drop") {
@@ -266,10 +266,11 @@ function eventText(event: WatchEvent, shape: EventShape): string {
   const stored = value === undefined
     ? `"versionstamp":"${versionstamp}"`
     : storedJson(value, shape);
-  const before = withPrevious
+  const before = withPrevious && kind !== "conflict"
     ? `,"prev":${previous === undefined ? "null" : `{${storedJson(previous, shape)}}`}`
     : "";
-  return `event: ${kind}\n${id}data: {${keyJson(key)},${stored}${before}}\n\n`;
+  const origin = cluster === undefined ? "" : `,"cluster":${JSON.stringify(cluster)}`;
+  return `event: ${kind}\n${id}data: {${keyJson(key)},${stored}${origin}${before}}\n\n`;
 }
 
 /** Returns the event that tells a client that it has everything up to a version. */

@@ -298,6 +298,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   commands_declare: ["counter", "Changes of indexes and partitions applied"],
   commands_build: ["counter", "Steps of builds of indexes"],
   commands_link: ["counter", "Commands that join keys of other clusters, or keep up links"],
+  commands_resolve: ["counter", "Decisions about conflicts applied"],
   commands_claim: [
     "counter",
     "Commands and parts of transactions that have only claims of unique indexes",

@@ -37,6 +37,8 @@ export const rangeDeleteKeyCountMax = 10_000;
 export const historyVersionCountDefault = 100;
 /** Most versions on a page of a key's history. */
 export const historyVersionCountMax = 10_000;
+/** Most conflicts on a page. */
+export const conflictCountMax = 1_000;
 
 /** Most checks of a transaction. */
 export const transactionCheckCountMax = 1_000;

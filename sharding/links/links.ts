@@ -18,7 +18,7 @@ const notYet = () => Promise.reject(new LinkError("not_found", "There is no such
 
 /** See the module. */
 export class Links implements LinkAdmin {
-  list = () => Promise.resolve({ name: undefined, links: [], droppedCount: 0 });
+  list = () => Promise.resolve({ name: undefined, links: [], clusters: [], droppedCount: 0 });
   put = notYet;
   order = notYet;
   check = notYet;

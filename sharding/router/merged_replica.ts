@@ -131,6 +131,11 @@ export class MergedReplica implements ReplicaView {
     return this.#replicas[0].archives;
   }
 
+  catalogOf(key: string): Catalog | undefined {
+    const replicas = this.#replicas;
+    return replicas[replicas.length === 1 ? 0 : this.#map.shardOf(key)].catalogOf?.(key);
+  }
+
   samplesOf(range: KeyRange): readonly Sample[] | undefined {
     const shards = [...this.#map.shardsOf({ range })];
     const all = shards.map((shard) => this.#replicas[shard].samplesOf(range));

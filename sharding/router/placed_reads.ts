@@ -33,6 +33,7 @@ import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import { spanOf, type StoredSpan } from "../shard/index/claim_check.ts";
 import { treeKeyOf } from "../shard/key_codec.ts";
+import { type ConflictPage, type ConflictQuestion, joinedPages } from "../shard/link/conflicts.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "../shard/query/run.ts";
 import type { QueryStep, StepResult } from "../shard/query/step.ts";
 import type { StoreValue } from "../shard/replica_store.ts";
@@ -73,6 +74,12 @@ const countKind: HolderKind<{ readonly range: KeyRange; readonly at: number }, n
   name: "count",
   answer: async ({ range, at }, { shard, deadlineMs }) =>
     (await shard.reads.count(range, { at, deadlineMs })).count,
+};
+
+const conflictsKind: HolderKind<ConflictQuestion & { readonly at: number }, ConflictPage> = {
+  name: "conflicts",
+  answer: (question, { shard, deadlineMs }) =>
+    shard.reads.conflicts(question, { at: question.at, deadlineMs }),
 };
 
 const catalogKind: HolderKind<{ readonly at: number }, Catalog> = {
@@ -126,6 +133,7 @@ export const readKinds: readonly HolderKind<never, unknown>[] = [
   valuesKind,
   catalogKind,
   spanKind,
+  conflictsKind,
 ];
 
 /** Each shard is asked for so much more than its share of a page: then few are asked again. */
@@ -239,6 +247,19 @@ export class PlacedReads implements DistantReads {
         })
       );
       return joinedCatalog(await Promise.all(asked)) ?? emptyCatalog;
+    });
+  }
+
+  conflicts(question: ConflictQuestion, { at, deadlineMs }: AtVersion): Promise<ConflictPage> {
+    return this.#retry({ deadlineMs }, async () => {
+      const shards = this.#config.shardsOf(question.range);
+      const asked = { ...question, at, sizeBytesMax: question.sizeBytesMax / shards.length };
+      const pages = await Promise.all(
+        shards.map((shard) =>
+          shard.ask(conflictsKind, asked, { deadlineMs }).catch(refuseOlderHolder)
+        ),
+      );
+      return { ...joinedPages(pages, question.limit), version: at };
     });
   }
 

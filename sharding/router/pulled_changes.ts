@@ -48,6 +48,7 @@ interface ChangesQuestion {
   /** Distinct ones. */
   readonly ranges: readonly KeyRange[];
   readonly withPrevious: boolean;
+  readonly withConflicts?: boolean;
 }
 
 interface Changes {
@@ -257,7 +258,8 @@ export class PulledChanges implements PulledWatches {
     const ranges = rangesOf(members.map(({ request }) => request.range));
     const after = members.reduce((least, { position }) => Math.min(least, position), Infinity);
     const withPrevious = members.some(({ request }) => request.withPrevious);
-    const question = { after, through, ranges, withPrevious };
+    const withConflicts = members.some(({ request }) => request.withConflicts);
+    const question = { after, through, ranges, withPrevious, withConflicts };
     // Many ranges have become one, which may have more shards than they.
     const isExact = this.#config.shardsOf({}).some(isAway);
     const asked = isExact ? members.map(({ request }) => request.range) : ranges;
@@ -296,6 +298,7 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
     for (const watchers of found) {
       for (const member of watchers) {
         if (event.version <= member.position) continue;
+        if (event.kind === "conflict" && member.request.withConflicts !== true) continue;
         if (!pieces.has(member)) pieces.set(member, []);
         pieces.get(member)?.push(member.request.withPrevious ? event : plain);
       }
@@ -329,7 +332,7 @@ function rangesOf(all: readonly KeyRange[]): readonly KeyRange[] {
 
 /** Reads events on a holder. @param isEnded Tells whether the tree is no longer held. */
 async function readChanges(
-  { after, through, ranges, withPrevious }: ChangesQuestion,
+  { after, through, ranges, ...wishes }: ChangesQuestion,
   { shard: { engine: store, replica, has }, clock }: HolderContext,
   isEnded: () => boolean,
 ): Promise<Changes> {
@@ -358,7 +361,7 @@ async function readChanges(
         const message = "Cannot watch: an older program has split the shard since that version";
         throw new ShardError("version_vacuumed", message);
       }
-      const event = new ChangeEvents(change, { store, version, drops }).of({ withPrevious });
+      const event = new ChangeEvents(change, { store, version, drops }).of(wishes);
       if (event === undefined) continue;
       events.push(event);
       sizeBytes += event.sizeBytes;

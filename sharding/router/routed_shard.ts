@@ -26,7 +26,15 @@ export interface RoutedShard extends TransactionShard {
   /** The reads of this shard alone. They fail with `no_leader` once it does not serve here any more. */
   readonly reads: Pick<
     LocalDatabase,
-    "get" | "getNow" | "scan" | "count" | "queryStep" | "history" | "reach" | "mending"
+    | "get"
+    | "getNow"
+    | "scan"
+    | "count"
+    | "queryStep"
+    | "history"
+    | "reach"
+    | "mending"
+    | "conflicts"
   >;
   /** Returns a sample that tells enough of a prefix; draws one if it must. */
   sampleOf(prefix: string, deadlineMs: number): Promise<Sample>;

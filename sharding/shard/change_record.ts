@@ -63,6 +63,8 @@ export interface Change {
   readonly kind: ChangeKind;
   /** Of `link`: the tree key. */
   readonly entry?: string;
+  /** For watches: set if a `delete` may have come over a link. */
+  readonly isLinked?: boolean;
 }
 
 /** One commit of a record. */

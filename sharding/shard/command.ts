@@ -32,6 +32,7 @@ import type { CommandContext, CommandKind } from "./commands/kind.ts";
 import { link } from "./commands/link.ts";
 import { put } from "./commands/put.ts";
 import { type Reshard, reshard } from "./commands/reshard.ts";
+import { resolve } from "./commands/resolve.ts";
 import { retention } from "./commands/retention.ts";
 import { revert } from "./commands/revert.ts";
 import { transaction } from "./commands/transaction.ts";
@@ -50,6 +51,7 @@ const clientKinds = {
   retention,
   declare,
   link,
+  resolve,
 };
 
 const kinds = {

@@ -19,6 +19,8 @@ import {
   emptyCatalog,
   EntryKind,
   type Horizons,
+  linkedKeyOf,
+  linkSpaces,
   noHorizons,
 } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "./abandoned_span.ts";
@@ -180,9 +182,9 @@ export class Commit {
     if (due < this.earliestDue) this.earliestDue = due;
   }
 
-  /** Removes a key. */
-  remove(key: string): void {
-    this.#bury(treeKeyOf(key));
+  /** Removes a key. @param writer Set if the delete has come over a link. */
+  remove(key: string, writer?: string): void {
+    this.#bury(treeKeyOf(key), writer);
   }
 
   /** The settings of links; undefined if the cluster never had one. */
@@ -223,7 +225,7 @@ export class Commit {
     if (writes.length > 0) this.begin(writes.length);
     for (const write of writes) {
       if ("entry" in write) this.#writeEntry(write, this.version, this.#changes);
-      else if (write.envelope === undefined) this.remove(write.key);
+      else if (write.envelope === undefined) this.remove(write.key, write.writer);
       else this.set(write.key, write.envelope);
     }
   }
@@ -295,11 +297,11 @@ export class Commit {
       const { key, envelope: settled } = write;
       const treeKey = treeKeyOf(key);
       if (settled === undefined) {
-        const tombstone = encodeTombstone(TombstoneCause.deleted, writer);
+        const tombstone = encodeTombstone(TombstoneCause.deleted, write.writer ?? writer);
         this.#index(key, undefined, version);
         store.writeLate(treeKey, version, EntryKind.tombstone, tombstone, 0, tombstone.length);
         this.#lateChanges.add(key, ChangeKind.delete);
-        this.observed?.push({ key, kind: ChangeKind.delete, version, envelope: undefined });
+        this.observed?.push(deletionOf(key, version, write.writer));
         continue;
       }
       this.#index(key, settled, version);
@@ -330,8 +332,7 @@ export class Commit {
   }
 
   /** Returns the tombstone of keys that the writer deletes. */
-  #deleted(): Uint8Array {
-    const { writer } = this;
+  #deleted(writer = this.writer): Uint8Array {
     let tombstone = this.#tombstones.get(writer);
     if (tombstone === undefined) {
       tombstone = encodeTombstone(TombstoneCause.deleted, writer);
@@ -352,6 +353,9 @@ export class Commit {
     const kind = bytes === undefined ? EntryKind.tombstone : EntryKind.value;
     this.store.writeLate(entry, version, kind, bytes ?? noBytes, 0, bytes?.length ?? 0);
     record.add(entry, ChangeKind.link);
+    if (bytes === undefined || !entry.startsWith(linkSpaces.marker)) return;
+    const key = linkedKeyOf(entry);
+    this.observed?.push({ key, kind: ChangeKind.link, version, envelope: undefined });
   }
 
   #claim(name: string, owner: Uint8Array, version: number): void {
@@ -359,13 +363,19 @@ export class Commit {
     this.store.writeLate(claimSpace + name, version, kind, owner, 0, owner.length);
   }
 
-  #bury(treeKey: string): void {
+  #bury(treeKey: string, writer?: string): void {
     const { store, version } = this;
-    const tombstone = this.#deleted();
+    const tombstone = this.#deleted(writer);
     const key = userKeyOf(treeKey);
     this.#index(key, undefined, version);
     store.write(treeKey, version, EntryKind.tombstone, tombstone, 0, tombstone.length);
     this.#changes.add(key, ChangeKind.delete);
-    this.observed?.push({ key, kind: ChangeKind.delete, version, envelope: undefined });
+    this.observed?.push(deletionOf(key, version, writer));
   }
+}
+
+/** @param writer Set if the delete has come over a link. */
+function deletionOf(key: string, version: number, writer: string | undefined): AppliedChange {
+  const change = { key, kind: ChangeKind.delete, version, envelope: undefined };
+  return writer === undefined ? change : { ...change, isLinked: true };
 }

@@ -16,6 +16,7 @@ import type { CommandResult } from "./command_result.ts";
 import type { Condition } from "./commands/kind.ts";
 import type { Mutation } from "./commands/mutation.ts";
 import type { KeyRange } from "./key_codec.ts";
+import type { ConflictPage, ConflictQuestion } from "./link/conflicts.ts";
 import type { FieldValue } from "./query/fields.ts";
 import type { Query } from "./query/language.ts";
 import type { Plan, PlanWishes } from "./query/planner.ts";
@@ -65,6 +66,11 @@ export interface Database {
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult>;
   /** Returns the catalog of all shards as one. It has every declaration that such a read would see. */
   catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog>;
+  /** Reads a page of the lost writes of linked keys. The command `resolve` decides about one. */
+  conflicts(
+    question: ConflictQuestion,
+    options: Pick<ReadOptions, "deadlineMs" | "freshness" | "at">,
+  ): Promise<ConflictPage>;
   /** Runs one command. Resolves once it is durable and applied. */
   run(command: Command, options: WriteOptions): Promise<CommandResult>;
   /** Runs operations independently of each other, except that those on one key keep their order. */
@@ -160,6 +166,8 @@ export interface Freshness {
 export interface GetResult {
   readonly value: StoredValue | undefined;
   readonly version: number;
+  /** True if it has lost writes. Undefined if it was never linked, or at a version that only a rule keeps. */
+  readonly hasConflicts?: boolean;
 }
 
 /** Options of a read of a range. */
@@ -343,6 +351,8 @@ export interface KeyVersion {
   readonly token: string;
   /** Label of the transaction, if it had one. */
   readonly label?: string;
+  /** The cluster that took the write, if it came over a link. */
+  readonly cluster?: string;
 }
 
 /** Options of a watch. */
@@ -354,6 +364,8 @@ export interface WatchRequest {
   readonly isImpatient?: boolean;
   /** Adds the value before to each event; to an `expire` the value whose time has passed. */
   readonly withPrevious: boolean;
+  /** Adds a `conflict` for each commit in which a write of a key has lost. */
+  readonly withConflicts?: boolean;
   /** Time between reports of progress while nothing happens, from 1; 5,000 by default. */
   readonly progressMs?: number;
   /** Owner of the watch, for operators. */
@@ -400,6 +412,8 @@ export interface WatchEvent {
   readonly value: StoredValue | undefined;
   /** Value before, if the watch asked for it and there was one. A `drop` has none. */
   readonly previous: StoredValue | undefined;
+  /** The cluster that took the write, if it came over a link. */
+  readonly cluster?: string;
   /** Free for the server: all watches of a key share the event, and so what was made of it. */
   shown?: (Uint8Array<ArrayBuffer> | undefined)[];
 }

@@ -7,7 +7,7 @@
  * @module
  */
 import { type ByteWriter, type Clock, invariant } from "../../storage/env/mod.ts";
-import { type Catalog, emptyCatalog } from "../../storage/mod.ts";
+import { type Catalog, emptyCatalog, linkSpaces, StorageError } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./command.ts";
 import { protocolFor } from "./commands/mutation.ts";
@@ -50,7 +50,8 @@ import { readHistory } from "./history.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
 import type { Leader, OrderedCommand, ProbedReplica } from "./leader.ts";
-import { linksSince } from "./link/settings.ts";
+import { type ConflictPage, type ConflictQuestion, readConflicts } from "./link/conflicts.ts";
+import { linksOf, linksSince, mayHaveRecord } from "./link/settings.ts";
 import { documentOf, valueForm } from "./query/fields.ts";
 import { type Rank, rankOf } from "./query/ranking.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
@@ -101,6 +102,10 @@ export interface DistantReads extends Pick<Database, "get" | "getNow" | "history
   ): Promise<number>;
   query(range: KeyRange, options: VersionedQuery): Promise<QueryResult>;
   catalog(options: { readonly at: number; readonly deadlineMs: number }): Promise<Catalog>;
+  conflicts(
+    question: ConflictQuestion,
+    options: { readonly at: number; readonly deadlineMs: number },
+  ): Promise<ConflictPage>;
 }
 
 /** Dependencies of {@linkcode LocalDatabase}. */
@@ -160,7 +165,7 @@ export class LocalDatabase implements Database {
     const read = (version: number) => {
       const distant = this.#getDistant(key, options);
       if (distant !== undefined) return distant;
-      const found = { value: this.#read(key, version), version };
+      const found = this.#find(key, version);
       const end = this.#overdue(found.value, options);
       return end === undefined ? found : this.#getAfter(end, { key, found }, options);
     };
@@ -176,8 +181,8 @@ export class LocalDatabase implements Database {
       if (distant !== undefined) return distant.getNow(key);
       const version = this.#config.gate.versionNow(key);
       if (version === undefined) return undefined;
-      const value = this.#read(key, version);
-      return this.#overdue(value) === undefined ? { value, version } : undefined;
+      const found = this.#find(key, version);
+      return this.#overdue(found.value) === undefined ? found : undefined;
     } catch {
       // `get` meets the same failure, and has its cause mended.
       return undefined;
@@ -284,6 +289,25 @@ export class LocalDatabase implements Database {
     read: () => Promise<Answer>,
   ): Promise<Answer> {
     return this.#attempt(options, read);
+  }
+
+  conflicts(question: ConflictQuestion, options: ReadOptions): Promise<ConflictPage> {
+    const { deadlineMs } = options;
+    return this.#attempt(options, async () => {
+      const version = await this.#look(options, (version) => version);
+      const distant = this.#config.distant?.();
+      if (distant !== undefined) {
+        return await distant.conflicts(question, { at: version, deadlineMs });
+      }
+      const { store, horizons, abandoned } = this.#replica;
+      const links = linksOf(horizons.catalog, abandoned);
+      if (links === undefined) return { conflicts: [], hasMore: false, version };
+      return await readConflicts(question, {
+        ...this.#walk({}, { version, deadlineMs }),
+        store,
+        links,
+      });
+    });
   }
 
   /** Takes a step of a query that another node runs. */
@@ -521,7 +545,7 @@ export class LocalDatabase implements Database {
     } as const;
     try {
       const version = await this.#config.gate.version(options, key);
-      return await this.#getDistant(key, options) ?? { value: this.#read(key, version), version };
+      return await this.#getDistant(key, options) ?? this.#find(key, version);
     } catch (error) {
       const failure = toShardError(error);
       const code = failure instanceof ShardError ? failure.code : undefined;
@@ -555,6 +579,24 @@ export class LocalDatabase implements Database {
       "Cannot read: the snapshot was ended, by an operator or with its rule",
       { oldestVersion: this.#replica.watermark },
     );
+  }
+
+  /** Reads a key, and its marker if it may have one. */
+  #find(key: string, version: number): GetResult {
+    const replica = this.#replica;
+    const value = this.#read(key, version);
+    const links = linksOf(replica.catalogOf?.(key));
+    if (links === undefined || !mayHaveRecord(links, key)) return { value, version };
+    try {
+      const hasConflicts = replica.store.get(linkSpaces.marker + key, version) !== undefined;
+      return { value, version, hasConflicts };
+    } catch (error) {
+      // A rule keeps old values, but not their markers.
+      if (error instanceof StorageError && error.code === "version_vacuumed") {
+        return { value, version };
+      }
+      throw error;
+    }
   }
 
   #read(key: string, version: number): StoredValue | undefined {
@@ -619,6 +661,7 @@ function protocolOf(command: Command): number {
   if (command.kind === "declare") {
     return command.declaration.action === "set_links" ? linksSince : catalogSince;
   }
+  if (command.kind === "resolve") return linksSince;
   return command.kind === "transaction" ? protocolFor(command.mutations) : 0;
 }
 

@@ -8,7 +8,6 @@
  */
 import { buggify, type Clock } from "../../storage/env/mod.ts";
 import type { TreeRange } from "./key_codec.ts";
-import type { SnapshotHold } from "./database.ts";
 import { checkDeadline } from "./failures.ts";
 import type { ReadStore, StoreCursor } from "./replica_store.ts";
 
@@ -28,7 +27,7 @@ export interface WalkOptions {
   /** Tells whether the last visits took so long that the walk should look at the clock early. */
   isLookDue?(): boolean;
   /** Takes a hold at `version`. Called at most once, before the first yield. */
-  hold(): SnapshotHold;
+  hold(): { readonly isEnded: boolean; release(): void };
 }
 
 /**
@@ -45,7 +44,7 @@ export async function walkRange(
   if (range.start >= range.end) return;
   const { start, end } = range;
   const cursor = store.cursor({ start, end, version, reverse, pauseAfterCount: passedPerLook });
-  let held: SnapshotHold | undefined;
+  let held: { release(): void } | undefined;
   try {
     let sliceStartMs = clock.monotonicMs();
     let stepCount = 0;

@@ -278,6 +278,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#engine.applied.horizons.catalog ?? emptyCatalog;
   }
 
+  catalogOf(): Catalog {
+    return this.catalog;
+  }
+
   /** True while this replica draws versions. */
   get isLeading(): boolean {
     return this.#versions.isLeading;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Horizons, SnapshotHolder as TreeHolder } from "../../storage/mod.ts";
+import type { Catalog, Horizons, SnapshotHolder as TreeHolder } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "./abandoned_span.ts";
 import type { HoldOptions, SnapshotHold, SnapshotHolder } from "./database.ts";
 import type { ArchivePosition } from "./horizon_drawing.ts";
@@ -33,6 +33,8 @@ export interface ReplicaView {
   readonly holders: readonly TreeHolder[];
   /** The archives of the cluster, which keep what they lack. */
   readonly archives: readonly ArchivePosition[];
+  /** Returns the catalog of the shard of a key, if that is on this node. Far cheaper than `horizons`. */
+  catalogOf?(key: string): Catalog | undefined;
   /** Returns the best sample of a range for each shard that may have keys of it; undefined while one has none. */
   samplesOf(range: KeyRange): readonly Sample[] | undefined;
   /** Holds a version for a reader: the closed one, unless one is given. @throws {ShardError} */

@@ -12,6 +12,7 @@ import { backupBugs } from "./backup_bugs.ts";
 import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
+import { conflictsBugs } from "./conflicts_bugs.ts";
 import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { dropBugs } from "./drop_bugs.ts";
@@ -596,6 +597,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...speedBugs,
   ...statisticsBugs,
   ...dropBugs,
+  ...conflictsBugs,
   ...clientBugs,
   ...indexBugs,
   ...indexAdminBugs,

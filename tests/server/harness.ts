@@ -11,6 +11,8 @@ import { RequestServer } from "../../server/middleware/serve.ts";
 import { shortWay } from "../../server/short_way.ts";
 import {
   type ArchiveAdmin,
+  type LinkAdmin,
+  LinkError,
   openScratch,
   type PeerChannel,
   type VacuumReport,
@@ -91,6 +93,13 @@ export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
   };
 }
 
+/** The links of a cluster that has none, with some of the methods replaced. */
+export function noLinks(work: Partial<LinkAdmin> = {}): LinkAdmin {
+  const none = () => Promise.reject(new LinkError("not_found", "There is no such link"));
+  const list = () => Promise.resolve({ name: undefined, links: [], clusters: [], droppedCount: 0 });
+  return { list, put: none, order: none, check: none, answer: none, ...work };
+}
+
 /** Returns a node that does nothing, with some of its methods replaced. */
 export function idleNode(work: Partial<NodeView> = {}): NodeView {
   const nothing = () => Promise.resolve({});
@@ -98,6 +107,7 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     shortage: undefined,
     agreedMicros: () => undefined,
     archives: noArchives(),
+    links: noLinks(),
     scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
     statistics: () => ({ engine: { writeCount: 3 } }),
     check: nothing,

@@ -338,6 +338,10 @@ export class MemoryDatabase implements Database {
     return result;
   }
 
+  conflicts(): ReturnType<Database["conflicts"]> {
+    return Promise.resolve({ conflicts: [], hasMore: false, version: this.#close() });
+  }
+
   catalog(): Promise<Catalog> {
     return Promise.resolve(emptyCatalog);
   }
@@ -350,6 +354,8 @@ export class MemoryDatabase implements Database {
       return { outcome: "committed", version, reads: [], deletedCount };
     };
     switch (command.kind) {
+      case "resolve":
+        return { outcome: "no_value", key: command.key };
       case "declare":
       case "link":
         throw new Error("This model has no catalog");

@@ -81,6 +81,7 @@ export class CommandModel {
     switch (command.kind) {
       case "declare":
       case "link":
+      case "resolve":
         throw new Error("This model has no catalog");
       case "put":
       case "delete":

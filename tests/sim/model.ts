@@ -147,6 +147,7 @@ export class Model {
     switch (command.kind) {
       case "declare":
       case "link":
+      case "resolve":
         throw new Error("This model has no catalog");
       case "put":
         return this.#conditional(command, version, () => {

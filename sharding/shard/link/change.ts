@@ -14,6 +14,7 @@
 import { ByteReader, type ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
 import { linkSpaces } from "../../../storage/mod.ts";
 import type { CommandResult } from "../command_result.ts";
+import { valueWriter } from "../value.ts";
 import {
   decodeMarker,
   type EntryWrite,
@@ -64,6 +65,8 @@ export type LinkChange = Offer | Tidy;
 export interface KeyWrite {
   readonly key: string;
   readonly envelope: Uint8Array | undefined;
+  /** Of a removal: its writer, if that is not the one of the commit. */
+  readonly writer?: string;
 }
 
 /** A write of a commit. */
@@ -230,7 +233,10 @@ export function treeWrites(
     : { writes, toldAt, dueAt, deadSince, droppedCount, lostSince };
   const entries = entryWrites(key, { before, record, view }, links);
   const isSame = isSameEnvelope(envelope, before.shown?.bytes);
-  return isSame && !(isLocal && envelope !== undefined) ? entries : [{ key, envelope }, ...entries];
+  if (isSame && !(isLocal && envelope !== undefined)) return entries;
+  const deleting = isLocal || envelope !== undefined ? undefined : view.top?.envelope;
+  const writer = deleting && valueWriter(deleting, 0, deleting.length);
+  return [{ key, envelope, ...writer && { writer } }, ...entries];
 }
 
 function isDead({ envelope, lost }: View): boolean {

@@ -19,7 +19,7 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { type Drop, dropsOf, type Horizons, userSpace } from "../../../storage/mod.ts";
+import { type Drop, dropsOf, type Horizons, linkSpaces, userSpace } from "../../../storage/mod.ts";
 import { ShardError } from "../../errors.ts";
 import { ChangeKind, changesOf, type ChangeSpan, type SweptCommit } from "../change_record.ts";
 import type { KeyRange } from "../database.ts";
@@ -47,6 +47,7 @@ export interface CatchUpConfig {
 export interface CatchUpRequest {
   readonly range: KeyRange;
   readonly withPrevious: boolean;
+  readonly withConflicts?: boolean;
   /** The position: commits above it are wanted, and stay readable while `isWanted` is true. */
   readonly after: number;
   /** Returns false once the watch no longer waits for the piece. */
@@ -316,10 +317,16 @@ function* withDrops(
     while (place < dropped.length && dropped[place].version < (commit?.version ?? 0)) {
       yield dropped[place++];
     }
-    yield commit && {
-      version: commit.version,
-      changes: commit.changes.filter(({ kind }) => kind !== ChangeKind.link),
-    };
+    yield commit && forWatches(commit);
   }
   yield* dropped.slice(place);
+}
+
+/** Leaves out the entries of links, but for markers: each may be a conflict. */
+function forWatches(commit: SweptCommit): SweptCommit {
+  if (!commit.changes.some(({ kind }) => kind === ChangeKind.link)) return commit;
+  const changes = commit.changes.filter(({ entry }) =>
+    entry?.startsWith(linkSpaces.marker) ?? true
+  );
+  return { version: commit.version, changes: changes.map((one) => ({ ...one, isLinked: true })) };
 }

@@ -5,12 +5,13 @@
  * @module
  */
 import { invariant } from "../../../storage/env/mod.ts";
-import { type Drop, EntryKind, userTreeKey } from "../../../storage/mod.ts";
+import { type Drop, EntryKind, linkSpaces, userTreeKey } from "../../../storage/mod.ts";
 import { type Change, ChangeKind } from "../change_record.ts";
-import type { StoredValue, WatchEvent } from "../database.ts";
+import type { StoredValue, WatchEvent, WatchRequest } from "../database.ts";
 import { hasExpired } from "../expiry_index.ts";
+import { decodeMarker } from "../link/record.ts";
 import type { ReadStore } from "../replica_store.ts";
-import { decodeValue } from "../value.ts";
+import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../value.ts";
 
 /** Memory of an event beside its key and values, roughly. */
 const eventSizeBytes = 128;
@@ -57,11 +58,14 @@ export class ChangeEvents {
 
   /**
    * Returns the event for a watch; undefined if the value of a key that may have expired was replaced
-   * or dropped before.
+   * or dropped before, and for a marker that has no new conflict or is not wanted.
    *
    * @throws {StorageError} `corruption`, `io`.
    */
-  of({ withPrevious }: { readonly withPrevious: boolean }): SharedEvent | undefined {
+  of(
+    { withPrevious, withConflicts }: Pick<WatchRequest, "withPrevious" | "withConflicts">,
+  ): SharedEvent | undefined {
+    if (this.#change.kind === ChangeKind.link && withConflicts !== true) return undefined;
     if (!this.#hasHappened()) return undefined;
     return withPrevious
       ? this.#full ??= readEvent(this.#change, this.#source, withPrevious)
@@ -71,6 +75,7 @@ export class ChangeEvents {
   #hasHappened(): boolean {
     const { key, kind } = this.#change;
     const { store, version, drops } = this.#source;
+    if (kind === ChangeKind.link) return this.#isTrue ??= hasNewConflict(key, this.#source);
     return this.#isTrue ??= kind !== ChangeKind.expire || hasExpired(store, key, version, drops);
   }
 }
@@ -82,12 +87,19 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
   const treeKey = userTreeKey(key);
   let value: StoredValue | undefined;
   let sizeBytes = eventSizeBytes + key.length;
+  let writer = "";
   if (kind === ChangeKind.set) {
-    value = decodeValue(source.envelope?.slice() ?? storedValue(treeKey, source), version);
+    const envelope = source.envelope?.slice() ?? storedValue(treeKey, source);
+    value = decodeValue(envelope, version);
+    writer = valueWriter(envelope, 0, envelope.length);
     sizeBytes += value.bytes.length;
+  } else if (kind === ChangeKind.delete && change.isLinked === true) {
+    const entry = source.store.entry(treeKey, version);
+    if (entry) ({ writer } = decodeTombstone(entry.source, entry.valueStart, entry.valueEnd));
   }
+  const cluster = writer.includes("\n") ? writerNames(writer).cluster : undefined;
   let previous: StoredValue | undefined;
-  if (withPrevious && kind !== ChangeKind.drop) {
+  if (withPrevious && kind !== ChangeKind.drop && kind !== ChangeKind.link) {
     previous = previousValue(treeKey, kind, source);
     sizeBytes += previous?.bytes.length ?? 0;
   }
@@ -100,7 +112,13 @@ function readEvent(change: Change, source: EventSource, withPrevious: boolean): 
     sizeBytes,
     queuedCount: 0,
     shown: undefined,
+    ...cluster !== undefined && { cluster },
   };
+}
+
+function hasNewConflict(key: string, { store, version }: EventSource): boolean {
+  const marker = store.get(linkSpaces.marker + key, version);
+  return marker !== undefined && decodeMarker(marker.bytes).hasNew;
 }
 
 /** Returns a copy of the value that a change has written. */

@@ -375,6 +375,7 @@ export class WatchHub {
     (pulled ?? this.#catchUp).want({
       range: watch.request.range,
       withPrevious: watch.request.withPrevious,
+      withConflicts: watch.request.withConflicts,
       after: watch.version,
       isWanted: () => watch.state === "lagging",
       isProgressDue: () => clock.monotonicMs() - startMs >= watch.progressMs,

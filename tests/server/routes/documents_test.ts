@@ -92,6 +92,8 @@ const answers: [string, string, string, unknown?][] = [
   ["Backups", "GET", "/v1/admin/backups"],
   ["Job", "POST", "/v1/admin/backups?type=verify"],
   ["RestorePoint", "POST", "/v1/admin/restore-points?name=a"],
+  ["Conflicts", "GET", "/v1/conflicts"],
+  ["Policies", "GET", "/v1/admin/conflicts"],
   ["RestorePoints", "GET", "/v1/admin/restore-points"],
   ["RestorePointDeleted", "DELETE", "/v1/admin/restore-points?name=a"],
   ["Live", "GET", "/livez"],

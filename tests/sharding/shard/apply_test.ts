@@ -137,6 +137,7 @@ Deno.test("Applier.counts tells commands by kind, conflicts and remembered answe
     settle: 0,
     import: 0,
     link: 0,
+    resolve: 0,
     reshard: 0,
     declare: 0,
     build: 0,

@@ -289,6 +289,17 @@ const golden: readonly Golden[] = [
     },
     hex: "0181090101730502070801026b6103000000020003",
   },
+  {
+    name: "a decision about a conflict",
+    command: {
+      kind: "resolve",
+      key: "a",
+      name: "2-1",
+      take: "lost",
+      condition: { kind: "exists" },
+    },
+    hex: "01c2026b61010103322d31",
+  },
 ];
 
 // They stand in logs since format 1: whatever becomes of the code, these bytes stay.
@@ -433,7 +444,7 @@ for (const { name, bytes } of refused) {
 const later = [
   { name: "codec version", bytes: [2, 2, 2, 0x6b, 0x61] },
   { name: "kind", bytes: [1, 0, 2, 0x6b, 0x61] },
-  { name: "flag", bytes: [1, 0x82, 2, 0x6b, 0x61] },
+  { name: "flag", bytes: [1, 0x8f, 2, 0x6b, 0x61] },
 ];
 for (const { name, bytes } of later) {
   Deno.test(`decodeCommand() refuses a ${name} of a later version`, () => {

@@ -1,0 +1,108 @@
+/**
+ * The command `resolve`: decides about one lost write of a linked key. It answers `no_value` if there is no such.
+ *
+ * ```
+ * varint length, tree key | [condition] | u8 1 to take the lost write, 0 to keep what is shown | varint length, name
+ * ```
+ *
+ * To take it is a new write over both. To keep what is shown only removes the loser, and tells the other clusters.
+ * If that would change the value or count an amount again, what is shown is written once more instead.
+ *
+ * @module
+ */
+import { ByteWriter } from "../../../storage/env/mod.ts";
+import type { CommandResult } from "../command_result.ts";
+import { decodeUserKey, treeKeyOf } from "../key_codec.ts";
+import { refusalOfKeys, treeWrites, without, writesOver } from "../link/change.ts";
+import { lostEnvelope } from "../link/conflicts.ts";
+import { takenEnvelope } from "../link/merge.ts";
+import { readRecord } from "../link/record.ts";
+import { byRank, viewOf } from "../link/view.ts";
+import { nameText } from "../link/write.ts";
+import { decodeValue, encodeHead } from "../value.ts";
+import {
+  type CommandKind,
+  decodeCondition,
+  encodeKeyed,
+  type KeyedCommand,
+  unmetCondition,
+} from "./kind.ts";
+
+/** Ends a conflict. If the key keeps its version, `numbers` of the result has that. */
+export interface Resolve extends KeyedCommand {
+  readonly kind: "resolve";
+  /** That of the lost write, as a `Conflict` has it. */
+  readonly name: string;
+  readonly take: "lost" | "shown";
+}
+
+export const resolve: CommandKind<Resolve> = {
+  code: 0x82,
+
+  encode(out, command) {
+    encodeKeyed(out, command);
+    out.u8(command.take === "lost" ? 1 : 0);
+    out.latin1Prefixed(command.name);
+  },
+
+  decode(reader, hasCondition) {
+    const key = decodeUserKey(reader);
+    const condition = hasCondition ? decodeCondition(reader) : undefined;
+    const take = reader.u8() === 1 ? "lost" : "shown";
+    const name = reader.latin1Prefixed();
+    reader.expectEnd();
+    return { kind: "resolve", key, condition, take, name };
+  },
+
+  footprint: ({ key }) => ({ reads: [key], writes: [key] }),
+
+  apply(command, commit): CommandResult {
+    const { key, name, take } = command;
+    const { store, links, version, writer, catalog } = commit;
+    if (links === undefined) return { outcome: "no_value", key };
+    const context = { store, links, version, writer };
+    const before = readRecord(key, context);
+    const view = viewOf(before.writes, version);
+    const lost = view.lost.find((write) => nameText(write) === name);
+    if (lost === undefined) return { outcome: "no_value", key };
+    const unmet = unmetCondition(command, commit);
+    if (unmet !== undefined) return unmet;
+    // An amount that is still running has to stay, and be noted: its next addition would bring all of it back.
+    const isRunning = lost.isAmount &&
+      !before.writes.some((one) => one.birth === lost.birth && byRank(one, lost) < 0);
+    const fewer = isRunning ? before.writes : without(before.writes, [lost], version);
+    if (take === "shown" && !fewer.includes(lost)) {
+      const outcome = { writes: fewer, isTold: true };
+      commit.writeTree(treeWrites(key, { before, outcome }, context));
+      const numbers = before.shown && [before.shown.version];
+      return { ...commit.committed(), ...numbers && { numbers } };
+    }
+    const refusal = refusalOfKeys([key], context);
+    if (refusal?.outcome === "refused" && refusal.reason === "not_home") return refusal;
+    const isValue = lost.kind !== "none" && !lost.isAmount;
+    const wanted = () => isValue ? takenEnvelope(view, lost) : lostEnvelope(lost, view);
+    const taken = take === "lost" ? wanted() : view.envelope;
+    // Only after its link was removed. This command takes no claims.
+    const isUnique = catalog.indexes.some(({ isUnique, prefix }) =>
+      isUnique && treeKeyOf(key).startsWith(prefix)
+    );
+    if (isUnique && take === "lost" && taken !== undefined) {
+      const reason = "the key has a unique index; write the value, and dismiss the conflict";
+      return { outcome: "invalid", key, reason };
+    }
+    const write = { key, envelope: taken && writtenBy(writer, taken), decided: [lost] };
+    commit.writeTree(
+      writesOver({ ...before, writes: lost.isAmount ? fewer : before.writes }, write, context),
+    );
+    return commit.committed();
+  },
+};
+
+/** Returns an envelope with another writer. It expires when the old one would have. */
+function writtenBy(writer: string, envelope: Uint8Array): Uint8Array {
+  const { bytes, contentType, expiresAt } = decodeValue(envelope, 0);
+  const out = new ByteWriter(envelope.length + writer.length + 8);
+  encodeHead(out, { contentType, expiry: expiresAt, writer });
+  out.bytes(bytes);
+  return out.view();
+}
