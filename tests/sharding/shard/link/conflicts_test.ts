@@ -10,7 +10,8 @@ import {
   watchAt,
 } from "../../router/placed_cluster.ts";
 
-const keys = ["k1", "k2", "k3", "k4", "k5", "k6"];
+/** Of two shards, one has the first two and the last. */
+const keys = ["k1", "k2", "k3", "k4", "k5", "ka"];
 const layouts = {
   "one shard": () => unplacedCluster({ shardCount: 1 }),
   "several shards": unplacedCluster,
@@ -35,7 +36,7 @@ for (const [layout, open] of Object.entries(layouts)) {
     const live = await watches();
     await until(east.arrive(keys, "first"));
     await until(east.arrive("k2", "second"));
-    await until(east.arrive(["k3", "k4", "k6"], null, { rank: lateRank }));
+    await until(east.arrive(["k3", "k4", "ka"], null, { rank: lateRank }));
     await until(east.arrive("k5", "late", { rank: lateRank }));
 
     const all = await until(east.conflicts());
@@ -50,13 +51,13 @@ for (const [layout, open] of Object.entries(layouts)) {
       ...beaten("k3"),
       ...beaten("k4"),
       ...beaten("k5", "late"),
-      ...beaten("k6"),
+      ...beaten("ka"),
     ]);
     for (const [limit, sizeBytesMax, longest] of [[2, 1e6, 2], [9, 1, 2]]) {
       const paged: Conflict[] = [];
       for (let hasMore = true; hasMore;) {
         const question = {
-          range: { start: "k2", end: "k6" },
+          range: { start: "k2", end: "ka" },
           after: paged.at(-1),
           limit,
           sizeBytesMax,
@@ -90,7 +91,7 @@ for (const [layout, open] of Object.entries(layouts)) {
       watch.close();
       return events.map(({ kind, key, cluster = "" }) => `${kind} ${key} ${cluster}`.trim()).sort();
     };
-    const changes = ["delete k3 west", "delete k4 west", "delete k6 west", "set k1", "set k5 west"];
+    const changes = ["delete k3 west", "delete k4 west", "delete ka west", "set k1", "set k5 west"];
     const conflicts = [...keys, ...keys.slice(1)].sort().map((key) => `conflict ${key}`);
     for (const pair of [live, await watches()]) {
       deepEqual(await Promise.all(pair.map(told)), [[...conflicts, ...changes], changes]);
