@@ -20,6 +20,7 @@ import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { linkReadsBugs } from "./link_reads_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
+import { ruleBugs } from "./rule_bugs.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
@@ -592,6 +593,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...apiBugs,
   ...partitionBugs,
   ...uniqueBugs,
+  ...ruleBugs,
   ...queryBugs,
   ...plannerBugs,
   ...speedBugs,

@@ -34,7 +34,7 @@ import {
   written,
 } from "./rule.ts";
 import { identityAt, isLinked, keepMicrosDefault, mayHaveRecord, policyOf } from "./settings.ts";
-import { byRank, expiryOfWrite, isOver, type View, viewOf } from "./view.ts";
+import { byRank, expiryOfWrite, isOutdone, isOver, type View, viewOf } from "./view.ts";
 import {
   covers,
   decodeList,
@@ -116,7 +116,10 @@ export function localWrites(
     expiryOfWrite({ envelope }) === Infinity && policyOf(links, key)?.kind !== "merge";
   const needsNone = isPlain || !isLinked(links, key);
   if (needsNone && store.get(linkSpaces.record + key, version) === undefined) return [write];
-  return writesOver(readRecord(key, context), write, context);
+  const before = readRecord(key, context);
+  // A delete or a touch that finds nothing must not beat what is set elsewhere meanwhile.
+  if (envelope === undefined && before.shown === undefined) return [write];
+  return writesOver(before, write, context);
 }
 
 /** Returns what a client's write of a key with a known record writes to the tree. */
@@ -166,7 +169,8 @@ function tidied(
   }
   const keepMicros = keepOf(key, context);
   const aged = view.lost.filter((write) =>
-    !write.isAmount && (before.lostSince.get(write) ?? version) + keepMicros <= version
+    (!write.isAmount || isOutdone(write, before.writes)) &&
+    (before.lostSince.get(write) ?? version) + keepMicros <= version
   );
   const outcome = { writes: without(before.writes, aged, version), isTold: false };
   outcome.isTold = outcome.writes.length < before.writes.length;

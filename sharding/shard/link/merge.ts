@@ -13,7 +13,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { hashOf } from "../shard_map.ts";
+import { crc32 } from "node:zlib";
 import { valueBodyStart } from "../value.ts";
 import {
   documentSizeBytesMax,
@@ -23,7 +23,7 @@ import {
   parentOf,
   readDocument,
 } from "./document.ts";
-import { byRank, type Fields, knew, type Stamp, type Write } from "./write.ts";
+import { byRank, type Fields, hadLost, knew, type Stamp, type Write } from "./write.ts";
 
 /** The documents of a key as one. */
 export interface Merge {
@@ -59,9 +59,8 @@ export function mergeOf(
   const [top] = standing;
   const field = top.kind === "fields" ? documentOf(top) : undefined;
   if (field === undefined) return undefined;
-  const parts = standing.filter((write, place) =>
-    write.kind === "fields" && !isOver(write) &&
-    !standing.some((one, before) => before < place && knew(one, write))
+  const parts = standing.filter((write) =>
+    write.kind === "fields" && !isOver(write) && !hadLost(write, standing)
   );
   const sides = parts.slice(0, partCountMax).flatMap((write) => {
     const other = documentOf(write);
@@ -189,13 +188,13 @@ function lastStampOf(field: Field): Stamp {
 
 /** Returns the hashes of all leaves of a field. Two that are equal by chance list a write too many. */
 function leavesOf({ children, text }: Field, path: string): number[] {
-  if (children.size === 0) return [hashOf(`${path}:${text}`)];
+  if (children.size === 0) return [crc32(`${path}:${text}`)];
   return [...children].flatMap(([name, child]) => leavesOf(child, pathOf(path, name)));
 }
 
 /** A path is a hash, so that a long name is not read again for each leaf below it. */
 function pathOf(parent: string, name: string): string {
-  return String(hashOf(`${parent}/${name}`));
+  return String(crc32(`${parent}/${name}`));
 }
 
 /** Returns an envelope with another body; undefined if that is too large. */

@@ -74,6 +74,7 @@ export interface RecordReading {
 const recordFormat = 1;
 const Place = { inside: 0, key: 1, entry: 2 } as const;
 const insideSizeBytesMax = 128;
+const mergingKinds: readonly Write["kind"][] = ["fields", "max", "min"];
 const forEver = 1;
 const noBytes = new Uint8Array(0);
 const noneLost: ReadonlyMap<Write, number> = new Map();
@@ -127,7 +128,9 @@ export function recordOf(
     const write = { ...stored, identity, kind, envelope };
     if (write.fields !== undefined) {
       write.fields = renamed(write.fields, (one) => one.identity || identityAt(links, one.version));
-      if (stored.identity === 0) write.past = withFormerPasts(write, links);
+    }
+    if (stored.identity === 0 && mergingKinds.includes(stored.kind)) {
+      write.past = withFormerPasts(write, links);
     }
     if (since > 0) lostSince.set(write, since);
     return write;

@@ -11,7 +11,7 @@ import { ByteWriter } from "../../../storage/env/mod.ts";
 import { finite, numberEnvelope, numberOf } from "../numbers.ts";
 import { encodeHead, expiresAtOf, valueContentType } from "../value.ts";
 import { fieldsOf } from "./merge.ts";
-import { byRank, expiryOfWrite, hasValue, isOver, type View, viewOf } from "./view.ts";
+import { byRank, hasValue, isOutdone, isOver, isSameValue, type View, viewOf } from "./view.ts";
 import { covers, isSameName, nameText, type Seen, type Write, type WriteName } from "./write.ts";
 
 /** Most lost writes that a local write leaves. */
@@ -70,7 +70,9 @@ export function joined(
   const kept = mine.filter((write) =>
     !covers(seen, write) || has(known, write) || has(fresh, write)
   );
-  const added = fresh.filter((write) => !has(mine, write));
+  const added = fresh.filter((write, place) =>
+    !has(mine, write) && !has(fresh.slice(0, place), write)
+  );
   const writes = [...kept, ...added];
   const hasGone = kept.length < mine.length;
   // The other side holds what is gone here, and would get nothing that says so.
@@ -87,25 +89,32 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
   const surplus = view.lost.filter((one) => !one.isAmount && !decided.includes(one))
     .sort(byRank).slice(lostCountMax);
   const droppedCount = surplus.length;
+  const ended = before.filter((one) => one.isAmount && isOver(one, version));
+  // A running amount is never removed, only noted: its cluster may go on with it.
   let writes = before.filter((one) =>
-    !surplus.includes(one) && !(one.isAmount ? isOver(one, version) : decided.includes(one))
+    one.isAmount
+      ? !ended.includes(one) && !isOutdone(one, decided.includes(one) ? before : ended)
+      : !surplus.includes(one) && !decided.includes(one)
   );
   if (envelope !== undefined && intent?.delta !== undefined) {
     const own = writes.find((one) => one.isAmount && one.identity === local.identity);
     const amount = nextAmount(own, { ...local, envelope, delta: intent.delta }, view);
-    writes = [...writes.filter((one) => one !== own), amount];
     // A delete or an expired value stays beneath: without it an older loser would stand there.
-    const isAlone = view.shown.every((one) => one === own || !hasValue(one, version));
-    const isRenewed = !isAlone && view.envelope !== undefined &&
-      expiryOfWrite({ envelope }) !== expiryOfWrite({ envelope: view.envelope });
-    if (intent.kind === "sum" && !isRenewed) return { writes, droppedCount };
+    writes = [...writes.filter((one) => one !== own), amount];
+    // Its client must read what it was answered. The expiry may be another, or the last digit of a fraction.
+    const sum = intent.kind === "sum" ? viewOf(writes, version).envelope : undefined;
+    if (sum !== undefined && isSameValue(sum, envelope)) return { writes, droppedCount };
   }
-  const left = writes.filter((one) => one.isAmount || !view.shown.includes(one));
-  const top = nextTop(left, local, view);
-  if (!local.isMerging) return { writes: [...left, top], droppedCount };
+  const top = nextTop(writes, local, view);
+  const left = writes.filter((one) =>
+    one.isAmount || !view.shown.includes(one) || nameText(one) === top.root
+  );
+  // Without a past, a `max` that had lost would merge with the next one.
+  const hasPast = local.isMerging || left.some(({ kind }) => kind === "max" || kind === "min");
+  if (!hasPast) return { writes: [...left, top], droppedCount };
   const lost = left.filter(({ isAmount }) => !isAmount);
   const base = { merge: view.merge, top: hasValue(view.top, version) ? view.top : undefined, lost };
-  const fields = top.kind === "value" ? fieldsOf(top, base) : undefined;
+  const fields = local.isMerging && top.kind === "value" ? fieldsOf(top, base) : undefined;
   const past = pastOf(before, local.identity);
   const merging: Write = fields ? { ...top, past, kind: "fields", fields } : { ...top, past };
   return { writes: [...left, merging], droppedCount };
@@ -131,7 +140,7 @@ function nextAmount(
   const amount = finite((own ? numberOf(own.envelope) ?? 0 : 0) + local.delta);
   const deleted = hasValue(top, version)
     ? undefined
-    : (top as Write | undefined)?.noted?.get(birth);
+    : (top as Write | undefined)?.noted?.get(birth)?.amount;
   return {
     ...name,
     kind: "add",
@@ -146,13 +155,15 @@ function nextAmount(
   };
 }
 
-/** Returns a write that takes the place of all that is shown. @param left The writes that stay beside it. */
-function nextTop(left: readonly Write[], local: LocalWrite, { top }: View): Write {
+/** Returns a write that takes the place of all that is shown. @param held It notes the amounts among them. */
+function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Write {
   const { identity, version, envelope, intent } = local;
-  const amounts = left.filter(({ isAmount }) => isAmount).sort(byRank).reverse();
-  const noted = amounts.length === 0
-    ? undefined
-    : new Map(amounts.map((one) => [one.birth ?? "", numberOf(one.envelope) ?? 0]));
+  const amounts = held.filter(({ isAmount }) => isAmount).sort(byRank).reverse();
+  const noted = amounts.length === 0 ? undefined : new Map(
+    amounts.map((
+      one,
+    ) => [one.birth ?? "", { amount: numberOf(one.envelope) ?? 0, version: one.version }]),
+  );
   // Whoever has seen a value can replace it.
   const above = (top?.rank ?? 0) + 1;
   const rank = Math.max(version + local.correctionMicros, above);
@@ -165,9 +176,11 @@ function nextTop(left: readonly Write[], local: LocalWrite, { top }: View): Writ
   if (noted === undefined || numberOf(envelope) === undefined) {
     return { ...write, kind: "value", envelope };
   }
-  // It sets nothing, so it must not beat what was set elsewhere meanwhile.
-  const root = base === undefined ? "" : base.root ?? nameText(base);
-  return { ...write, kind: "sum", rank: above, root, envelope };
+  // It sets nothing, so it must not beat what was set elsewhere meanwhile, but should beat an earlier renewal. So
+  // its rank goes by a time that runs a thousand times slower.
+  const slow = Math.floor(version / 1_024) - Math.floor((top?.version ?? 0) / 1_024);
+  const root = base && (base.kind === "sum" ? base.root : nameText(base));
+  return { ...write, kind: "sum", rank: above + Math.max(0, slow - 1), root, envelope };
 }
 
 /** Returns the envelope of a write of kind `none`. @param expiry That of the value for which it stands. */

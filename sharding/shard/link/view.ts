@@ -17,7 +17,7 @@ import { Buffer } from "node:buffer";
 import { finite, numberEnvelope, numberOf } from "../numbers.ts";
 import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../value.ts";
 import { type Merge, mergeOf } from "./merge.ts";
-import { byRank, nameText, type Write } from "./write.ts";
+import { byRank, hadLost, nameText, type Write } from "./write.ts";
 
 export { byRank };
 
@@ -66,7 +66,8 @@ export function viewOf(writes: readonly Write[], now: number): View {
   const value = hasValue(top, now) ? top : undefined;
   const isExtreme = value?.kind === "max" || value?.kind === "min";
   const end = standing.findIndex((one, place) =>
-    place > 0 && !(isExtreme && one.kind === value.kind && !isOver(one, now))
+    place > 0 &&
+    !(isExtreme && one.kind === value.kind && !isOver(one, now) && !hadLost(one, standing))
   );
   const run = end < 0 ? standing : standing.slice(0, end);
   const merge = value && mergeOf(standing, (write) => isOver(write, now));
@@ -76,7 +77,8 @@ export function viewOf(writes: readonly Write[], now: number): View {
   for (const write of standing) {
     const isShown = merge?.parts.includes(write)
       ? !merge.beaten.has(write)
-      : run.includes(write) || isOver(write, now) || isSame(write, whole);
+      : run.includes(write) || isOver(write, now) || isSame(write, whole) ||
+        nameText(write) === top?.root;
     (isShown ? shown : lost).push(write);
   }
   const amounts = writes.filter(({ isAmount }) => isAmount)
@@ -85,10 +87,8 @@ export function viewOf(writes: readonly Write[], now: number): View {
   const spent: Write[] = [];
   const counted: Write[] = [];
   for (const amount of amounts) {
-    // A cluster that was set back has gone on from an older state of it.
-    const isOutdone = amounts.some((one) => one.birth === amount.birth && byRank(one, amount) < 0);
     if (isOver(amount, now)) shown.push(amount);
-    else if (isOutdone) lost.push(amount);
+    else if (isOutdone(amount, amounts)) lost.push(amount);
     else if (run.length <= 1 && isSpent(amount, top)) spent.push(amount);
     else (isNumber ? counted : lost).push(amount);
   }
@@ -99,14 +99,19 @@ export function viewOf(writes: readonly Write[], now: number): View {
 
 /** Returns the part of an amount that a write has not met. */
 export function restOf(amount: Write, top: Write | undefined): number {
-  const met = top?.noted?.get(amount.birth ?? "") ?? amount.floor ?? 0;
+  const met = top?.noted?.get(amount.birth ?? "")?.amount ?? amount.floor ?? 0;
   return finite((numberOf(amount.envelope) ?? 0) - met);
 }
 
-/** Tells whether an amount adds nothing. Additions that come to 0 still give a key a value, unless a delete met them. */
+/** Tells whether a cluster that was set back has gone on from an older state of an amount. */
+export function isOutdone(amount: Write, writes: readonly Write[]): boolean {
+  return amount.isAmount &&
+    writes.some((one) => one.birth === amount.birth && byRank(one, amount) < 0);
+}
+
+/** Tells whether the top has met an amount as it is. Later additions give a key a value, also if they come to 0. */
 function isSpent(amount: Write, top: Write | undefined): boolean {
-  const isMet = top?.noted?.get(amount.birth ?? "") !== undefined;
-  return isMet && restOf(amount, top) === 0;
+  return top?.noted?.get(amount.birth ?? "")?.version === amount.version;
 }
 
 function sumOf(
@@ -133,9 +138,9 @@ function sumOf(
 
 /** Tells whether a write has nothing that the top lacks. @param value The top, if it has a value. */
 function isSame(write: Write, value: Write | undefined): boolean {
-  if (write.kind === "sum" && write.root === "") return true;
+  // It sets nothing. Its root and its amounts speak for themselves.
+  if (write.kind === "sum") return true;
   if (value === undefined) return write.kind === "none";
-  if (write.kind === "sum" && write.root === (value.root ?? nameText(value))) return true;
   return write.kind !== "none" && isSameValue(write.envelope, value.envelope);
 }
 

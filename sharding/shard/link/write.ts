@@ -3,9 +3,9 @@
  *
  * ```
  * name:  varint identity | varint version × 2, + 1 for an amount
- * write: name | u8 kind, + 0x10 with a rank, 0x20 with notes, 0x40 with a past | [varint rank]
- *        | [varint count: birth | number] | [seen] | add: birth | floor | sum: root | fields: stamps | open
- *        | varint length, envelope
+ * write: name | u8 kind, + 0x10 with a rank, 0x20 with notes, 0x40 with a past, 0x80 with a root | [varint rank]
+ *        | [varint count: birth | number | varint version] | [seen] | fields: stamps | open | add: birth | floor
+ *        | [root] | varint length, envelope
  * stamps: varint count: varint identity | varint version | varint rank | varint count: varint place among these
  * open:  varint count: u32 hash
  * seen:  varint count: varint identity | varint version
@@ -49,7 +49,7 @@ export interface Fields {
  *  - `value`, `none`: a key was set or deleted.
  *  - `add`: the running **amount** of all additions of one identity.
  *  - `max`, `min`: a number that merges with others of its kind.
- *  - `sum`: a number that was written again only to give it another expiry.
+ *  - `sum`: a number that was written again only to give it another expiry, or its last digit.
  *  - `fields`: a document that merges with others of its kind.
  */
 export const writeKinds = ["value", "none", "add", "max", "min", "sum", "fields"] as const;
@@ -61,15 +61,15 @@ export interface Write extends WriteName {
   readonly rank: number;
   /** As in the tree. That of `none` has no bytes, and an expiry if it stands for a value that has expired. */
   readonly envelope: Uint8Array;
-  /** The part of each amount that its writer had met, by birth. */
-  readonly noted?: ReadonlyMap<string, number>;
+  /** Each amount as its writer had met it, by birth. */
+  readonly noted?: ReadonlyMap<string, { readonly amount: number; readonly version: number }>;
   /** Of `add`: the name of the first write of this amount. */
   readonly birth?: string;
   /** Of `add`: the part that a delete had met. It stays out of the sum once that delete is forgotten. */
   readonly floor?: number;
-  /** Of `sum`: the name of the write to which it has added; empty if there was none. */
+  /** Of `sum`, also when it has expired: the name of the value to which it has added, if any. */
   readonly root?: string;
-  /** Under `merge`: the writes of its key that its cluster had met, but for those of its own identity. */
+  /** If it matters: the writes of its key that its cluster had met, but for those of its own identity. */
   readonly past?: Seen;
   /** Of `fields`. */
   readonly fields?: Fields;
@@ -82,6 +82,7 @@ const kindMask = 0x0f;
 const flagRank = 0x10;
 const flagNoted = 0x20;
 const flagPast = 0x40;
+const flagRoot = 0x80;
 
 /** Tells whether a write is known. */
 export function covers(seen: Seen, { identity, version }: WriteName): boolean {
@@ -92,6 +93,11 @@ export function covers(seen: Seen, { identity, version }: WriteName): boolean {
 export function knew(write: Write, other: Stamp): boolean {
   const { identity, version, past } = write;
   return other.version <= (identity === other.identity ? version : past?.get(other.identity) ?? 0);
+}
+
+/** Tells whether one of the writes above another has met it, and left it. @param standing In the order of ranks. */
+export function hadLost(write: Write, standing: readonly Write[]): boolean {
+  return standing.slice(0, standing.indexOf(write)).some((one) => knew(one, write));
 }
 
 /** Orders writes: the one that wins comes first. */
@@ -124,17 +130,20 @@ export function decodeName(reader: ByteReader): WriteName {
 
 /** Appends a write. */
 export function encodeWrite(out: ByteWriter, write: Write): void {
-  const { kind, rank, version, noted, past } = write;
+  const { kind, rank, version, noted, past, root } = write;
   encodeName(out, write);
   const flags = (rank === version ? 0 : flagRank) | (noted ? flagNoted : 0) | (past ? flagPast : 0);
-  out.u8(writeKinds.indexOf(kind) | flags);
+  out.u8(writeKinds.indexOf(kind) | flags | (root ? flagRoot : 0));
   if (rank !== version) out.varint(rank);
   if (noted !== undefined) out.varint(noted.size);
-  for (const [birth, amount] of noted ?? []) encodeAmount(out, birth, amount);
+  for (const [birth, note] of noted ?? []) {
+    encodeAmount(out, birth, note.amount);
+    out.varint(note.version);
+  }
   if (past !== undefined) encodeSeen(out, past);
   if (kind === "fields") encodeFields(out, write.fields ?? { stamps: [], open: [] });
   if (kind === "add") encodeAmount(out, write.birth ?? "", write.floor ?? 0);
-  if (kind === "sum") out.latin1Prefixed(write.root ?? "");
+  if (root) out.latin1Prefixed(root);
   out.bytesPrefixed(write.envelope);
 }
 
@@ -143,16 +152,16 @@ export function decodeWrite(reader: ByteReader): Write {
   const { identity, version, isAmount } = decodeName(reader);
   const head = reader.u8();
   const kind = writeKinds.at(head & kindMask);
-  if (kind === undefined || head > (kindMask | flagRank | flagNoted | flagPast)) {
+  if (kind === undefined) {
     throw new UnknownFormatError(`A write begins with ${head}, which only a later version knows`);
   }
   if (isAmount !== (kind === "add")) throw new MalformedBytesError("A write has a wrong name");
   const rank = (head & flagRank) === 0 ? version : reader.varint();
-  const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeAmount));
+  const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeNote));
   const past = (head & flagPast) === 0 ? undefined : decodeSeen(reader);
   const fields = kind === "fields" ? decodeFields(reader) : undefined;
   const [birth, floor] = kind === "add" ? decodeAmount(reader) : [];
-  const root = kind === "sum" ? reader.latin1Prefixed() : undefined;
+  const root = (head & flagRoot) === 0 ? undefined : reader.latin1Prefixed();
   const envelope = reader.bytesPrefixed();
   return {
     identity,
@@ -238,6 +247,11 @@ function decodeFields(reader: ByteReader): Fields {
 function encodeAmount(out: ByteWriter, birth: string, amount: number): void {
   out.latin1Prefixed(birth);
   encodeNumber(out, amount);
+}
+
+function decodeNote(reader: ByteReader) {
+  const [birth, amount] = decodeAmount(reader);
+  return [birth, { amount, version: reader.varint() }] as const;
 }
 
 function decodeAmount(reader: ByteReader): [string, number] {

@@ -1,4 +1,4 @@
-import { deepStrictEqual as same, equal } from "node:assert/strict";
+import { deepStrictEqual as same, equal, ok } from "node:assert/strict";
 import { fieldCountMax, fieldsIn, readDocument } from "../../../../sharding/shard/link/document.ts";
 import { envelopeOf } from "./fixture.ts";
 
@@ -11,7 +11,8 @@ const sized = (sizeBytes: number) => `["${"x".repeat(sizeBytes - 4)}"]`;
 Deno.test("readDocument() gives each field its place, and none to the parts of a leaf", () => {
   const document = read(
     envelopeOf(' {"a" : [ {"x":1}, null ], "b,\\"}": [-1.50, "\\u0041]"], "c":true}'),
-  )!;
+  );
+  ok(document);
   same(fieldsIn(document).map(({ kind, text, stamp }) => [kind, text, stamp.version]), [
     ["object", '{"a":[{"x":1},null],"b,\\"}":[-1.50,"A]"],"c":true}', 0],
     ["leaf", '[{"x":1},null]', 1],

@@ -4,6 +4,7 @@
  * @module
  */
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
+import type { Command } from "../../../../sharding/shard/database.ts";
 import { treeKeyOf } from "../../../../sharding/shard/key_codec.ts";
 import {
   changeWrites,
@@ -222,4 +223,10 @@ export function sites(policy?: Partial<ConflictPolicy>): Site[] {
 /** Has each cluster hear each other one, twice. */
 export function meet(...all: Site[]): void {
   for (const one of [...all, ...all]) for (const other of all) if (one !== other) one.hear(other);
+}
+
+/** Returns the declaration of some settings. @param before The version of those in force. */
+export function setLinks(settings: LinkSettings, before = 0): Command {
+  const declaration = { action: "set_links", prefix: "", before } as const;
+  return { kind: "declare", declaration: { ...declaration, settings: JSON.stringify(settings) } };
 }

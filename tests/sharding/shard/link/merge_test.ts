@@ -113,7 +113,7 @@ Deno.test("mergeOf() lists a field that had lost, also if it comes back in a lat
   west.put('{"a":2,"b":1}');
   east.put('{"a":1,"c":1}');
   meet(east, west);
-  same([JSON.parse(east.text!), east.lost], [{ a: 2, b: 1, c: 1 }, ['{"a":1,"c":1}']]);
+  same([JSON.parse(east.text ?? ""), east.lost], [{ a: 2, b: 1, c: 1 }, ['{"a":1,"c":1}']]);
 });
 
 Deno.test("fieldsOf() begins with a value from before the policy", () => {
@@ -141,7 +141,7 @@ for (const between of [undefined, "5"]) {
     east.put('{"b":1}');
     north.put('{"a":1,"c":1}');
     meet(east, north);
-    same([JSON.parse(east.text!), east.lost], [{ b: 1, c: 1 }, []]);
+    same([JSON.parse(east.text ?? ""), east.lost], [{ b: 1, c: 1 }, []]);
   });
 }
 
@@ -178,6 +178,7 @@ Deno.test("takenEnvelope() changes only the fields that were lost, also after mo
 Deno.test("takenEnvelope() is the whole write if it has lost to a delete", () => {
   const [east, west] = merging();
   east.put('{ "a": 1 }');
+  west.put("1");
   west.put(undefined);
   meet(east, west);
   west.takeLost();

@@ -1,0 +1,161 @@
+/**
+ * Bugs that are easy to make in the rule of links. The model catches those that are not rare.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const inModel = { tests: ["tests/models/links/links_test.ts"], filter: "hold the same" };
+const inTwin = (name: string) => ({ tests: [`tests/sharding/shard/link/${name}_test.ts`] });
+
+/** The table. */
+export const ruleBugs: readonly PlantedBug[] = [
+  {
+    name: "rule: equal ranks go by arrival",
+    file: "sharding/shard/link/write.ts",
+    find:
+      "right.rank - left.rank || right.identity - left.identity || right.version - left.version",
+    replace: "right.rank - left.rank",
+    ...inTwin("view"),
+  },
+  {
+    name: "rule: a write ends the conflicts",
+    file: "sharding/shard/link/rule.ts",
+    find: "one.isAmount || !view.shown.includes(one) ||",
+    replace: "one.isAmount ||",
+    ...inModel,
+  },
+  {
+    name: "rule: a rank goes by the clock alone",
+    file: "sharding/shard/link/rule.ts",
+    find: "Math.max(version + local.correctionMicros, above)",
+    replace: "version + local.correctionMicros",
+    ...inModel,
+  },
+  {
+    name: "rule: an expiry uncovers the loser",
+    file: "sharding/shard/link/view.ts",
+    find: "const top = standing.at(0);",
+    replace: "const top = standing.find((one) => !isOver(one, now)) ?? standing.at(0);",
+    ...inModel,
+  },
+  {
+    name: "rule: amounts are added as they arrive",
+    file: "sharding/shard/link/view.ts",
+    find: "left.identity - right.identity || left.version - right.version",
+    replace: "0",
+    ...inTwin("view"),
+  },
+  {
+    name: "rule: what is gone is refused in silence",
+    file: "sharding/shard/link/rule.ts",
+    find: "known.some((name) => !has(kept, name))",
+    replace: "false",
+    ...inTwin("rule"),
+  },
+  {
+    name: "rule: a join that brings nothing is not told on",
+    file: "sharding/shard/link/rule.ts",
+    find: "isRefused || added.length === 0 ||",
+    replace: "isRefused ||",
+    ...inTwin("rule"),
+  },
+  {
+    name: "rule: age takes what is partly shown",
+    file: "sharding/shard/link/change.ts",
+    find: "isAlone && isSameEnvelope(view.envelope, envelope)",
+    replace: "isAlone",
+    ...inTwin("change"),
+  },
+  {
+    name: "rule: a set forgets what it has met",
+    file: "sharding/shard/link/view.ts",
+    find: 'top?.noted?.get(amount.birth ?? "")?.amount ?? amount.floor',
+    replace: "amount.floor",
+    ...inModel,
+  },
+  {
+    name: "rule: a forgotten delete brings its amount back",
+    file: "sharding/shard/link/rule.ts",
+    find: "floor: deleted ?? own?.floor ?? 0",
+    replace: "floor: 0",
+    ...inTwin("rule"),
+  },
+  {
+    name: "rule: a delete goes before all have met it",
+    file: "sharding/shard/link/change.ts",
+    find: "before.writes.every((write) => covers(met, write))",
+    replace: "true",
+    ...inModel,
+  },
+  {
+    name: "rule: an addition is answered with another value than is read",
+    file: "sharding/shard/link/rule.ts",
+    find: "sum !== undefined && isSameValue(sum, envelope)",
+    replace: "sum !== undefined",
+    ...inModel,
+  },
+  {
+    name: "rule: a renewal beats a set",
+    file: "sharding/shard/link/rule.ts",
+    find: "rank: above + Math.max(0, slow - 1)",
+    replace: "rank",
+    ...inTwin("rule"),
+  },
+  {
+    name: "rule: a max that had lost merges again",
+    file: "sharding/shard/link/view.ts",
+    find: "!hadLost(one, standing)",
+    replace: "true",
+    ...inTwin("rule"),
+  },
+  {
+    name: "rule: a plain put passes the policy merge by",
+    file: "sharding/shard/link/change.ts",
+    find: 'policyOf(links, key)?.kind !== "merge"',
+    replace: "true",
+    ...inTwin("merge"),
+  },
+  {
+    name: "rule: a field that had lost counts as replaced",
+    file: "sharding/shard/link/merge.ts",
+    find: "standing.includes(side) || openBefore.has(leaf)",
+    replace: "standing.includes(side)",
+    ...inTwin("merge"),
+  },
+  {
+    name: "rule: a document that had lost merges again",
+    file: "sharding/shard/link/merge.ts",
+    find: " && !hadLost(write, standing)",
+    replace: "",
+    ...inModel,
+  },
+  {
+    name: "rule: a take brings back all fields",
+    file: "sharding/shard/link/merge.ts",
+    find: "if (isOpen(child, below)) children",
+    replace: "children",
+    ...inTwin("merge"),
+  },
+  {
+    name: "rule: a setback leaves fields with the old identity",
+    file: "sharding/shard/link/record.ts",
+    find: "renamed(write.fields, storedIdentity)",
+    replace: "write.fields",
+    ...inTwin("merge"),
+  },
+  {
+    name: "rule: a peer's number is not checked",
+    file: "sharding/shard/link/check.ts",
+    find: "numberOf(envelope) !== undefined",
+    replace: "true",
+    ...inTwin("check"),
+  },
+  {
+    name: "rule: a lock forgets the way to its number",
+    file: "sharding/shard/commands/across.ts",
+    find: ", intent: intents?.get(key)",
+    replace: "",
+    tests: ["tests/sharding/shard/commands/link_test.ts"],
+  },
+];

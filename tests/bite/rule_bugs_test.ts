@@ -1,0 +1,4 @@
+import { testBugs } from "./bite.ts";
+import { ruleBugs } from "./rule_bugs.ts";
+
+testBugs("rule", ruleBugs);

@@ -1,0 +1,182 @@
+/**
+ * The deeds of clients and of the sweep, on the real code. Each is checked at once, and told to the oracle.
+ *
+ * @module
+ */
+import { deepStrictEqual as same, ok } from "node:assert/strict";
+import {
+  changeWrites,
+  localWrites,
+  type Tidy,
+  type TreeWrite,
+  treeWrites,
+  without,
+  writesOver,
+} from "../../../sharding/shard/link/change.ts";
+import { takenEnvelope } from "../../../sharding/shard/link/merge.ts";
+import { readRecord } from "../../../sharding/shard/link/record.ts";
+import { type Intent, lostCountMax } from "../../../sharding/shard/link/rule.ts";
+import { viewOf } from "../../../sharding/shard/link/view.ts";
+import { nameText, type Write } from "../../../sharding/shard/link/write.ts";
+import { decodeValue } from "../../../sharding/shard/value.ts";
+import { envelopeOf, textOf } from "../../sharding/shard/link/fixture.ts";
+import { allKeys, type Cluster } from "./cluster.ts";
+import { type Deed, Oracle, wordsIn } from "./oracle.ts";
+
+/** The kinds of writes that a history draws from. */
+export const tastes = {
+  additions: ["add"],
+  documents: ["document"],
+  counters: ["add", "add", "add", "number", "delete", "delete"],
+  extremes: ["max", "max", "min", "add", "add and max", "number", "delete", "decide"],
+  records: ["document", "document", "document", "word", "delete", "decide"],
+  words: ["word", "word", "delete", "delete", "decide"],
+  all: ["word", "number", "delete", "add", "add", "max", "touch", "document", "decide"],
+} as const;
+
+type Wish = typeof tastes[keyof typeof tastes][number];
+
+/** Returns a key as it is now. */
+export function look(cluster: Cluster, key: string, version = cluster.next().version) {
+  const record = readRecord(key, { ...cluster.next(), version });
+  const { lost } = viewOf(record.writes, version);
+  const bytes = record.shown?.bytes;
+  const expiry = bytes && decodeValue(bytes, 0).expiresAt;
+  return { record, lost, text: textOf(bytes), expiry, held: record.writes.map(nameText) };
+}
+
+const textsOf = (writes: readonly Write[]) => writes.map(({ envelope }) => textOf(envelope));
+
+export class Clients {
+  readonly oracles = new Map(allKeys.map((key) => [key, new Oracle()]));
+  #wordCount = 0;
+
+  constructor(readonly draw: (below: number) => number) {}
+
+  /** @param wanted.ttlMicros Undefined if a value is to stay, and a number to keep its expiry. */
+  write(cluster: Cluster, key: string, wanted: { wish: Wish; ttlMicros?: number }): void {
+    const { wish, ttlMicros } = wanted;
+    if (wish === "decide") return this.#decide(cluster, key);
+    const context = cluster.next();
+    const before = look(cluster, key);
+    const change = this.#changeOf(wish, before.text);
+    if (change === undefined) return;
+    const { text, intent } = change;
+    const kept = intent === undefined ? undefined : before.expiry;
+    const expiry = ttlMicros === undefined || text === undefined
+      ? kept
+      : context.version + ttlMicros;
+    const envelope = text === undefined ? undefined : envelopeOf(text, { expiry });
+    const kind = intent?.kind === "sum" ? "add" : intent?.kind ?? (envelope ? "set" : "delete");
+    const writes = localWrites({ key, envelope, intent }, context);
+    const after = this.#commit(cluster, key, { kind, text, expiry, delta: intent?.delta, writes });
+    same([after.text, after.expiry], [text, expiry], "A client does not read what it was answered");
+    const losers = before.lost.filter(({ isAmount }) => !isAmount).map(nameText);
+    const stillLost = after.lost.map(nameText);
+    // A loser that has the value which is written now has nothing more to say.
+    const ended = before.lost.filter((one) =>
+      losers.includes(nameText(one)) && !stillLost.includes(nameText(one)) &&
+      !(after.held.includes(nameText(one)) && (textOf(one.envelope) || undefined) === text)
+    );
+    ok(ended.length <= Math.max(0, losers.length - lostCountMax), "A write has ended a conflict");
+  }
+
+  /** Looks at a record, if it is due. Returns the writes that it has forgotten. */
+  tidy(cluster: Cluster, key: string, tidy: Tidy): readonly string[] {
+    const writes = changeWrites(key, tidy, cluster.next());
+    if (writes.length === 0) return [];
+    const { record, held, lost } = look(cluster, key);
+    const shown = textOf(viewOf(record.writes, cluster.next().version).envelope);
+    const kind = shown === undefined && lost.length === 0 ? "forget" : "dismiss";
+    const after = this.#commit(cluster, key, { kind, writes });
+    same(after.text, shown, "A tidy has changed a value");
+    return kind === "forget" && after.held.length === 0 ? held : [];
+  }
+
+  #decide(cluster: Cluster, key: string): void {
+    const context = cluster.next();
+    const { record, lost } = look(cluster, key);
+    if (lost.length === 0) return;
+    const loser = lost[this.draw(lost.length)];
+    const view = viewOf(record.writes, context.version);
+    const isTaken = this.draw(2) === 0 && !loser.isAmount;
+    const fewer = without(record.writes, loser.isAmount ? [] : [loser], context.version);
+    if (!isTaken && fewer.length < record.writes.length) {
+      const outcome = { writes: fewer, isTold: true };
+      const writes = treeWrites(key, { before: record, outcome }, context);
+      return void this.#commit(cluster, key, { kind: "dismiss", writes });
+    }
+    const taken = loser.kind === "none" ? undefined : takenEnvelope(view, loser);
+    const envelope = isTaken ? taken : view.envelope;
+    const writes = writesOver(record, { key, envelope, decided: [loser] }, context);
+    const [text, expiry] = [textOf(envelope), envelope && decodeValue(envelope, 0).expiresAt];
+    const kind = envelope === undefined ? "delete" : "set";
+    const after = this.#commit(cluster, key, { kind, text, expiry, writes });
+    same([after.text, after.lost.map(nameText).includes(nameText(loser))], [text, false]);
+  }
+
+  #changeOf(wish: Wish, text: string | undefined): { text?: string; intent?: Intent } | undefined {
+    const { draw } = this;
+    const word = () => `w${++this.#wordCount}`;
+    if (wish === "word") return { text: `"${word()}"` };
+    if (wish === "number") return { text: String(draw(20)) };
+    if (wish === "delete") return text === undefined ? undefined : {};
+    if (wish === "touch") {
+      return text ? { text, intent: { kind: "sum", delta: undefined } } : undefined;
+    }
+    if (wish === "document") {
+      const document = text?.startsWith("{") ? JSON.parse(text) : { inner: {}, set: [] };
+      const parent = draw(3) === 0 ? document.inner : document;
+      if (draw(4) > 0) parent[`f${draw(3)}`] = word();
+      else document.set.push(word());
+      if (draw(3) === 0) delete parent[`f${draw(3)}`];
+      if (draw(5) === 0) document.set.shift();
+      return { text: JSON.stringify(document) };
+    }
+    const number = text === undefined ? undefined : Number(text);
+    if (Number.isNaN(number)) return undefined;
+    const delta = wish === "max" || wish === "min"
+      ? undefined
+      : [0, 1, 1, -1, 2, 0.1, 0.7][draw(7)];
+    const sum = delta === undefined ? number : (number ?? 0) + delta;
+    if (wish === "add") return { text: String(sum), intent: { kind: "sum", delta } };
+    const [kind, operand] = [wish === "min" ? "min" : "max", draw(20)] as const;
+    return { text: String(Math[kind](sum ?? operand, operand)), intent: { kind, delta } };
+  }
+
+  #commit(
+    cluster: Cluster,
+    key: string,
+    { writes, ...deed }: Pick<Deed, "kind" | "text" | "expiry" | "delta"> & {
+      readonly writes: readonly TreeWrite[];
+    },
+  ) {
+    const { version } = cluster.next();
+    const before = look(cluster, key, version);
+    // A part of a value may have expired since it was last looked at.
+    const due = textOf(viewOf(before.record.writes, version).envelope);
+    cluster.store.write(writes, version);
+    const after = look(cluster, key, version);
+    const decided = before.lost.filter((one) => !after.held.includes(nameText(one)));
+    const stays = wordsIn(after.text);
+    const knew = cluster.met.get(key) ?? 0n;
+    const oracle = this.oracles.get(key);
+    const now = { time: cluster.world.time, knew };
+    // A value that was written without a link has no record, and leaves nothing when it expires.
+    const isFleeting = after.expiry !== undefined && !after.record.isStored &&
+      cluster.links.prefixes.length === 0;
+    const end = isFleeting
+      ? oracle?.note({ ...now, kind: "forget", made: [], removed: after.held, ended: [] })
+      : 0n;
+    const bit = oracle?.note({
+      ...deed,
+      ...now,
+      made: after.record.writes.filter((one) => !before.held.includes(nameText(one))),
+      removed: before.held.filter((name) => !after.held.includes(name)),
+      ended: wordsIn(before.text, due, ...textsOf(decided)).filter((word) => !stays.includes(word)),
+    });
+    cluster.met = new Map(cluster.met).set(key, knew | (bit ?? 0n) | (end ?? 0n));
+    cluster.commit(writes, version);
+    return after;
+  }
+}

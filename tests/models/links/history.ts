@@ -1,0 +1,248 @@
+/**
+ * Random histories of three or four clusters. In the end the links heal, and the oracle judges every key.
+ *
+ * @module
+ */
+import { deepStrictEqual as same, ok } from "node:assert/strict";
+import { nameText } from "../../../sharding/shard/link/write.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { settingsOf, textOf } from "../../sharding/shard/link/fixture.ts";
+import { Clients, look, tastes } from "./clients.ts";
+import { allKeys, Cluster, type Mistake, type Page } from "./cluster.ts";
+
+type Way = readonly [taker: number, giver: number];
+
+const second = 1_000_000;
+const hour = 3_600 * second;
+/** Links by the places of their ends. Those of the tree go one way. */
+const shapes = {
+  mesh: [[0, 1], [1, 2], [2, 0]],
+  chain: [[0, 1], [1, 2]],
+  ring: [[0, 1], [1, 2], [2, 3], [3, 0]],
+  tree: [[1, 0], [2, 0], [3, 1]],
+} as const;
+
+/** Runs the history of a seed, and returns its number of steps. Throws at the first thing that is wrong. */
+export function runHistory(seed: number, mistake?: Mistake): number {
+  const history = new History(seed, mistake);
+  const stepCount = [40, 120, 400][seed % 3];
+  for (let step = 0; step < stepCount; step++) history.step();
+  history.end();
+  return stepCount;
+}
+
+class History {
+  readonly #draw: (below: number) => number;
+  readonly #world: { time: number; readonly mistake?: Mistake };
+  readonly #plan;
+  readonly #clusters: Cluster[];
+  readonly #clients: Clients;
+  readonly #underway: Page[] = [];
+  readonly #down = new Set<Way>();
+  readonly #backups = new Map<number, Cluster>();
+  #ways: Way[];
+  #removed: Way[] = [];
+  #identityCount = 10;
+
+  constructor(seed: number, mistake?: Mistake) {
+    const random = new SeededRandom(seed);
+    const draw = this.#draw = (below) => random.below(below);
+    const nameIn = <Table extends object>(table: Table) =>
+      this.#one(Object.keys(table)) as keyof Table;
+    const [shape, taste] = [nameIn(shapes), nameIn(tastes)];
+    const isPure = taste === "additions" || taste === "documents";
+    this.#plan = {
+      shape,
+      taste,
+      keys: allKeys.slice(draw(3)),
+      hasExpiry: draw(2) === 0 && taste !== "documents",
+      hasRestores: draw(3) === 0 && shape !== "tree",
+      hasSetbacks: draw(2) === 0 && taste !== "additions",
+      hasRemovals: draw(4) === 0,
+      hasJumps: draw(4) === 0,
+      awayMicros: draw(3) === 0 ? 30 * second : 1e14,
+    };
+    this.#world = { time: 1.8e15, mistake };
+    this.#clients = new Clients(draw);
+    const count = Math.max(...shapes[shape].flat()) + 1;
+    const keepMicros = draw(3) === 0 && !isPure ? 50 * second : 1e14;
+    this.#clusters = Array.from({ length: count }, (_, place) => {
+      const cluster = new Cluster(place, this.#world);
+      const isMerging = taste === "documents" || draw(8) < (taste === "records" ? 7 : 4);
+      cluster.clockError = draw(4) === 0 ? this.#one([hour, -hour, 10 * second]) : 0;
+      cluster.links = {
+        ...settingsOf(place + 1, { kind: isMerging ? "merge" : "last", keepMicros }),
+        correctionMicros: mistake === "clocks are trusted" ? 0 : -cluster.clockError,
+      };
+      return cluster;
+    });
+    this.#ways = shapes[shape].flatMap(([one, other]): Way[] =>
+      shape === "tree" ? [[one, other]] : [[one, other], [other, one]]
+    );
+    // Some keys are older than the links.
+    if (this.#plan.hasRemovals && !isPure) {
+      for (const cluster of this.#clusters) {
+        const { links } = cluster;
+        cluster.links = { ...links, prefixes: [] };
+        this.#write(cluster);
+        cluster.links = links;
+      }
+    }
+  }
+
+  step(): void {
+    const draw = this.#draw;
+    const plan = this.#plan;
+    // Now and then two writes have the same rank.
+    this.#world.time += draw(5) === 0 ? 0 : draw(4 * second);
+    const cluster = this.#one(this.#clusters);
+    const way = this.#one(this.#ways);
+    const choice = draw(100);
+    if (choice < 28) this.#write(cluster);
+    else if (choice < 58) {
+      if (way === undefined || this.#down.has(way)) return;
+      const size = { commitCount: 1 + draw(30), keyCount: draw(3) === 0 ? 1 + draw(3) : 9 };
+      this.#underway.push(this.#clusters[way[1]].give(this.#clusters[way[0]], size));
+      if (draw(2) === 0) this.#deliver(this.#underway.length - 1);
+    } else if (choice < 76) this.#deliver(draw(this.#underway.length + 1));
+    else if (choice < 90) { for (const key of plan.keys) this.#tidy(cluster, key); }
+    else if (choice < 93) { if (!this.#down.delete(way)) this.#down.add(way); }
+    else if (choice < 94) cluster.logStart = cluster.lastVersion;
+    else if (choice < 95) this.#world.time += 70 * second;
+    else if (choice < 96 && plan.hasJumps) cluster.clockError = this.#one([0, hour, -hour, second]);
+    else if (choice < 98 && plan.hasRemovals) this.#relink(way);
+    else if (plan.hasRestores) this.#restore(cluster);
+  }
+
+  /** Heals the links, lets all expire, and judges. */
+  end(): void {
+    const { shape, taste, hasExpiry, hasJumps, hasRemovals, hasRestores, awayMicros } = this.#plan;
+    // A mesh or a ring can do without one link.
+    const canStay = (shape === "mesh" || shape === "ring") && this.#draw(2) === 0;
+    if (this.#removed.length > 0 && !canStay) this.#relink(this.#removed[0]);
+    this.#drain();
+    this.#world.time += 3 * hour;
+    for (const cluster of this.#clusters) for (const key of allKeys) this.#tidy(cluster, key);
+    this.#drain();
+    const isWhole = !hasExpiry && !hasRemovals && !hasRestores && awayMicros > hour;
+    const only = taste === "additions" || taste === "documents" ? taste : undefined;
+    const calm = {
+      isWhole,
+      isFair: !hasJumps && !hasRestores && !hasRemovals,
+      only: hasRemovals ? undefined : only,
+    };
+    for (const [key, oracle] of this.#clients.oracles) {
+      const sights = this.#clusters.map((cluster) => {
+        const { held, text, expiry, lost } = look(cluster, key);
+        const listed = lost.map(({ envelope }) => textOf(envelope) ?? "");
+        oracle.judge({ met: cluster.met.get(key) ?? 0n, held, text, listed }, calm);
+        return [text, expiry, lost.map(nameText).sort()];
+      });
+      for (const sight of shape === "tree" ? [] : sights) same(sight, sights[0], "Clusters differ");
+    }
+    for (const [taker, giver] of this.#ways) {
+      for (const [key, deeds] of this.#clusters[giver].met) {
+        ok((deeds & ~(this.#clusters[taker].met.get(key) ?? 0n)) === 0n, "A deed has not arrived");
+      }
+    }
+  }
+
+  #write(cluster: Cluster): void {
+    const { taste, keys, hasExpiry } = this.#plan;
+    const wish = this.#one(tastes[taste]);
+    const isTimed = hasExpiry && this.#draw(4) === 0;
+    const ttlMicros = (taste === "additions" ? 100 * hour : 1) + this.#draw(120 * second);
+    this.#clients.write(cluster, this.#one(keys), {
+      wish,
+      ttlMicros: isTimed ? ttlMicros : undefined,
+    });
+  }
+
+  #tidy(cluster: Cluster, key: string): void {
+    const { awayMicros, hasRestores, hasRemovals } = this.#plan;
+    const met = cluster.metBy(this.#clusters.map(({ place }) => place), key);
+    const forgotten = this.#clients.tidy(cluster, key, { met, awayMicros });
+    if (awayMicros < hour || hasRestores || hasRemovals || forgotten.length === 0) return;
+    for (const other of this.#clusters) {
+      const known = this.#clients.oracles.get(key)?.writesIn(other.met.get(key) ?? 0n);
+      ok(forgotten.every((name) => known?.includes(name)), "A delete has gone before all met it");
+    }
+  }
+
+  #deliver(place: number): void {
+    const page = this.#underway.at(place);
+    if (page === undefined) return;
+    const fate = this.#draw(20);
+    if (fate !== 0) this.#underway.splice(place, 1);
+    const isLinked = this.#ways.some(([taker, giver]) =>
+      taker === page.taker && giver === page.giver
+    );
+    if (fate !== 1 && isLinked) this.#clusters[page.taker].take(page, this.#clusters[page.giver]);
+  }
+
+  /** Makes the link again that was removed, or removes one. */
+  #relink(way: Way): void {
+    const back = this.#removed;
+    this.#removed = back.length > 0
+      ? []
+      : this.#ways.filter((one) => one.every((end) => way.includes(end)));
+    this.#ways = [...this.#ways.filter((one) => !this.#removed.includes(one)), ...back];
+    for (const [taker, giver] of back) this.#clusters[taker].move(giver, {});
+    for (const cluster of this.#clusters) this.#setPrefixes(cluster);
+  }
+
+  #setPrefixes(cluster: Cluster): void {
+    const isLinked = this.#ways.flat().includes(cluster.place);
+    const [prefixes, formerPrefixes] = isLinked ? [["k"], []] : [[], ["k"]];
+    cluster.links = { ...cluster.links, prefixes, formerPrefixes };
+  }
+
+  /** Takes a backup, or comes back from the last one. */
+  #restore(former: Cluster): void {
+    const { mistake } = this.#world;
+    const cluster = this.#backups.get(former.place);
+    if (cluster === undefined) return void this.#backups.set(former.place, former.backup());
+    this.#backups.delete(former.place);
+    this.#clusters[former.place] = cluster;
+    const after = cluster.lastVersion;
+    const isSetback = this.#plan.hasSetbacks && this.#draw(2) === 0;
+    this.#setPrefixes(cluster);
+    cluster.clockError = former.clockError;
+    cluster.commit([], former.next().version);
+    // It takes writes under its old identity until a peer tells it.
+    for (let count = isSetback ? this.#draw(5) : 0; count > 0; count--) this.#write(cluster);
+    if (mistake === (isSetback ? "a setback goes unnoticed" : "a restore keeps the identity")) {
+      return;
+    }
+    const { identity } = cluster;
+    cluster.beginPast(++this.#identityCount, after);
+    for (const [key, oracle] of this.#clients.oracles) {
+      oracle.rename(cluster.met.get(key) ?? 0n, { identity, after, to: cluster.identity });
+    }
+    if (mistake === "a restore brings keys alone") {
+      cluster.state = { ...cluster.state, knowledge: [] };
+    }
+    for (const other of this.#clusters) {
+      other.move(cluster.place, {});
+      cluster.move(other.place, {});
+    }
+    cluster.commit([]);
+  }
+
+  #drain(): void {
+    for (let [round, quiet] = [0, 0]; quiet < this.#clusters.length; round++) {
+      ok(round < 40, "The links never come to rest");
+      quiet++;
+      for (const [taker, giver] of this.#ways.map((way) => way.map((end) => this.#clusters[end]))) {
+        this.#world.time += 1_000;
+        const page = giver.give(taker, { commitCount: Infinity, keyCount: 9 });
+        if (page.offers.size > 0 || page.isCopy || page.asked?.upTo !== undefined) quiet = 0;
+        taker.take(page, giver);
+      }
+    }
+  }
+
+  #one<Item>(items: readonly Item[]): Item {
+    return items[this.#draw(items.length)];
+  }
+}

@@ -1,0 +1,45 @@
+import { ok, throws } from "node:assert/strict";
+import { fewOf, isLongRun, numbersTo, withShare } from "../../share.ts";
+import { mistakes } from "./cluster.ts";
+import { runHistory } from "./history.ts";
+import { stories } from "./stories.ts";
+
+for (const mistake of mistakes) {
+  const story = stories[mistake];
+  if (story === undefined) continue;
+  Deno.test(`links: a story shows the mistake "${mistake}"`, () => {
+    story();
+    throws(() => story(mistake), { name: "AssertionError" });
+  });
+}
+
+for (const mistake of fewOf(1, mistakes.filter((one) => stories[one] === undefined))) {
+  Deno.test(`links: a history shows the mistake "${mistake}"`, () => {
+    const findMistake = () => numbersTo(1_000).forEach((seed) => runHistory(seed, mistake));
+    throws(findMistake, { name: "AssertionError" });
+  });
+}
+
+// Three seeds in a row have 560 steps.
+Deno.test(
+  "links: clusters come to hold the same, and lose no write",
+  withShare(20, (share) => {
+    for (const round of share.of(numbersTo(100_000))) {
+      for (const seed of [0, 1, 2]) runHistory(round * 3 + seed);
+    }
+  }),
+);
+
+Deno.test({
+  name: "links: a million steps find nothing wrong",
+  ignore: !isLongRun,
+  fn() {
+    for (let [seed, stepCount] = [1, 0]; stepCount < 1_000_000; seed++) {
+      try {
+        stepCount += runHistory(seed);
+      } catch (error) {
+        ok(false, `Seed ${seed}: ${error}`);
+      }
+    }
+  },
+});

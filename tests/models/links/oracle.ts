@@ -1,0 +1,176 @@
+/**
+ * An oracle that knows nothing of joins and views. It keeps each deed with all that its cluster had met and read.
+ * Each text that is written is a **word** of its own, so it can be followed through merges.
+ *
+ * @module
+ */
+import { deepStrictEqual as same, equal, ok } from "node:assert/strict";
+import { nameText, type Write } from "../../../sharding/shard/link/write.ts";
+
+/** A write of a client, a decision, or a tidy. */
+export interface Deed {
+  readonly kind: "set" | "delete" | "add" | "max" | "min" | "dismiss" | "forget";
+  readonly time: number;
+  /** The deeds that its cluster had met. */
+  readonly knew: bigint;
+  readonly made: readonly Write[];
+  /** Names of the writes that it has removed. */
+  readonly removed: readonly string[];
+  /** The value that its client was answered. */
+  readonly text?: string;
+  readonly expiry?: number;
+  /** Words that it has seen, and ended. */
+  readonly ended: readonly string[];
+  readonly delta?: number;
+}
+
+/** A key in one cluster. */
+export interface Sight {
+  readonly met: bigint;
+  readonly held: readonly string[];
+  readonly text: string | undefined;
+  /** Texts of the lost writes. */
+  readonly listed: readonly string[];
+}
+
+/** The things that a history has left out. */
+export interface Calm {
+  /** Nothing expires, and no delete goes before all have met it. */
+  readonly isWhole: boolean;
+  /** All ranks go by the true time. */
+  readonly isFair: boolean;
+  /** There are only additions, which do not expire; or only documents, and no decisions. */
+  readonly only?: "additions" | "documents";
+}
+
+/** Returns the words in some texts. */
+export function wordsIn(...texts: (string | undefined)[]): string[] {
+  return texts.join().match(/w\d+/g) ?? [];
+}
+
+const bitOf = (place: number) => 1n << BigInt(place);
+
+/** The deeds of one key. */
+export class Oracle {
+  readonly #deeds: Deed[] = [];
+
+  /** Adds a deed, and returns its bit. */
+  note(deed: Deed): bigint {
+    return bitOf(this.#deeds.push(deed) - 1);
+  }
+
+  /** Returns the names of all writes among some deeds. */
+  writesIn(met: bigint): string[] {
+    return this.#among(met).flatMap(({ made }) => made.map(nameText));
+  }
+
+  /** Gives the writes of an identity above a version to another one, among some deeds. */
+  rename(met: bigint, past: { identity: number; after: number; to: number }): void {
+    const names = new Map<string, string>();
+    for (const deed of this.#among(met)) {
+      const made = deed.made.map((write) => {
+        if (write.identity !== past.identity || write.version <= past.after) return write;
+        const renamed = { ...write, identity: past.to };
+        names.set(nameText(write), nameText(renamed));
+        return renamed;
+      });
+      Object.assign(deed, { made, removed: deed.removed.map((name) => names.get(name) ?? name) });
+    }
+  }
+
+  /** Judges a key once the links are at rest. */
+  judge(sight: Sight, calm: Calm): void {
+    const deeds = this.#among(sight.met);
+    const removed = new Set(deeds.flatMap(({ removed }) => removed));
+    const replaced = new Set(deeds.flatMap((one) => one.kind === "forget" ? [] : one.removed));
+    const missing = this.writesIn(sight.met).filter((name) => !removed.has(name));
+    same(
+      missing.filter((name) => !sight.held.includes(name)),
+      [],
+      "A write is gone that nobody removed",
+    );
+    same(sight.held.filter((name) => replaced.has(name)), [], "A write is held that was replaced");
+    this.#judgeWords(deeds, sight, calm);
+    const standing = deeds.flatMap((deed) =>
+      deed.made.filter((write) => !write.isAmount && !replaced.has(nameText(write)))
+        .map((write) => ({ deed, write }))
+    ).sort(({ write: left }, { write: right }) =>
+      right.rank - left.rank || right.identity - left.identity
+    );
+    const top = standing.at(0);
+    const hasAmounts = deeds.some(({ delta }) => delta !== undefined);
+    if (calm.only === "additions") near(sight.text, sumOf(deeds));
+    else if (calm.isWhole) this.#judgeNumber(deeds, standing, sight);
+    if (
+      top === undefined || hasAmounts || standing.some(({ write }) => removed.has(nameText(write)))
+    ) {
+      return;
+    }
+    if (top.deed.kind === "delete" || top.deed.expiry !== undefined) {
+      equal(sight.text, undefined, "A key has a value though its last one is gone");
+    } else if (top.write.kind === "value") {
+      equal(sight.text, top.deed.text, "The last write is not shown");
+    }
+    const isLast = standing.every(({ deed }) => deed.time <= top.deed.time + 1_000);
+    ok(isLast || !calm.isFair, "A write wins over one that came later");
+  }
+
+  #judgeWords(deeds: readonly Deed[], { text, listed }: Sight, { only }: Calm): void {
+    const ended = new Set(deeds.flatMap(({ ended }) => ended));
+    const expired = deeds.flatMap((one) => one.expiry === undefined ? [] : wordsIn(one.text));
+    const there = new Set([...wordsIn(text, ...listed), ...expired]);
+    const gone = wordsIn(...deeds.map(({ text }) => text))
+      .filter((word) => !ended.has(word) && !there.has(word));
+    same(gone, [], "A word is neither shown nor listed");
+    if (only !== "documents") return;
+    same(wordsIn(text).filter((word) => ended.has(word)), [], "A word has come back");
+  }
+
+  /** A number is the one that was written last, and each addition that its writer had not met. */
+  #judgeNumber(
+    deeds: readonly Deed[],
+    all: readonly { readonly deed: Deed; readonly write: Write }[],
+    { text }: Sight,
+  ): void {
+    const knows = (deed: Deed, other: Deed) =>
+      deed === other || (deed.knew & bitOf(this.#deeds.indexOf(other))) !== 0n;
+    // A delete that was forgotten is replaced by each write that has met it.
+    const standing = all.filter(({ deed }) =>
+      deed.kind !== "delete" || !all.some((one) => one.deed !== deed && knows(one.deed, deed))
+    );
+    const kind = standing.at(0)?.write.kind;
+    const isExtreme = kind === "max" || kind === "min";
+    const run = isExtreme ? standing : standing.slice(0, 1);
+    const isMixed = run.some(({ deed, write }) =>
+      write.kind !== kind || run.some((one) => one.deed !== deed && knows(one.deed, deed))
+    );
+    if (isMixed || run.some(({ deed }) => Number.isNaN(Number(deed.text ?? 0)))) return;
+    const additions = deeds.filter(({ delta }) => delta !== undefined);
+    const rests = run.map(({ deed }) => additions.filter((one) => !knows(deed, one)));
+    // Additions that a lost delete has met may count or not.
+    const deletes = deeds.filter((one) => one.kind === "delete");
+    if (rests.flat().some((one) => deletes.some((deed) => knows(deed, one)))) return;
+    if (run.length === 0) return near(text, sumOf(additions));
+    if (kind === "none" && rests[0].length === 0) {
+      return equal(text, undefined, "A deleted number is back");
+    }
+    const totals = run.map(({ deed }, place) =>
+      Number(deed.text ?? 0) + (sumOf(rests[place]) ?? 0)
+    );
+    near(text, kind === "min" ? Math.min(...totals) : Math.max(...totals));
+  }
+
+  #among(met: bigint): Deed[] {
+    return this.#deeds.filter((_, place) => (met & bitOf(place)) !== 0n);
+  }
+}
+
+function sumOf(deeds: readonly Deed[]): number | undefined {
+  const deltas = deeds.flatMap(({ delta }) => delta ?? []);
+  return deltas.length === 0 ? undefined : deltas.reduce((sum, delta) => sum + delta);
+}
+
+function near(text: string | undefined, sum: number | undefined): void {
+  const isNear = sum === undefined ? text === undefined : Math.abs(Number(text) - sum) < 1e-6;
+  ok(isNear, `A key counts ${text}, not ${sum}`);
+}
