@@ -30,7 +30,7 @@ export const ruleBugs: readonly PlantedBug[] = [
     file: "sharding/shard/link/rule.ts",
     find: "Math.max(version + local.correctionMicros, above)",
     replace: "version + local.correctionMicros",
-    ...inModel,
+    ...inTwin("rule"),
   },
   {
     name: "rule: an expiry uncovers the loser",

@@ -76,7 +76,7 @@ Deno.test(
         site.change({ known: [], fresh: [...fresh.values()], seen: new Map(), isTold: false });
         fresh.clear();
         same(site.record.shown?.bytes, site.view.envelope);
-        if (site.view.lost.some(({ kind }) => kind !== "none")) site.takeLost();
+        site.takeLost();
         if (random.below(2) === 0) site.put(["{}", "[1]", "1", undefined][random.below(4)]);
         site.clock.now += random.below(2_000);
         site.change({ met: new Map(), awayMicros: 1 });

@@ -169,13 +169,15 @@ export class Site {
     return this.put(String(sum), { expiry, ...head, intent: { kind: "sum", delta } });
   }
 
-  /** Takes the first write that has lost. */
+  /** Takes the first value that has lost, if there is one. */
   takeLost() {
     return this.#commit(() => {
       const { record, version } = this;
       const view = viewOf(record.writes, version);
-      const envelope = takenEnvelope(view, view.lost[0]);
-      return writesOver(record, { key: "k", envelope, decided: [view.lost[0]] }, this);
+      const lost = view.lost.find(({ kind }) => kind !== "none");
+      if (lost === undefined) return [];
+      const envelope = takenEnvelope(view, lost);
+      return writesOver(record, { key: "k", envelope, decided: [lost] }, this);
     });
   }
 

@@ -156,6 +156,7 @@ Deno.test("fieldsOf() keeps what a cluster had written before it was set back", 
   back.put('{"a":1,"b":2,"c":1}');
   back.put('{"a":1,"b":2}');
   back.links = { ...back.links, pasts: [...back.links.pasts, { identity: 9, after }] };
+  same(back.record.writes[0].fields?.stamps.map(({ identity }) => identity), [1, 1, 9]);
   east.clock.now = back.version;
   meet(back, west);
   same([west.text, west.lost, back.text], ['{"a":2,"b":2}', [], '{"a":2,"b":2}']);
