@@ -266,7 +266,9 @@ function encodeRecord(
   for (const write of record.writes) {
     const { envelope } = write;
     const isSmall = envelope.length <= insideSizeBytesMax;
-    const place = envelope === shown ? Place.key : isSmall ? Place.inside : Place.entry;
+    // It is read as a delete once the key has expired, and an amount cannot be one.
+    const isShown = envelope === shown && !write.isAmount;
+    const place = isShown ? Place.key : isSmall ? Place.inside : Place.entry;
     const stored = {
       ...write,
       identity: storedIdentity(write),

@@ -51,3 +51,13 @@ Deno.test("readRecord() has no writes of a key that was dropped, and refuses a l
   east.store.write([{ entry: `${linkSpaces.record}k`, bytes: Uint8Array.of(2) }], ++east.clock.now);
   throws(() => east.record, UnknownFormatError);
 });
+
+Deno.test("readRecord() reads an amount that was taken as the value and has expired", () => {
+  const [east, west] = sites();
+  east.add(1, { expiry: 9_000 });
+  west.put("true");
+  meet(east, west);
+  east.takeLost();
+  east.clock.now = 9_000;
+  same(east.record.writes.map(({ kind }) => kind), ["add", "none"]);
+});
