@@ -29,6 +29,7 @@ import { hotRoutes } from "./routes/hot.ts";
 import { indexRoutes } from "./routes/indexes.ts";
 import { jobRoutes, Jobs } from "./routes/jobs.ts";
 import { keyRoutes } from "./routes/key.ts";
+import { linkRoutes } from "./routes/links.ts";
 import { overviewRoutes } from "./routes/overview.ts";
 import { partitionRoutes } from "./routes/partitions.ts";
 import { queueRoutes } from "./routes/queue.ts";
@@ -47,14 +48,10 @@ import { splitUrl } from "./wire/url.ts";
 const plain = { method: "GET", summary: "", query: "any", forms: ["json"] } as const;
 
 /** Routes of the API that this version does not have yet. */
-const laterRoutes = ["links", "tokens"].flatMap((name) =>
-  (["GET", "PUT", "POST", "DELETE"] as const).map((method) =>
-    [method, `/v1/admin/${name}`] as const
-  )
-).map(([method, path]): Route => ({
+const laterRoutes = (["GET", "PUT", "POST", "DELETE"] as const).map((method): Route => ({
   ...plain,
   method,
-  path,
+  path: "/v1/admin/tokens",
   operation: "notBuilt",
   handle({ request, path }) {
     const message = `Cannot answer ${request.method} ${path.slice(0, 100)}: this is not built yet`;
@@ -94,6 +91,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...standbyRoutes(jobs),
     ...backupRoutes(jobs, archivers),
     ...archiveRoutes(archivers),
+    ...linkRoutes(jobs),
     ...clusterRoutes,
     ...shardRoutes,
     ...hotRoutes(server),

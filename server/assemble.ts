@@ -49,6 +49,7 @@ import { allowPages } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { shortWay } from "./short_way.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
+import { HttpLinkCaller } from "./wire/link_caller.ts";
 
 /** Adapters that replace those of the host. */
 export interface HostParts {
@@ -154,6 +155,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const executor = WorkerCompactionExecutor.isPermitted
     ? new WorkerCompactionExecutor()
     : new InlineCompactionExecutor({ disk, clock });
+  const caller = new HttpLinkCaller(clock);
   let node: Node;
   try {
     node = await Node.open({
@@ -171,6 +173,11 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       cluster: transport && clusterConfig(options, transport),
       executor,
       archives,
+      links: {
+        caller,
+        logSizeBytesMax: config.number("linkLogMax"),
+        awayMs: config.number("linkAway"),
+      },
       onFatal,
     });
   } catch (error) {
@@ -264,6 +271,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     close: async () => {
       protection?.close();
       await node.close();
+      caller.close();
       executor.close();
     },
   };

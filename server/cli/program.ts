@@ -27,6 +27,7 @@ import { addHot } from "./hot_verb.ts";
 import { addImport } from "./import_verb.ts";
 import { addIndex } from "./index_verb.ts";
 import { addKeyVerbs } from "./key_verbs.ts";
+import { addLink } from "./link_verb.ts";
 import { addList } from "./list_verb.ts";
 import { addLockVerbs } from "./lock_verb.ts";
 import { addMembers, addMembershipVerbs } from "./members_verb.ts";
@@ -128,6 +129,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addBackup(program, io);
   addRestorePoint(program, io);
   addArchive(program, io);
+  addLink(program, io);
   addGen(program, io);
   addCompletions(program, io);
   addComplete(program, io);

@@ -10,7 +10,15 @@ import type { Command } from "commander";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { heldShards, ledShards, type MemberRow } from "./members_verb.ts";
-import { ageText, flatten, printJson, printPairs, printTable, sizeText } from "./output.ts";
+import {
+  ageText,
+  flatten,
+  printJson,
+  printPairs,
+  printTable,
+  sizeText,
+  visible,
+} from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
 interface StatusOptions extends ServerVerbOptions {
@@ -135,7 +143,9 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       node.url,
     ]),
   );
-  for (const { severity, detail } of problems ?? []) await io.write(`${severity}: ${detail}\n`);
+  for (const { severity, detail } of problems ?? []) {
+    await io.write(`${severity}: ${visible(detail)}\n`);
+  }
   if (standby) await io.write(`the cluster follows ${standby.from}, and takes no writes\n`);
   if (typeof cluster.removed === "string") await io.write(`${cluster.removed}: ask another node\n`);
   if (options.all === true) await printPairs(io, flatten(status));

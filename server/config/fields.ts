@@ -381,6 +381,26 @@ const archiveFields: readonly ConfigField[] = [
   },
 ];
 
+const linkFields: readonly ConfigField[] = [
+  {
+    name: "linkLogMax",
+    kind: "size",
+    shape: "SIZE",
+    description:
+      "changes that are kept for a linked cluster that is away; beyond it the link copies",
+    default: 10 * gibibyte,
+    bounds: [mebibyte, 1_024 * gibibyte],
+  },
+  {
+    name: "linkAway",
+    kind: "duration",
+    shape: "DURATION",
+    description: "time for which deletes are kept for a linked cluster that is away",
+    default: 7 * dayMs,
+    bounds: [minuteMs, 3_650 * dayMs],
+  },
+];
+
 const standbyFields: readonly ConfigField[] = [
   {
     name: "follow",
@@ -587,6 +607,7 @@ export const configFields: readonly ConfigField[] = [
   ...clusterFields,
   ...archiveFields,
   ...standbyFields,
+  ...linkFields,
   ...securityFields,
   ...historyFields,
   ...storageFields,

@@ -95,7 +95,8 @@ export function patternFinder(routes: readonly Route[]): (path: string) => strin
   return (path) => {
     if (patterns.has(path)) return path;
     for (const { pattern, prefix, suffix } of open) {
-      if (path.startsWith(prefix) && path.endsWith(suffix)) return pattern;
+      const isLong = path.length >= prefix.length + suffix.length;
+      if (isLong && path.startsWith(prefix) && path.endsWith(suffix)) return pattern;
     }
     return path;
   };

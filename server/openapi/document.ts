@@ -53,7 +53,7 @@ export function problemsOf(route: Route): readonly ProblemCode[] {
     ["precondition_failed", headers.includes("If-Match")],
     ["request_timeout", body !== undefined],
     ["request_too_large", body !== undefined && body !== "bytes"],
-    ["value_too_large", body === "bytes"],
+    ["value_too_large", body === "bytes" && !problems.includes("request_too_large")],
     ["unsupported_media_type", body !== undefined],
     ["idempotency_mismatch", headers.includes("Idempotency-Key")],
     ["overloaded", access !== "open"],

@@ -6,7 +6,8 @@
  *
  * Invariants:
  *
- *  1. A node runs one job of a kind at a time, and of backups, indexes and analyses one with the same parameters.
+ *  1. A node runs one job of a kind at a time, and of backups, indexes, analyses and checks of links one with
+ *     the same parameters.
  *  2. A node remembers its last `jobCountMax` jobs, and all that run.
  *  3. An id never names two jobs, even after a restart.
  *
@@ -31,6 +32,7 @@ const jobKinds = [
   "index",
   "analyze",
   "indexCheck",
+  "linkCheck",
 ] as const;
 type JobKind = typeof jobKinds[number];
 
@@ -122,7 +124,9 @@ export class Jobs {
   /** Answers with the running job of the same work. Starts one if there is none. */
   start(exchange: Exchange, work: Work): Response {
     const workOf = ({ kind, parameters }: Pick<Work, "kind" | "parameters">) =>
-      ["backup", "index", "analyze"].includes(kind) ? JSON.stringify(parameters) : kind;
+      ["backup", "index", "analyze", "linkCheck"].includes(kind)
+        ? JSON.stringify(parameters)
+        : kind;
     const running = [...this.#jobs.values()]
       .find((job) => job.state === "running" && workOf(job) === workOf(work));
     const job = running ?? this.#start(work);

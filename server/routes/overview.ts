@@ -16,6 +16,7 @@ import type { RequestServer } from "../middleware/serve.ts";
 import { type Load, loadColumns, LoadSeries } from "../telemetry/load_series.ts";
 import { word } from "../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
+import { linksInTime } from "./links.ts";
 import { type DiskFigures, diskFigures, figuresOf, type NodeFigures } from "./overview_figures.ts";
 import { type ClusterFacts, findProblems, problemCodes } from "./overview_problems.ts";
 
@@ -147,11 +148,12 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       }),
       async handle(exchange) {
         const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
-        const [shards, told] = await Promise.all([
+        const [shards, told, view] = await Promise.all([
           context.cluster.shards({ deadlineMs }),
           figures.ask(null, deadlineMs),
+          linksInTime(context, deadlineMs),
         ]);
-        return exchange.answerObject(overviewOf(context, shards, told));
+        return exchange.answerObject(overviewOf(context, { shards, told, links: view?.links }));
       },
     }),
     route({
@@ -223,8 +225,7 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
 
 function overviewOf(
   context: AppContext,
-  shards: readonly ShardView[],
-  told: ReadonlyMap<string, NodeFigures>,
+  { shards, told, links }: Pick<ClusterFacts, "shards" | "told" | "links">,
 ): object {
   const { cluster, config, node } = context;
   const members = cluster.members().filter(({ isExpected }) => !isExpected);
@@ -266,7 +267,7 @@ function overviewOf(
       (worst, copy) => worst === undefined || copy.lagMs > worst.lagMs ? copy : worst,
       undefined,
     );
-  const facts: ClusterFacts = { nodes, shards, archives, told };
+  const facts: ClusterFacts = { nodes, shards, archives, told, links };
   return {
     node: config.nodeName,
     metaLeader,

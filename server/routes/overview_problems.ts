@@ -3,7 +3,8 @@
  *
  * @module
  */
-import type { ShardView } from "../../sharding/mod.ts";
+import type { LinkView, ShardView } from "../../sharding/mod.ts";
+import { withTimes } from "../errors.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 
 /** Codes of the problems. */
@@ -17,6 +18,8 @@ export const problemCodes = [
   "archive_late",
   "drill_failed",
   "clock_wrong",
+  "link_stopped",
+  "link_late",
 ] as const;
 
 /** A problem, with the nodes that have it. */
@@ -33,6 +36,8 @@ export interface ClusterFacts {
   readonly nodes: readonly { readonly name: string; readonly alive: boolean }[];
   readonly shards: readonly ShardView[];
   readonly archives: readonly ArchiveFigures[];
+  /** Undefined if they were not told in time. */
+  readonly links?: readonly LinkView[];
   /** Figures by the name of the node, as far as it has told them. */
   readonly told: ReadonlyMap<string, NodeFigures>;
 }
@@ -40,11 +45,13 @@ export interface ClusterFacts {
 /** Age of the newest archived moment from which an archive is late. */
 const rpoMsMax = 60_000;
 const lagMsMax = 1_000;
+const linkLagMicrosMax = 60_000_000;
 /** Part of the disk that should stay free. */
 const freePartMin = 0.1;
 
 /** Returns the problems, worst first. */
-export function findProblems({ nodes, shards, archives, told }: ClusterFacts): ClusterProblem[] {
+export function findProblems(facts: ClusterFacts): ClusterProblem[] {
+  const { nodes, shards, archives, told, links = [] } = facts;
   const found: ClusterProblem[] = [];
   const add = (
     code: ClusterProblem["code"],
@@ -98,6 +105,14 @@ export function findProblems({ nodes, shards, archives, told }: ClusterFacts): C
     }
     if (lastDrill?.passed === false) {
       add("drill_failed", [], `The last test restore from ${target} has failed`);
+    }
+  }
+  for (const { name, state, reason, detail = reason, lagMicros } of links) {
+    if (state !== "running" && state !== "copying") {
+      const why = detail === undefined ? "" : `: ${withTimes(detail)}`;
+      add("link_stopped", [], `The link to ${name} is ${state}${why}`);
+    } else if (state === "running" && lagMicros > linkLagMicrosMax) {
+      add("link_late", [], `The link to ${name} is ${Math.round(lagMicros / 1e6)} s behind`);
     }
   }
   const rankOf = ({ code }: ClusterProblem) => problemCodes.indexOf(code);

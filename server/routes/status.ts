@@ -19,6 +19,7 @@ import { metricsContentType, metricsText } from "../telemetry/metrics.ts";
 import { ProcessSampler } from "../telemetry/process_sampler.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 import { productVersion } from "../version.ts";
+import { linksInTime, linkStatistics } from "./links.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */
 const viewMsMax = 500;
@@ -121,12 +122,17 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
 }
 
 async function readMetrics(server: RequestServer, sampler: ProcessSampler): Promise<string> {
-  const { node, config } = server.context;
+  const { node, config, clock } = server.context;
   const statistics = node.statistics();
+  const [cluster, links] = await Promise.all([
+    clusterStatistics(server.context),
+    linksInTime(server.context, clock.monotonicMs() + viewMsMax),
+  ]);
   return metricsText({
     ...statistics,
     ...treeStatistics(statistics),
-    ...await clusterStatistics(server.context),
+    ...cluster,
+    ...linkStatistics(links),
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,
     standby: { lagMs: standbyLag(node)?.lagMs },
@@ -154,6 +160,7 @@ const holderKinds = [
   "export",
   "backup",
   "watch",
+  "link",
   "other",
 ];
 

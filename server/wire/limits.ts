@@ -55,6 +55,13 @@ export const batchSizeBytesMax = 64 * mebibyte;
 /** Most bytes of values in the answer to a batch. */
 export const batchAnswerSizeBytesMax = 64 * mebibyte;
 
+/** Largest message between linked clusters, in bytes. */
+export const linkMessageSizeBytesMax = 64 * mebibyte;
+/** Most prefixes of a link. */
+export const linkPrefixCountMax = 64;
+/** Longest prefix of a link, in bytes. */
+export const linkPrefixSizeBytesMax = 256;
+
 /** Shortest time to live. */
 export const ttlMsMin = 1;
 /** Longest time to live: a hundred years. */

@@ -20,10 +20,16 @@ export interface TrustingFetch {
  * @param ca Certificates of the authority in PEM. Left out, only the host's authorities count.
  * @param options.isPooled False gives each request a connection of its own. On a used one, the host may
  * send any request a second time by itself.
+ * @param options.isHttp1 True leaves HTTP/2 out: requests at the same time share no connection.
  * @throws {TypeError} if it contains no certificate, or one that cannot be read.
  */
-export function trustingFetch(ca?: string, { isPooled = true } = {}): TrustingFetch {
-  if (ca === undefined && isPooled) return { fetch: (url, init) => fetch(url, init), close() {} };
+export function trustingFetch(
+  ca?: string,
+  { isPooled = true, isHttp1 = false } = {},
+): TrustingFetch {
+  if (ca === undefined && isPooled && !isHttp1) {
+    return { fetch: (url, init) => fetch(url, init), close() {} };
+  }
   // The host accepts a text without certificates, and then trusts nobody new.
   if (ca !== undefined && !ca.includes("-----BEGIN CERTIFICATE-----")) {
     throw new TypeError("there is no certificate");
@@ -31,6 +37,7 @@ export function trustingFetch(ca?: string, { isPooled = true } = {}): TrustingFe
   const client = Deno.createHttpClient({
     caCerts: ca === undefined ? [] : [ca],
     poolMaxIdlePerHost: isPooled ? undefined : 0,
+    http2: !isHttp1,
   });
   return { fetch: (url, init) => fetch(url, { ...init, client }), close: () => client.close() };
 }

@@ -73,6 +73,8 @@ const targets: readonly [string, string][] = [
   ["GET", "/v1/status"],
   ["GET", "/v1/admin/jobs/1"],
   ["GET", "/v1/admin/links"],
+  ["PUT", "/v1/admin/links/west"],
+  ["POST", "/v1/admin/links/west/check"],
   ["GET", "/livez"],
   ["GET", "/replica?max_lag=2s"],
   ["GET", "/v1/watch?prefix=a&prev=1&from=00065bfeda25e0000000"],

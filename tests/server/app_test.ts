@@ -71,7 +71,6 @@ Deno.test("an unknown path is 404, another method 405 with Allow, OPTIONS 204", 
 
 const later: [string, string][] = [
   ["POST", "/v1/admin/tokens"],
-  ["GET", "/v1/admin/links"],
 ];
 for (const [method, path] of later) {
   Deno.test(`${method} ${path} is not built yet, and says so`, async () => {

@@ -101,6 +101,8 @@ const nextSteps = {
   archive_late: "Look at the place of the archive: ankylo archive status says more",
   drill_failed: "Read the reason in ankylo archive status, and make a new full backup",
   clock_wrong: "Let the machine set its clock by NTP",
+  link_stopped: "Both clusters go on alone meanwhile. ankylo link list says more",
+  link_late: "Look at the rate of the link, and at the network between the clusters",
 };
 
 /** The next step for a problem. */
@@ -116,6 +118,8 @@ const runbooks = {
   archive_late: "restore",
   drill_failed: "restore",
   clock_wrong: "wrong_clock",
+  link_stopped: "links",
+  link_late: "links",
 };
 
 /** The runbook of a problem, as the alerts name it: from the root of the repository. */

@@ -96,6 +96,7 @@ const answers: [string, string, string, unknown?][] = [
   ["Policies", "GET", "/v1/admin/conflicts"],
   ["RestorePoints", "GET", "/v1/admin/restore-points"],
   ["RestorePointDeleted", "DELETE", "/v1/admin/restore-points?name=a"],
+  ["Links", "GET", "/v1/admin/links"],
   ["Live", "GET", "/livez"],
   ["Ready", "GET", "/readyz"],
   ["Leader", "GET", "/leader"],

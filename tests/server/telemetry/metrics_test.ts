@@ -167,7 +167,9 @@ Deno.test("METRICS.md has every family of a node, with its type and meaning", as
       equal(documented.get(name), `${type}: ${help}`, name);
     }
     const missing = [...documented.keys()].filter((name) => !families.has(name));
-    deepEqual(missing.filter((name) => !seldom.includes(name)), []);
+    // The test of the routes of links compares theirs.
+    const others = missing.filter((name) => !name.startsWith("ankylo_link_"));
+    deepEqual(others.filter((name) => !seldom.includes(name)), []);
   }, { shards: "2", archive: `file://${archive}` });
   await Deno.remove(archive, { recursive: true });
 });
