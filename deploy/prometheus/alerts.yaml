@@ -130,3 +130,24 @@ groups:
         annotations:
           summary: "{{ $labels.target }} would not bring back what the cluster has"
           runbook: deploy/runbooks/restore.md#a-drill-failed
+
+  # Every node has the metrics of all links. Without a link these are silent.
+  - name: links
+    rules:
+      - alert: AnkyloLinkStopped
+        expr: max by (link) (ankylo_link_state{state=~"down|refused|paused"}) == 1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Nothing travels to or from {{ $labels.link }}"
+          runbook: deploy/runbooks/links.md
+
+      - alert: AnkyloLinkLate
+        expr: |
+          max by (link) (ankylo_link_lag_seconds) > 60
+            and max by (link) (ankylo_link_state{state="running"}) == 1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.link }} lacks the writes of {{ $value | humanizeDuration }}"
+          runbook: deploy/runbooks/links.md

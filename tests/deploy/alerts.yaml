@@ -112,8 +112,13 @@ tests:
       - { series: 'ankylo_archive_last_full_time{target="b"}', values: "-610000x30" }
       - { series: 'ankylo_archive_drill_failed{target="a"}', values: "1x30" }
       - { series: 'ankylo_archive_drill_failed{target="b"}', values: "0x30" }
+      - { series: 'ankylo_link_state{link="a",state="refused"}', values: "1x30" }
+      - { series: 'ankylo_link_lag_seconds{link="a"}', values: "900x30" }
+      - { series: 'ankylo_link_state{link="b",state="down"}', values: "0x30" }
+      - { series: 'ankylo_link_state{link="b",state="running"}', values: "1x30" }
+      - { series: 'ankylo_link_lag_seconds{link="b"}', values: "90x30" }
     promql_expr_test:
-      - expr: sum by (alertname, instance, member, group, target) (ALERTS{alertstate="firing"})
+      - expr: sum by (alertname, instance, member, group, target, link) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - { value: 1, labels: '{alertname="AnkyloNodeDown",instance="a"}' }
@@ -127,3 +132,5 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloArchiveLate",target="a"}' }
           - { value: 1, labels: '{alertname="AnkyloBackupMissing",target="a"}' }
           - { value: 1, labels: '{alertname="AnkyloDrillFailed",target="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloLinkStopped",link="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloLinkLate",link="b"}' }

@@ -43,6 +43,9 @@ trial("Prometheus has every metric of alerts, data for every panel, and notices 
   stack.use(new RunningProcess(args, { program: "prometheus" }));
   await eventually(() => runCommand("backup", "drill", "--url", node.url));
 
+  const west = await startCluster({ nodeCount: 1 });
+  await runCommand("link", "add", "west", west.nodes[0].url, "--as", "east", "--url", node.url);
+
   const used = new Set((alerts + panels).match(/(?<!name: )\bankylo_\w+/g));
   // The figures of a drill come with the next look of the schedule.
   await eventually(

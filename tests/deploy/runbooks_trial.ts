@@ -4,6 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
+import { certificates } from "../certificates.ts";
 import { get, put, untilState } from "../cluster/cluster_life.ts";
 import type { NodeProcess } from "../cluster/node_process.ts";
 import { sh } from "../programs.ts";
@@ -218,4 +219,34 @@ trial("certificates are made and renewed", ["openssl"], async (given) => {
   await run("openssl verify -purpose sslclient -CAfile ca.pem node1.pem");
   node.signal("SIGHUP");
   await eventually(async () => notEqual(await end(), before));
+});
+
+trial("a link is mended, compared and removed", ["openssl"], async (given) => {
+  const { cert, key, ca } = await certificates("west", "IP:127.0.0.1");
+  const files = { "west.pem": cert, "west.key": key, "ca.pem": ca, "west.token": "secret" };
+  for (const [name, text] of Object.entries(files)) {
+    Deno.writeTextFileSync(`${given.folder}/${name}`, text);
+  }
+  const { run, serve } = operator(given, { "west:4512": "127.0.0.1:4612" });
+  await serve("ankylo serve");
+  await serve(
+    "ankylo serve --listen west:4512 --data-dir west --tls-cert west.pem --tls-key west.key " +
+      "--access-token-file west.token",
+  );
+  const untilIs = (state: RegExp) =>
+    eventually(async () => match(await run("ankylo link list"), state));
+  await run("ankylo link add west https://127.0.0.1:4712 --as east");
+  await untilIs(/down/);
+  await run("ankylo link set west --peer-url https://west:4512");
+  await untilIs(/\(certificate\)/);
+  await run("ankylo link set west --ca ca.pem");
+  await untilIs(/\(token\)/);
+  await run("ankylo link set west --peer-token-file west.token");
+  await run("ankylo link set west --rate 0");
+  await run("ankylo link pause west");
+  await run("ankylo link resume west");
+  await untilIs(/running/);
+  await run("ankylo link check west");
+  await run("ankylo conflicts");
+  await run("ankylo link remove west");
 });

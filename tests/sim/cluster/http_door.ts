@@ -38,6 +38,7 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
     peers: node.peers,
     node: {
       archives: node.archives,
+      links: node.links,
       standby: node.standby,
       scratch: () => openScratch({ disk: new MemoryDisk(), directory: "/scratch" }),
       agreedMicros: () => node.agreedMicros(),
