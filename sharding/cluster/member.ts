@@ -206,6 +206,10 @@ export interface ClusterEvent {
     /** An archive was asked for the state of the cluster, and gave it back or did not. */
     | "drill"
     | "drill_failed"
+    /** A link was added or removed, has another state, or has dropped a message. */
+    | "link"
+    /** The clock of a linked cluster is off, or writes rank by another one. */
+    | "clock_skew"
     /** Lost writes of linked keys had to make room for others. */
     | "conflicts_dropped"
     /** The cluster follows an archive, or does not any more. */

@@ -10,6 +10,7 @@
 import { toShardError } from "../shard/failures.ts";
 import type { SnapshotHold } from "../shard/database.ts";
 import type { Links } from "../shard/link/settings.ts";
+import type { Seen } from "../shard/link/write.ts";
 import type { StoreValue } from "../shard/replica_store.ts";
 import type { Knowledge } from "./knowledge.ts";
 import type { LinkDeadline } from "./link_admin.ts";
@@ -26,6 +27,7 @@ import {
   type Part,
   recordsRead,
   settingsRead,
+  sizeRead,
   stateRead,
   sumEnd,
   sumsRead,
@@ -135,10 +137,14 @@ export class LinkReads {
    * or has none; and if only its record was removed.
    */
   async changes(
-    { known, ...asked }: ChangesAt & PageBounds & { readonly known: Knowledge },
+    { known, doubted = new Map(), ...asked }: ChangesAt & PageBounds & {
+      readonly known: Knowledge;
+      /** Writes that are no reason to leave a key out, though they are known. */
+      readonly doubted?: Seen;
+    },
     options: LinkDeadline,
   ): Promise<ChangedKeys> {
-    let question = { ...asked, known: packKnowledge(known) };
+    let question = { ...asked, known: packKnowledge(known), doubted: [...doubted] };
     for (;;) {
       const parts = await this.#trees.read(changesRead, question, options);
       const version = Math.max(...parts.map((part) => part.version));
@@ -208,6 +214,17 @@ export class LinkReads {
       }
       return bucket;
     });
+  }
+
+  /** Estimates the part of the values in some ranges that lies before a key: 0 to 1. */
+  async partBefore(
+    { ranges, at, end }: Pick<KeysAt, "ranges" | "at"> & { readonly end: string },
+    options: LinkDeadline,
+  ): Promise<number> {
+    const plain = ranges.map(({ start, end }) => ({ start, end }));
+    const parts = await this.#trees.read(sizeRead, { ranges: plain, at, end }, options);
+    const [before, all] = [0, 1].map((at) => parts.reduce((sum, part) => sum + part[at], 0));
+    return Math.min(1, before / (all || 1));
   }
 
   /** Returns the number of lost writes. Above 1,000 it may be of a moment ago: 10 s for 100,000. */

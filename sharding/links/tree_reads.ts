@@ -77,7 +77,10 @@ export interface Part<Row> {
 export type PackedKey = readonly [key: string, bytes: Uint8Array];
 
 /** Knowledge between nodes. Without it all writes count as known. */
-type Knowing = { readonly known?: ReturnType<typeof packKnowledge> };
+type Knowing = {
+  readonly known?: ReturnType<typeof packKnowledge>;
+  readonly doubted?: readonly [number, number][];
+};
 
 /** Sums wrap here, so that two of them add up to a safe integer. */
 export const sumEnd = 2 ** 52;
@@ -209,6 +212,20 @@ export const sumsRead: TreeRead<KeysAt & { keyCountMax: number }, Part<[string, 
   },
 };
 
+/** The number of values before `end`, and of all, about. */
+export const sizeRead: TreeRead<Pick<KeysAt, "ranges" | "at"> & { end: string }, number[]> = {
+  name: "link_size",
+  needsNoHold: true,
+  read: ({ ranges, end }, { replica: { store } }) =>
+    [treeRange({ end }).end, treeRange({}).end].map((bound) =>
+      ranges.map(treeRange).filter(({ start }) => start < bound).reduce(
+        (sum, { start, end }) =>
+          sum + store.sizeOf({ start, end: end < bound ? end : bound }).count,
+        0,
+      )
+    ),
+};
+
 /** `stepCount` has the markers that are gone too, about. */
 export const lostRead: TreeRead<
   { prefixes: readonly string[]; at: number },
@@ -250,7 +267,7 @@ export const dueRead: TreeRead<
 /** All kinds: each node answers them. */
 export const treeReads: readonly TreeRead<never, unknown>[] = [
   ...[stateRead, settingsRead, commitRead, changesRead, waitingRead],
-  ...[recordsRead, sumsRead, lostRead, dueRead],
+  ...[recordsRead, sumsRead, sizeRead, lostRead, dueRead],
 ];
 
 /** Returns knowledge as plain data. */
@@ -340,11 +357,13 @@ function offering(
 ): (change: Changed) => PackedKey | undefined {
   const { links, after, at: version } = question;
   const isKnown = knowing(question);
+  const doubted = new Map(question.doubted);
   return ({ key, isOnlyRecord }) => {
     const record = readRecord(key, { store, links, version });
     const { writes, toldAt, isStored } = record;
     if (isOnlyRecord && !isStored) return undefined;
-    const isOld = writes.length > 0 && toldAt <= after && writes.every((one) => isKnown(key, one));
+    const isOld = writes.length > 0 && toldAt <= after &&
+      writes.every((one) => isKnown(key, one) && !covers(doubted, one));
     return isOld ? undefined : packKey(key, record, isKnown);
   };
 }

@@ -18,7 +18,6 @@ import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
 import type { ClusterAdmin } from "../cluster/member.ts";
 import type { LinkAdmin } from "../links/link_admin.ts";
-import { Links } from "../links/links.ts";
 import type { Database } from "../shard/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
@@ -30,7 +29,7 @@ import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import { checkNode, type NodeCheckReport } from "./check.ts";
 import { checkNodeIndexes } from "./index_check.ts";
 import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
-import { type LinkData, openLinkData } from "./link_data.ts";
+import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
 import {
@@ -116,7 +115,7 @@ export class Node {
     opened.defer(() => keeper.stop());
     this.cluster = parts.control;
     this.archives = parts.archives;
-    this.links = new Links();
+    this.links = openLinks({ ...config, ...this.linkData, parts, database }, opened);
     this.standby = parts.standby;
     this.peers = parts.channel;
   }

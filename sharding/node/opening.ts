@@ -115,6 +115,8 @@ export interface NodeParts extends StatisticsSources {
   readonly machine: MetaMachine;
   readonly archives: Archives;
   readonly calls: GroupCalls;
+  /** Takes work that ends only with the groups and the channel. */
+  readonly stopping: Promise<void>[];
   readonly sampler: Sampler;
   /** Undefined without data. */
   readonly standby: Standby | undefined;
@@ -251,6 +253,7 @@ export async function openParts(
       return shards.serving;
     },
     calls,
+    stopping,
     formerShards,
     damagedSetCount: damagedSetCount(config),
   };

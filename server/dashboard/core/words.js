@@ -218,6 +218,7 @@ const tones = {
   clock: "warning",
   archive_late: "warning",
   archive_gap: "warning",
+  clock_skew: "warning",
   conflicts_dropped: "warning",
   damage: "critical",
   drill_failed: "critical",

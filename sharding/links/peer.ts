@@ -1,0 +1,358 @@
+/**
+ * One link at work: the heads of its messages, the answers to its peer, and its state.
+ *
+ * Invariant: nothing is given or taken for a message before its head has been found to name both ends as they are,
+ * and only commits that this cluster has.
+ *
+ * @module
+ */
+import { crc32 } from "node:zlib";
+import type { Clock } from "../../storage/env/mod.ts";
+import { answerCheck } from "./comparison.ts";
+import { joinedRows, refusal } from "./directory.ts";
+import { Giver, type GiverConfig, idleMs, type Wait } from "./giver.ts";
+import { type LinkCheck, LinkError, type LinkView } from "./link_admin.ts";
+import { type Ask, type Body, encodeMessage, type Head, type Message } from "./message.ts";
+import type { Setbacks } from "./setbacks.ts";
+import { jsonOf, versionEnd } from "./shape.ts";
+import { type Definition, pairOf, type Status } from "./states.ts";
+import { Taker, type TakerConfig, withMets } from "./taker.ts";
+
+/** Dependencies of a {@linkcode Peer}. */
+export interface PeerConfig extends GiverConfig, TakerConfig {
+  readonly clock: Clock;
+  readonly setbacks: Setbacks;
+  /** Brings the book, the directory and the settings up to date. */
+  settle(): Promise<void>;
+  /** Writes an event for operators. */
+  tell(kind: "link" | "clock_skew", reason: string): void;
+}
+
+/** The longest time for which a request is held. */
+export const holdMs = 3_000;
+
+/** A peer that calls is down if it has been silent for so long. */
+const silentMs = 10_000;
+/** A failure shows after this time: an election on either side takes less. */
+const graceMs = 2_000;
+const tellMs = 60_000;
+
+/** See the module. */
+export class Peer {
+  readonly name: string;
+  readonly counts = { sentKeys: 0, sentBytes: 0, takenKeys: 0, takenBytes: 0, badMessages: 0 };
+  /** The peer's clock less ours, and the time at which this side has measured it. */
+  clock: { readonly aheadMicros: number; readonly measuredAtMs: number } | undefined;
+  /** Set until the next head, if a call has failed. */
+  failure: (Status & { readonly sinceMs: number }) | undefined;
+  /** The last head, and the last request for a page. */
+  heard: { readonly head: Head; readonly atMs: number } | undefined;
+  askedAtMs = -Infinity;
+  /** The check that this side waits for. */
+  wanted: { readonly id: number; outcome?: LinkCheck } | undefined;
+  readonly #config: PeerConfig;
+  readonly #beganMs: number;
+  #sides: { readonly pair: string; readonly giver: Giver; readonly taker: Taker } | undefined;
+  #metsAtMs = -Infinity;
+  #toldAtMs = -Infinity;
+
+  constructor(name: string, config: PeerConfig) {
+    this.name = name;
+    this.#config = config;
+    this.#beganMs = config.clock.monotonicMs();
+  }
+
+  /** @throws {LinkError} `not_found` once it is removed. */
+  get link(): Definition {
+    const link = this.#config.states.find(this.name);
+    if (link === undefined) throw new LinkError("not_found", `No link is named ${this.name}`);
+    return link;
+  }
+
+  /** Returns the bytes of a message to the peer. */
+  encode(body: Body): Uint8Array {
+    const { states, reads, setbacks, clock } = this.#config;
+    const { link } = this;
+    const { id, identity, peer, former, terms } = link;
+    const known = new Map<number, number>();
+    for (const { seen } of states.taken.knowledge) {
+      for (const one of [peer.identity, ...former]) {
+        if ((seen.get(one) ?? 0) > (known.get(one) ?? 0)) known.set(one, seen.get(one) ?? 0);
+      }
+    }
+    const { rows } = states;
+    const digest = this.#digest;
+    const isMeasured = clock.monotonicMs() - (this.clock?.measuredAtMs ?? -Infinity) < 2 * holdMs;
+    const head: Head = {
+      from: { name: rows[0].name, root: rows[0].root, identity, id },
+      ...{ to: peer, former, known, terms, digest, checkId: this.wanted?.id },
+      position: states.placeOf(link).position,
+      isSetBack: setbacks.isSetBack,
+      clockMicros: reads.versionNow,
+      aheadMicros: isMeasured ? this.clock?.aheadMicros : undefined,
+      rows: this.heard?.head.digest === digest && !body.hello ? undefined : rows,
+    };
+    const bytes = encodeMessage({ ...body, head });
+    if (body.page?.position === undefined) this.counts.sentKeys += body.keys?.length ?? 0;
+    this.counts.sentBytes += bytes.length;
+    return bytes;
+  }
+
+  /** Takes the head of a message. Returns true if both ends are in step. @throws {LinkError} @throws {ShardError} */
+  async hear(head: Head): Promise<boolean> {
+    const { states, clock, setbacks, settle } = this.#config;
+    const { from, to } = head;
+    const { peer, former } = this.link;
+    if (from.name !== this.name || (peer.root > 0 && from.root !== peer.root)) {
+      throw refusal("name_taken", `another cluster was linked as ${this.name}`);
+    }
+    const isFormer = former.includes(from.identity) ||
+      (from.identity === peer.identity && from.id < peer.id);
+    if (isFormer) return false;
+    if (head.aheadMicros !== undefined) {
+      this.clock = { measuredAtMs: -Infinity, ...this.clock, aheadMicros: -head.aheadMicros };
+    }
+    if (Object.keys(this.#learnt(head)).length > 0) {
+      await states.change(async () => {
+        const next = this.#learnt(head);
+        if (Object.keys(next).length > 0) await states.commit(next);
+      });
+    }
+    await setbacks.test(this.link, head);
+    const before = jsonOf([this.status, this.heard?.head.checkId]);
+    this.heard = { head, atMs: clock.monotonicMs() };
+    this.failure = undefined;
+    if (jsonOf([this.status, head.checkId]) !== before) states.wake();
+    // From its first answer on, ranks go by the clock that both agree on.
+    if (this.clock !== undefined && this.link.aheadMicros === undefined) await settle();
+    const { id, identity, peer: now } = this.link;
+    return to.id === id && to.identity === identity && now.id === from.id &&
+      now.identity === from.identity;
+  }
+
+  /** Answers a request. @throws {LinkError} @throws {ShardError} */
+  async answer(message: Message & { readonly head: Head }, signal: AbortSignal): Promise<Body> {
+    const { head, wish, ask, checked } = message;
+    if (!await this.hear(head)) return {};
+    if (checked !== undefined && checked.id === this.wanted?.id) {
+      const { id: _, ...outcome } = checked;
+      this.wanted.outcome = outcome;
+      this.#config.states.wake();
+    }
+    const isBehind = jsonOf(head.terms) !== jsonOf(this.link.terms);
+    const wait = this.waiting(signal, isBehind ? 0 : holdMs);
+    if (wish === "compare") return ask ? await answerCheck(this.link, ask, this.#config) : {};
+    if (wish === "ask") {
+      this.askedAtMs = this.#config.clock.monotonicMs();
+      return await this.give(message, wait);
+    }
+    if (wish !== "bring") return {};
+    await this.take(message);
+    const next = await this.ask();
+    if (next.ask === undefined) { while (await wait(holdMs)); }
+    return next;
+  }
+
+  /** Returns a wait that ends after a time, or once the peer has to be told something. */
+  waiting(signal: AbortSignal, spanMs = holdMs): Wait {
+    const { states, clock, setbacks } = this.#config;
+    const endMs = clock.monotonicMs() + spanMs;
+    const tidings = () => {
+      const link = states.find(this.name);
+      return link && [pairOf(link), link.terms.turn, link.terms.by, this.#isHalted, this.wanted?.id]
+        .concat(setbacks.isSetBack).join();
+    };
+    const before = tidings();
+    const isOpen = () =>
+      !signal.aborted && !states.isEnded && clock.monotonicMs() < endMs && tidings() === before;
+    return async (delayMs) => {
+      if (isOpen()) await states.nap(Math.min(delayMs, endMs - clock.monotonicMs()), signal);
+      return isOpen();
+    };
+  }
+
+  /** Returns the next ask; none if this side takes nothing now. @throws {ShardError} */
+  async ask(): Promise<Body> {
+    const { states, clock } = this.#config;
+    const { link } = this;
+    if (link.direction === "out" || this.#isHalted) return {};
+    const ask = await this.#current.taker.ask(link);
+    // No page goes this way that could tell it.
+    if (link.direction === "both" || clock.monotonicMs() - this.#metsAtMs < idleMs) return { ask };
+    this.#metsAtMs = clock.monotonicMs();
+    const own = { identity: link.identity, knowledge: states.knowledgeOf(link, versionEnd) };
+    return { ask, mets: [...states.directory.mets, own] };
+  }
+
+  /** Returns the page for an ask; none if the wait ends before. @throws {LinkError} @throws {ShardError} */
+  async give({ ask, mets }: Body, wait: Wait): Promise<Body> {
+    const { states, setbacks } = this.#config;
+    const pair = pairOf(this.link);
+    if (mets !== undefined && this.link.direction === "out") {
+      await states.change(async () => {
+        const directory = withMets(states, this.link, mets);
+        if (jsonOf(directory) !== jsonOf(states.directory)) await states.commit({ directory });
+      });
+    }
+    const mayGive = (ask?: Ask): ask is Ask =>
+      ask !== undefined && this.link.direction !== "in" && !this.#isHalted &&
+      pairOf(this.link) === pair;
+    while (!mayGive(ask) || !setbacks.hasWaited) {
+      if (!await wait(mayGive(ask) ? 50 : holdMs)) return {};
+    }
+    const body = await this.#current.giver.give(this.link, ask, wait);
+    return mayGive(ask) ? body : {};
+  }
+
+  /** Takes the page of a message, if it has one that fits. @throws {LinkError} @throws {ShardError} */
+  async take({ page, ...body }: Body): Promise<boolean> {
+    const { link } = this;
+    if (page === undefined || link.direction === "out" || this.#isHalted) return false;
+    const isTaken = await this.#current.taker.take(link, { ...body, page });
+    if (isTaken) this.counts.takenKeys += body.keys?.length ?? 0;
+    return isTaken;
+  }
+
+  /** Counts a message that was dropped, and tells of it once a minute. */
+  drop(error: LinkError): void {
+    const { clock, tell } = this.#config;
+    this.counts.badMessages++;
+    if (clock.monotonicMs() - this.#toldAtMs < tellMs) return;
+    this.#toldAtMs = clock.monotonicMs();
+    tell("link", `a message of the link to ${this.name} was dropped. ${error.message}`);
+  }
+
+  /** The state as it is now. */
+  get status(): Status {
+    const { states, setbacks, clock } = this.#config;
+    const { link, name, failure, heard } = this;
+    const nowMs = clock.monotonicMs();
+    if (link.identity !== states.identity) {
+      const detail = "This cluster was restored. Resume the link to copy both ways";
+      return { state: "paused", reason: "restored", detail };
+    }
+    if (setbacks.isSetBack || heard?.head.isSetBack) {
+      const who = setbacks.isSetBack ? states.settings.name : name;
+      const detail = `${who} was set back without a restore. Resume the link on ${who}`;
+      return { state: "refused", reason: "peer_rolled_back", detail };
+    }
+    if (link.terms.isPaused) {
+      return { state: "paused", reason: "operator", detail: `It was paused on ${link.terms.by}` };
+    }
+    const isHeard = heard !== undefined && nowMs - heard.atMs < silentMs;
+    const isCalled = nowMs - this.askedAtMs < silentMs;
+    if (failure !== undefined && !isCalled) {
+      const { sinceMs, ...status } = failure;
+      if (status.state !== "down" || link.peer.id === 0 || nowMs - sinceMs >= graceMs) {
+        return status;
+      }
+    }
+    if (!isHeard && nowMs - this.#beganMs >= silentMs && (link.address === undefined || !heard)) {
+      return { state: "down", reason: "silent", detail: `Nothing is heard of ${name}` };
+    }
+    // The node that has worked before knew more.
+    if (heard === undefined && link.status.reason !== "operator") return link.status;
+    return { state: this.copies.length > 0 ? "copying" : "running" };
+  }
+
+  /** The directions that copy. */
+  get copies(): LinkView["copies"] {
+    const { link, heard } = this;
+    const { giver, taker } = this.#current;
+    const isIn = link.direction !== "out" && this.#config.states.placeOf(link).position === 0;
+    const isOut = link.direction !== "in" && (heard ? this.#position === 0 : link.heldAt === 0);
+    return [
+      ...isIn ? [{ direction: "in", part: taker.permille / 1_000 }] as const : [],
+      ...isOut ? [{ direction: "out", part: giver.permille / 1_000 }] as const : [],
+    ];
+  }
+
+  /** Returns the link as operators see it. @throws {ShardError} */
+  async view(options: { readonly deadlineMs: number }): Promise<LinkView> {
+    const { states, reads } = this.#config;
+    const { link, name, copies, status: { state, reason, detail } } = this;
+    const { prefixes, direction, peer } = link;
+    const { asked, clearThrough } = this.#current.giver;
+    const isCopy = copies.some((copy) => copy.direction === "out");
+    const after = Math.max(this.#position, isCopy ? 0 : clearThrough, link.heldAt) || link.id;
+    const met = states.directory.mets.find(({ identity }) => identity === peer.identity);
+    const known = (asked?.knowledge ?? met?.knowledge ?? []).map((range) => (
+      { ...range, seen: new Map([...range.seen, [peer.identity, versionEnd]]) }
+    ));
+    const at = await reads.present(options);
+    const question = { prefixes, after: Math.min(after, at), at, known, links: states.settings };
+    const waiting = direction === "in" ? undefined : await reads.waiting(question, options)
+      .catch((error) => {
+        if (error?.code !== "version_vacuumed") throw error;
+        return { keyCount: 0, sizeBytes: 0, oldest: after };
+      });
+    const oldest = isCopy ? after : waiting?.oldest;
+    const isStored = link.status.state === state && link.status.reason === reason;
+    return {
+      ...{ name, url: link.address?.url, prefixes, direction, state, reason, detail, copies },
+      rateBytes: link.terms.rateBytes,
+      sinceMicros: isStored ? link.status.sinceMicros : reads.versionNow,
+      lagMicros: oldest === undefined ? 0 : Math.max(1, reads.versionNow - oldest),
+      waitingKeyCount: waiting?.keyCount ?? 0,
+      waitingBytes: waiting?.sizeBytes ?? 0,
+      clockAheadMicros: this.clock?.aheadMicros ?? link.aheadMicros,
+      conflictCount: await reads.lostCount(prefixes, options),
+      counts: { ...this.counts },
+    };
+  }
+
+  /** Lets the next page go at once. */
+  forgetRate(): void {
+    this.#current.giver.freeAtMs = 0;
+  }
+
+  /** The peer's position in this log. */
+  get #position(): number {
+    const { to, position } = this.heard?.head ?? {};
+    const { id, identity } = this.link;
+    return to?.id === id && to.identity === identity ? position ?? 0 : 0;
+  }
+
+  get #isHalted(): boolean {
+    const { states, setbacks } = this.#config;
+    const { identity, terms } = this.link;
+    return terms.isPaused || identity !== states.identity || setbacks.isSetBack ||
+      this.heard?.head.isSetBack === true;
+  }
+
+  get #current(): { readonly giver: Giver; readonly taker: Taker } {
+    const pair = pairOf(this.link);
+    if (this.#sides?.pair !== pair) {
+      this.#sides = { pair, giver: new Giver(this.#config), taker: new Taker(this.#config) };
+    }
+    return this.#sides;
+  }
+
+  get #digest(): number {
+    const { rows } = this.#config.states;
+    return crc32(rows.map(({ name, identity, stamp }) => [name, identity, stamp]).sort().join());
+  }
+
+  /** Returns the states that a head changes. */
+  #learnt({ from, terms, rows: theirs }: Head): Parameters<PeerConfig["states"]["commit"]>[0] {
+    const { states } = this.#config;
+    const { link } = this;
+    const { peer, former, terms: own } = link;
+    if (former.includes(from.identity)) return {};
+    const isOther = from.identity !== peer.identity;
+    const isLater = terms.turn > own.turn || (terms.turn === own.turn && terms.by > own.by);
+    const next = {
+      ...link,
+      ...(isOther || from.id > peer.id) && { peer: from },
+      ...isOther && peer.identity > 0 && { former: [...former, peer.identity].slice(-64) },
+      ...isLater && { terms },
+    };
+    if (isLater) this.forgetRate();
+    const { directory } = states;
+    const rows = theirs && joinedRows(states.rows[0], [...theirs, ...directory.rows.slice(1)]);
+    return {
+      ...(next.peer !== peer || isLater) && { book: states.with(next) },
+      ...rows && jsonOf(rows) !== jsonOf(directory.rows) && { directory: { ...directory, rows } },
+    };
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * Finds out that this cluster was **set back**: its folders were copied back, without a restore. It would tell its
+ * peers that it knows the writes that it has lost, and they would delete them.
+ *
+ * Each head names commits of this cluster that its sender has taken. They must be in the log. If the log was let go
+ * there, they must not lie above what the book allows to have been given.
+ *
+ * @module
+ */
+import type { Clock } from "../../storage/env/mod.ts";
+import type { Head } from "./message.ts";
+import type { LinkReads } from "./reads.ts";
+import { type Definition, leaseMicros, type States } from "./states.ts";
+
+/** Dependencies of {@linkcode Setbacks}. */
+export interface SetbacksConfig {
+  readonly states: States;
+  readonly reads: LinkReads;
+  readonly clock: Clock;
+}
+
+/** Time that all peers get to speak before one is given anything. */
+const waitMs = 4_000;
+const foundCountMax = 256;
+
+/** See the module. */
+export class Setbacks {
+  readonly #config: SetbacksConfig;
+  readonly #beganMs: number;
+  /** The peers that have spoken, and the last commits that were found. */
+  readonly #heard = new Set<string>();
+  readonly #found = new Set<number>();
+
+  constructor(config: SetbacksConfig) {
+    this.#config = config;
+    this.#beganMs = config.clock.monotonicMs();
+  }
+
+  /** True until an operator begins a new past. */
+  get isSetBack(): boolean {
+    const { book, identity } = this.#config.states;
+    return book.setBack?.identity === identity;
+  }
+
+  /** True once each peer that may know of lost commits has spoken, or has had the time to. */
+  get hasWaited(): boolean {
+    const { states, clock } = this.#config;
+    return clock.monotonicMs() - this.#beganMs >= waitMs ||
+      states.book.links.every(({ peer, identity }) =>
+        this.#heard.has(peer.name) || peer.id === 0 || identity !== states.identity
+      );
+  }
+
+  /** Waits for no word of a peer whose link is new. */
+  spare(name: string): void {
+    this.#heard.add(name);
+  }
+
+  /** Commits that the cluster was set back, if a head shows it. @throws {ShardError} */
+  async test(link: Definition, head: Head): Promise<void> {
+    const { states, reads } = this.#config;
+    const { identity } = link;
+    if (this.isSetBack || identity !== states.identity) return;
+    const known = head.known.get(identity) ?? 0;
+    const position = head.to.identity === identity ? head.position : 0;
+    // Another cluster has gone on from these folders, and the peer has gone with it.
+    let missing = head.former.includes(identity) ? known : undefined;
+    if (!await this.#has(known, () => states.book)) missing = known;
+    if (!await this.#has(position, () => states.find(link.peer.name))) missing = position;
+    if (missing !== undefined) {
+      const isAhead = missing > await reads.present(states.soon);
+      const upTo = isAhead ? Math.min(missing, states.book.givenAt + leaseMicros) : missing;
+      // Too low a version names a write twice. Too high a one would lose some.
+      const last = await reads.lastCommit(upTo, states.soon) ?? Math.min(upTo, link.givenAt);
+      await states.change(async () => {
+        if (this.isSetBack || identity !== states.identity) return;
+        const after = Math.max(last, states.settings.pasts.at(-1)?.after ?? 0);
+        await states.commit({ book: { ...states.book, setBack: { identity, after } } });
+      });
+    }
+    if (head.to.identity === identity) this.#heard.add(link.peer.name);
+  }
+
+  async #has(version: number, bound: () => { givenAt: number } | undefined): Promise<boolean> {
+    const { states, reads } = this.#config;
+    if (version === 0 || this.#found.has(version)) return true;
+    let isFound = await reads.hasCommit(version, states.soon);
+    if (isFound === undefined) {
+      await states.change(() => states.load());
+      isFound = version <= (bound()?.givenAt ?? Infinity) + leaseMicros;
+    }
+    if (this.#found.size >= foundCountMax) this.#found.clear();
+    if (isFound) this.#found.add(version);
+    return isFound;
+  }
+}
