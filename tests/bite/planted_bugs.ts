@@ -34,6 +34,7 @@ import { reshardBugs } from "./reshard_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
+import { linkAdminBugs } from "./link_admin_bugs.ts";
 import { standbyBugs } from "./standby_bugs.ts";
 
 const crashPoints = ["tests/sim/crash_points_test.ts"];
@@ -587,6 +588,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...backupBugs,
   ...archiveBugs,
   ...standbyBugs,
+  ...linkAdminBugs,
   ...archivedCatalogBugs,
   ...archivedLinkBugs,
   ...accessBugs,
