@@ -1,7 +1,8 @@
 /**
  * `deno task sim --seed N --minutes M [--trace | --lone]`: seed after seed from N on, until the time is
  * up or one fails: of a cluster, on all cores, or of a lone node. `--trace` prints all that happens in the
- * cluster of one seed. `--dense KIND` makes dense runs of a kind (`cluster/dense/`), on one core.
+ * cluster of one seed. `--dense KIND` makes dense runs of a kind (`cluster/dense/`), on one core, and `--links`
+ * runs of linked clusters (`links/`).
  *
  * @module
  */
@@ -12,6 +13,7 @@ import { simulateDense } from "./cluster/dense/simulate_dense.ts";
 import { coveredSeedCount, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
 import { addCounts, noCounts } from "./judge.ts";
+import { simulateLinks } from "./links/simulate_links.ts";
 import { faultNames } from "./nemesis.ts";
 import type { FaultTable } from "./nemesis.ts";
 import { simulate } from "./simulate.ts";
@@ -19,6 +21,7 @@ import { simulate } from "./simulate.ts";
 const { values } = parseArgs({
   options: {
     lone: { type: "boolean", default: false },
+    links: { type: "boolean", default: false },
     dense: { type: "string" },
     trace: { type: "boolean", default: false },
     seed: { type: "string", default: "1" },
@@ -95,8 +98,25 @@ async function runDense(name: string): Promise<void> {
   }
 }
 
+async function runLinks(): Promise<void> {
+  const totals = new Map<string, number>();
+  let simulatedMs = 0;
+  for (const seed of seedsFrom(Number(values.seed))) {
+    const report = await simulateLinks(seed, { tell: values.trace ? print : undefined })
+      .catch((cause) => {
+        const again = `Seed ${seed} failed. Again: deno task sim --links --seed ${seed} --trace`;
+        throw new Error(again, { cause });
+      });
+    for (const [name, count] of report.counts) totals.set(name, (totals.get(name) ?? 0) + count);
+    simulatedMs += report.simulatedMs;
+  }
+  printCounts([...totals].sort());
+  printTime(simulatedMs);
+}
+
 async function main(): Promise<void> {
   if (values.dense !== undefined) return await runDense(values.dense);
+  if (values.links) return await runLinks();
   if (values.lone) return await runNode();
   if (!values.trace) return await runCluster();
   printTime((await simulateCluster(Number(values.seed), { tell: print })).simulatedMs);

@@ -180,7 +180,7 @@ function judgeLists(
 }
 
 /** All replicas of each shard hold the same. @returns How many were compared with a leader's. */
-async function compareReplicas(
+export async function compareReplicas(
   holders: readonly SimMember[],
   scheduler: Scheduler,
 ): Promise<number> {

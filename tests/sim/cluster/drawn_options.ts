@@ -17,6 +17,8 @@ export interface CommonOptions {
   readonly isNarrow: boolean;
   /** Set if members draw samples for the planner. */
   readonly isSampled?: boolean;
+  /** Set if the log takes large entries, such as a page of another cluster. */
+  readonly isRoomy?: boolean;
 }
 
 const kibibyte = 1_024;
@@ -29,6 +31,12 @@ const electionTimeoutsMs = [300, 400, 600];
 
 /** An entry fits the smallest segment, whoever leads. `ankylo serve` refuses settings that break this. */
 const entrySizeBytesMax = 7_000;
+
+const roomyLog = {
+  segmentSizeBytes: 256 * kibibyte,
+  logSizeBytesMax: 1_024 * kibibyte,
+  frameSizeBytesMax: 128 * kibibyte,
+};
 
 /** Draws the options of one start. */
 export function drawOptions(random: Random, common: CommonOptions): Partial<NodeOptions> {
@@ -59,7 +67,7 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
       level1SizeBytesMax: 4 * memtableSizeBytesMax,
       tableSizeBytesTarget: memtableSizeBytesMax,
     },
-    log: {
+    log: common.isRoomy === true ? roomyLog : {
       segmentSizeBytes,
       logSizeBytesMax: one([3, 3, 5]) * segmentSizeBytes,
       frameSizeBytesMax: segmentSizeBytes / 2,
@@ -71,8 +79,9 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
       followerKeptMs: one([common.isNarrow ? 1_000 : 0, 1_000, 1_000, 60_000]),
       cacheSizeBytes: one([0, 4, 64]) * kibibyte,
       quietAfterMs: one([500, 1_500, 10_000]),
-      entrySizeBytesMax,
-      proposalSizeBytesMax: entrySizeBytesMax,
+      ...common.isRoomy === true
+        ? {}
+        : { entrySizeBytesMax, proposalSizeBytesMax: entrySizeBytesMax },
       ...common.isNarrow ? narrow : {},
     },
   };

@@ -6,7 +6,7 @@
 import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/message_codec.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
-import { type MemberRole, Node } from "../../../sharding/mod.ts";
+import { type LinksConfig, type MemberRole, Node } from "../../../sharding/mod.ts";
 import type { Logger, Random } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
 import { crashed, type Damage, processKill } from "../disk_damage.ts";
@@ -35,6 +35,8 @@ export interface MemberWorld {
   readonly isUpgraded?: boolean;
   /** The archive that all members know. */
   readonly archive?: { target(): ArchiveTarget };
+  /** Gives a process its way to other clusters. */
+  links?(member: SimMember, clock: MemberClock): LinksConfig;
   readonly founders: readonly { readonly name: string; readonly address: string }[];
   /** Returns where a member is now; undefined where it has gone. */
   addressOf(name: string): string | undefined;
@@ -282,6 +284,7 @@ export class SimMember {
       options: drawOptions(this.#random, this.world.common),
       layout: { shardCount: this.world.shardCount },
       archives: this.world.archive === undefined ? [] : [this.world.archive.target()],
+      links: this.world.links?.(this, clock),
       cluster: {
         transport,
         founders: join === undefined ? founders : undefined,

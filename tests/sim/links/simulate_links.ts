@@ -1,0 +1,222 @@
+/**
+ * One seed of linked clusters: two or three of them, each of three whole nodes, all writing the same keys.
+ *
+ * 1. Each cluster writes alone. Then the links are made, while clients go on.
+ * 2. Without faults, a write is sent at most three times.
+ * 3. Faults strike the way between the clusters, their nodes, and their pasts (`faults.ts`).
+ * 4. Within 10 s of the healing all agree with each other and with the oracle (`judge.ts`), and stay so.
+ * 5. Some conflicts are decided in one cluster, and end in all.
+ *
+ * @module
+ */
+import { equal, ok } from "node:assert/strict";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { type TellLine, Trace } from "../cluster/trace.ts";
+import { PowerLossError, Scheduler } from "../scheduler.ts";
+import { Clients, textOf } from "./clients.ts";
+import { type Fault, siteFaults, upsets, wayFaults } from "./faults.ts";
+import { judgeTrees, readSite, whyNotAgreed } from "./judge.ts";
+import { addLink, linksOf, setPolicies, settle, tendLinks } from "./operator.ts";
+import { whyNotGone } from "./oracle.ts";
+import { drawPlan, oneOf, type Plan, sourcesOf } from "./plan.ts";
+import { Site } from "./site.ts";
+import { eventually, pause, type Stage, type World } from "./stage.ts";
+import { Way } from "./way.ts";
+
+// What a process without power still had under way ends nowhere.
+globalThis.addEventListener("unhandledrejection", (event) => {
+  if (event.reason instanceof PowerLossError) event.preventDefault();
+});
+
+/** Result of one seed. */
+export interface LinksReport {
+  /** Faults, and things that were judged. */
+  readonly counts: ReadonlyMap<string, number>;
+  readonly simulatedMs: number;
+  /** Equal where all that happened was. */
+  readonly fingerprint: number;
+}
+
+/** Options of a run. */
+export interface LinksOptions {
+  /** Takes a line for each event. */
+  readonly tell?: TellLine;
+  /** Replaces parts of the plan that is drawn. */
+  readonly plan?: Partial<Plan>;
+}
+
+/** Within this time of the healing, all clusters agree. */
+const agreedMsMax = 10_000;
+const sentCountMax = 3;
+const echoedCount = 10;
+const lookMs = 100;
+const runMsMax = 600_000;
+
+/** Runs one seed. Rejects where anything is not as it should be. */
+export function simulateLinks(seed: number, options: LinksOptions = {}): Promise<LinksReport> {
+  return onStage(seed, options, async (stage) => {
+    const { sites, plan, history } = stage;
+    const clients = new Clients(stage);
+    await Promise.all(sites.map((site) => clients.act(site, 15)));
+    let isOver = false;
+    const running = [...sites, ...sites].map((site) => clients.run(site, () => isOver));
+    for (const link of plan.links) await addLink(stage, link);
+    stage.isBusy = false;
+    await settle(stage);
+    await setPolicies(stage);
+    await judgeEchoes(stage, clients);
+    stage.isBusy = true;
+    await strike(stage);
+    isOver = true;
+    await Promise.all([...running, ...sites.map((site) => site.ready())]);
+    stage.note("nemesis", "has healed all");
+    await eventually(stage, agreedMsMax, async () => {
+      return await tendLinks(stage) ?? await whyNotAgreed(stage);
+    });
+    await pause(stage, 1_000);
+    await eventually(stage, 0, () => whyNotAgreed(stage));
+    await Promise.all(sites.map((site) => clients.look(site)));
+    equal(whyNotGone(history), undefined);
+    await decide(stage);
+    await Promise.all(sites.map((site) => judgeTrees(stage, site)));
+  });
+}
+
+/** Starts the clusters of a plan, and plays something on them. */
+export async function onStage(
+  seed: number,
+  options: LinksOptions,
+  play: (stage: Stage) => Promise<void>,
+): Promise<LinksReport> {
+  const random = new SeededRandom(seed);
+  const scheduler = new Scheduler();
+  const trace = new Trace(scheduler, options.tell);
+  const over = new AbortController();
+  const counts = new Map<string, number>();
+  const plan = { ...drawPlan(random.fork("plan")), ...options.plan };
+  trace.note("run", "plan", plan);
+  const world: World = {
+    ...{ scheduler, random, plan, over: over.signal, wrongs: [], note: trace.note },
+    count: (what, by = 1) => void counts.set(what, (counts.get(what) ?? 0) + by),
+  };
+  const way = new Way(world, (name) => sites.find((site) => site.name === name)?.members ?? []);
+  const sites: Site[] = plan.sites.map((site, place) =>
+    new Site(world, site, { way, hasArchive: place === 0 && plan.upsets.includes("restore") })
+  );
+  const history = { writes: [], sights: [], undoings: [], hasForgotten: false };
+  const stage = {
+    ...world,
+    sites,
+    way,
+    history,
+    isLinked: false,
+    hasPolicies: false,
+    calm: undefined,
+    isBusy: true,
+  };
+  const wrong = new Promise<void>((resolve) => {
+    const look = () => world.wrongs.length > 0 ? resolve() : scheduler.after(lookMs, look);
+    look();
+  });
+  try {
+    const playing = Promise.all(sites.map(begin)).then(() => play(stage));
+    await scheduler.until(Promise.race([playing, wrong]), runMsMax);
+    ok(world.wrongs.length === 0, world.wrongs[0]);
+    return { counts, simulatedMs: scheduler.nowMs, fingerprint: trace.crc };
+  } finally {
+    for (const site of sites) site.kill();
+    over.abort();
+  }
+}
+
+async function begin(site: Site): Promise<void> {
+  await site.ready();
+  if (!site.plan.isPlaced) return;
+  const order = { kind: "rebalance", replicaCount: 2 } as const;
+  await site.insist((node, options) => node.cluster.run(order, options));
+}
+
+/** Counts the keys that are sent for some writes. The counts begin anew if the work moves to another node. */
+async function judgeEchoes(stage: Stage, clients: Clients): Promise<void> {
+  const { sites, random, plan: { links: [{ caller, called, direction }] } } = stage;
+  const sentCounts = async () =>
+    (await Promise.all(sites.map(linksOf))).flat().map(({ counts }) => counts.sentKeys);
+  const giver = sites.filter(({ name }) => name === (direction === "in" ? called : caller))[0];
+  await eventually(stage, agreedMsMax, async () => {
+    await pause(stage, 500);
+    const before = await sentCounts();
+    for (let count = 0; count < echoedCount; count++) {
+      await clients.putNew(count % 2 === 0 ? giver : oneOf(random, sites));
+      await pause(stage, 0, 100);
+    }
+    await pause(stage, 1_000);
+    const sent = (await sentCounts()).map((count, place) => count - before[place]);
+    const total = sent.reduce((sum, count) => sum + count);
+    if (total < echoedCount / 2 || sent.some((count) => count < 0)) return `[${sent}] were sent`;
+    ok(total <= sentCountMax * echoedCount, `[${sent}] keys were sent for ${echoedCount} writes`);
+    stage.count("keys sent for counted writes", total);
+    stage.count("counted writes", echoedCount);
+    return undefined;
+  });
+}
+
+/** Makes faults in three lanes. Resolves once the last is mended. */
+async function strike(stage: Stage): Promise<void> {
+  const { scheduler, random, plan } = stage;
+  const endMs = scheduler.nowMs + plan.durationMs;
+  const make = async (name: string, fault: Fault) => {
+    stage.note("nemesis", name);
+    stage.count(`fault: ${name}`);
+    await fault(stage);
+  };
+  let isUpset = true;
+  const lane = async (faults: Record<string, Fault>, quietMsMax: number) => {
+    // Links that were upset need some peace to come to an end.
+    while (scheduler.nowMs < endMs + (isUpset ? plan.durationMs : 0)) {
+      await make(...oneOf(random, Object.entries(faults)));
+      await pause(stage, 1, quietMsMax);
+    }
+  };
+  const upset = async () => {
+    for (const name of plan.upsets) {
+      await pause(stage, 0, 3_000);
+      await make(name, upsets[name]);
+    }
+    isUpset = false;
+  };
+  await Promise.all([lane(wayFaults, 1_500), lane(siteFaults, 1_000), upset()]);
+}
+
+/** Decides a conflict of some keys. Each must end, with the chosen value, wherever the decision comes. */
+async function decide(stage: Stage): Promise<void> {
+  const { sites, random, plan } = stage;
+  const readings = await Promise.all(sites.map(readSite));
+  const [most] = readings.toSorted((left, right) => right.conflicts.size - left.conflicts.size);
+  const site = sites[readings.indexOf(most)];
+  ok(most.conflicts.size > 0, "The run has had no conflict");
+  stage.count("keys with conflicts", most.conflicts.size);
+  const plain = [...most.conflicts].filter(([key]) => key.includes("plain/")).slice(0, 4);
+  const decisions = await Promise.all(plain.map(async ([key, conflicts]) => {
+    const conflict = oneOf(random, conflicts);
+    const command = {
+      ...{ kind: "resolve", key, name: conflict.name } as const,
+      take: oneOf(random, ["lost", "shown"] as const),
+    };
+    stage.note(site.name, "decides", command);
+    await site.insist((node, options) => node.database.run(command, options));
+    return { ...command, text: textOf(conflict[command.take].value) };
+  }));
+  await eventually(stage, agreedMsMax, async () => {
+    for (const { site: name, values, conflicts } of await Promise.all(sites.map(readSite))) {
+      for (const { key, name: id, text } of decisions) {
+        const isPeer = sourcesOf(plan, name, key).has(site.name) &&
+          sourcesOf(plan, site.name, key).has(name);
+        const isOpen = conflicts.get(key)?.some((conflict) => conflict.name === id) === true;
+        const shown = values.get(key)?.text ?? null;
+        if (isPeer && (isOpen || shown !== text)) return `${name} has ${shown} in ${key}: ${id}`;
+      }
+    }
+    return undefined;
+  });
+  stage.count("conflicts decided", decisions.length);
+}
