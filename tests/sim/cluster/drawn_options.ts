@@ -32,6 +32,8 @@ const electionTimeoutsMs = [300, 400, 600];
 /** An entry fits the smallest segment, whoever leads. `ankylo serve` refuses settings that break this. */
 const entrySizeBytesMax = 7_000;
 
+/** A copy over a link still takes several pages. */
+const roomyEntrySizeBytesMax = 24_000;
 const roomyLog = {
   segmentSizeBytes: 256 * kibibyte,
   logSizeBytesMax: 1_024 * kibibyte,
@@ -43,6 +45,7 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
   const one = <Value>(values: readonly Value[]) => values[random.below(values.length)];
   const segmentSizeBytes = one([8, 8, 16, 64]) * kibibyte;
   const memtableSizeBytesMax = one([16, 16, 32, 64]) * kibibyte;
+  const entryBytes = common.isRoomy === true ? roomyEntrySizeBytesMax : entrySizeBytesMax;
   return {
     retentionMs: common.retentionMs * one([1, 1, 3]),
     upkeepMs: one([500, 1_500, 5_000]),
@@ -79,9 +82,8 @@ export function drawOptions(random: Random, common: CommonOptions): Partial<Node
       followerKeptMs: one([common.isNarrow ? 1_000 : 0, 1_000, 1_000, 60_000]),
       cacheSizeBytes: one([0, 4, 64]) * kibibyte,
       quietAfterMs: one([500, 1_500, 10_000]),
-      ...common.isRoomy === true
-        ? {}
-        : { entrySizeBytesMax, proposalSizeBytesMax: entrySizeBytesMax },
+      entrySizeBytesMax: entryBytes,
+      proposalSizeBytesMax: entryBytes,
       ...common.isNarrow ? narrow : {},
     },
   };

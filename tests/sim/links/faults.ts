@@ -6,6 +6,7 @@
 import { Traffic } from "../cluster/dense/traffic.ts";
 import { drawJob } from "../cluster/resharding_operator.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
+import { valueOf } from "./clients.ts";
 import { addLink, askPolicies, endsOf, order, settle } from "./operator.ts";
 import { homedPrefix, oneOf, prefixes, type Upset, wide } from "./plan.ts";
 import type { Site } from "./site.ts";
@@ -115,6 +116,18 @@ export const siteFaults: Record<string, Fault> = {
     // All but the home refuse.
     const answers = await Promise.all(stage.sites.map((site) => askPolicies(site, change)));
     stage.count("homes given away", answers.filter(Boolean).length);
+  },
+  /** No command of another cluster holds it, so it travels in pieces. */
+  "commit many keys": async ({ random, sites }) => {
+    const mutations = Array.from({ length: 250 }, (_, place) => (
+      {
+        op: "set",
+        key: `${prefixes[0]}many/${place}`,
+        value: valueOf(String(random.below(1_000))),
+      } as const
+    ));
+    const command = { kind: "transaction", checks: [], mutations, reads: [] } as const;
+    await oneOf(random, sites).ask((node, options) => node.database.run(command, options));
   },
   "vacuum": async (stage) => {
     for (const { node } of oneOf(stage.random, stage.sites).members) node?.vacuum().catch(() => {});
