@@ -84,6 +84,9 @@ export class Site {
       }),
       note: (who, what, fields) => {
         if (what === "killed") way.broke(who);
+        // Only the failure of a bug is logged with its stack.
+        const failure = what === "link_step_failed" ? JSON.stringify(fields) : "";
+        if (failure.includes("    at ")) world.wrongs.push(`${who} fails with ${failure}`);
         world.note(who, what, fields);
       },
       onFatal: ({ name }, error) =>
