@@ -7,7 +7,8 @@
  * ```
  * record: u8 format (1) | varints: told at, due at, dead since, shown until (0 no value, 1 for ever), dropped
  *         | varint count, each: u8 place | varint lost since | write (write.ts)
- * place:  0 the envelope is in the write, 1 it is that of the key, 2 it has an entry of its own
+ * place:  0 the envelope is in the write, 2 it has an entry of its own, 1 it is that of the key: then the write has
+ *         its writer instead, if it expires
  * marker: varint count of lost writes | u8 1 if one of them is new
  * ```
  *
@@ -17,10 +18,18 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { ByteReader, ByteWriter, invariant, UnknownFormatError } from "../../../storage/env/mod.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  invariant,
+  latin1Bytes,
+  latin1Decode,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
 import { linkSpaces } from "../../../storage/mod.ts";
 import { treeKeyOf, versionCharacters } from "../key_codec.ts";
 import type { ReadStore, StoreValue } from "../replica_store.ts";
+import { valueWriter } from "../value.ts";
 import { deleteBy } from "./rule.ts";
 import { identityAt, type LinkSettings } from "./settings.ts";
 import { expiryOfWrite, type View } from "./view.ts";
@@ -122,7 +131,7 @@ export function recordOf(
       invariant(found !== undefined, "A write of a record has its envelope");
       envelope = found.bytes;
     } else if (place === Place.key) {
-      envelope = shown?.bytes ?? deleteBy("", shownUntil);
+      envelope = shown?.bytes ?? deleteBy(latin1Decode(envelope, 0, envelope.length), shownUntil);
       if (shown === undefined) kind = "none";
     }
     const write = { ...stored, identity, kind, envelope };
@@ -273,7 +282,7 @@ function encodeRecord(
       ...write,
       identity: storedIdentity(write),
       fields: write.fields && renamed(write.fields, storedIdentity),
-      envelope: place === Place.inside ? envelope : noBytes,
+      envelope: place === Place.inside ? envelope : isShown ? lastingWriter(write) : noBytes,
     };
     if (place === Place.entry) envelopes.set(entryKeyOf(key, stored), envelope);
     out.u8(place);
@@ -281,6 +290,12 @@ function encodeRecord(
     encodeWrite(out, stored);
   }
   return out.copy();
+}
+
+/** Returns the writer of a value that expires. A conflict still names it when the key has no value any more. */
+function lastingWriter(write: Write): Uint8Array {
+  if (expiryOfWrite(write) === Infinity) return noBytes;
+  return latin1Bytes(valueWriter(write.envelope, 0, write.envelope.length));
 }
 
 function entryKeyOf(key: string, { identity, version, isAmount }: Write): string {
