@@ -11,6 +11,7 @@ import { eventOf } from "../backup/archive_event.ts";
 import { refusalOfPrefixes } from "../shard/commands/declare.ts";
 import { checkDeadline } from "../shard/failures.ts";
 import { overlaps } from "../shard/link/settings.ts";
+import { hashOf } from "../shard/shard_map.ts";
 import { oppositeOf, probeMs } from "./dialer.ts";
 import { checkJoining, refusal, type Row } from "./directory.ts";
 import {
@@ -55,7 +56,9 @@ export class Orders implements LinkAdmin {
 
   constructor(work: Work) {
     this.#work = work;
-    this.#root = this.#drawIdentity();
+    // A peer may know it before this cluster has committed it. So the next leader must come to the same.
+    const { clusterId } = work.config;
+    this.#root = 1 + hashOf(clusterId) * 0x10000 + hashOf(`${clusterId}.`) % 0x10000;
   }
 
   async list(options: LinkDeadline): Promise<LinksView> {

@@ -27,6 +27,7 @@ export interface WorkConfig extends StatesConfig, HoldLimits {
   readonly holds: LinkHolds;
   readonly caller: LinkCaller;
   readonly random: Random;
+  readonly clusterId: string;
   readonly logger: Logger;
   /** The size of the largest command. */
   readonly commandSizeBytesMax: number;

@@ -62,6 +62,7 @@ export function openLinks(
     ...config.links,
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     random: config.random.fork("links"),
+    clusterId: identity.clusterId,
     commandSizeBytesMax: Math.min(
       parts.log.payloadSizeBytesMax,
       options?.raft?.proposalSizeBytesMax ?? Infinity,
