@@ -32,6 +32,7 @@ import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
 import { reshardBugs } from "./reshard_bugs.ts";
 import { shardBugs } from "./shard_bugs.ts";
+import { simBugs } from "./sim_bugs.ts";
 import { simulatedBugs } from "./simulated_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
 import { linkAdminBugs } from "./link_admin_bugs.ts";
@@ -609,4 +610,5 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...linkReadsBugs,
   ...mistakeBugs,
   ...simulatedBugs,
+  ...simBugs,
 ];

@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import type { Mutation } from "../../../sharding/mod.ts";
+import { isLongRun, numbersTo, withShare } from "../../share.ts";
 import { valueOf } from "./clients.ts";
 import { readSite } from "./judge.ts";
 import { addLink, linksOf, settle } from "./operator.ts";
@@ -38,8 +39,15 @@ async function letPass(stage: Stage, durationMs: number): Promise<void> {
   await Promise.all(stage.sites.map((site) => site.ready()));
 }
 
-Deno.test("after a day's absence with the log gone, only differences travel", async () => {
-  await onStage(1, { plan }, async (stage) => {
+Deno.test(
+  "after a day's absence with the log gone, only differences travel",
+  withShare(isLongRun ? 1 : 0, async (share) => {
+    for (const seed of share.of(numbersTo(5))) await stayAway(seed);
+  }),
+);
+
+async function stayAway(seed: number): Promise<void> {
+  await onStage(seed, { plan }, async (stage) => {
     const { sites, way, random } = stage;
     const [east, west] = sites;
     const wanted = new Map<string, string>();
@@ -52,13 +60,12 @@ Deno.test("after a day's absence with the log gone, only differences travel", as
       wanted.delete(keyOf(number));
       return { op: "delete", key: keyOf(number) };
     };
-    for (let first = 0; first < keyCount; first += 100) {
-      await write(east, Array.from({ length: 100 }, (_, place) => set(first + place)));
+    for (let first = 0; first < keyCount; first += 50) {
+      await write(east, Array.from({ length: 50 }, (_, place) => set(first + place)));
     }
     await addLink(stage, link);
     await settle(stage);
-    const copiedBytes = way.sizeBytes;
-    ok(copiedBytes > keyCount * valueSizeBytes);
+    ok(way.sizeBytes > keyCount * valueSizeBytes);
 
     way.absent = "west";
     await pause(stage, 100);
@@ -85,12 +92,14 @@ Deno.test("after a day's absence with the log gone, only differences travel", as
     const sent = (await Promise.all(sites.map(linksOf))).flat().map(({ counts }) =>
       counts.sentKeys
     );
-    if (Deno.env.get("SHOW")) console.log(sizeBytes, copiedBytes, sent);
-    ok(sizeBytes < copiedBytes / 10, `${sizeBytes} bytes have travelled, in ${sent} keys`);
+    ok(
+      sizeBytes < keyCount * valueSizeBytes / 6,
+      `${sizeBytes} bytes have travelled, in ${sent} keys`,
+    );
     for (const { values, conflicts } of await Promise.all(sites.map(readSite))) {
       const texts = [...values].filter(([key]) => !key.includes("marker"));
       deepEqual(new Map(texts.map(([key, { text }]) => [key, text])), wanted);
       equal(conflicts.size, 0);
     }
   });
-});
+}

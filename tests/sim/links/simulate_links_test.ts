@@ -1,5 +1,17 @@
+import { equal } from "node:assert/strict";
 import { isLongRun, numbersTo, withShare } from "../../share.ts";
 import { simulateLinks } from "./simulate_links.ts";
+
+const sites = ["east", "west"].map((name, place) => (
+  { name, shardCount: 1 + place, isPlaced: false, aheadMs: 10_000 * place, retentionMs: 500 }
+));
+const links = [{ caller: "east", called: "west", direction: "both", prefixes: ["p/"] }] as const;
+const plan = { sites, links, upsets: [], durationMs: 4_000 };
+
+Deno.test("two linked clusters weather some seconds of faults", async () => {
+  const { fingerprint } = await simulateLinks(1, { plan });
+  if (isLongRun) equal((await simulateLinks(1, { plan })).fingerprint, fingerprint);
+});
 
 Deno.test(
   "linked clusters come to hold the same",

@@ -1,5 +1,6 @@
 import { deepStrictEqual as same, equal, throws } from "node:assert/strict";
 import { decodeMarker, dueKeyOf } from "../../../../sharding/shard/link/record.ts";
+import { valueWriter } from "../../../../sharding/shard/value.ts";
 import { UnknownFormatError } from "../../../../storage/env/mod.ts";
 import { linkSpaces } from "../../../../storage/mod.ts";
 import { meet, type Site, sites } from "./fixture.ts";
@@ -60,4 +61,12 @@ Deno.test("readRecord() reads an amount that was taken as the value and has expi
   east.takeLost();
   east.clock.now = 9_000;
   same(east.record.writes.map(({ kind }) => kind), ["add", "none"]);
+});
+
+Deno.test("readRecord() names the writer of a value that has expired", () => {
+  const [east] = sites();
+  east.put("1", { writer: "n1/ann", expiry: 9_000 });
+  east.clock.now = 9_000;
+  const [{ envelope }] = east.record.writes;
+  equal(valueWriter(envelope, 0, envelope.length), "n1/ann");
 });
