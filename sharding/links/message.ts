@@ -155,7 +155,8 @@ export const bucketCountMax = 1_024;
 export const namedCountMax = 1_000;
 
 const headSizeBytesMax = 8_388_608;
-const writeCountMax = 4_096;
+/** The work of a join grows with the square of it. */
+const writeCountMax = 512;
 
 export const endShape: is.Shape<End> = is.object<End>({
   name: is.name,

@@ -335,11 +335,8 @@ export class Orders implements LinkAdmin {
 
   #newLink(given: Scope & { readonly peer: End; readonly terms: Terms }): Definition {
     const { states, config: { reads } } = this.#work;
-    const id = Math.max(
-      reads.versionNow,
-      ...states.book.removedIds.slice(-2, -1).map((id) => id + 1),
-    );
-    const status = { state: "copying", sinceMicros: reads.versionNow } as const;
+    const id = reads.versionNow;
+    const status = { state: "copying", sinceMicros: id } as const;
     return { ...given, id, identity: states.identity, former: [], givenAt: 0, heldAt: 0, status };
   }
 

@@ -208,13 +208,16 @@ export class Peer {
   async take({ page, ...body }: Body): Promise<boolean> {
     const { link } = this;
     if (page === undefined || link.direction === "out" || this.#isHalted) return false;
-    const isTaken = await this.#current.taker.take(link, { ...body, page });
+    const isTaken = await this.#current.taker.take(link, { ...body, page }).catch((error) => {
+      if (error?.code === "request_too_large") this.drop(error);
+      throw error;
+    });
     if (isTaken) this.counts.takenKeys += body.keys?.length ?? 0;
     return isTaken;
   }
 
   /** Counts a message that was dropped, and tells of it once a minute. */
-  drop(error: LinkError): void {
+  drop(error: Error): void {
     const { clock, tell } = this.#config;
     this.counts.badMessages++;
     if (clock.monotonicMs() - this.#toldAtMs < tellMs) return;
@@ -251,7 +254,8 @@ export class Peer {
       return { state: "down", reason: "silent", detail: `Nothing is heard of ${name}` };
     }
     // The node that has worked before knew more.
-    if (heard === undefined && link.status.reason !== "operator") return link.status;
+    const isOver = link.status.reason === "operator" || link.status.reason === "restored";
+    if (heard === undefined && !isOver) return link.status;
     return { state: this.copies.length > 0 ? "copying" : "running" };
   }
 

@@ -124,7 +124,8 @@ export class Work {
       const { rows, directory } = states;
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });
       const { correctionMicros: before, prefixes } = states.settings;
-      const middle = middleClock(rows) ?? before;
+      // 35 years: whatever a peer says, a rank stays a safe integer.
+      const middle = Math.max(-(2 ** 50), Math.min(middleClock(rows) ?? before, 2 ** 50));
       const isOff = Math.abs(middle - before) > skewMicros;
       // Writes are cheaper without a correction.
       const correctionMicros = !isOff ? before : Math.abs(middle) > driftMicros ? middle : 0;

@@ -17,6 +17,7 @@ import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { dropBugs } from "./drop_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
+import { exchangeBugs } from "./exchange_bugs.ts";
 import { linkReadsBugs } from "./link_reads_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
@@ -608,6 +609,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...indexAdminBugs,
   ...kvConnectBugs,
   ...linkReadsBugs,
+  ...exchangeBugs,
   ...mistakeBugs,
   ...simulatedBugs,
   ...simBugs,

@@ -206,6 +206,24 @@ export class Site {
     await Promise.all(nodes.map((node) => node?.close()));
   }
 
+  /** Restarts it. Returns a function that closes it and puts its folders back as they are now. */
+  async copyFolders(): Promise<() => Promise<void>> {
+    await this.stop();
+    const copies = [...this.disks].map(([name, disk]) => [name, copyOf(disk)] as const);
+    await this.start();
+    return async () => {
+      await this.stop();
+      for (const [name, disk] of copies) this.disks.set(name, disk);
+    };
+  }
+
+  /** Puts many keys in one commit. */
+  putAll(keys: readonly string[], text: string): Promise<number> {
+    const value = { bytes: new TextEncoder().encode(text), contentType: "text/plain" };
+    const mutations = keys.map((key) => ({ op: "set", key, value } as const));
+    return this.run({ kind: "transaction", checks: [], reads: [], mutations });
+  }
+
   /** Commits a command; returns its version. */
   async run(command: Command): Promise<number> {
     const result = await this.database.run(command, this.soon);
@@ -277,4 +295,26 @@ export class Site {
     });
     this.nodes.set(name, node);
   }
+}
+
+/** Returns keys that are in order. */
+export function keysOf(prefix: string, count: number): string[] {
+  return Array.from({ length: count }, (_, at) => prefix + String(at).padStart(6, "0"));
+}
+
+function copyOf(disk: MemoryDisk, copy = new MemoryDisk(), folder = dataDirectory): MemoryDisk {
+  copy.createDirectory(folder);
+  for (const { name, isDirectory } of disk.list(folder)) {
+    const path = `${folder}/${name}`;
+    if (isDirectory) {
+      copyOf(disk, copy, path);
+      continue;
+    }
+    const [source, target] = [disk.open(path, "read"), copy.open(path, "create")];
+    const bytes = new Uint8Array(source.sizeBytes());
+    source.readSync(bytes, 0);
+    target.writeSync(bytes, 0);
+    for (const file of [source, target]) file.close();
+  }
+  return copy;
 }

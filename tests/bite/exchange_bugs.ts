@@ -1,0 +1,36 @@
+/**
+ * Bugs that are easy to make in the exchange of links.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const bug = (name: string, file: string, [find, replace, test = file]: string[]): PlantedBug => ({
+  name: `exchange: ${name}`,
+  file: `sharding/links/${file}.ts`,
+  find,
+  replace,
+  tests: [`tests/sharding/links/${test}_test.ts`],
+});
+
+/** The table. */
+export const exchangeBugs: readonly PlantedBug[] = [
+  bug("a copy skips what is gone", "taker", ["[...changes, ...gone.changes]", "changes"]),
+  bug("a copy sends equal buckets", "giver", ["own[at]?.sum === sum &&", "false &&", "taker"]),
+  bug("nothing is doubted", "giver", ["...bounds, doubted }", "...bounds }", "taker"]),
+  bug("a copy outlives another join", "taker", ["if (hasLearnt(", "if (false && hasLearnt("]),
+  bug("a page may touch any key", "taker", [
+    "within(page.knowledge, version === 0 ? [] : covered)",
+    "page.knowledge",
+  ]),
+  bug("a mesh sends each write four times", "giver", ["if (hasWaited ||", "if (true ||"]),
+  bug("a setback is not looked for", "setbacks", ["version === 0 ||", "true ||"]),
+  bug("the first peer is given to at once", "setbacks", [">= waitMs ||", ">= 0 ||"]),
+  bug("a restored cluster answers", "orders", [
+    "?? states.identity) !== states.identity",
+    "?? 0) < 0",
+  ]),
+  bug("clocks are trusted", "work", ["Math.abs(middle - before) > skewMicros", "false"]),
+  bug("a check names keys on their way", "comparison", ["mine?.isTold || theirs?.isTold ||", ""]),
+  bug("a pause stays on one side", "peer", ["...isLater && { terms },", ""]),
+];

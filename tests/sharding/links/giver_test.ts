@@ -1,0 +1,61 @@
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { decodeMessage } from "../../../sharding/links/message.ts";
+import { withShare } from "../../share.ts";
+import { keysOf, LinkedClusters } from "./linked_clusters.ts";
+
+const pair = { east: {}, west: {} };
+
+Deno.test("A giver sends the keys of its link once, with its name, and none back", async () => {
+  await using all = await LinkedClusters.open(pair);
+  const [east, west] = all.sites.values();
+  await all.link("east", "west", { prefixes: ["a/", "c/"] });
+  await all.settled();
+  await east.putAll(["a/1", "b/1", "c/1"], "x");
+  await all.settled();
+  deepEqual(await west.texts(), { "a/1": "x", "c/1": "x" });
+  const { counts } = await east.view("west") ?? {};
+  deepEqual([counts?.sentKeys, counts?.takenKeys], [2, 0]);
+  const history = await west.database.history("a/1", { limit: 1, ...west.soon });
+  ok(JSON.stringify(history).includes('"cluster":"east"'));
+});
+
+Deno.test("A giver sends at most 3 keys for each write of a mesh", async () => {
+  await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
+  for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);
+  await all.settled();
+  for (const key of keysOf("k", 5)) {
+    await all.site("a").put(key, "x");
+    await all.settled();
+  }
+  let sentCount = 0;
+  for (const site of all.sites.values()) {
+    equal(Object.keys(await site.texts()).length, 5);
+    for (const { counts } of (await site.links.list(site.soon)).links) sentCount += counts.sentKeys;
+  }
+  ok(sentCount <= 15, `${sentCount} keys`);
+});
+
+Deno.test(
+  "A giver cuts only a commit that no command of the taker holds, and keeps to its rate",
+  withShare(0, async (share) => {
+    for (const _ of share.of([1])) {
+      const options = { raft: { proposalSizeBytesMax: 65_536 } };
+      await using all = await LinkedClusters.open({ east: {}, west: { options } });
+      const [east, west] = all.sites.values();
+      await all.link("east", "west", { rateBytes: 20_000 });
+      await all.settled();
+      const pages: { count: number; atMs: number }[] = [];
+      all.onTheWay = ({ bytes }) => {
+        const count = decodeMessage(bytes).keys?.length ?? 0;
+        if (count > 0) pages.push({ count, atMs: all.clock.monotonicMs() });
+        return bytes;
+      };
+      await east.putAll(keysOf("a", 40), "x".repeat(1_000));
+      await east.putAll(keysOf("b", 120), "x".repeat(1_000));
+      await all.settled();
+      deepEqual(await west.texts(), await east.texts());
+      deepEqual([pages[0].count, pages.length], [40, 4]);
+      ok(pages[3].atMs - pages[0].atMs > 6_000, "In virtual time");
+    }
+  }),
+);
