@@ -209,7 +209,9 @@ function whyNotMerged(
 }
 
 /** Returns the first value that a cluster has shown after it was replaced there; undefined if there is none. */
-export function whyNotGone({ writes, sights, undoings }: History): string | undefined {
+export function whyNotGone(
+  { writes, sights, undoings, hasForgotten }: History,
+): string | undefined {
   const registers = writes.filter(({ op }) => op === "set" || op === "delete");
   const byId = new Map(registers.map((one) => [one.id, one]));
   const deeds: (Written | Sight)[] = [...registers, ...sights]
@@ -217,6 +219,10 @@ export function whyNotGone({ writes, sights, undoings }: History): string | unde
     .sort((left, right) => (left.version ?? 0) - (right.version ?? 0));
   for (const all of Map.groupBy(deeds, ({ site, key }) => `${site} ${key}`).values()) {
     const own = undoings.filter(({ site }) => site === all[0].site);
+    // A write that nobody had met may stand where there had been a delete, if that has left no trace.
+    const mayUncover = registers.some(({ key, op, expiry, isLinked }) =>
+      key === all[0].key && (op === "delete" || expiry !== undefined) && (hasForgotten || !isLinked)
+    );
     for (const endMs of [...own.map(({ toMs }) => toMs), Infinity]) {
       const past = all.filter((deed) =>
         deed.startMs < endMs && !own.some((one) => one.toMs < endMs && undoes(one, deed))
@@ -226,7 +232,7 @@ export function whyNotGone({ writes, sights, undoings }: History): string | unde
       for (const deed of past) {
         const id = "op" in deed && deed.op === "delete" ? null : deed.id;
         if (id !== null && gone.has(id)) return `${id} is back: ${JSON.stringify(deed)}`;
-        if (id !== last) gone.add(last);
+        if (id !== last && !mayUncover) gone.add(last);
         for (let one = byId.get(deed.id ?? ""); one !== undefined; one = byId.get(one.saw ?? "")) {
           gone.add(one.saw);
         }
