@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { decodeMessage } from "../../../sharding/links/message.ts";
-import { withShare } from "../../share.ts";
+import { isLongRun, withShare } from "../../share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 const pair = { east: {}, west: {} };
@@ -19,21 +19,27 @@ Deno.test("A giver sends the keys of its link once, with its name, and none back
   ok(JSON.stringify(history).includes('"cluster":"east"'));
 });
 
-Deno.test("A giver sends at most 3 keys for each write of a mesh", async () => {
-  await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
-  for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);
-  await all.settled();
-  for (const key of keysOf("k", 5)) {
-    await all.site("a").put(key, "x");
+Deno.test(
+  "A giver sends at most 3 keys for each write of a mesh",
+  { ignore: !isLongRun },
+  async () => {
+    await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
+    for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);
     await all.settled();
-  }
-  let sentCount = 0;
-  for (const site of all.sites.values()) {
-    equal(Object.keys(await site.texts()).length, 5);
-    for (const { counts } of (await site.links.list(site.soon)).links) sentCount += counts.sentKeys;
-  }
-  ok(sentCount <= 15, `${sentCount} keys`);
-});
+    for (const key of keysOf("k", 5)) {
+      await all.site("a").put(key, "x");
+      await all.settled();
+    }
+    let sentCount = 0;
+    for (const site of all.sites.values()) {
+      equal(Object.keys(await site.texts()).length, 5);
+      for (const { counts } of (await site.links.list(site.soon)).links) {
+        sentCount += counts.sentKeys;
+      }
+    }
+    ok(sentCount <= 15, `${sentCount} keys`);
+  },
+);
 
 Deno.test(
   "A giver cuts only a commit that no command of the taker holds, and keeps to its rate",

@@ -1,4 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { isLongRun } from "../../share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("Links join the keys of two clusters, and carry their changes both ways", async () => {
@@ -19,7 +20,9 @@ Deno.test("Links join the keys of two clusters, and carry their changes both way
   deepEqual(await west.links.check("east", west.soon), sound);
 });
 
-Deno.test("Links go on when the node that works for them stops, on either side", async () => {
+Deno.test("Links go on when the node that works for them stops, on either side", {
+  ignore: !isLongRun,
+}, async () => {
   const shape = { nodeCount: 3 };
   await using all = await LinkedClusters.open({ east: shape, west: shape });
   await all.link("east", "west");

@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { LinkWish } from "../../../sharding/mod.ts";
+import { isLongRun } from "../../share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
 const pair = { east: {}, west: {} };
@@ -28,32 +29,38 @@ Deno.test("A link that is refused changes nothing on either side", async () => {
   equal(await north.view("east"), undefined);
 });
 
-Deno.test("A link that both add at once is one, and ends from either side", async () => {
-  await using all = await LinkedClusters.open(pair);
-  const [east, west] = all.sites.values();
-  await Promise.all([all.link("east", "west"), all.link("west", "east")]);
-  await east.put("k", "x");
-  await all.settled();
-  deepEqual(await west.texts(), { k: "x" });
-  all.cut("east", "west");
-  await west.links.order("east", "remove", west.soon);
-  ok(await east.view("west"));
-  all.heal();
-  await all.until("east has heard", async () => await east.view("west") === undefined);
-  await all.link("east", "west");
-  // The called side misses the end, and gets the link anew.
-  all.cut("east", "west");
-  await east.links.order("west", "remove", east.soon);
-  all.heal();
-  await all.link("east", "west", { prefixes: ["k"] });
-  await west.put("k", "y");
-  await all.settled();
-  deepEqual([await east.texts(), (await west.view("east"))?.prefixes], [{ k: "y" }, ["k"]]);
-  await east.links.order("west", "remove", east.soon);
-  equal(await west.view("east"), undefined);
-});
+Deno.test(
+  "A link that both add at once is one, and ends from either side",
+  { ignore: !isLongRun },
+  async () => {
+    await using all = await LinkedClusters.open(pair);
+    const [east, west] = all.sites.values();
+    await Promise.all([all.link("east", "west"), all.link("west", "east")]);
+    await east.put("k", "x");
+    await all.settled();
+    deepEqual(await west.texts(), { k: "x" });
+    all.cut("east", "west");
+    await west.links.order("east", "remove", west.soon);
+    ok(await east.view("west"));
+    all.heal();
+    await all.until("east has heard", async () => await east.view("west") === undefined);
+    await all.link("east", "west");
+    // The called side misses the end, and gets the link anew.
+    all.cut("east", "west");
+    await east.links.order("west", "remove", east.soon);
+    all.heal();
+    await all.link("east", "west", { prefixes: ["k"] });
+    await west.put("k", "y");
+    await all.settled();
+    deepEqual([await east.texts(), (await west.view("east"))?.prefixes], [{ k: "y" }, ["k"]]);
+    await east.links.order("west", "remove", east.soon);
+    equal(await west.view("east"), undefined);
+  },
+);
 
-Deno.test("A cluster with a new past is silent until it is resumed, and gets back its writes", async () => {
+Deno.test("A cluster with a new past is silent until it is resumed, and gets back its writes", {
+  ignore: !isLongRun,
+}, async () => {
   await using all = await LinkedClusters.open(pair);
   const [east, west] = all.sites.values();
   await all.link("east", "west");

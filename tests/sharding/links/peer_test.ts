@@ -10,6 +10,7 @@ Deno.test("Pause and rate count for both ends, and a paused link shows what wait
   await west.links.put("east", { rateBytes: 5_000 }, west.soon);
   await all.until("the rate", async () => (await east.view("west"))?.rateBytes === 5_000);
   await east.putAll(["a", "b"], "east");
+  await all.clock.sleep(10);
   await west.put("a", "west");
   await all.clock.sleep(500);
   const view = await east.view("west");

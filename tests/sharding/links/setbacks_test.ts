@@ -1,7 +1,10 @@
 import { deepEqual, equal } from "node:assert/strict";
+import { isLongRun } from "../../share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
-Deno.test("A cluster of a mesh that was set back is found out, and loses nothing", async () => {
+Deno.test("A cluster of a mesh that was set back is found out, and loses nothing", {
+  ignore: !isLongRun,
+}, async () => {
   await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
   const [a, b, c] = all.sites.values();
   for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);

@@ -1,11 +1,13 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { decodeMessage, encodeMessage, type Message } from "../../../sharding/links/message.ts";
-import { withShare } from "../../share.ts";
+import { isLongRun, withShare } from "../../share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 const pair = { east: {}, west: {} };
 
-Deno.test("A copy sends only what differs, and takes away what was deleted meanwhile", async () => {
+Deno.test("A copy sends only what differs, and takes away what was deleted meanwhile", {
+  ignore: !isLongRun,
+}, async () => {
   await using all = await LinkedClusters.open(pair);
   const [east, west] = all.sites.values();
   await east.putAll(keysOf("k", 1_000), "x".repeat(100));
@@ -82,7 +84,9 @@ Deno.test(
   }),
 );
 
-Deno.test("A value goes everywhere though its delete reached a third cluster by a copy", async () => {
+Deno.test("A value goes everywhere though its delete reached a third cluster by a copy", {
+  ignore: !isLongRun,
+}, async () => {
   await using all = await LinkedClusters.open({ x: {}, y: {}, z: {} });
   const [x, y, z] = all.sites.values();
   await all.link("y", "z");
@@ -100,7 +104,9 @@ Deno.test("A value goes everywhere though its delete reached a third cluster by 
   for (const site of [x, y, z]) deepEqual(await site.texts(), {});
 });
 
-Deno.test("The sums of a copy do not count once another link has brought a key", async () => {
+Deno.test("The sums of a copy do not count once another link has brought a key", {
+  ignore: !isLongRun,
+}, async () => {
   await using all = await LinkedClusters.open({ x: {}, y: {}, z: {} });
   const [x, y, z] = all.sites.values();
   await all.link("y", "z");
