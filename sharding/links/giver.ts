@@ -18,7 +18,7 @@ import { rangesOf } from "./directory.ts";
 import { everywhere, type Knowledge, within } from "./knowledge.ts";
 import { type Ask, type Body, pageKeyCountMax, sizeOf } from "./message.ts";
 import type { Bucket, ChangedKeys, KeysAt, KeyState, LinkReads, PageBounds } from "./reads.ts";
-import { type Definition, leaseMicros, type States } from "./states.ts";
+import { type Definition, type States } from "./states.ts";
 
 /** Dependencies of a {@linkcode Giver}. */
 export interface GiverConfig {
@@ -163,7 +163,7 @@ export class Giver {
     const rest = piece === undefined ? found.keys : found.keys.filter(({ key }) => key >= start);
     const count = fittingCount(rest, { ask, known });
     const end = rest.at(count)?.key;
-    if (version > link.givenAt + leaseMicros) await this.#mark(link, position);
+    if (version > link.givenAt) await this.#mark(link, position, version);
     const knowledge = within(known, [{ start, end }]);
     const hasMore = found.hasMore || end !== undefined;
     const page = { from: { position, piece }, version, end, knowledge, hasMore };
@@ -209,12 +209,12 @@ export class Giver {
   }
 
   /** Commits that all up to now may have been given, and from where the log is needed. Returns the version. */
-  #mark({ peer }: Definition, heldAt: number): Promise<number> {
+  #mark({ peer }: Definition, heldAt: number, through = heldAt): Promise<number> {
     const { states, reads } = this.#config;
     return states.change(() => {
       const link = states.find(peer.name);
       if (link === undefined) throw new ShardError("contended", "Cannot give: the link is gone");
-      const givenAt = Math.max(reads.versionNow, reads.newestVersion, states.book.givenAt);
+      const givenAt = Math.max(reads.versionNow, reads.newestVersion, through, states.book.givenAt);
       return states.commit({ book: { ...states.with({ ...link, givenAt, heldAt }), givenAt } });
     });
   }

@@ -10,7 +10,7 @@
 import type { Clock } from "../../storage/env/mod.ts";
 import type { Head } from "./message.ts";
 import type { LinkReads } from "./reads.ts";
-import { type Definition, leaseMicros, type States } from "./states.ts";
+import { type Definition, type States } from "./states.ts";
 
 /** Dependencies of {@linkcode Setbacks}. */
 export interface SetbacksConfig {
@@ -69,7 +69,7 @@ export class Setbacks {
     if (!await this.#has(position, () => states.find(link.peer.name))) missing = position;
     if (missing !== undefined) {
       const isAhead = missing > await reads.present(states.soon);
-      const upTo = isAhead ? Math.min(missing, states.book.givenAt + leaseMicros) : missing;
+      const upTo = isAhead ? Math.min(missing, states.book.givenAt) : missing;
       // Too low a version names a write twice. Too high a one would lose some.
       const last = await reads.lastCommit(upTo, states.soon) ?? Math.min(upTo, link.givenAt);
       await states.change(async () => {
@@ -87,7 +87,7 @@ export class Setbacks {
     let isFound = await reads.hasCommit(version, states.soon);
     if (isFound === undefined) {
       await states.change(() => states.load());
-      isFound = version <= (bound()?.givenAt ?? Infinity) + leaseMicros;
+      isFound = version <= (bound()?.givenAt ?? Infinity);
     }
     if (this.#found.size >= foundCountMax) this.#found.clear();
     if (isFound) this.#found.add(version);

@@ -3,7 +3,7 @@
  *
  * | state       | has                                                     | changes with          |
  * | ----------- | ------------------------------------------------------- | --------------------- |
- * | `book`      | the links, with their tokens                            | orders, and each 10 s |
+ * | `book`      | the links, with their tokens                            | orders, pages given   |
  * | `taken`     | the knowledge, and the place in each peer's log         | each page             |
  * | `directory` | the rows of all clusters, and what each of them has met | links, and each 5 s   |
  *
@@ -54,7 +54,7 @@ export interface Definition {
   readonly direction: LinkDirection;
   readonly terms: Terms;
   readonly aheadMicros?: number;
-  /** Nothing was given to the peer that is more than `leaseMicros` above it. */
+  /** Nothing above it was given to the peer. It has no margin: commits that are lost could hide in one. */
   readonly givenAt: number;
   /** The log is held from here on; 0 for not at all. */
   readonly heldAt: number;
@@ -98,9 +98,6 @@ export interface StatesConfig {
   /** Aborted when the work on this node ends. */
   readonly signal: AbortSignal;
 }
-
-/** See {@linkcode Definition.givenAt}. */
-export const leaseMicros = 10_000_000;
 
 const stepMsMax = 10_000;
 const attemptCountMax = 8;
