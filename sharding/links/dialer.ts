@@ -61,8 +61,10 @@ export class Dialer {
     let theirs: Body = {};
     const taking = this.#repeat(async () => {
       if (!this.#isInStep) return await this.probe().then(() => this.#isInStep);
-      const answer = await this.#call({ wish: "ask", ...await peer.ask() });
-      return await peer.take(answer) && answer.page?.hasMore === true;
+      return await peer.carrying("from", async () => {
+        const answer = await this.#call({ wish: "ask", ...await peer.ask() });
+        return await peer.take(answer) && answer.page?.hasMore === true;
+      });
     });
     const giving = this.#repeat(async () => {
       const asked = theirs;
@@ -71,9 +73,12 @@ export class Dialer {
       if (!this.#isInStep || clock.monotonicMs() - peer.askedAtMs < 2 * holdMs) {
         return await states.nap(holdMs, this.#signal).then(() => false);
       }
-      const body = asked.ask ? await peer.give(asked, peer.waiting(this.#signal)) : {};
-      theirs = await this.#call({ wish: "bring", ...body });
-      return body.page?.hasMore === true && theirs.ask !== undefined;
+      const bring = async () => {
+        const body = asked.ask ? await peer.give(asked, peer.waiting(this.#signal)) : {};
+        theirs = await this.#call({ wish: "bring", ...body });
+        return body.page?.hasMore === true && theirs.ask !== undefined;
+      };
+      return await (asked.ask ? peer.carrying("to", bring) : bring());
     });
     await Promise.all([taking, giving]);
   }

@@ -64,6 +64,8 @@ export interface Head {
   readonly position: number;
   readonly terms: Terms;
   readonly isSetBack: boolean;
+  /** Set while the sender's calls with pages keep failing: the last error. */
+  readonly stuck?: string;
   readonly clockMicros: number;
   /** The receiver's clock less the sender's, if the sender has just measured it. */
   readonly aheadMicros?: number;
@@ -196,6 +198,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     position: is.count,
     terms: termsShape,
     isSetBack: is.flag,
+    stuck: is.maybe(is.text(1_024)),
     clockMicros: is.count,
     aheadMicros: is.maybe(is.offset),
     digest: is.count,

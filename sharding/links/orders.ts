@@ -124,6 +124,7 @@ export class Orders implements LinkAdmin {
     await states.ready(options);
     const { peer, dialer } = this.#work.of(name);
     if (order === "remove") {
+      await states.change(() => setbacks.noteRecoveries(), options);
       const { link } = peer;
       // A restored cluster may be a trial beside the real one.
       const bye = link.identity === states.identity ? peer.encode({ wish: "bye" }) : undefined;
@@ -132,16 +133,21 @@ export class Orders implements LinkAdmin {
       return;
     }
     await states.change(async () => {
+      await setbacks.noteRecoveries();
+      if (order === "resume" && peer.link.direction === "out" && states.isLender(peer.link)) {
+        throw new LinkError("refused", `Cannot resume: ${peer.status.detail}`, "recovered");
+      }
       const { setBack } = states.book;
       if (order === "resume" && setbacks.isSetBack && setBack !== undefined) {
-        const past = { identity: this.#drawIdentity(), after: setBack.after };
-        await states.declare({ pasts: [...states.settings.pasts, past] });
+        await setbacks.beginPast(setBack.after);
       }
       const terms = this.#turned(peer.link, { isPaused: order === "pause" });
       const { links, ...book } = states.with({ ...peer.link, terms });
       const isResumed = (link: Definition) =>
         order === "resume" && link.identity !== states.identity &&
-        (link.peer.name === name || link.identity === setBack?.identity);
+        (states.isLender(link)
+          ? link.direction !== "out"
+          : link.peer.name === name || link.identity === setBack?.identity);
       const renewed = { identity: states.identity, heldAt: 0 };
       const next = links.map((link) => isResumed(link) ? { ...link, ...renewed } : link);
       await states.commit({ book: { ...book, links: next } });
@@ -327,7 +333,10 @@ export class Orders implements LinkAdmin {
     } else if (is.jsonOf(scope.prefixes) !== is.jsonOf(states.links.prefixes)) {
       await states.declare(scope);
     }
-    const book = states.with({ ...link, identity: states.identity });
+    await this.#work.setbacks.noteRecoveries();
+    const made = states.with({ ...link, identity: states.identity });
+    // Nothing comes back over it, and its operator wants it so.
+    const book = link.direction === "out" ? states.withoutLender(link, made) : made;
     await states.commit({ book: { ...book, url: url ?? book.url } });
     this.#work.setbacks.spare(link.peer.name);
     config.tell(eventOf("link", `the link to ${link.peer.name} was added`));
@@ -367,13 +376,6 @@ export class Orders implements LinkAdmin {
       if (error instanceof LinkError) return undefined;
       throw error;
     }
-  }
-
-  #drawIdentity(): number {
-    const { random, reads } = this.#work.config;
-    // Folders that were copied back must not draw the same again, whatever the seed.
-    const low = (random.below(2 ** 32) + reads.versionNow) % 2 ** 32;
-    return 1 + random.below(2 ** 16) * 2 ** 32 + low;
   }
 }
 

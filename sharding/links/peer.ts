@@ -35,6 +35,9 @@ export const holdMs = 3_000;
 const silentMs = 10_000;
 /** A failure shows after this time: an election on either side takes less. */
 const graceMs = 2_000;
+/** Pages that fail for so long show in the state, until one passes or none has been tried for `forgetMs`. */
+const stuckMs = 5_000;
+const forgetMs = 90_000;
 const tellMs = 60_000;
 
 /** See the module. */
@@ -52,6 +55,7 @@ export class Peer {
   wanted: { readonly id: number; outcome?: LinkCheck } | undefined;
   readonly #config: PeerConfig;
   readonly #beganMs: number;
+  readonly #failing = new Map<string, { sinceMs: number; atMs: number; detail: string }>();
   #sides: { readonly pair: string; readonly giver: Giver; readonly taker: Taker } | undefined;
   #metsAtMs = -Infinity;
   #toldAtMs = -Infinity;
@@ -88,6 +92,7 @@ export class Peer {
       ...{ to: peer, former, known, terms, digest, checkId: this.wanted?.id },
       position: states.placeOf(link).position,
       isSetBack: setbacks.isSetBack,
+      stuck: this.#stuck,
       clockMicros: reads.versionNow,
       aheadMicros: isMeasured ? this.clock?.aheadMicros : undefined,
       rows: this.heard?.head.digest === digest && !body.hello ? undefined : rows,
@@ -196,7 +201,7 @@ export class Peer {
     }
     const mayGive = (ask?: Ask): ask is Ask =>
       ask !== undefined && this.link.direction !== "in" && !this.#isHalted &&
-      pairOf(this.link) === pair;
+      pairOf(this.link) === pair && setbacks.awaited.length === 0;
     while (!mayGive(ask) || !setbacks.hasWaited) {
       if (!await wait(mayGive(ask) ? 50 : holdMs)) return {};
     }
@@ -216,6 +221,23 @@ export class Peer {
     return isTaken;
   }
 
+  /** Runs the way of one page, and notes if it fails: heads may still pass. */
+  async carrying(way: "from" | "to", carry: () => Promise<boolean>): Promise<boolean> {
+    try {
+      const hasMore = await carry();
+      this.#failing.delete(way);
+      return hasMore;
+    } catch (error) {
+      const atMs = this.#config.clock.monotonicMs();
+      const own = this.#config.states.links?.name;
+      const [giver, taker] = way === "to" ? [own, this.name] : [this.name, own];
+      const detail = `No page of ${giver} reaches ${taker}. ${(error as Error).message}`
+        .replace(/[^ -~]/g, "?").slice(0, 1_024);
+      this.#failing.set(way, { sinceMs: atMs, ...this.#failing.get(way), atMs, detail });
+      throw error;
+    }
+  }
+
   /** Counts a message that was dropped, and tells of it once a minute. */
   drop(error: Error): void {
     const { clock, tell } = this.#config;
@@ -230,6 +252,13 @@ export class Peer {
     const { states, setbacks, clock } = this.#config;
     const { link, name, failure, heard } = this;
     const nowMs = clock.monotonicMs();
+    if (setbacks.isRecovered || (link.identity !== states.identity && states.isLender(link))) {
+      const detail = `This cluster was recovered, and ${name} may hold writes that it has lost. ` +
+        (link.direction === "out"
+          ? "Remove the link. Add it both ways to get them back, or one way to give them up"
+          : "Resume the link to get them back");
+      return { state: "paused", reason: "recovered", detail };
+    }
     if (link.identity !== states.identity) {
       const detail = "This cluster was restored. Resume the link to copy both ways";
       return { state: "paused", reason: "restored", detail };
@@ -254,8 +283,14 @@ export class Peer {
       return { state: "down", reason: "silent", detail: `Nothing is heard of ${name}` };
     }
     // The node that has worked before knew more.
-    const isOver = link.status.reason === "operator" || link.status.reason === "restored";
+    const isOver = link.status.state === "paused" && link.status.reason !== "peer_restored";
     if (heard === undefined && !isOver) return link.status;
+    const stuck = this.#stuck ?? heard?.head.stuck;
+    if (stuck !== undefined) return { state: "down", reason: "pages_fail", detail: stuck };
+    if (setbacks.awaited.length > 0) {
+      const detail = `Nothing is given until ${setbacks.awaited.join(", ")} has been copied from`;
+      return { state: "copying", reason: "recovered", detail };
+    }
     return { state: this.copies.length > 0 ? "copying" : "running" };
   }
 
@@ -321,7 +356,15 @@ export class Peer {
     const { states, setbacks } = this.#config;
     const { identity, terms } = this.link;
     return terms.isPaused || identity !== states.identity || setbacks.isSetBack ||
-      this.heard?.head.isSetBack === true;
+      setbacks.isRecovered || this.heard?.head.isSetBack === true;
+  }
+
+  /** The last error of a direction that keeps failing. */
+  get #stuck(): string | undefined {
+    const nowMs = this.#config.clock.monotonicMs();
+    return [...this.#failing.values()].find(({ sinceMs, atMs }) =>
+      atMs - sinceMs >= stuckMs && nowMs - atMs < forgetMs
+    )?.detail;
   }
 
   get #current(): { readonly giver: Giver; readonly taker: Taker } {

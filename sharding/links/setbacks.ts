@@ -5,9 +5,13 @@
  * Each head names commits of this cluster that its sender has taken. They must be in the log. If the log was let go
  * there, they must not lie above what the book allows to have been given.
  *
+ * A **recovery** after a lost majority may take commits from one shard and leave those of the others. No head shows
+ * that, and no version divides what is lost from what is not. So the cluster begins a new past, copies from each peer
+ * as if it knew no write, and gives nothing until then. After that it holds again all that it says it knows.
+ *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
+import type { Clock, Random } from "../../storage/env/mod.ts";
 import type { Head } from "./message.ts";
 import type { LinkReads } from "./reads.ts";
 import { type Definition, type States } from "./states.ts";
@@ -17,6 +21,9 @@ export interface SetbacksConfig {
   readonly states: States;
   readonly reads: LinkReads;
   readonly clock: Clock;
+  readonly random: Random;
+  /** Returns names for the recoveries of this cluster. A new one is there before its shard serves again. */
+  recoveries(): readonly string[];
 }
 
 /** Time that all peers get to speak before one is given anything. */
@@ -42,6 +49,43 @@ export class Setbacks {
     return book.setBack?.identity === identity;
   }
 
+  /** True from a recovery until its new past has begun. */
+  get isRecovered(): boolean {
+    const { states: { book: { recoveries: before }, identity }, recoveries } = this.#config;
+    return before?.identity === identity && recoveries().some((one) => !before.names.includes(one));
+  }
+
+  /** The peers from which lost writes have yet to come back. */
+  get awaited(): string[] {
+    const { states } = this.#config;
+    return states.book.links.filter((link) => states.isLender(link) && link.direction !== "out")
+      .map(({ peer }) => peer.name);
+  }
+
+  /** In a change: begins a new past after a recovery. That pauses all links. @throws {ShardError} */
+  async noteRecoveries(): Promise<void> {
+    const { states, reads, recoveries } = this.#config;
+    const names = recoveries();
+    if (this.isRecovered) {
+      const { links, lenders = [] } = states.book;
+      const all = new Set([...lenders, ...links.map(({ peer }) => peer.name)]);
+      await states.commit({ book: { ...states.book, lenders: [...all] } });
+      await this.beginPast(await reads.present(states.soon));
+    }
+    const { book, identity } = states;
+    if (book.recoveries?.identity === identity) return;
+    await states.commit({ book: { ...book, recoveries: { identity, names } } });
+  }
+
+  /** In a change: gives the own writes above a version a new identity. @throws {ShardError} */
+  async beginPast(after: number): Promise<void> {
+    const { states, random, reads } = this.#config;
+    // Folders that were copied back must not draw the same again, whatever the seed.
+    const low = (random.below(2 ** 32) + reads.versionNow) % 2 ** 32;
+    const identity = 1 + random.below(2 ** 16) * 2 ** 32 + low;
+    await states.declare({ pasts: [...states.settings.pasts, { identity, after }] });
+  }
+
   /** True once each peer that may know of lost commits has spoken, or has had the time to. */
   get hasWaited(): boolean {
     const { states, clock } = this.#config;
@@ -60,7 +104,7 @@ export class Setbacks {
   async test(link: Definition, head: Head): Promise<void> {
     const { states, reads } = this.#config;
     const { identity } = link;
-    if (this.isSetBack || identity !== states.identity) return;
+    if (this.isSetBack || this.isRecovered || identity !== states.identity) return;
     const known = head.known.get(identity) ?? 0;
     const position = head.to.identity === identity ? head.position : 0;
     // Another cluster has gone on from these folders, and the peer has gone with it.

@@ -72,6 +72,10 @@ export interface Book {
   readonly givenAt: number;
   /** Set if the cluster has lost commits of this identity. It has those up to `after`. */
   readonly setBack?: { readonly identity: number; readonly after: number };
+  /** The recoveries that the cluster had behind it when this identity began. */
+  readonly recoveries?: { readonly identity: number; readonly names: readonly string[] };
+  /** The peers that may hold writes which a recovery has lost here, until it has copied from them. */
+  readonly lenders?: readonly string[];
 }
 
 /** The place in a peer's log. It counts only while both ends are those of `pair`. */
@@ -201,6 +205,16 @@ export class States {
   /** Returns a link by the name of its peer. */
   find(name: string): Definition | undefined {
     return this.book.links.find(({ peer }) => peer.name === name);
+  }
+
+  /** Tells whether a peer may hold writes that a recovery has lost here. */
+  isLender({ peer }: Definition): boolean {
+    return this.book.lenders?.includes(peer.name) === true;
+  }
+
+  /** Returns the book in which a peer is no lender. */
+  withoutLender({ peer }: Definition, book = this.book): Book {
+    return { ...book, lenders: book.lenders?.filter((name) => name !== peer.name) };
   }
 
   /** Returns the book with a new or changed link. */

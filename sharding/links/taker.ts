@@ -66,7 +66,7 @@ export class Taker {
   async ask(link: Definition): Promise<Ask> {
     const { states, reads } = this.#config;
     const place = states.placeOf(link);
-    const knowledge = states.knowledgeOf(link, is.versionEnd);
+    const knowledge = this.#known(link);
     const { doubted } = states.taken;
     const ask = { ...place, knowledge, doubted, sizeBytesMax: this.#sizeBytesMax };
     if (place.position > 0) return ask;
@@ -104,7 +104,7 @@ export class Taker {
     const isCopy = position === 0 && version > 0;
     const covered = within(rangesOf(link.prefixes), [{ start: piece?.start, end: page.end }]);
     const theirs = within(page.knowledge, version === 0 ? [] : covered);
-    const mine = states.knowledgeOf(link, is.versionEnd);
+    const mine = this.#known(link);
     let changes = checking(() => {
       const isOnward = version > position && version === (piece?.version ?? version) &&
         (page.end === undefined || page.end > (piece?.start ?? ""));
@@ -145,10 +145,17 @@ export class Taker {
     checking(() => checkSize([...knowledge, { start: "", seen: doubted }]));
     const isComplete = position > 0 && place.position > 0 && end === undefined;
     await states.commit({
+      book: states.isLender(link) && place.position > 0 ? states.withoutLender(link) : undefined,
       taken: { knowledge, doubted, places: [...places, { ...place, pair: pairOf(link) }] },
       directory: isComplete && body.mets ? withMets(states, link, body.mets) : undefined,
     }, changes);
     return true;
+  }
+
+  /** Nothing after a recovery: a write that is known and not held may have been lost, not replaced. */
+  #known(link: Definition): Knowledge {
+    const { states } = this.#config;
+    return states.isLender(link) ? [] : states.knowledgeOf(link, is.versionEnd);
   }
 
   /** Divides the writes of a key into those that are known here, and the others. */

@@ -31,6 +31,8 @@ export interface WorkConfig extends StatesConfig, HoldLimits {
   readonly logger: Logger;
   /** The size of the largest command. */
   readonly commandSizeBytesMax: number;
+  /** Returns names for the recoveries of this cluster. */
+  recoveries(): readonly string[];
   /** Writes an event for operators, if the meta group takes it. */
   tell(event: EventText): void;
   /** Has the node wait for some work when it closes. Never rejects. */
@@ -120,6 +122,7 @@ export class Work {
         if (states.find(name) === undefined && this.#running.delete(name)) ending.abort();
       }
       if (states.links === undefined) return;
+      await this.setbacks.noteRecoveries();
       for (const link of states.book.links) await this.#note(link);
       const { rows, directory } = states;
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });

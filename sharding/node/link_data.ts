@@ -63,6 +63,13 @@ export function openLinks(
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     random: config.random.fork("links"),
     clusterId: identity.clusterId,
+    // `recover-quorum` makes a new id.
+    recoveries: () => [
+      identity.clusterId,
+      ...(parts.machine.state.shards?.current ?? []).flatMap(({ groupId, placement }) =>
+        placement?.recovery ? `${groupId} ${placement.recovery.term}` : []
+      ),
+    ],
     commandSizeBytesMax: Math.min(
       parts.log.payloadSizeBytesMax,
       options?.raft?.proposalSizeBytesMax ?? Infinity,

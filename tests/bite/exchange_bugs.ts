@@ -26,6 +26,14 @@ export const exchangeBugs: readonly PlantedBug[] = [
   bug("a mesh sends each write four times", "giver", ["if (hasWaited ||", "if (true ||"]),
   bug("a setback is not looked for", "setbacks", ["version === 0 ||", "true ||"]),
   bug("the first peer is given to at once", "setbacks", [">= waitMs ||", ">= 0 ||"]),
+  bug("a recovery goes unnoticed", "setbacks", ["!before.names.includes(one)", "!one"]),
+  bug("a recovery trusts its knowledge", "taker", ["states.isLender(link) ? [] :", "", "setbacks"]),
+  bug("a recovered cluster gives at once", "peer", [
+    " && setbacks.awaited.length === 0",
+    "",
+    "setbacks",
+  ]),
+  bug("pages fail in silence", "peer", ["this.#stuck ?? heard?.head.stuck", "this.#stuck"]),
   bug("a restored cluster answers", "orders", [
     "?? states.identity) !== states.identity",
     "?? 0) < 0",

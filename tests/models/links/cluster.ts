@@ -40,6 +40,8 @@ export const mistakes = [
   "sums outlive a join",
   "rows come with the first piece",
   "clocks are trusted",
+  "a recovery trusts its knowledge",
+  "a recovered cluster gives at once",
 ] as const;
 
 /** One of {@linkcode mistakes}. */
@@ -106,6 +108,8 @@ export class Cluster {
   state: State = { version: 0, knowledge: [], doubted: [], rows: [], positions: new Map() };
   /** For the oracle alone: the deeds that it has met, by key. */
   met: ReadonlyMap<string, bigint> = new Map();
+  /** After a recovery: the places of the peers that it has yet to copy from. */
+  lenders: readonly number[] = [];
 
   constructor(
     readonly place: number,
@@ -147,6 +151,12 @@ export class Cluster {
     return united(knowledge, everywhere([scope], new Map(own)));
   }
 
+  /** Returns the knowledge by which it takes from a giver. */
+  knownTo({ place }: Cluster): Knowledge {
+    const isTrusted = this.world.mistake === "a recovery trusts its knowledge";
+    return this.lenders.includes(place) && !isTrusted ? [] : this.knowledge();
+  }
+
   /** Returns the writes of a key that some clusters are known to have met. */
   metBy(places: readonly number[], key: string): Seen {
     const own = seenOf(this.knowledge(), key);
@@ -183,7 +193,7 @@ export class Cluster {
     const changed = later.filter(({ version }) => version <= last.version).flatMap(({ keys }) =>
       keys
     );
-    const known = taker.knowledge();
+    const known = taker.knownTo(this);
     const offers = new Map<string, Offered>();
     for (const key of keys.filter((key) => isCopy || changed.includes(key))) {
       const { writes, toldAt } = readRecord(key, { ...this.next(), version: last.version });
@@ -235,7 +245,11 @@ export class Cluster {
       return;
     }
     const context = this.next();
-    const own = this.knowledge();
+    const own = this.knownTo(giver);
+    if (giver.lenders.length > 0 && mistake !== "a recovered cluster gives at once") return;
+    if (page.next.after !== undefined) {
+      this.lenders = this.lenders.filter((one) => one !== page.giver);
+    }
     const writes = [...page.offers].flatMap(([key, { writes, isTold }]) => {
       const known = writes.filter((write) => covers(seenOf(own, key), write));
       const fresh = writes.filter((write) => !known.includes(write));

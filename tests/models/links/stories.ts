@@ -38,8 +38,28 @@ function begin(mistake: Mistake | undefined) {
   };
 }
 
+/** East loses a write that only west has, and keeps its knowledge. */
+function recovery(mistake?: Mistake): void {
+  const { all, hear, write, talk } = begin(mistake);
+  const [east, middle, west] = all;
+  const { store } = east.backup();
+  write(east, "word");
+  hear(west, east);
+  const { text } = look(west, key);
+  Object.assign(east, { store, lenders: [middle.place, west.place] });
+  east.beginPast(9, east.lastVersion);
+  for (const other of [middle, west]) [other.move(east.place, {}), east.move(other.place, {})];
+  talk(east, middle);
+  talk(middle, west);
+  for (const other of [west, middle]) talk(east, other);
+  for (const one of all) same(look(one, key).text, text);
+}
+
 /** Each throws with its mistake, and not without. */
 export const stories: Partial<Record<Mistake, (mistake?: Mistake) => void>> = {
+  "a recovery trusts its knowledge": recovery,
+  "a recovered cluster gives at once": recovery,
+
   "a key without writes is left out"(mistake) {
     const { all: [east, west], hear, write, tidyLater } = begin(mistake);
     write(east, "word");

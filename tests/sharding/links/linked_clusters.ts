@@ -151,12 +151,13 @@ export class Site {
   readonly nodes = new Map<string, Node>();
   /** By the names of the nodes. A test may put others in their place while those are closed. */
   readonly disks = new Map<string, MemoryDisk>();
+  /** The way between its nodes. The address of each is `NAME:4513`. */
+  readonly hub: MemoryHub;
   /** The token that it wants of peers. */
   token: string | undefined;
   aheadMs: number;
   readonly #shape: SiteShape;
   readonly #all: LinkedClusters;
-  readonly #hub: MemoryHub;
   readonly #names: readonly string[];
 
   constructor(name: string, shape: SiteShape, all: LinkedClusters) {
@@ -164,7 +165,7 @@ export class Site {
     this.aheadMs = shape.aheadMs ?? 0;
     this.#shape = shape;
     this.#all = all;
-    this.#hub = new MemoryHub(all.clock, { delayMs: 0.25 });
+    this.hub = new MemoryHub(all.clock, { delayMs: 0.25 });
     this.#names = Array.from({ length: shape.nodeCount ?? 1 }, (_, at) => `${name}${at + 1}`);
   }
 
@@ -287,7 +288,7 @@ export class Site {
         caller: all.callerOf(this.name),
       },
       cluster: this.#names.length === 1 ? undefined : {
-        transport: this.#hub.transport(peerAddress),
+        transport: this.hub.transport(peerAddress),
         founders: this.#names.map((name) => ({ name, address: `${name}:4513` })),
         introduction: () => ({ role: "data", zone: "", peerAddress, apiUrl: `http://${name}` }),
       },

@@ -1,4 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { decodeMessage } from "../../../sharding/links/message.ts";
+import { withShare } from "../../share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("Pause and rate count for both ends, and a paused link shows what waits", async () => {
@@ -33,3 +35,34 @@ Deno.test("A one-way link takes nothing back", async () => {
   deepEqual([await east.texts(), await west.texts()], [{ e: "x", w: "x" }, { w: "x" }]);
   equal((await west.view("east"))?.direction, "out");
 });
+
+Deno.test(
+  "A link whose pages keep failing is down on both ends, though heads pass",
+  withShare(0, async (share) => {
+    const faults = ["lost", "damaged", "too large"];
+    const cases = faults.flatMap((fault) => ["east", "west"].map((giver) => [fault, giver]));
+    for (const [fault, giver] of share.of(cases)) {
+      const options = { raft: { proposalSizeBytesMax: 65_536 } };
+      const shapes = { east: { options }, west: { options }, [giver]: {} };
+      await using all = await LinkedClusters.open(shapes);
+      await all.link("east", "west");
+      await all.settled();
+      all.onTheWay = ({ bytes }) => {
+        if (fault === "too large" || !decodeMessage(bytes).keys?.length) return bytes;
+        return fault === "lost" ? undefined : bytes.subarray(0, -1);
+      };
+      await all.site(giver).put("k", "x".repeat(100_000));
+      await all.clock.sleep(15_000);
+      for (let count = 0; count < 10; count++) {
+        for (const { links, soon } of all.sites.values()) {
+          equal((await links.list(soon)).links[0].state, "down", `${fault}, from ${giver}`);
+        }
+        await all.clock.sleep(300);
+      }
+      all.onTheWay = ({ bytes }) => bytes;
+      await all.site(giver).put("k", "small");
+      await all.settled();
+      for (const site of all.sites.values()) deepEqual(await site.texts(), { k: "small" });
+    }
+  }),
+);

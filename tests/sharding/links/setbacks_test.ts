@@ -1,6 +1,27 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import type { AdminCommand } from "../../../sharding/cluster/member.ts";
+import { recoverQuorum } from "../../../sharding/mod.ts";
+import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { isLongRun } from "../../share.ts";
-import { LinkedClusters } from "./linked_clusters.ts";
+import { dataDirectory } from "../test_node.ts";
+import { keysOf, LinkedClusters, type Site } from "./linked_clusters.ts";
+
+/** Gives an order to a cluster, and waits until its shards are at rest. */
+async function command(all: LinkedClusters, site: Site, order: AdminCommand): Promise<void> {
+  const outcome = await site.node.cluster.run(order, site.soon);
+  ok(outcome.isDone, JSON.stringify(outcome));
+  await all.until("the shards rest", async () => {
+    await all.clock.sleep(300);
+    return (await site.node.cluster.shards(site.soon)).every(({ job, leader, replicas }) =>
+      !job && leader !== undefined && replicas.every(({ move }) => move === undefined)
+    );
+  });
+}
+
+function add(site: Site, key: string): Promise<number> {
+  const mutations = [{ op: "add", key, operand: 1 }] as const;
+  return site.run({ kind: "transaction", checks: [], reads: [], mutations });
+}
 
 Deno.test("A cluster of a mesh that was set back is found out, and loses nothing", {
   ignore: !isLongRun,
@@ -36,4 +57,86 @@ Deno.test("A cluster of a mesh that was set back is found out, and loses nothing
   await a.delete("lost");
   await all.settled();
   equal("lost" in await b.texts(), false);
+});
+
+Deno.test("A shard that was recovered alone gets back from the peer what it has lost", {
+  ignore: !isLongRun,
+}, async () => {
+  await using all = await LinkedClusters.open({ a: { nodeCount: 5, shardCount: 2 }, b: {} });
+  const [a, b] = all.sites.values();
+  await all.clock.sleep(1_500);
+  await command(all, a, { kind: "rebalance", replicaCount: 3 });
+  for (const [shard, wanted] of [[1, ["a1", "a2", "a3"]], [2, ["a3", "a4", "a5"]]] as const) {
+    for (const to of wanted) {
+      const { replicas } = (await a.node.cluster.shards(a.soon))[shard - 1];
+      const from = replicas.find(({ node }) => !wanted.some((one) => one === node))?.node ?? "";
+      if (replicas.some(({ node }) => node === to)) continue;
+      await command(all, a, { kind: "move", shard, from, to });
+    }
+  }
+  const [own, joined, deleted, sum, later] = keysOf("k", 40)
+    .filter((key) => a.node.cluster.shardMap.shardOf(key) === 1);
+  await all.link("a", "b");
+  await a.put(deleted, "x");
+  await add(a, sum);
+  await all.settled();
+  for (const lost of ["a4", "a5"]) a.hub.cut("a3:4513", `${lost}:4513`);
+  await all.clock.sleep(5_000);
+  await a.put(own, "x");
+  await b.put(joined, "x");
+  await a.delete(deleted);
+  await add(a, sum);
+  // The last commits that the peer hears of are of the first shard.
+  await all.clock.sleep(15_000);
+  await a.stop(["a4", "a5"]);
+  a.hub.heal();
+  await all.clock.sleep(3_000);
+  await command(all, a, { kind: "give_up", names: ["a4", "a5"] });
+  await all.clock.sleep(3_000);
+  deepEqual(await a.texts(), { [deleted]: "x", [sum]: "1" });
+  equal((await a.view("b"))?.reason, "recovered");
+  await a.put(later, "x");
+  await add(a, sum);
+  await a.links.order("b", "resume", a.soon);
+  await all.settled();
+  for (const site of [a, b]) {
+    deepEqual(await site.texts(), { [own]: "x", [joined]: "x", [sum]: "3", [later]: "x" });
+    equal((await site.links.list(site.soon)).links[0].conflictCount, 0);
+  }
+});
+
+Deno.test("After recover-quorum nothing is given until each peer has been copied from", {
+  ignore: !isLongRun,
+}, async () => {
+  await using all = await LinkedClusters.open({ a: { shardCount: 2 }, b: {}, c: {}, d: {} });
+  const [a, b, c, d] = all.sites.values();
+  await all.link("a", "b");
+  await all.link("a", "c");
+  await all.link("a", "d", { direction: "out" });
+  await add(a, "sum");
+  await all.settled();
+  const setBack = await a.copyFolders();
+  all.cut("a", "c");
+  await a.put("at b", "x");
+  await all.until("b has it", async () => "at b" in await b.texts() && "at b" in await d.texts());
+  await setBack();
+  const disk = a.disks.get("a1");
+  ok(disk !== undefined);
+  const parts = { disk, clock: all.clock, random: new SeededRandom(99), logger: silentLogger };
+  await recoverQuorum({ ...parts, dataDirectory, isConfirmed: true });
+  all.heal();
+  all.cut("a", "b");
+  await a.start();
+  await add(a, "sum");
+  await all.clock.sleep(6_000);
+  for (const name of "bcd") equal((await a.view(name))?.reason, "recovered");
+  await a.links.order("c", "resume", a.soon);
+  await all.clock.sleep(6_000);
+  deepEqual([(await a.view("c"))?.state, await c.texts()], ["copying", { sum: "1" }]);
+  all.heal();
+  await rejects(a.links.order("d", "resume", a.soon), { code: "refused", reason: "recovered" });
+  await a.links.order("d", "remove", a.soon);
+  await all.link("a", "d");
+  await all.settled();
+  for (const site of [a, b, c, d]) deepEqual(await site.texts(), { "at b": "x", sum: "2" });
 });
