@@ -137,6 +137,8 @@ export function footprint(command: AnyCommand): Footprint {
 
 /** Returns whether VACUUM can drop more after a command, or after all steps of one. @param touched Its keys. */
 export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
+  // A delete leaves the lost writes of its key.
+  if (command.kind === "resolve") return command.take === "shown";
   // A range is there to be deleted.
   return kindOf(command).freesRoom === true || touched.range !== undefined;
 }

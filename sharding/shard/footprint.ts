@@ -16,7 +16,8 @@ import {
 } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { isIndexed } from "./index/maintenance.ts";
-import { type KeyRange, treeKeyOf, treeRange } from "./key_codec.ts";
+import { type KeyRange, treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
+import { refusalOfKeys } from "./link/change.ts";
 import { readRecord, type RecordReading } from "./link/record.ts";
 import { linksOf, mayHaveRecord } from "./link/settings.ts";
 import type { ReadStore } from "./replica_store.ts";
@@ -89,9 +90,11 @@ export function probe(
     if (found !== undefined) valueBodyStart(found.bytes, 0, found.bytes.length);
   }
   for (const name of footprint.claims ?? noKeys) store.get(claimSpace + name, version);
+  const writes = range === undefined || isDeclaration
+    ? footprint.writes
+    : [...footprint.writes, ...probeRange(range, store, version)];
   const links = linksOf(catalog);
-  if (links !== undefined) probeRecords(footprint, { store, links, version });
-  if (range !== undefined && isDeclaration !== true) probeRange(range, store, version);
+  if (links !== undefined) probeRecords({ ...footprint, writes }, { store, links, version });
   if (past !== undefined) probePast(past, store, version);
 }
 
@@ -99,17 +102,27 @@ function probeRecords({ writes, states }: Footprint, reading: RecordReading): vo
   const { store, links, version } = reading;
   for (const name of states ?? noKeys) store.get(linkSpaces.state + name, version);
   for (const key of writes) if (mayHaveRecord(links, key)) readRecord(key, reading);
+  refusalOfKeys(writes, reading);
 }
 
-function probeRange(range: Required<Footprint>["range"], store: ReadStore, version: number): void {
+/** Returns the keys that it has met. */
+function probeRange(
+  range: Required<Footprint>["range"],
+  store: ReadStore,
+  version: number,
+): string[] {
   const { start, end } = treeRange(range);
-  if (start >= end) return;
+  const keys: string[] = [];
+  if (start >= end) return keys;
   const cursor = store.cursor({ start, end, version });
   try {
-    for (let count = 0; cursor.isValid && count <= range.keyCountMax; count++) cursor.next();
+    for (; cursor.isValid && keys.length <= range.keyCountMax; cursor.next()) {
+      keys.push(userKeyOf(cursor.key));
+    }
   } finally {
     cursor.close();
   }
+  return keys;
 }
 
 function probePast(

@@ -1,11 +1,12 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
-import { silentLogger } from "../../../storage/env/mod.ts";
+import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { Repair, type RepairConfig, type ReplicaHealth } from "../../../sharding/node/repair.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimMember } from "../cluster/sim_members.ts";
+import { ConflictingCluster } from "../conflicting_cluster.ts";
 import { keyOf, largestTable, openFilled, rot } from "./filled_members.ts";
 
 const damage = new StorageError("corruption", "a block is not what was written");
@@ -331,6 +332,43 @@ for (const isLeaderRotten of [false, true]) {
       equal(repairedCount, damageCount, member.name);
       member.kill();
     }
+  });
+}
+
+for (const way of ["a repair", "a raft snapshot"]) {
+  Deno.test(`A follower gets the lost writes of linked keys by ${way}`, async () => {
+    const { world, scheduler, leader, follower, third } = await openFilled();
+    const east = new ConflictingCluster(leader.node.database, () => leader.soon);
+    const isRepair = way === "a repair";
+    let image = isRepair ? undefined : follower.kill();
+    await scheduler.until(east.link());
+    // The node finds no link for the prefix, and declares that.
+    await scheduler.run(15_000);
+    const random = new SeededRandom(2);
+    // They take most of the table.
+    for (let at = 0; at < 60; at++) {
+      await scheduler.until(east.arrive(keyOf(at), `x${random.bytes(10_000).toBase64()}`));
+    }
+    // More than the leader keeps of its log.
+    for (let count = isRepair ? 0 : 60; count > 0; count--) {
+      await leader.put("x", "x".repeat(12_000));
+    }
+    await scheduler.run(1_000);
+    for (const { node } of isRepair ? [follower] : [leader, third]) {
+      await scheduler.until(node.vacuum());
+    }
+    if (image === undefined) rot(image = follower.kill(), 0.7);
+    await scheduler.run(5_000);
+    const again = await scheduler.until(SimMember.open(world, follower.name, image));
+    await scheduler.run(5_000);
+    const there = new ConflictingCluster(again.node.database, () => again.soon);
+    const wanted = await scheduler.until(east.conflicts());
+    equal(wanted.length, 60);
+    deepEqual(await scheduler.until(there.conflicts()), wanted);
+    equal(again.node.statistics().damage.repairedCount, Number(isRepair));
+    equal(again.node.statistics().group.installedCount, Number(!isRepair));
+    deepEqual(again.fatal, []);
+    for (const member of [leader, third, again]) member.kill();
   });
 }
 

@@ -9,6 +9,7 @@ import { command, someKey } from "../arbitraries.ts";
 import { buildEntry, identity, putText, transaction } from "../entry_building.ts";
 import { ModelStore } from "../model_store.ts";
 import { RecordingStore } from "../recording_store.ts";
+import { setLinks, settingsOf } from "./link/fixture.ts";
 
 const value = { bytes: new Uint8Array(0), contentType: "a/b" };
 const cases: { name: string; command: Command; want: string[]; first: string }[] = [
@@ -138,4 +139,22 @@ Deno.test("probe() refuses a revert to a version that is still to come", () => {
   const touched = footprint({ kind: "revert", key: "a", toVersion: 11 });
   const options = { request: undefined, store: new RecordingStore(), version: 10 };
   throws(() => probe(touched, options), { code: "version_to_come" });
+});
+
+Deno.test("probe() reads the records and markers that a write of linked keys will read", () => {
+  const store = new RecordingStore();
+  const applied = new AppliedStore(store);
+  applied.run(1, setLinks(settingsOf(1, { kind: "both" })));
+  const commands: Command[] = [
+    putText("k1", ""),
+    { kind: "delete_range", range: { start: "k" }, keyCountMax: 3 },
+  ];
+  for (const [place, one] of commands.entries()) {
+    const { catalog } = applied.horizons;
+    store.seen.length = 0;
+    probe(footprint(one), { request: undefined, store, version: 1 + place, catalog });
+    const probed = store.seen.splice(0);
+    applied.run(2 + place, one);
+    deepEqual(store.seen.filter((seen) => !probed.includes(seen)), [], one.kind);
+  }
 });

@@ -1,5 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import type { CommandResult } from "../../../../sharding/mod.ts";
+import { footprint, freesRoom } from "../../../../sharding/shard/command.ts";
 import type { Resolve } from "../../../../sharding/shard/commands/resolve.ts";
 import { readRecord } from "../../../../sharding/shard/link/record.ts";
 import { deleteBy } from "../../../../sharding/shard/link/rule.ts";
@@ -156,4 +157,12 @@ Deno.test("resolve has a dismissal told to clusters that know all writes", () =>
     version: 13,
   });
   deepEqual([toldAt, writes.length], [13, 1]);
+});
+
+Deno.test("resolve passes on a full disk if it lets a loser go, which no delete does", () => {
+  const passes = (["shown", "lost"] as const).map((take) => {
+    const command = { kind: "resolve", key: "k", name: "2-1", take } as const;
+    return freesRoom(command, footprint(command));
+  });
+  deepEqual(passes, [true, false]);
 });
