@@ -147,9 +147,23 @@ export const ruleBugs: readonly PlantedBug[] = [
   {
     name: "rule: a peer's number is not checked",
     file: "sharding/shard/link/check.ts",
-    find: "numberOf(envelope) !== undefined",
+    find: "countOf(envelope) !== undefined",
     replace: "true",
     ...inTwin("check"),
+  },
+  {
+    name: "rule: an amount goes on in another type",
+    file: "sharding/shard/link/rule.ts",
+    find: "nextAmount(continued,",
+    replace: "nextAmount(own,",
+    ...inTwin("count"),
+  },
+  {
+    name: "rule: a refused write keeps its claims",
+    file: "sharding/shard/commands/transaction.ts",
+    find: "commit.refusalOf(effects) ?? ",
+    replace: "",
+    tests: ["tests/sharding/shard/commands/link_test.ts"],
   },
   {
     name: "rule: a lock forgets the way to its number",

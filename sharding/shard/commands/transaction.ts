@@ -19,7 +19,7 @@
 import { UnknownFormatError } from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
-import { loadBytesMax, overloadOf } from "../index/load.ts";
+import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "../index/load.ts";
 import {
   decodeUserKey,
   encodeUserKey,
@@ -27,8 +27,8 @@ import {
   stampedKey,
   treeKeyOf,
 } from "../key_codec.ts";
+import { countOf, plus } from "../link/count.ts";
 import type { Intent } from "../link/rule.ts";
-import { finite } from "../numbers.ts";
 import type { ReadStore } from "../replica_store.ts";
 import { decodeValue, type NewValue, type StoredValue } from "../value.ts";
 import { takeClaims } from "./claim.ts";
@@ -38,7 +38,6 @@ import {
   decodeMutation,
   encodeMutation,
   evaluateMutation,
-  hasNumber,
   type Mutation,
   mutationRefusal,
 } from "./mutation.ts";
@@ -150,15 +149,23 @@ export const transaction:
           `the old and new values under indexes, with their entries, come to more than ${loadBytesMax} bytes`;
         return { result: { outcome: "invalid", key, reason }, writes: noWrites };
       }
+      const merged = mergeOverloadOf(overlay, commit);
+      if (merged !== undefined) {
+        const reason =
+          `the old and new values under the policy merge come to more than ${mergedBytesMax} bytes`;
+        return { result: { outcome: "invalid", key: merged, reason }, writes: noWrites };
+      }
       const result = numbers.length === 0 ? answer : { ...answer, numbers };
-      if (commit.links === undefined || numbers.length === 0) return { result, writes: overlay };
+      if (commit.links === undefined) return { result, writes: overlay };
       return { result, writes: overlay, intents: intentsOf(command.mutations) };
     },
 
     apply(command, commit) {
       const effects = transaction.evaluate(command, commit);
       const { writes } = effects;
-      const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
+      // Claims are written at once, so a refusal has to come first.
+      const unmet = commit.hasUniqueIndex &&
+        (commit.refusalOf(effects) ?? takeClaims(writes, commit));
       if (unmet) return unmet;
       return commit.end(effects);
     },
@@ -204,14 +211,26 @@ export function evaluateReads(
 function intentsOf(mutations: LoggedTransaction["mutations"]): Effects["intents"] {
   const intents = new Map<string, Intent | undefined>();
   for (const mutation of mutations) {
-    const { op, key } = mutation;
+    const { key } = mutation;
     const before = intents.has(key) ? intents.get(key) : { kind: "sum", delta: undefined } as const;
-    if (before === undefined || !hasNumber(mutation)) intents.set(key, undefined);
-    else if (op === "max" || op === "min") intents.set(key, { ...before, kind: op });
-    else if (op !== "add") intents.set(key, before);
-    else intents.set(key, { ...before, delta: finite((before.delta ?? 0) + mutation.operand) });
+    const step = stepOf(mutation);
+    if (before === undefined || step === undefined) intents.set(key, undefined);
+    else if (step.kind !== "sum") intents.set(key, { ...before, kind: step.kind });
+    else if (step.delta === undefined) intents.set(key, before);
+    else intents.set(key, { ...before, delta: plus(before.delta ?? 0, step.delta) });
   }
   return intents;
+}
+
+/** Returns the intent of one mutation; undefined if it merges with no other. */
+function stepOf(mutation: Mutation<Uint8Array>): Intent | undefined {
+  const { op } = mutation;
+  if (op === "touch") return { kind: "sum", delta: undefined };
+  if (op === "add") return { kind: "sum", delta: mutation.operand };
+  if (op === "max" || op === "kv_max") return { kind: "max", delta: undefined };
+  if (op === "min" || op === "kv_min") return { kind: "min", delta: undefined };
+  const delta = op === "kv_sum" && countOf(mutation.value);
+  return typeof delta === "bigint" ? { kind: "sum", delta } : undefined;
 }
 
 /** Envelopes that mutations leave behind, by key; undefined for a deleted key. */

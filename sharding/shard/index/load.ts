@@ -8,6 +8,8 @@
  *  2. Such a command may still be too much. So one with many pairs is weighed before it writes, and may be refused.
  *     The write of one key never is.
  *
+ * The same holds for documents under the policy `merge` of links, which are read field by field.
+ *
  * @module
  */
 import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
@@ -15,23 +17,29 @@ import type { Commit } from "../commit.ts";
 import { declaredCountMax } from "../declarations.ts";
 import type { Footprint } from "../footprint.ts";
 import { treeKeyOf, treeRange } from "../key_codec.ts";
+import { documentSizeBytesMax } from "../link/document.ts";
+import { linksOf, policyOf } from "../link/settings.ts";
 import { documentIn, entriesOf } from "./entries.ts";
 
 /** Most bytes of the old and new values of one command under indexes, with their entries. Replicas must agree on it. */
 export const loadBytesMax = 67_108_864;
 
+/** Most bytes of the old and new documents of one command under `merge`. Replicas must agree on it. */
+export const mergedBytesMax = 16_777_216;
+
+const mergedCountMax = mergedBytesMax / documentSizeBytesMax;
 const pairCountMax = 1_024;
 const claimCountMax = 4_096;
 /** Memory of an entry beside its key. */
 const entryOverheadBytes = 96;
 
-/** Returns the part of an entry of the log that a command takes by its pairs and claims. */
+/** Returns the part of an entry of the log that a command takes by its pairs, claims and documents. */
 export function entryShareOf(
-  { indexes }: Catalog,
+  catalog: Catalog,
   { reads, writes, range, claims }: Footprint,
 ): number {
   let pairCount = 0;
-  for (const { prefix } of indexes) {
+  for (const { prefix } of catalog.indexes) {
     for (const key of writes) if (treeKeyOf(key).startsWith(prefix)) pairCount++;
     if (range === undefined) continue;
     const { start, end } = treeRange(range);
@@ -39,7 +47,28 @@ export function entryShareOf(
   }
   // A part reads a claimant for each of its checks.
   const claimCount = claims === undefined ? 0 : claims.length + reads.length;
-  return pairCount / pairCountMax + claimCount / claimCountMax;
+  const links = linksOf(catalog);
+  const merged = links && writes.filter((key) => policyOf(links, key)?.kind === "merge");
+  return pairCount / pairCountMax + claimCount / claimCountMax +
+    (merged?.length ?? 0) / mergedCountMax;
+}
+
+/** Returns the first key under `merge` whose documents a command has no room for; undefined if all fit. */
+export function mergeOverloadOf(
+  writes: ReadonlyMap<string, Uint8Array | undefined>,
+  commit: Pick<Commit, "links" | "get">,
+): string | undefined {
+  const { links } = commit;
+  if (links === undefined) return undefined;
+  let loadBytes = 0;
+  for (const [key, written] of writes) {
+    if (written === undefined || policyOf(links, key)?.kind !== "merge") continue;
+    for (const { length } of [commit.get(key)?.bytes ?? [], written]) {
+      loadBytes += Math.min(length, documentSizeBytesMax);
+    }
+    if (loadBytes > mergedBytesMax) return key;
+  }
+  return undefined;
 }
 
 /**

@@ -4,8 +4,8 @@
  * @module
  */
 import { MalformedBytesError, UnknownFormatError } from "../../../storage/env/mod.ts";
-import { numberOf } from "../numbers.ts";
 import { valueBodyStart, valueExpiry } from "../value.ts";
+import { countOf } from "./count.ts";
 import { fieldCountMax } from "./document.ts";
 import type { Stamp, Write } from "./write.ts";
 
@@ -41,7 +41,7 @@ export function checkWrite(write: Write): void {
     need(expiry > 1, "expiry");
     if (kind === "none") need(bodyStart === envelope.length, "value");
     else if (kind !== "value" && kind !== "fields") {
-      need(numberOf(envelope) !== undefined, "number");
+      need(countOf(envelope) !== undefined, "number");
     }
   } catch (error) {
     need(!(error instanceof UnknownFormatError), "content type");

@@ -7,7 +7,6 @@
  */
 import { linkSpaces } from "../../../storage/mod.ts";
 import { type KeyRange, prefixRange } from "../key_codec.ts";
-import { numberEnvelope } from "../numbers.ts";
 import { type WalkOptions, walkRange } from "../range_walk.ts";
 import {
   decodeValue,
@@ -16,6 +15,7 @@ import {
   type WriterNames,
   writerNames,
 } from "../value.ts";
+import { countEnvelope } from "./count.ts";
 import { readRecord, type RecordReading } from "./record.ts";
 import type { LinkSettings } from "./settings.ts";
 import { byRank, restOf, type View, viewOf } from "./view.ts";
@@ -111,7 +111,7 @@ export function joinedPages(
 export function lostEnvelope(write: Write, { top }: View): Uint8Array | undefined {
   if (!write.isAmount) return write.kind === "none" ? undefined : write.envelope;
   const { contentType, expiresAt } = decodeValue(write.envelope, 0);
-  return numberEnvelope(restOf(write, top), { contentType, expiry: expiresAt });
+  return countEnvelope(restOf(write, top), { contentType, expiry: expiresAt });
 }
 
 function conflictsOf(key: string, reading: RecordReading): Conflict[] {

@@ -8,8 +8,8 @@
  * @module
  */
 import { ByteWriter } from "../../../storage/env/mod.ts";
-import { finite, numberEnvelope, numberOf } from "../numbers.ts";
 import { encodeHead, expiresAtOf, valueContentType } from "../value.ts";
+import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
 import { fieldsOf } from "./merge.ts";
 import { byRank, hasValue, isOutdone, isOver, isSameValue, type View, viewOf } from "./view.ts";
 import { covers, isSameName, nameText, type Seen, type Write, type WriteName } from "./write.ts";
@@ -22,7 +22,7 @@ export interface Intent {
   /** `sum` if they have only added, or changed the expiry. */
   readonly kind: "sum" | "max" | "min";
   /** The total of the additions; undefined if there was none. */
-  readonly delta: number | undefined;
+  readonly delta: Count | undefined;
 }
 
 /** A write by a client of this cluster. */
@@ -98,7 +98,9 @@ export function written(before: readonly Write[], local: LocalWrite): Outcome {
   );
   if (envelope !== undefined && intent?.delta !== undefined) {
     const own = writes.find((one) => one.isAmount && one.identity === local.identity);
-    const amount = nextAmount(own, { ...local, envelope, delta: intent.delta }, view);
+    // One of another type is in no sum here. It ends, and a new one is born.
+    const continued = own && isSameType(own.envelope, envelope) ? own : undefined;
+    const amount = nextAmount(continued, { ...local, envelope, delta: intent.delta }, view);
     // A delete or an expired value stays beneath: without it an older loser would stand there.
     writes = [...writes.filter((one) => one !== own), amount];
     // Its client must read what it was answered. The expiry may be another, or the last digit of a fraction.
@@ -131,13 +133,13 @@ function pastOf(writes: readonly Write[], ownIdentity: number): Seen | undefined
 
 function nextAmount(
   own: Write | undefined,
-  local: LocalWrite & { readonly envelope: Uint8Array; readonly delta: number },
+  local: LocalWrite & { readonly envelope: Uint8Array; readonly delta: Count },
   { top }: View,
 ): Write {
   const { identity, version, envelope, writer } = local;
   const name = { identity, version, isAmount: true };
   const birth = own?.birth ?? nameText(name);
-  const amount = finite((own ? numberOf(own.envelope) ?? 0 : 0) + local.delta);
+  const amount = plus(own ? countOf(own.envelope) ?? 0 : 0, local.delta);
   const deleted = hasValue(top, version)
     ? undefined
     : (top as Write | undefined)?.noted?.get(birth)?.amount;
@@ -147,7 +149,7 @@ function nextAmount(
     rank: Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1),
     birth,
     floor: deleted ?? own?.floor ?? 0,
-    envelope: numberEnvelope(amount, {
+    envelope: countEnvelope(amount, {
       contentType: valueContentType(envelope, 0, envelope.length),
       expiry: expiresAtOf(envelope, 0, envelope.length),
       writer,
@@ -162,7 +164,7 @@ function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Writ
   const noted = amounts.length === 0 ? undefined : new Map(
     amounts.map((
       one,
-    ) => [one.birth ?? "", { amount: numberOf(one.envelope) ?? 0, version: one.version }]),
+    ) => [one.birth ?? "", { amount: countOf(one.envelope) ?? 0, version: one.version }]),
   );
   // Whoever has seen a value can replace it.
   const above = (top?.rank ?? 0) + 1;
@@ -173,7 +175,7 @@ function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Writ
   if (intent.kind !== "sum") return { ...write, kind: intent.kind, envelope };
   const base = hasValue(top, version) ? top : undefined;
   if (base?.kind === "max" || base?.kind === "min") return { ...write, kind: base.kind, envelope };
-  if (noted === undefined || numberOf(envelope) === undefined) {
+  if (noted === undefined || countOf(envelope) === undefined) {
     return { ...write, kind: "value", envelope };
   }
   // It sets nothing, so it must not beat what was set elsewhere meanwhile, but should beat an earlier renewal. So

@@ -9,13 +9,15 @@
  * | `max`, `min`     | of those at the top, each with what it has not noted, the largest or smallest |
  * | documents | if one is on top: all that have not lost before, field by field (`merge.ts`) |
  *
+ * Only counts of one type go together: that of the value on top, or else that of the last amount.
+ *
  * A value that has expired counts as a delete of the same name and rank: it uncovers no older loser.
  *
  * @module
  */
 import { Buffer } from "node:buffer";
-import { finite, numberEnvelope, numberOf } from "../numbers.ts";
 import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../value.ts";
+import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
 import { type Merge, mergeOf } from "./merge.ts";
 import { byRank, hadLost, nameText, type Write } from "./write.ts";
 
@@ -67,7 +69,8 @@ export function viewOf(writes: readonly Write[], now: number): View {
   const isExtreme = value?.kind === "max" || value?.kind === "min";
   const end = standing.findIndex((one, place) =>
     place > 0 &&
-    !(isExtreme && one.kind === value.kind && !isOver(one, now) && !hadLost(one, standing))
+    !(isExtreme && one.kind === value.kind && !isOver(one, now) && !hadLost(one, standing) &&
+      isSameType(one.envelope, value.envelope))
   );
   const run = end < 0 ? standing : standing.slice(0, end);
   const merge = value && mergeOf(standing, (write) => isOver(write, now));
@@ -83,24 +86,27 @@ export function viewOf(writes: readonly Write[], now: number): View {
   }
   const amounts = writes.filter(({ isAmount }) => isAmount)
     .sort((left, right) => left.identity - right.identity || left.version - right.version);
-  const isNumber = value === undefined || numberOf(value.envelope) !== undefined;
   const spent: Write[] = [];
-  const counted: Write[] = [];
+  const running: Write[] = [];
   for (const amount of amounts) {
+    const isAlone = run.length <= 1 || !isSameType(amount.envelope, run[0].envelope);
     if (isOver(amount, now)) shown.push(amount);
     else if (isOutdone(amount, amounts)) lost.push(amount);
-    else if (run.length <= 1 && isSpent(amount, top)) spent.push(amount);
-    else (isNumber ? counted : lost).push(amount);
+    else if (isAlone && isSpent(amount, top)) spent.push(amount);
+    else running.push(amount);
   }
+  const lead = value ?? running.toSorted(byRank)[0];
+  const counted: Write[] = [];
+  for (const one of running) (isSameType(one.envelope, lead.envelope) ? counted : lost).push(one);
   const isPlain = counted.length === 0 && run.length <= 1;
   const envelope = isPlain ? whole?.envelope : sumOf({ run, value, counted });
   return { envelope, top, shown: [...shown, ...counted], lost, spent, merge };
 }
 
 /** Returns the part of an amount that a write has not met. */
-export function restOf(amount: Write, top: Write | undefined): number {
+export function restOf(amount: Write, top: Write | undefined): Count {
   const met = top?.noted?.get(amount.birth ?? "")?.amount ?? amount.floor ?? 0;
-  return finite((numberOf(amount.envelope) ?? 0) - met);
+  return plus(countOf(amount.envelope) ?? 0, -met);
 }
 
 /** Tells whether a cluster that was set back has gone on from an older state of an amount. */
@@ -123,13 +129,16 @@ function sumOf(
 ): Uint8Array {
   const totalOver = (write: Write | undefined) =>
     counted.reduce(
-      (sum, amount) => finite(sum + restOf(amount, write)),
-      value && write ? numberOf(write.envelope) ?? 0 : 0,
+      (sum, amount) => plus(sum, restOf(amount, write)),
+      value && write ? countOf(write.envelope) ?? 0 : 0,
     );
   const totals = run.length === 0 ? [totalOver(undefined)] : run.map(totalOver);
   const [{ envelope: last }] = [...value ? [value] : [], ...counted].sort(byRank);
   const expiry = Math.max(...(value ? [value] : counted).map(expiryOfWrite));
-  return numberEnvelope(value?.kind === "min" ? Math.min(...totals) : Math.max(...totals), {
+  const total = totals.reduce((best, one) =>
+    (value?.kind === "min" ? one < best : one > best) ? one : best
+  );
+  return countEnvelope(total, {
     contentType: valueContentType(last, 0, last.length),
     expiry: expiry === Infinity ? undefined : expiry,
     writer: valueWriter(last, 0, last.length),

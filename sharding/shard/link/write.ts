@@ -11,7 +11,7 @@
  * seen:  varint count: varint identity | varint version
  * ```
  *
- * Births, roots and numbers are texts after their lengths. On disk: never renumber.
+ * Births, roots and numbers are texts after their lengths; a `KvU64` ends in "n". On disk: never renumber.
  *
  * @module
  */
@@ -21,6 +21,7 @@ import {
   MalformedBytesError,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
+import type { Count } from "./count.ts";
 
 /** Names a write in all clusters. It is never used twice. */
 export interface WriteName {
@@ -62,11 +63,11 @@ export interface Write extends WriteName {
   /** As in the tree. That of `none` has no bytes, and an expiry if it stands for a value that has expired. */
   readonly envelope: Uint8Array;
   /** Each amount as its writer had met it, by birth. */
-  readonly noted?: ReadonlyMap<string, { readonly amount: number; readonly version: number }>;
+  readonly noted?: ReadonlyMap<string, { readonly amount: Count; readonly version: number }>;
   /** Of `add`: the name of the first write of this amount. */
   readonly birth?: string;
   /** Of `add`: the part that a delete had met. It stays out of the sum once that delete is forgotten. */
-  readonly floor?: number;
+  readonly floor?: Count;
   /** Of `sum`, also when it has expired: the name of the value to which it has added, if any. */
   readonly root?: string;
   /** If it matters: the writes of its key that its cluster had met, but for those of its own identity. */
@@ -201,13 +202,15 @@ export function decodeList<Item>(reader: ByteReader, decode: (reader: ByteReader
 }
 
 /** Appends a number as JSON text, whose rounding the language fixes. */
-export function encodeNumber(out: ByteWriter, number: number): void {
-  out.latin1Prefixed(JSON.stringify(number));
+export function encodeNumber(out: ByteWriter, number: Count): void {
+  out.latin1Prefixed(typeof number === "bigint" ? `${number}n` : JSON.stringify(number));
 }
 
 /** Reads a finite number. @throws {MalformedBytesError} */
-export function decodeNumber(reader: ByteReader): number {
-  const number = Number(reader.latin1Prefixed());
+export function decodeNumber(reader: ByteReader): Count {
+  const text = reader.latin1Prefixed();
+  if (/^\d{1,20}n$/.test(text)) return BigInt(text.slice(0, -1));
+  const number = Number(text);
   if (!Number.isFinite(number)) throw new MalformedBytesError("A write has a number that is none");
   return number;
 }
@@ -244,7 +247,7 @@ function decodeFields(reader: ByteReader): Fields {
   return { stamps, open: decodeList(reader, () => reader.u32()) };
 }
 
-function encodeAmount(out: ByteWriter, birth: string, amount: number): void {
+function encodeAmount(out: ByteWriter, birth: string, amount: Count): void {
   out.latin1Prefixed(birth);
   encodeNumber(out, amount);
 }
@@ -254,6 +257,6 @@ function decodeNote(reader: ByteReader) {
   return [birth, { amount, version: reader.varint() }] as const;
 }
 
-function decodeAmount(reader: ByteReader): [string, number] {
+function decodeAmount(reader: ByteReader): [string, Count] {
   return [reader.latin1Prefixed(), decodeNumber(reader)];
 }

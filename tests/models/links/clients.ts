@@ -115,7 +115,10 @@ export class Clients {
     same([after.text, after.lost.map(nameText).includes(nameText(loser))], [text, false]);
   }
 
-  #changeOf(wish: Wish, text: string | undefined): { text?: string; intent?: Intent } | undefined {
+  #changeOf(
+    wish: Wish,
+    text: string | undefined,
+  ): { text?: string; intent?: Intent & Pick<Deed, "delta"> } | undefined {
     const { draw } = this;
     const word = () => `w${++this.#wordCount}`;
     if (wish === "word") return { text: `"${word()}"` };

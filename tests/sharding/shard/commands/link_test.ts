@@ -1,10 +1,14 @@
 import { deepStrictEqual as same, equal } from "node:assert/strict";
 import type { Link } from "../../../../sharding/shard/commands/link.ts";
 import type { Command } from "../../../../sharding/shard/database.ts";
+import { isBeingBuilt } from "../../../../sharding/shard/declarations.ts";
+import { entryShareOf } from "../../../../sharding/shard/index/load.ts";
 import { readRecord } from "../../../../sharding/shard/link/record.ts";
 import type { ConflictPolicy } from "../../../../sharding/shard/link/settings.ts";
 import type { Write } from "../../../../sharding/shard/link/write.ts";
-import { createIndex, putJson, transaction } from "../../entry_building.ts";
+import { emptyCatalog } from "../../../../storage/mod.ts";
+import { AppliedStore } from "../../applied_store.ts";
+import { buildEntry, createIndex, putJson, transaction } from "../../entry_building.ts";
 import { IndexedShard } from "../../indexed_shard.ts";
 import { TestNode } from "../../test_node.ts";
 import { setLinks, settingsOf, textOf, writeOf } from "../link/fixture.ts";
@@ -146,4 +150,43 @@ Deno.test("A lock keeps the way to its number through a restart, and the record 
     ["add", "0.5", version],
     ["max", "20", version],
   ]);
+});
+
+for (const shardCount of [1, 3]) {
+  Deno.test(`A write away from its home takes no claim in ${shardCount} shards`, async () => {
+    await using node = await linked(shardCount, { kind: "home", home: "c2" });
+    await node.commit(createIndex("u/", "a", true));
+    await node.commit(putJson("u/1", { a: 1 }));
+    while (isBeingBuilt((await node.database.catalog(node.soon)).indexes[0])) {
+      await node.clock.sleep(2);
+    }
+    equal((await node.run(putJson("u/3", { a: 1 }))).outcome, "not_unique");
+    const set = (key: string, a: number) => {
+      const bytes = new TextEncoder().encode(JSON.stringify({ a }));
+      return { op: "set", key, value: { bytes, contentType: "application/json" } } as const;
+    };
+    const mutations = [set("u/1", 2), set("u/2", 1), set("k1", 0)];
+    equal((await node.run(transaction({ mutations }))).outcome, "refused");
+    equal((await node.run(putJson("u/3", { a: 1 }))).outcome, "not_unique");
+  });
+}
+
+Deno.test("One entry of the log reads only so many documents under merge", () => {
+  const shard = new AppliedStore();
+  const many = Array.from({ length: 300 }, (_, at) => `k${at}`);
+  const sets = (keys: readonly string[], sizeBytes: number) => {
+    const value = { bytes: new Uint8Array(sizeBytes), contentType: "a/b" };
+    const command = transaction({ mutations: keys.map((key) => ({ op: "set", key, value })) });
+    return { command, valueSizeBytesMax: 65_536 };
+  };
+  const shareOf = (keys: readonly string[]) =>
+    entryShareOf(shard.horizons.catalog ?? emptyCatalog, { reads: [], writes: keys });
+  shard.run(1, setLinks(settingsOf(1, { kind: "merge" })));
+  const drafts = [many.slice(0, 150), many.slice(150)].map((some) => sets(some, 65_000));
+  const entry = buildEntry({ base: 2 }, [...drafts, sets(many, 1), sets(many.slice(100), 1)]);
+  same(
+    shard.apply(entry).results.map(({ outcome }) => outcome),
+    ["committed", "committed", "invalid", "committed"],
+  );
+  same([shareOf(many) > 1, shareOf(["other"])], [true, 0]);
 });

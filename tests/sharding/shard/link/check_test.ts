@@ -5,6 +5,7 @@ import {
   SeededRandom,
   UnknownFormatError,
 } from "../../../../storage/env/mod.ts";
+import { contentTypeU64 } from "../../../../sharding/shard/commands/kv_number.ts";
 import { checkWrite } from "../../../../sharding/shard/link/check.ts";
 import { decodeWrite, type Write } from "../../../../sharding/shard/link/write.ts";
 import { numbersTo, withShare } from "../../../share.ts";
@@ -35,6 +36,7 @@ for (const [name, more] of Object.entries(wrong)) {
 /** Returns writes of all kinds. */
 function samples(): Write[] {
   const [east, west] = sites({ kind: "merge" });
+  const u64 = { contentType: contentTypeU64 };
   const steps = [
     () => east.put('{"a":{"b":[1,"x"]},"c":1}', { writer: "n/t" }),
     () => west.put('{"a":{"b":[2]},"c":2}', { expiry: 9_000 }),
@@ -46,6 +48,8 @@ function samples(): Write[] {
     () => meet(east, west),
     () => east.put("4"),
     () => east.add(1e308, { expiry: 8_000 }),
+    () => east.put("\x05\0\0\0\0\0\0\0", { ...u64, intent: { kind: "sum", delta: 5n } }),
+    () => east.put("\x06\0\0\0\0\0\0\0", { ...u64, intent: { kind: "max", delta: undefined } }),
   ];
   return steps.flatMap((step) => (step(), [...east.record.writes, ...west.record.writes]));
 }
