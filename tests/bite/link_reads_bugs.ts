@@ -15,7 +15,7 @@ export const linkReadsBugs: readonly PlantedBug[] = [
   {
     name: "a key that was told is not offered to who knows its writes",
     ...treeReads,
-    find: "toldAt <= after && ",
+    find: "toldAt <= after &&",
     replace: "",
   },
   {
