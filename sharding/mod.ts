@@ -182,4 +182,4 @@ export {
 export type { LinksConfig } from "./links/links.ts";
 export { changedPolicies, policyLimits, type PolicyWish } from "./links/policies.ts";
 export type { Conflict, ConflictName, ConflictSide } from "./shard/link/conflicts.ts";
-export { type ConflictPolicy, linksOf } from "./shard/link/settings.ts";
+export { type ConflictPolicy, linksOf, unnamedLinks } from "./shard/link/settings.ts";

@@ -397,7 +397,7 @@ const linkFields: readonly ConfigField[] = [
     shape: "DURATION",
     description: "time for which deletes are kept for a linked cluster that is away",
     default: 7 * dayMs,
-    bounds: [minuteMs, 3_650 * dayMs],
+    bounds: [1_000, 3_650 * dayMs],
   },
 ];
 

@@ -16,6 +16,7 @@ import {
   linksOf,
   policyLimits,
   type PolicyWish,
+  unnamedLinks,
 } from "../../sharding/mod.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
@@ -29,6 +30,7 @@ import {
 } from "../middleware/route.ts";
 import { contentJson, contentObject, type EntryShape, keyJson } from "../wire/entries.ts";
 import {
+  boolean,
   duration,
   flag,
   integerText,
@@ -69,9 +71,17 @@ import { answerWritten, identityOfWrite, readCondition } from "./key.ts";
 const pathPrefix = "/v1/conflicts/";
 const policyPath = "/v1/admin/conflicts";
 const decisionFields = { take: required(word("lost", "shown")) };
+const policyKind = word("last", "merge", "both", "home");
 const policyFields = {
-  policy: required(word("last", "merge", "both", "home")),
+  policy: required(textField(
+    "last, merge, both, home or home=CLUSTER",
+    (given): readonly [kind: PolicyWish["kind"], home?: string] | undefined => {
+      const kind = policyKind.parse(given);
+      return given.startsWith("home=") ? ["home", given.slice(5)] : kind && [kind];
+    },
+  )),
   home: text,
+  force: boolean,
   keep: duration(policyLimits.keepMicrosMin / 1_000, policyLimits.keepMicrosMax / 1_000),
 };
 const changeOfPolicy = {
@@ -192,7 +202,7 @@ export const conflictRoutes: readonly Route[] = [
     answer: objectSchema("Policies", {
       policies: listSchema(objectSchema("Policy", {
         ...prefixProperties,
-        policy: policyFields.policy.schema,
+        policy: policyKind.schema,
         "home?": "string",
         "url?": described("string|null", "Address of the home, if it is known"),
         keep: durationSchema,
@@ -212,13 +222,12 @@ export const conflictRoutes: readonly Route[] = [
     operation: "setPolicy",
     summary: "Sets the policy for conflicts under a prefix, on all linked clusters",
     body: { title: "PolicyWish", ...schemaOf(policyFields) },
-    async handle(exchange, { prefix = "", force: isForced }) {
-      const { policy: kind, home, keep } = readFields(
-        policyFields,
-        (await exchange.readMessage()).value,
-      );
-      if ((kind === "home") !== (home !== undefined)) {
-        throw unreadable({ field: "home" }, "the policy home needs it, and no other has it");
+    async handle(exchange, { prefix = "", force }) {
+      const given = readFields(policyFields, (await exchange.readMessage()).value);
+      const { policy, keep, force: isForced = force } = given;
+      const [kind, home = given.home] = policy;
+      if ((kind === "home") !== (home !== undefined) || home !== (given.home ?? home)) {
+        throw unreadable({ field: "home" }, "the policy home needs one, and no other has it");
       }
       return await changePolicy(exchange, {
         prefix,
@@ -247,12 +256,10 @@ async function linksNow({ context: { database }, deadlineMs }: Exchange) {
 async function changePolicy(exchange: Exchange, wish: PolicyWish): Promise<Response> {
   const { context: { database, node }, deadlineMs, tokenName: writer } = exchange;
   for (;;) {
-    const links = await linksNow(exchange);
-    if (links === undefined || links.isRestored) {
-      const [reason, why] = links === undefined
-        ? ["no_links", "the cluster has never had a link"]
-        : ["restored", "the cluster was restored; resume a link first"];
-      throw new RequestError("refused", `Cannot change the policy: ${why}`, { reason });
+    const links = await linksNow(exchange) ?? unnamedLinks;
+    if (links.isRestored && links.name !== "") {
+      const message = "Cannot change the policy: the cluster was restored; resume a link first";
+      throw new RequestError("refused", message, { reason: "restored" });
     }
     const clusters = wish.kind === "home" ? (await node.links.list({ deadlineMs })).clusters : [];
     const changed = changedPolicies(links, wish, { versionNow: database.versionNow, clusters });

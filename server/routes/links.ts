@@ -6,7 +6,7 @@
  * @module
  */
 import { type LinksView, type LinkView, ShardError } from "../../sharding/mod.ts";
-import { isLoopback } from "../config/values.ts";
+import { isLoopback, parseSize } from "../config/values.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError, withTimes } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -53,20 +53,36 @@ const clusterName = textField(
   (given) => /^[A-Za-z0-9][\w.-]{0,62}$/.test(given) ? given : undefined,
 );
 const prefixFields = { prefix: plainBytes, prefixBase64: encodedBytes };
+const prefixList = list(
+  { anyOf: [{ type: "string" }, schemaOf(prefixFields)] },
+  linkPrefixCountMax,
+);
+const rateBytes = integer(0, 1e12);
 const linkFields = {
   url: textField(
     `https://HOST:PORT, or http:// to loopback, without user and query; up to ${urlCountMax} with commas`,
     readUrls,
   ),
   as: clusterName,
-  prefixes: list({ anyOf: [{ type: "string" }, schemaOf(prefixFields)] }, linkPrefixCountMax),
+  prefixes: prefixList,
+  prefix: {
+    ...prefixList,
+    schema: { anyOf: [{ type: "string" }, prefixList.schema] },
+    parse: (given: unknown) => prefixList.parse(typeof given === "string" ? [given] : given),
+  },
   direction: word("both", "in", "out"),
   token: textField(
     "an access token of the peer, or empty",
     (given) => /^[!-~]{0,4000}$/.test(given) ? given : undefined,
   ),
   ca: textField("up to 32 KiB of certificates in PEM, or empty", readCertificates),
-  bytesPerSecond: integer(0, 1e12),
+  bytesPerSecond: rateBytes,
+  rate: {
+    rule: "a size such as 10MiB, or 0 for no limit",
+    schema: { anyOf: [{ type: "string" }, rateBytes.schema] },
+    parse: (given: unknown) =>
+      rateBytes.parse(typeof given === "string" ? parseSize(given) : given),
+  },
 };
 
 const linkSchema = objectSchema("Link", {
@@ -137,11 +153,15 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       async handle(exchange) {
         const name = nameOf(exchange);
         const { value } = await exchange.readMessage({ sizeBytesMax: 262_144 });
-        const { prefixes, bytesPerSecond: rateBytes, ...others } = readFields(linkFields, value);
+        const { prefix, prefixes, rate, bytesPerSecond, ...others } = readFields(linkFields, value);
+        if (prefix && prefixes) throw unreadable({ field: "prefix" }, "prefixes is given too");
+        if (rate !== undefined && bytesPerSecond !== undefined) {
+          throw unreadable({ field: "rate" }, "bytesPerSecond is given too");
+        }
         const wish = {
           ...others,
-          rateBytes,
-          prefixes: prefixes && readPrefixes(prefixes),
+          rateBytes: rate ?? bytesPerSecond,
+          prefixes: prefix ? readPrefixes(prefix, "prefix") : prefixes && readPrefixes(prefixes),
           ownUrl: splitUrl(exchange.request.url).origin,
         };
         const link = await exchange.context.node.links.put(name, wish, orderDeadline(exchange));
@@ -230,7 +250,7 @@ export async function linksInTime(
   deadlineMs: number,
 ): Promise<LinksView | undefined> {
   try {
-    return await node.links.list({ deadlineMs });
+    return await node.links.list({ deadlineMs, mayBeLate: true });
   } catch (error) {
     if (error instanceof ShardError) return undefined;
     throw error;
@@ -291,10 +311,10 @@ function nameOf(exchange: Exchange, ending = ""): string {
   return name;
 }
 
-function readPrefixes(items: readonly unknown[]): string[] {
-  if (items.length === 0) throw unreadable({ field: "prefixes" }, "it is empty; leave it out");
+function readPrefixes(items: readonly unknown[], name = "prefixes"): string[] {
+  if (items.length === 0) throw unreadable({ field: name }, "it is empty; leave it out");
   return items.map((item, index) => {
-    const field = `prefixes[${index}]`;
+    const field = `${name}[${index}]`;
     const isPlain = typeof item === "string" || item instanceof Uint8Array;
     const given = Object.values(readFields(prefixFields, isPlain ? { prefix: item } : item, field));
     if (given.length === 1 && given[0].length <= linkPrefixSizeBytesMax) return given[0];

@@ -127,8 +127,10 @@ export class Giver {
         clear.through = Math.max(clear.through, found.version);
         if (!hasMore) clear.newest = Math.min(newest, at);
       }
-      // New policies go at once, with the first commit behind them.
-      const { version: declared } = states.settings;
+      // New policies go at once, with the first commit behind them. So do all, after a copy.
+      const { version, policies } = states.settings;
+      const isOwed = this.#newsAtMs === -Infinity && policies.length > 0;
+      const declared = isOwed ? Math.max(version, position + 1) : version;
       if (!hasMore && declared > clear.through) await this.#mark(link, position);
       const isDue = clock.monotonicMs() - this.#pageAtMs >= idleMs ||
         (position < declared && declared <= clear.through);
@@ -182,6 +184,7 @@ export class Giver {
     const { states, reads, keepHolds } = this.#config;
     const { piece, buckets, knowledge: basis } = ask;
     if (buckets === undefined) return {};
+    this.#newsAtMs = -Infinity;
     const version = piece?.version ?? await this.#mark(link, await reads.closed(states.soon));
     if (piece === undefined) await keepHolds();
     const start = piece?.start ?? "";

@@ -6,7 +6,8 @@
 
 /** Links, as the server uses them. Any node answers. Every call may reject with a `ShardError`. */
 export interface LinkAdmin {
-  list(options: LinkDeadline): Promise<LinksView>;
+  /** With `mayBeLate`, a node whose data tell of no link asks nobody. */
+  list(options: LinkDeadline & { readonly mayBeLate?: boolean }): Promise<LinksView>;
   /** Makes a link, or changes address, token, certificate or rate of one that is there. @throws {LinkError} */
   put(name: string, wish: LinkWish, options: LinkDeadline): Promise<LinkView>;
   /** @throws {LinkError} */

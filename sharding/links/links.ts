@@ -42,6 +42,8 @@ export interface NodeLinksConfig extends Omit<WorkConfig, "signal" | "track"> {
   first(): GroupView | undefined;
   /** Tells whether this node knows of a link, now or earlier. */
   hasLinks(): boolean;
+  /** False if its data, or the reports of placed shards, tell of none. */
+  mayHaveLinks(): boolean;
   /** On the leader of the first shard: resolves once it has applied all that was acknowledged. */
   catchUp(options: LinkDeadline): Promise<unknown>;
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
@@ -147,7 +149,8 @@ export class Links implements LinkAdmin {
     while (this.#pending.size > 0) await Promise.allSettled([...this.#pending]);
   }
 
-  async list(options: LinkDeadline): Promise<LinksView> {
+  async list(options: Parameters<LinkAdmin["list"]>[0]): Promise<LinksView> {
+    if (options.mayBeLate && !this.#config.mayHaveLinks()) return noLinks;
     return await this.#order({ kind: "list" }, options) as LinksView;
   }
 

@@ -236,7 +236,11 @@ const messageShape = is.object<Omit<Message, "keys">>({
     differing: is.list(is.key, namedCountMax),
   })),
   heldMs: is.maybe(is.count),
-  refusal: is.maybe(is.object({ reason: is.name, detail: is.text(4_096) })),
+  refusal: is.maybe(is.object({
+    reason: is.name,
+    // It gets into answers and events.
+    detail: (value) => is.text(4_096)(value).replace(/[^ -~\xa0-\xff]+/g, " "),
+  })),
 });
 
 /** Returns the bytes of a message, owned by the caller. */

@@ -101,6 +101,12 @@ export class Orders implements LinkAdmin {
       const { token = link.address?.token, ca = link.address?.ca } = wish;
       const to = url ?? link.address?.url;
       if (to === undefined && (token || ca)) throw invalid("url", `${name} calls this cluster`);
+      const before = link.address?.url.split(",");
+      if (
+        token && wish.token === undefined && to?.split(",").some((one) => !before?.includes(one))
+      ) {
+        throw invalid("token", "a new address needs the token again");
+      }
       const address = to === undefined ? undefined : { url: to, token, ca };
       const terms = this.#turned(link, { rateBytes: rateBytes ?? link.terms.rateBytes });
       const book = { ...states.with({ ...link, address, terms }), url: states.book.url ?? ownUrl };
@@ -291,7 +297,7 @@ export class Orders implements LinkAdmin {
     // The peer has removed its end and added it again, or both have added theirs.
     const own = old ?? [...this.#asking].find(({ peer }) => peer.name === from.name);
     const kept = own && { id: own.id, address: own.address, former: own.former };
-    await this.#make({ ...link, ...kept }, as, url);
+    await this.#make({ ...link, ...kept }, as, url.split(",")[0]);
   }
 
   /** Refuses a link that does not go with the others. @throws {LinkError} */
@@ -329,7 +335,7 @@ export class Orders implements LinkAdmin {
     const scope = this.#work.scopeOf(states.with(link).links);
     if (states.links === undefined) {
       const pasts = [{ identity: this.#root, after: 0 }];
-      await states.declare({ name, pasts, correctionMicros: 0, policies: [], ...scope });
+      await states.declare({ name, pasts, correctionMicros: 0, ...scope });
     } else if (is.jsonOf(scope.prefixes) !== is.jsonOf(states.links.prefixes)) {
       await states.declare(scope);
     }

@@ -98,7 +98,7 @@ export function changedPolicies(
   }
   if (!isKeep(keepMicros)) throw invalid("keep", "lost writes are kept for 1h to 3650d");
   const known: readonly KnownCluster[] = [...clusters, { name }];
-  const cluster = kind === "home" ? known.find((one) => one.name === home) : undefined;
+  const cluster = kind === "home" ? known.find((one) => home && one.name === home) : undefined;
   if (kind === "home" && cluster === undefined) {
     throw invalid("home", `no linked cluster is named ${home}`);
   }

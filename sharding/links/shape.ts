@@ -64,8 +64,9 @@ export const identity: Shape<number> = whole(0, 2 ** 48);
 export const offset: Shape<number> = whole(-versionEnd / 2, versionEnd / 2);
 export const key: Shape<string> = text(keySizeBytesMax);
 
+/** As the API takes it: else no operator could name the link. */
 export const name: Shape<string> = (value) => {
-  need(/^[!-~]+$/.test(text(128)(value)), "a wrong name");
+  need(/^[A-Za-z0-9][\w.-]*$/.test(text(63)(value)), "a wrong name");
   return String(value);
 };
 

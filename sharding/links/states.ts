@@ -18,7 +18,7 @@ import type { CommandResult } from "../shard/command_result.ts";
 import type { Link } from "../shard/commands/link.ts";
 import type { Database } from "../shard/database.ts";
 import { checkDeadline } from "../shard/failures.ts";
-import type { Links, LinkSettings } from "../shard/link/settings.ts";
+import { type Links, type LinkSettings, unnamedLinks } from "../shard/link/settings.ts";
 import type { Seen } from "../shard/link/write.ts";
 import {
   isSameRow,
@@ -136,6 +136,8 @@ export class States {
   readonly #contents = { ...empty };
   readonly #versions = { book: 0, taken: 0, directory: 0 };
   readonly #sleepers = new Set<() => void>();
+  /** The settings of a cluster that has policies, but has had no link. They have no name. */
+  #unnamed: Links | undefined;
   #isStale = true;
   #queue: Promise<unknown> = Promise.resolve();
 
@@ -277,7 +279,7 @@ export class States {
     const at = await reads.present(options);
     const links = await reads.settings(at, options);
     const found = await Promise.all(names.map((name) => reads.state(name, at, options)));
-    this.links = links;
+    [this.links, this.#unnamed] = links?.name ? [links, undefined] : [undefined, links];
     for (const [place, name] of names.entries()) {
       const { bytes, version = 0 } = found[place] ?? {};
       const content = bytes === undefined ? empty[name] : is.parsed<unknown>(bytes, shapes[name]);
@@ -308,8 +310,8 @@ export class States {
 
   /** In a change: declares other settings. @throws {LinkError} `refused` if the catalog forbids a prefix. */
   async declare(changed: Partial<LinkSettings>): Promise<void> {
-    const { version: before = 0, isRestored: _, ...old } = this.links ?? {} as Partial<Links>;
-    const next = { ...old, ...changed } as LinkSettings;
+    const { version: before, isRestored: _, ...old } = this.links ?? this.#unnamed ?? unnamedLinks;
+    const next = { ...old, ...changed };
     const settings = JSON.stringify(next);
     const declaration = { action: "set_links", prefix: "", before, settings } as const;
     const version = await this.#run({ kind: "declare", declaration });

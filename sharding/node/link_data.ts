@@ -77,6 +77,8 @@ export function openLinks(
     ),
     first: () => router.isPlaced ? router.placed.shards.at(0) : local()?.group,
     hasLinks: () => holdsData && hasLinks(local()?.replica.horizons.catalog),
+    mayHaveLinks: () =>
+      !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),
     standbyReason: () => standby?.isActive ? standby.reason ?? "it follows an archive" : undefined,
     tell(told) {

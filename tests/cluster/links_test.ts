@@ -133,11 +133,13 @@ async function followReadme(site: Site, isCable: boolean): Promise<void> {
     until(`the same ${path}`, async () => {
       const [left, right] = await Promise.all([east, west].map(async (node) => {
         const answer = await (await node.ask(path)).json();
-        return JSON.stringify(field === undefined ? answer : answer[field].length);
+        return JSON.stringify(field === undefined ? answer : answer[field]);
       }));
       return left === right;
     });
   let id = "";
+  // A policy needs no link.
+  await run(west, "conflicts policy other/ both");
   for (const [, given, shown] of steps) {
     const line = given.replace("$WEST", given.startsWith("link add") ? way.url : west.url)
       .replace(/ID$/, id);

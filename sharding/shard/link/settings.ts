@@ -33,7 +33,7 @@ export interface ConflictPolicy {
 
 /** The settings as they are declared. Prefixes are those of user keys. */
 export interface LinkSettings {
-  /** The name of this cluster. */
+  /** The name of this cluster; empty before its first link. */
   readonly name: string;
   /** Oldest first. The first begins at 0. */
   readonly pasts: readonly Past[];
@@ -59,12 +59,24 @@ export const linksSince = 12;
 /** Time for which lost writes stay without a policy: 30 days. */
 export const keepMicrosDefault = 30 * 86_400_000_000;
 
+/** The settings before the first declaration. They take policies; the first link brings name and identity. */
+export const unnamedLinks: Links = {
+  name: "",
+  pasts: [{ identity: 1, after: 0 }],
+  correctionMicros: 0,
+  prefixes: [],
+  formerPrefixes: [],
+  policies: [],
+  version: 0,
+  isRestored: false,
+};
+
 const known = new WeakMap<
   readonly Declared[],
   { readonly abandoned: AbandonedSpan | undefined; readonly links: Links | undefined }
 >();
 
-/** Returns the settings in a catalog; undefined if no link was ever made. */
+/** Returns the settings in a catalog; undefined if no link or policy was ever made. */
 export function linksOf(
   catalog: Pick<Catalog, "declarations"> | undefined,
   abandoned?: AbandonedSpan,

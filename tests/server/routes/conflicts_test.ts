@@ -110,6 +110,7 @@ Deno.test("Policies are set, listed and removed, and a home only by its cluster"
     const wrong = [
       ["keep", { policy: "last", keep: "59m" }],
       ["home", { policy: "home" }],
+      ["home", { policy: "home=east", home: "west" }],
       ["home", { policy: "last", home: "west" }],
       ["home", { policy: "home", home: "north" }],
     ] as const;
@@ -121,6 +122,9 @@ Deno.test("Policies are set, listed and removed, and a home only by its cluster"
       ),
     );
     equal((await send("GET", policies)).body.policies.length, 4);
+    for (const body of [{ policy: "home=west" }, { policy: "last", force: true }]) {
+      equal((await send("PUT", `${policies}?prefix=m`, body)).status, 200);
+    }
   }));
 
 Deno.test("Deno KV and queues are told of the home", () =>

@@ -29,6 +29,12 @@ Deno.test("PUT of a link passes the wish on, and answers without the token", asy
     rateBytes: 9,
     ownUrl: "http://127.0.0.1",
   }]]);
+  await h.putLink({ prefix: "a/", rate: "1KiB" });
+  deepEqual(wishes[1], ["west", {
+    prefixes: ["a/"],
+    rateBytes: 1_024,
+    ownUrl: "http://127.0.0.1",
+  }]);
   const link = await response.json();
   deepEqual(link.prefixes, [{ prefix: "shop/" }, { prefixBase64: "/w==" }]);
   deepEqual([link.lagMs, link.clockAheadMs, link.token], [1_500, -2, undefined]);
@@ -51,6 +57,10 @@ Deno.test("PUT of a link refuses bad input by its field", async () => {
     ["prefixes", { prefixes: Array.from({ length: 65 }, (_, index) => `${index}/`) }],
     ["prefixes[1]", { prefixes: ["a".repeat(256), "ü".repeat(129)] }],
     ["prefixes[0]", { prefixes: [{}] }],
+    ["prefix[0]", { prefix: "a".repeat(257) }],
+    ["prefix", { prefix: "a", prefixes: ["b"] }],
+    ["rate", { rate: "fast" }],
+    ["rate", { rate: 0, bytesPerSecond: 1 }],
     ["direction", { direction: "up" }],
     ["token", { token: "a\nb" }],
     ["ca", { ca: "no certificate" }],

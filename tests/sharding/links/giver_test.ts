@@ -1,5 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { idleMs } from "../../../sharding/links/giver.ts";
 import { decodeMessage } from "../../../sharding/links/message.ts";
+import { linksOf, unnamedLinks } from "../../../sharding/mod.ts";
 import { isLongRun, withShare } from "../../share.ts";
 import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
@@ -65,3 +67,16 @@ Deno.test(
     }
   }),
 );
+
+Deno.test("Policies from before a link follow its copy at once", async () => {
+  await using all = await LinkedClusters.open(pair);
+  const [east, west] = all.sites.values();
+  const policy = { prefix: "a/", kind: "both", keepMicros: 4e9, rank: 1, identity: 1 };
+  const settings = JSON.stringify({ ...unnamedLinks, policies: [policy] });
+  const declaration = { action: "set_links", prefix: "", before: 0, settings } as const;
+  await west.run({ kind: "declare", declaration });
+  equal((await west.links.list(west.soon)).name, undefined);
+  await all.link("east", "west");
+  await all.clock.sleep(idleMs / 2);
+  deepEqual(linksOf(await east.database.catalog(east.soon))?.policies, [policy]);
+});

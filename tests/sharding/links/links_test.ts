@@ -37,3 +37,10 @@ Deno.test("Links go on when the node that works for them stops, on either side",
   }
   for (const site of all.sites.values()) deepEqual(await site.texts(), texts);
 });
+
+Deno.test("A node that knows of no link needs no leader for its metrics", async () => {
+  await using all = await LinkedClusters.open({ east: { nodeCount: 3 } });
+  const east = all.site("east");
+  await east.stop([...east.nodes.keys()].slice(0, 2));
+  deepEqual((await east.links.list({ ...east.soon, mayBeLate: true })).links, []);
+});

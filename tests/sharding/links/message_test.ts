@@ -36,3 +36,8 @@ Deno.test("decodeMessage() refuses keys that must not enter the log", () => {
   ];
   for (const keys of cases) throws(() => decodeMessage(withKeys(...keys)), { code: "invalid" });
 });
+
+Deno.test("The words of a peer come without control characters", () => {
+  const bytes = encodeMessage({ refusal: { reason: "none", detail: "a\n\x1b\x9bb" } });
+  equal(decodeMessage(bytes).refusal?.detail, "a b");
+});

@@ -91,3 +91,14 @@ Deno.test("A cluster with a new past is silent until it is resumed, and gets bac
   await all.settled();
   for (const site of [east, west]) deepEqual(await site.texts(), { lost: "x", own: "x" });
 });
+
+Deno.test("A token goes to no new address", async () => {
+  await using all = await LinkedClusters.open(pair);
+  const [east, west] = all.sites.values();
+  await all.link("east", "west", { token: west.token = "secret" });
+  const url = "https://west,https://other";
+  await rejects(all.link("east", "west", { url }), { code: "invalid", reason: "token" });
+  await all.link("east", "west", { url, token: "secret" });
+  equal((await all.link("east", "west")).url, "https://west");
+  equal((await east.links.list({ ...east.soon, mayBeLate: true })).name, "east");
+});

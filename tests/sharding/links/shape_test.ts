@@ -18,6 +18,8 @@ Deno.test("Shapes refuse what is not sound", () => {
     [is.count, 2 ** 53],
     [is.key, "\u0100"],
     [is.name, "a\nb"],
+    [is.name, "a/b"],
+    [is.name, "a".repeat(64)],
     [is.prefixes, ["a", "ab"]],
     [is.prefixes, []],
     [is.seen, [[1]]],
