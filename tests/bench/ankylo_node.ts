@@ -131,16 +131,24 @@ export class AnkyloNode {
 const waitMsMax = 180_000;
 
 /** Asks over and over until the answer is yes. @throws where it never is. */
-export async function until(what: string, ask: () => Promise<boolean>): Promise<void> {
-  if (!await comes(ask, waitMsMax)) throw new Error(`Cannot wait longer for ${what}`);
+export async function until(
+  what: string,
+  ask: () => Promise<boolean>,
+  pauseMs = pollMs,
+): Promise<void> {
+  if (!await comes(ask, waitMsMax, pauseMs)) throw new Error(`Cannot wait longer for ${what}`);
 }
 
 /** Asks over and over. @returns Whether the answer was yes within the time. */
-export async function comes(ask: () => Promise<boolean>, timeoutMs: number): Promise<boolean> {
+export async function comes(
+  ask: () => Promise<boolean>,
+  timeoutMs: number,
+  pauseMs = pollMs,
+): Promise<boolean> {
   const endMs = performance.now() + timeoutMs;
   while (!await ask()) {
     if (performance.now() > endMs) return false;
-    await new Promise((resolve) => setTimeout(resolve, pollMs));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   return true;
 }

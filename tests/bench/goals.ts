@@ -3,7 +3,15 @@
  *
  * @module
  */
-import { etcdGrpc, noIndex, oneShard, tenthOfKeys, undisturbed } from "./samples.ts";
+import {
+  couchDb,
+  etcdGrpc,
+  noIndex,
+  oneShard,
+  tenthOfKeys,
+  undisturbed,
+  unlinked,
+} from "./samples.ts";
 
 /** A goal for one metric. */
 export interface Goal {
@@ -21,7 +29,7 @@ export interface Goal {
 }
 
 /** Three quarters of a throughput goal are required, and one and a half times a tail goal. */
-function atLeast(name: string, metric: string, against: string, goal: number): Goal {
+function atLeast(name: string, metric: string, against: string | undefined, goal: number): Goal {
   return { name, metric, against, goal, isMore: true, required: goal * 0.75 };
 }
 
@@ -189,4 +197,26 @@ export const goals: readonly Goal[] = [
     1.12,
   ),
   atMost("openServer, ms", "openServer, first in its process", undefined, 100),
+  ...["link", "link, 4 shards"].flatMap((link) => [
+    atMost(
+      `${link}: lag p99, ms`,
+      `${link}, lag at 2,000 puts/s on each side: p99`,
+      undefined,
+      1_000,
+    ),
+    atLeast(`${link}: catching up, keys/s`, `${link}, catching up`, undefined, 20_000),
+    atLeast(`${link}: copy, MB/s`, `${link}, copy`, undefined, 30),
+    atLeast(`${link}: check, keys/s`, `${link}, check`, undefined, 200_000),
+    ...["runs", "is paused"].map((state) =>
+      atLeast(
+        `${link}: puts/s while it ${state}`,
+        `${link}, puts while it ${state}: rate`,
+        unlinked,
+        0.9,
+      )
+    ),
+  ]),
+  atLeast("link: catching up", "link, catching up", couchDb, 5),
+  atLeast("puts/s with no link", "puts with no link: rate", "before", 0.99),
+  atLeast("gets/s of keys in conflict", "gets of keys in conflict: rate", undisturbed, 0.9),
 ];

@@ -3,7 +3,7 @@
  * [--before FOLDER]`.
  *
  * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups and backup, separated by commas.
+ * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, backup and links, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `tests/bench/results/`. Peers that are not installed are left out.
@@ -23,6 +23,7 @@ import { runFailoverPart } from "./failover_part.ts";
 import { runGroupsPart } from "./groups_part.ts";
 import { runHttpPart } from "./http_part.ts";
 import { runIndexedPutsPart } from "./indexed_puts_part.ts";
+import { runLinksPart } from "./links_part.ts";
 import { runLookupsPart } from "./lookups_part.ts";
 import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
@@ -64,6 +65,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     failover: runFailoverPart,
     groups: runGroupsPart,
     backup: runBackupPart,
+    links: runLinksPart,
   };
 
 const root = new URL("../../", import.meta.url);

@@ -32,6 +32,7 @@ const programs: Record<PeerName, string | undefined> = {
   etcd: "etcd",
   redis: "redis-server",
   postgres: postgresProgram("postgres"),
+  couchdb: "couchdb",
 };
 
 /** Returns the path of a program of the newest PostgreSQL. Debian keeps them off the PATH. */
@@ -46,13 +47,20 @@ export function isInstalled(name: PeerName): boolean {
   const program = programs[name];
   if (program === undefined) return true;
   if (program.startsWith("/")) return existsSync(program);
-  return (Deno.env.get("PATH") ?? "").split(":").some((folder) => {
-    try {
-      return Deno.statSync(`${folder}/${program}`).isFile;
-    } catch {
-      return false;
-    }
-  });
+  return programPath(program) !== undefined;
+}
+
+/** Looks for a program on the PATH. */
+export function programPath(program: string): string | undefined {
+  return (Deno.env.get("PATH") ?? "").split(":").map((folder) => `${folder}/${program}`).find(
+    (path) => {
+      try {
+        return Deno.statSync(path).isFile;
+      } catch {
+        return false;
+      }
+    },
+  );
 }
 
 /**

@@ -15,7 +15,7 @@ export type ClusterName = "ankylo" | "etcd" | "redis";
  * The servers that can be loaded. `before` is an older version of ours, `bare` the least that does a
  * durable put over HTTP.
  */
-export type PeerName = ClusterName | "before" | "bare" | "postgres";
+export type PeerName = ClusterName | "before" | "bare" | "postgres" | "couchdb";
 
 /** An operation that a connection repeats. */
 export type Operation =
@@ -62,6 +62,8 @@ export function requestMaker(peer: PeerName, operation: Operation): RequestMaker
       return redisRequests(operation);
     case "postgres":
       return postgresRequests(operation);
+    case "couchdb":
+      throw new Error("Cannot load CouchDB: only its replication is measured");
   }
 }
 
@@ -306,7 +308,7 @@ class HttpReader implements AnswerReader {
     this.#head += decoder.decode(bytes.length > 4_096 ? bytes.subarray(0, 4_096) : bytes);
     const end = this.#head.indexOf("\r\n\r\n");
     if (end < 0) return false;
-    this.isSuccess = this.#head.startsWith("200", 9);
+    this.isSuccess = this.#head.startsWith("20", 9);
     const length = /\r\ncontent-length: *(\d+)/i.exec(this.#head)?.[1];
     this.#sizeBytesWanted = length === undefined ? Infinity : end + 4 + Number(length);
     return true;

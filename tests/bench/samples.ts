@@ -22,6 +22,12 @@ export const tenthOfKeys = "a tenth of the keys";
 /** A node of ours without indexes, beside one with some. */
 export const noIndex = "no index";
 
+/** Keys outside the prefixes of a link, beside those inside. */
+export const unlinked = "unlinked";
+
+/** Name of CouchDB in the tables. */
+export const couchDb = "CouchDB";
+
 /** One figure of one repetition. */
 export interface Sample {
   /** The measured figure, such as `puts/s, 64 connections`. */

@@ -13,6 +13,8 @@ export interface ApiOptions {
   readonly url: string;
   /** The access token, where the node has some. */
   readonly token?: string;
+  /** The whole header, for another kind of server. */
+  readonly authorization?: string;
 }
 
 /** Options of a request. */
@@ -67,9 +69,9 @@ export class Api {
   readonly url: string;
   readonly #headers: Readonly<Record<string, string>>;
 
-  constructor({ url, token }: ApiOptions) {
+  constructor({ url, token, authorization = token && `Bearer ${token}` }: ApiOptions) {
     this.url = url;
-    this.#headers = token === undefined ? {} : { authorization: `Bearer ${token}` };
+    this.#headers = authorization === undefined ? {} : { authorization };
   }
 
   /** Sends a request, whatever it is answered. */
