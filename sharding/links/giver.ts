@@ -13,7 +13,7 @@ import { ShardError } from "../errors.ts";
 import type { KeyRange } from "../shard/key_codec.ts";
 import { overlaps } from "../shard/link/settings.ts";
 import type { Write } from "../shard/link/write.ts";
-import { expiryFlag, valueWriter } from "../shard/value.ts";
+import { expiryFlag } from "../shard/value.ts";
 import { rangesOf } from "./directory.ts";
 import { everywhere, type Knowledge, within } from "./knowledge.ts";
 import { type Ask, type Body, pageKeyCountMax, sizeOf } from "./message.ts";
@@ -225,9 +225,10 @@ export class Giver {
   /** Returns keys as they travel: own writes name this cluster. */
   #offered(keys: readonly KeyState[], position: number): Body["keys"] {
     const { name, pasts } = this.#config.states.settings;
+    const out = new ByteWriter(keys.reduce((sum, one) => sum + sizeOf(one), 0));
     const named = (write: Write) =>
       pasts.some(({ identity }) => identity === write.identity)
-        ? { ...write, envelope: withCluster(write.envelope, name) }
+        ? { ...write, envelope: withCluster(write.envelope, name, out) }
         : write;
     return keys.map(({ key, known, fresh, toldAt }) => (
       { key, known, fresh: fresh.map(named), isTold: toldAt > position }
@@ -282,22 +283,19 @@ function extraBytesOf(knowledge: Knowledge): number {
   return 64 + 16 * Math.max(0, ...knowledge.map(({ seen }) => seen.size));
 }
 
-const out = new ByteWriter(1_024);
-
-/** Returns an envelope whose writer names its cluster. */
-function withCluster(envelope: Uint8Array, name: string): Uint8Array {
-  const writer = valueWriter(envelope, 0, envelope.length);
-  const lineCount = writer.split("\n").length;
-  if (lineCount > 2) return envelope;
+/** Appends an envelope whose writer names its cluster, and returns it. */
+function withCluster(envelope: Uint8Array, name: string, out: ByteWriter): Uint8Array {
   const writerAt = (envelope[0] & expiryFlag) === 0 ? 1 : 9;
   const reader = new ByteReader(envelope, writerAt);
-  if (envelope[0] >= 0x80) reader.bytesPrefixed();
-  out.clear();
+  const writer = envelope[0] >= 0x80 ? reader.latin1Prefixed() : "";
+  const firstBreak = writer.indexOf("\n");
+  if (writer.includes("\n", firstBreak + 1)) return envelope;
+  const breaks = firstBreak < 0 ? "\n\n" : "\n";
+  const start = out.length;
   out.u8(envelope[0] | 0x80);
-  out.bytes(envelope.subarray(1, writerAt));
-  out.latin1Prefixed(`${writer}${lineCount === 1 ? "\n\n" : "\n"}${name}`);
-  const named = new Uint8Array(out.length + reader.remaining);
-  named.set(out.view());
-  named.set(envelope.subarray(reader.position), out.length);
-  return named;
+  for (let at = 1; at < writerAt; at++) out.u8(envelope[at]);
+  out.varint(writer.length + breaks.length + name.length);
+  for (const text of [writer, breaks, name]) out.latin1(text);
+  out.bytes(envelope.subarray(reader.position));
+  return out.buffer.subarray(start, out.length);
 }

@@ -15,6 +15,7 @@ import type { StoreValue } from "../shard/replica_store.ts";
 import type { Knowledge } from "./knowledge.ts";
 import type { LinkDeadline } from "./link_admin.ts";
 import {
+  addedSums,
   type ChangesAt,
   changesRead,
   commitRead,
@@ -29,7 +30,6 @@ import {
   settingsRead,
   sizeRead,
   stateRead,
-  sumEnd,
   sumsRead,
   treeReads,
   unpackKey,
@@ -210,7 +210,7 @@ export class LinkReads {
       const bucket = { end, count: 0, sum: 0 };
       for (; at < rows.length && (end === undefined || rows[at][0] < end); at++) {
         bucket.count++;
-        bucket.sum = (bucket.sum + rows[at][1]) % sumEnd;
+        bucket.sum = addedSums(bucket.sum, rows[at][1]);
       }
       return bucket;
     });
@@ -274,7 +274,7 @@ const all: PageBounds = { keyCountMax: Infinity, sizeBytesMax: Infinity };
 /** Returns the rows of all trees in the order of keys, as far as all have come. */
 function merged<Row extends readonly [string, unknown]>(parts: readonly Part<Row>[]): Part<Row> {
   const next = parts.flatMap((part) => part.next ?? []).sort().at(0);
-  const rows = parts.flatMap((part) => part.rows)
-    .filter(([key]) => next === undefined || key < next);
+  const rows = ([] as Row[]).concat(...parts.map((part) => part.rows))
+    .filter((row) => next === undefined || row[0] < next);
   return { rows: rows.sort((left, right) => left[0] < right[0] ? -1 : 1), next };
 }

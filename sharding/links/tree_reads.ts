@@ -83,14 +83,13 @@ type Knowing = {
 };
 
 /** Sums wrap here, so that two of them add up to a safe integer. */
-export const sumEnd = 2 ** 52;
+const sumEnd = 2 ** 52;
 
 const stepsPerPause = 128;
 const pauseAfterCount = 2_048;
 /** Changes of any keys after which a page ends. */
 const walkedCountMax = 65_536;
 const sample = { keyCountMax: 128, walkedCountMax: 4_096 };
-const out = new ByteWriter(4_096);
 
 export const stateRead: TreeRead<{ name: string; at: number }, StoreValue | undefined> = {
   name: "link_state",
@@ -184,11 +183,11 @@ export const waitingRead: TreeRead<
 export const recordsRead: TreeRead<KeysAt & Knowing & PageBounds, Part<PackedKey>> = {
   name: "link_records",
   async read(question, tree) {
-    const isKnown = knowing(question);
+    const pack = packing(knowing(question));
     const rows: PackedKey[] = [];
     let sizeBytes = 0;
     const next = await walkRecords(question, tree, (key, record) => {
-      const row = packKey(key, record, isKnown);
+      const row = pack(key, record);
       sizeBytes += sizeOfRow(row);
       const isFull = rows.length >= tree.share * question.keyCountMax ||
         (rows.length > 0 && sizeBytes > tree.share * question.sizeBytesMax);
@@ -277,6 +276,11 @@ export function packKnowledge(
   return knowledge.map((range) => ({ ...range, seen: [...range.seen] }));
 }
 
+/** Adds two sums. */
+export function addedSums(left: number, right: number): number {
+  return left + right < sumEnd ? left + right : left + right - sumEnd;
+}
+
 /** Reads a key that a tree has packed. */
 export function unpackKey([key, bytes]: PackedKey): KeyState {
   const reader = new ByteReader(bytes);
@@ -292,15 +296,19 @@ function knowing({ known }: Knowing): IsKnown {
   return (key, write) => knowledge === undefined || covers(seenOf(knowledge, key), write);
 }
 
-function packKey(key: string, { writes, toldAt }: StoredRecord, isKnown: IsKnown): PackedKey {
-  const known = writes.filter((write) => isKnown(key, write));
-  out.clear();
-  out.varint(toldAt);
-  out.varint(known.length);
-  for (const name of known) encodeName(out, name);
-  out.varint(writes.length - known.length);
-  for (const write of writes) if (!known.includes(write)) encodeWrite(out, write);
-  return [key, out.copy()];
+/** Returns a function that packs keys. They share their memory: a buffer for each costs more than to read it. */
+function packing(isKnown: IsKnown): (key: string, record: StoredRecord) => PackedKey {
+  const out = new ByteWriter(4_096);
+  return (key, { writes, toldAt }) => {
+    const known = writes.filter((write) => isKnown(key, write));
+    const start = out.length;
+    out.varint(toldAt);
+    out.varint(known.length);
+    for (const name of known) encodeName(out, name);
+    out.varint(writes.length - known.length);
+    for (const write of writes) if (!known.includes(write)) encodeWrite(out, write);
+    return [key, out.buffer.subarray(start, out.length)];
+  };
 }
 
 function sizeOfRow([key, bytes]: PackedKey): number {
@@ -334,8 +342,9 @@ async function changedKeys(
     const changes = commit.changes.filter(({ key, entry }) =>
       (entry?.startsWith(linkSpaces.record) ?? true) && prefixes.some((one) => key.startsWith(one))
     );
-    const added = new Set(changes.map(({ key }) => key).filter((key) => !changed.has(key)));
-    const isFull = changed.size > 0 && changed.size + added.size > bounds.keyCountMax;
+    const room = bounds.keyCountMax - changed.size;
+    const isFull = changed.size > 0 && changes.length > room &&
+      new Set(changes.map(({ key }) => key).filter((key) => !changed.has(key))).size > room;
     if (isFull || walkedCount >= bounds.walkedCountMax) {
       return { changed: [...changed.values()], version, stop: commit.version };
     }
@@ -357,6 +366,7 @@ function offering(
 ): (change: Changed) => PackedKey | undefined {
   const { links, after, at: version } = question;
   const isKnown = knowing(question);
+  const pack = packing(isKnown);
   const doubted = new Map(question.doubted);
   return ({ key, isOnlyRecord }) => {
     const record = readRecord(key, { store, links, version });
@@ -364,7 +374,7 @@ function offering(
     if (isOnlyRecord && !isStored) return undefined;
     const isOld = writes.length > 0 && toldAt <= after &&
       writes.every((one) => isKnown(key, one) && !covers(doubted, one));
-    return isOld ? undefined : packKey(key, record, isKnown);
+    return isOld ? undefined : pack(key, record);
   };
 }
 
@@ -448,7 +458,7 @@ function sumOf(key: string, writes: readonly WriteName[]): number {
   for (const { identity, version, isAmount } of writes) {
     let low = isAmount ? 1 : 2;
     let high = key.length;
-    const words = [identity, identity / 2 ** 32, version, version / 2 ** 32, 0];
+    const words = [identity | 0, identity / 2 ** 32 | 0, version | 0, version / 2 ** 32 | 0, 0];
     for (let at = -key.length; at < words.length; at++) {
       const word = at < 0 ? key.charCodeAt(key.length + at) : words[at];
       low = Math.imul(low ^ word, 0x85ebca6b);
@@ -456,7 +466,7 @@ function sumOf(key: string, writes: readonly WriteName[]): number {
       high = Math.imul(high ^ word, 0xc2b2ae35) + low | 0;
       high ^= high >>> 13;
     }
-    sum = (sum + (high >>> 12) * 2 ** 32 + (low >>> 0)) % sumEnd;
+    sum = addedSums(sum, (high >>> 12) * 2 ** 32 + (low >>> 0));
   }
   return sum;
 }

@@ -151,12 +151,14 @@ export class ByteWriter {
   /** Writes a safe integer from 0 up in seven bits a byte, low bits first. */
   varint(value: number): void {
     let at = this.reserve(8);
+    const bytes = this.#bytes;
     let rest = value;
+    // The low bits come from `&`: the remainder of a large number takes a call.
     while (rest >= 0x80) {
-      this.#bytes[at++] = (rest % 0x80) | 0x80;
+      bytes[at++] = (rest & 0x7f) | 0x80;
       rest = rest < 0x80000000 ? rest >>> 7 : Math.floor(rest / 0x80);
     }
-    this.#bytes[at++] = rest;
+    bytes[at++] = rest;
     this.#length = at;
   }
 

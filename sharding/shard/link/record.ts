@@ -86,7 +86,8 @@ const insideSizeBytesMax = 128;
 const mergingKinds: readonly Write["kind"][] = ["fields", "max", "min"];
 const forEver = 1;
 const noBytes = new Uint8Array(0);
-const noneLost: ReadonlyMap<Write, number> = new Map();
+/** The `lostSince` of nearly all records. */
+export const noneLost: ReadonlyMap<Write, number> = new Map();
 const noEntries: readonly string[] = [];
 const out = new ByteWriter(1_024);
 
@@ -117,7 +118,7 @@ export function recordOf(
   const deadSince = reader.varint();
   const shownUntil = reader.varint();
   const droppedCount = reader.varint();
-  const lostSince = new Map<Write, number>();
+  let lostSince: Map<Write, number> | undefined;
   const entries: string[] = [];
   const all = decodeList(reader, () => {
     const place = reader.u8();
@@ -141,10 +142,10 @@ export function recordOf(
     if (stored.identity === 0 && mergingKinds.includes(stored.kind)) {
       write.past = withFormerPasts(write, links);
     }
-    if (since > 0) lostSince.set(write, since);
+    if (since > 0) (lostSince ??= new Map()).set(write, since);
     return write;
   });
-  if (lostSince.size > 0) entries.push(linkSpaces.marker + key);
+  if (lostSince !== undefined) entries.push(linkSpaces.marker + key);
   // Its prefix was dropped while it was not linked.
   const isDropped = shown === undefined && (shownUntil === forEver || shownUntil > version);
   const writes = isDropped ? [] : all;
@@ -154,7 +155,7 @@ export function recordOf(
     dueAt,
     deadSince,
     droppedCount,
-    lostSince,
+    lostSince: lostSince ?? noneLost,
     shown,
     isStored: true,
     entries,

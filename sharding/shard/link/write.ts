@@ -126,7 +126,7 @@ export function encodeName(out: ByteWriter, { identity, version, isAmount }: Wri
 export function decodeName(reader: ByteReader): WriteName {
   const identity = reader.varint();
   const rest = reader.varint();
-  return { identity, version: Math.floor(rest / 2), isAmount: rest % 2 === 1 };
+  return { identity, version: Math.floor(rest / 2), isAmount: (rest & 1) === 1 };
 }
 
 /** Appends a write. */
