@@ -17,7 +17,7 @@ import {
 import { ShardError } from "../errors.ts";
 import { isIndexed } from "./index/maintenance.ts";
 import { type KeyRange, treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
-import { refusalOfKeys } from "./link/change.ts";
+import { refusalOfKeys, staysWithoutRecord } from "./link/change.ts";
 import { readRecord, type RecordReading } from "./link/record.ts";
 import { linksOf, mayHaveRecord } from "./link/settings.ts";
 import type { ReadStore } from "./replica_store.ts";
@@ -30,6 +30,8 @@ export interface Footprint {
   readonly reads: readonly string[];
   /** Keys that the command names to be set or deleted. */
   readonly writes: readonly string[];
+  /** Set if they only get values that are no sums and do not expire. */
+  readonly isPlain?: boolean;
   /** Range of keys that are read, and removed unless there are more than `keyCountMax`. */
   readonly range?: KeyRange & { readonly keyCountMax: number };
   /** Set if the command changes the catalog for the range: it goes to all shards, and reads no key. */
@@ -98,10 +100,17 @@ export function probe(
   if (past !== undefined) probePast(past, store, version);
 }
 
-function probeRecords({ writes, states }: Footprint, reading: RecordReading): void {
+function probeRecords(
+  { writes, states, isPlain = false }: Footprint,
+  reading: RecordReading,
+): void {
   const { store, links, version } = reading;
   for (const name of states ?? noKeys) store.get(linkSpaces.state + name, version);
-  for (const key of writes) if (mayHaveRecord(links, key)) readRecord(key, reading);
+  for (const key of writes) {
+    if (isPlain ? !staysWithoutRecord(key, true, reading) : mayHaveRecord(links, key)) {
+      readRecord(key, reading);
+    }
+  }
   refusalOfKeys(writes, reading);
 }
 

@@ -16,6 +16,7 @@ import {
   type NewValue,
   settledEnvelope,
   valueBodyStart,
+  valueExpiry,
   valueWriter,
 } from "../value.ts";
 import { takeClaims } from "./claim.ts";
@@ -55,9 +56,12 @@ export const put: CommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>
     return { kind: "put", key, condition, value };
   },
 
-  footprint: ({ key, condition }) => ({
+  footprint: ({ key, condition, value }) => ({
     reads: condition === undefined ? noKeys : [key],
     writes: [key],
+    isPlain: value instanceof Uint8Array
+      ? valueExpiry(value, 0, value.length) === Infinity
+      : value.ttlMicros === undefined,
   }),
 
   evaluate(command, commit) {

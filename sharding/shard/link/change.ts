@@ -20,6 +20,7 @@ import {
   type EntryWrite,
   entryWrites,
   isSameEnvelope,
+  noneLost,
   readRecord,
   type RecordReading,
   type StoredRecord,
@@ -104,18 +105,32 @@ export function refusalOfKeys(
   return undefined;
 }
 
+/**
+ * Tells whether a key has no record, and gets none by a client's write. Then its old value is not read.
+ *
+ * @param isPlain Set if the write gives it a value that is no sum and does not expire.
+ */
+export function staysWithoutRecord(
+  key: string,
+  isPlain: boolean,
+  { store, links, version }: RecordReading,
+): boolean {
+  if (!mayHaveRecord(links, key)) return true;
+  const needsNone =
+    (isPlain && links.correctionMicros === 0 && policyOf(links, key)?.kind !== "merge") ||
+    !isLinked(links, key);
+  return needsNone && store.get(linkSpaces.record + key, version) === undefined;
+}
+
 /** Returns what a client's write of a key writes to the tree. */
 export function localWrites(
   write: KeyWrite & Pick<LocalWrite, "intent">,
   context: ChangeContext,
 ): readonly TreeWrite[] {
   const { key, envelope, intent } = write;
-  const { store, links, version } = context;
-  if (!mayHaveRecord(links, key)) return [write];
-  const isPlain = envelope !== undefined && intent === undefined && links.correctionMicros === 0 &&
-    expiryOfWrite({ envelope }) === Infinity && policyOf(links, key)?.kind !== "merge";
-  const needsNone = isPlain || !isLinked(links, key);
-  if (needsNone && store.get(linkSpaces.record + key, version) === undefined) return [write];
+  const isPlain = envelope !== undefined && intent === undefined &&
+    expiryOfWrite({ envelope }) === Infinity;
+  if (staysWithoutRecord(key, isPlain, context)) return [write];
   const before = readRecord(key, context);
   // A delete or a touch that finds nothing must not beat what is set elsewhere meanwhile.
   if (envelope === undefined && before.shown === undefined) return [write];
@@ -212,7 +227,9 @@ export function treeWrites(
   const isTidied = tidyAwayMicros !== undefined;
   const view = viewOf(writes, version);
   const { envelope } = view;
-  const lostSince = new Map(view.lost.map((one) => [one, before.lostSince.get(one) ?? version]));
+  const lostSince = view.lost.length === 0
+    ? noneLost
+    : new Map(view.lost.map((one) => [one, before.lostSince.get(one) ?? version]));
   const droppedCount = (isTidied ? 0 : before.droppedCount) + (outcome.droppedCount ?? 0);
   const deadSince = !isDead(view) ? 0 : isTidied && !isTold && before.deadSince || version;
   const dues = [droppedCount > 0 ? version + 1 : Infinity];

@@ -1,9 +1,11 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import fc from "fast-check";
+import { withJournaled } from "../../../sharding/shard/catalog_journal.ts";
 import { footprint } from "../../../sharding/shard/command.ts";
 import type { Command } from "../../../sharding/shard/database.ts";
 import { firstKey, probe } from "../../../sharding/shard/footprint.ts";
-import { EntryKind } from "../../../storage/mod.ts";
+import type { LinkSettings } from "../../../sharding/shard/link/settings.ts";
+import { emptyCatalog, EntryKind, linkSpaces } from "../../../storage/mod.ts";
 import { AppliedStore } from "../applied_store.ts";
 import { command, someKey } from "../arbitraries.ts";
 import { buildEntry, identity, putText, transaction } from "../entry_building.ts";
@@ -93,6 +95,25 @@ for (const { name, command, want, first } of cases) {
     equal(recordsIn(probed).length, 1);
   });
 }
+
+Deno.test("probe() reads the old value of a linked key only if applying will", () => {
+  const readBy = (command: Command, more: Partial<LinkSettings> = {}) => {
+    const settings = JSON.stringify({ ...settingsOf(1), ...more });
+    const declaration = { action: "set_links", prefix: "", before: 0, settings } as const;
+    const catalog = withJournaled(emptyCatalog, declaration, { version: 1, horizon: 0 });
+    const store = new RecordingStore();
+    probe(footprint(command), { request: undefined, store, version: 10, catalog });
+    return [...new Set(store.seen)].sort();
+  };
+  const [record, marker] = [`${linkSpaces.record}k`, `${linkSpaces.marker}k`];
+  const put = { kind: "put", key: "k", value } as const;
+  deepEqual(readBy({ ...put, key: "other" }), []);
+  deepEqual(readBy(put), [record]);
+  deepEqual(readBy({ ...put, value: { ...value, ttlMicros: 5 } }), ["kk", record]);
+  deepEqual(readBy(put, { correctionMicros: 1 }), ["kk", record]);
+  deepEqual(readBy(put, settingsOf(1, { kind: "merge" })), ["kk", record]);
+  deepEqual(readBy(put, settingsOf(1, { kind: "both" })), [record, marker].sort());
+});
 
 Deno.test("probe() of a revert walks down to the version that applying will find", () => {
   const store = new RecordingStore();
