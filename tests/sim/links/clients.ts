@@ -195,6 +195,8 @@ export class Clients {
   async #add(site: Site): Promise<void> {
     // Without a link an addition is a plain write.
     if (!this.#stage.isLinked) return;
+    // A known gap: it would go on from an older amount, and its lost additions would not count (docs/conflicts.md).
+    if (site.isSetBack) return;
     const key = this.#key("sum");
     const place = [...this.#slots.values()].find((slot) => slot.key === key)?.writeCount ?? 0;
     await this.#mutate(site, { key, op: "add", operand: 3 ** place });

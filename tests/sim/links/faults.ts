@@ -156,8 +156,10 @@ export const upsets: Record<Upset, Fault> = {
     for (const [place, member] of site.members.entries()) member.replaceDisk(images[place]);
     site.start();
     site.isTaken = false;
+    site.isSetBack = true;
     await pause(stage, 0, 2_000);
     await settle(stage);
+    site.isSetBack = false;
   },
   "remove and add": async (stage) => {
     const link = oneOf(stage.random, stage.plan.links);

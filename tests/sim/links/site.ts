@@ -48,6 +48,8 @@ export class Site {
   members: readonly SimMember[];
   /** Set while a fault has its nodes for itself. */
   isTaken = false;
+  /** Set from a setback until its links run again. */
+  isSetBack = false;
   readonly #world: World;
   readonly #common: MemberWorld;
   readonly #archive: ArchiveTarget | undefined;
