@@ -381,15 +381,18 @@ export class Peer {
   }
 
   /** Returns the states that a head changes. */
-  #learnt({ from, terms, rows: theirs }: Head): Parameters<PeerConfig["states"]["commit"]>[0] {
+  #learnt({ from, to, terms, rows: theirs }: Head): Parameters<PeerConfig["states"]["commit"]>[0] {
     const { states } = this.#config;
     const { link } = this;
     const { peer, former, terms: own } = link;
     if (former.includes(from.identity)) return {};
     const isOther = from.identity !== peer.identity;
     const isLater = terms.turn > own.turn || (terms.turn === own.turn && terms.by > own.by);
+    // An add was repeated: this side has kept the first attempt, and the peer the second.
+    const isRepeated = to.identity === link.identity && to.id > link.id;
     const next = {
       ...link,
+      ...isRepeated && { id: to.id },
       ...(isOther || from.id > peer.id) && { peer: from },
       ...isOther && peer.identity > 0 && { former: [...former, peer.identity].slice(-64) },
       ...isLater && { terms },
@@ -398,7 +401,7 @@ export class Peer {
     const { directory } = states;
     const rows = theirs && joinedRows(states.rows[0], [...theirs, ...directory.rows.slice(1)]);
     return {
-      ...(next.peer !== peer || isLater) && { book: states.with(next) },
+      ...(next.peer !== peer || isLater || isRepeated) && { book: states.with(next) },
       ...rows && jsonOf(rows) !== jsonOf(directory.rows) && { directory: { ...directory, rows } },
     };
   }
