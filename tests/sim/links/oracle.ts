@@ -56,7 +56,7 @@ export interface History {
   readonly writes: Written[];
   readonly sights: Sight[];
   readonly undoings: Undoing[];
-  /** Set once a cluster was away for longer than deletes wait. */
+  /** Set if a delete may be forgotten before its conflicts are known. */
   hasForgotten: boolean;
 }
 

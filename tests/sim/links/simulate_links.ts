@@ -18,7 +18,7 @@ import { type Fault, siteFaults, upsets, wayFaults } from "./faults.ts";
 import { judgeTrees, readSite, whyNotAgreed } from "./judge.ts";
 import { addLink, linksOf, setPolicies, settle, tendLinks } from "./operator.ts";
 import { whyNotGone } from "./oracle.ts";
-import { drawPlan, oneOf, type Plan, sourcesOf } from "./plan.ts";
+import { drawPlan, oneOf, type Plan, sourcesOf, wide } from "./plan.ts";
 import { Site } from "./site.ts";
 import { eventually, pause, type Stage, type World } from "./stage.ts";
 import { Way } from "./way.ts";
@@ -103,7 +103,10 @@ export async function onStage(
   const sites: Site[] = plan.sites.map((site, place) =>
     new Site(world, site, { way, hasArchive: place === 0 && plan.upsets.includes("restore") })
   );
-  const history = { writes: [], sights: [], undoings: [], hasForgotten: false };
+  // A giver forgets a delete that all have met, though it never hears of its conflicts. A copy then removes it.
+  const hasForgotten = plan.links.some(({ direction }) => direction !== "both") &&
+    (plan.upsets.length > 0 || plan.logSizeBytesMax < wide.logSizeBytesMax);
+  const history = { writes: [], sights: [], undoings: [], hasForgotten };
   const stage = {
     ...world,
     sites,
