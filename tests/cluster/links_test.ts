@@ -133,7 +133,7 @@ async function followReadme(site: Site, isCable: boolean): Promise<void> {
     until(`the same ${path}`, async () => {
       const [left, right] = await Promise.all([east, west].map(async (node) => {
         const answer = await (await node.ask(path)).json();
-        return JSON.stringify(field === undefined ? answer : answer[field]);
+        return JSON.stringify(field === undefined ? answer : answer[field].length);
       }));
       return left === right;
     });
@@ -146,7 +146,7 @@ async function followReadme(site: Site, isCable: boolean): Promise<void> {
     if (line.startsWith("link pause")) {
       // A person types more slowly than changes travel.
       await untilSame("/v1/kv/customer/7");
-      await untilSame("/v1/admin/conflicts", "policies");
+      await untilSame("/v1/admin/conflicts");
     }
     if (isCable && line.startsWith("link pause")) way.cut();
     else if (isCable && line.startsWith("link resume")) way.mend();
@@ -156,6 +156,8 @@ async function followReadme(site: Site, isCable: boolean): Promise<void> {
       equal(await run(east, line), shown);
     }
     if (line !== "conflicts") continue;
+    // West has shown the winner before the loser came.
+    await untilSame("/v1/conflicts", "conflicts");
     const { conflicts } = JSON.parse(await run(west, "conflicts --output json"));
     equal(conflicts.length, 1);
     id = conflicts[0].id;
@@ -248,6 +250,9 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
   async "a restored cluster waits for resume, and gets back what it had lost"(site) {
     const archive = `file://${site.folder}/archive`;
     const [east, west] = await site.linked("--archive", archive);
+    await until("the archive", async () => {
+      return (await (await east.ask("/v1/admin/archive")).json()).archives.length > 0;
+    });
     await run(east, "backup full");
     await put(east, "kept", "1");
     await run(east, "restore-point create before");
