@@ -12,8 +12,8 @@ const trees = "sharding/links/tree_reads.ts";
 const changes: Record<string, Change> = {
   "a write is sent back to where it came from": {
     file: trees,
-    find: "return isOld ? undefined : packKey(key, record, isKnown);",
-    replace: "return packKey(key, record, isKnown);",
+    find: "return isOld ? undefined : pack(key, record);",
+    replace: "return pack(key, record);",
   },
   "a decision is not passed on": {
     file: trees,
@@ -26,30 +26,25 @@ const changes: Record<string, Change> = {
       'const known = states.knowledgeOf(link, version, await states.read("taken", version));\n    const rest',
     replace: "const known = states.knowledgeOf(link, reads.newestVersion);\n    const rest",
   },
-  "a piece of a commit raises the knowledge of all keys": {
-    file: taker,
-    find: "const place: Place = end === undefined || version === 0",
-    replace: "const place: Place = end === undefined || version === 0 || !isCopy",
-  },
-  "a copy leaves the keys that the giver has let go": {
-    file: taker,
-    find: "changes = [...changes, ...gone.changes]",
-    replace: "changes = [...changes]",
-  },
   "a copy takes buckets with as many keys to be equal": {
     file: giver,
     find: "own[at]?.sum === sum && own[at].count === count",
     replace: "own[at]?.count === count",
   },
-  "a write that is known is taken as new": {
-    file: taker,
-    find: "if (!fresh.some((write) => covers(own, write))) return",
-    replace: "if (true) return",
-  },
   "a restored cluster knows all writes of its former past": {
     file: "sharding/links/states.ts",
     find: "Math.min(upTo, pasts.at(at + 1)?.after ?? upTo)",
     replace: "upTo",
+  },
+  "a write travels without the name of its cluster": {
+    file: giver,
+    find: "if (lineCount > 2) return envelope;",
+    replace: "if (lineCount > 0) return envelope;",
+  },
+  "a taker knows only what the last page has told": {
+    file: taker,
+    find: "united(states.taken.knowledge, learnt)",
+    replace: "learnt",
   },
   "ranks go by the own clock": {
     file: "sharding/links/directory.ts",

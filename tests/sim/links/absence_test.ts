@@ -7,7 +7,8 @@ import { addLink, linksOf, settle } from "./operator.ts";
 import { prefixes } from "./plan.ts";
 import { onStage } from "./simulate_links.ts";
 import { Failure, type Site } from "./site.ts";
-import { pause, type Stage } from "./stage.ts";
+import type { Stage } from "./stage.ts";
+import { pause } from "./world.ts";
 
 const keyCount = 2_000;
 const valueSizeBytes = 256;

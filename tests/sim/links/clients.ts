@@ -19,7 +19,8 @@ import type { Command, Mutation, StoredValue } from "../../../sharding/mod.ts";
 import type { Written } from "./oracle.ts";
 import { homedPrefix, mergedPrefix, oneOf, prefixes, unlinkedPrefix, wide } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
-import { pause, type Stage } from "./stage.ts";
+import type { Stage } from "./stage.ts";
+import { pause } from "./world.ts";
 
 /** A write before it is sent. */
 type Wish = Pick<Written, "key" | "op" | "saw" | "operand"> & { readonly ttlMicros?: number };

@@ -10,7 +10,8 @@ import { valueOf } from "./clients.ts";
 import { addLink, askPolicies, endsOf, order, settle } from "./operator.ts";
 import { homedPrefix, oneOf, prefixes, type Upset, wide } from "./plan.ts";
 import type { Site } from "./site.ts";
-import { pause, siteOf, type Stage } from "./stage.ts";
+import { siteOf, type Stage } from "./stage.ts";
+import { pause } from "./world.ts";
 import type { Step } from "./way.ts";
 
 /** Does some damage, and ends once it is mended. */

@@ -7,7 +7,8 @@ import { ok } from "node:assert/strict";
 import type { LinkView } from "../../../sharding/mod.ts";
 import { homedPrefix, type LinkPlan, mergedPrefix, oneOf, prefixes, sourcesOf } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
-import { eventually, siteOf, type Stage } from "./stage.ts";
+import { siteOf, type Stage } from "./stage.ts";
+import { eventually } from "./world.ts";
 import { urlOf } from "./way.ts";
 
 /** Beside faults, links take a while. */

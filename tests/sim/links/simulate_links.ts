@@ -20,7 +20,8 @@ import { addLink, linksOf, setPolicies, settle, tendLinks } from "./operator.ts"
 import { whyNotGone } from "./oracle.ts";
 import { drawPlan, oneOf, type Plan, sourcesOf, wide } from "./plan.ts";
 import { Site } from "./site.ts";
-import { eventually, pause, type Stage, type World } from "./stage.ts";
+import type { Stage } from "./stage.ts";
+import { eventually, pause, type World } from "./world.ts";
 import { Way } from "./way.ts";
 
 // What a process without power still had under way ends nowhere.

@@ -17,7 +17,7 @@ import { DiskImage } from "../disk_image.ts";
 import { SimDisk } from "../sim_disk.ts";
 import { dataDirectory } from "../single_node.ts";
 import { oneOf, type SitePlan } from "./plan.ts";
-import { eventually, type World } from "./stage.ts";
+import { eventually, type World } from "./world.ts";
 import type { Way } from "./way.ts";
 
 /** A request to a node. */

@@ -11,7 +11,7 @@ import { type LinkCaller, LinkError, ShardError } from "../../../sharding/mod.ts
 import type { MemberClock } from "../cluster/member_clock.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
 import { oneOf, unlinkedPrefix } from "./plan.ts";
-import type { World } from "./stage.ts";
+import type { World } from "./world.ts";
 
 /** A message or an answer, as it leaves or arrives. */
 export interface Step {
