@@ -38,8 +38,8 @@ const changes: Record<string, Change> = {
   },
   "a write travels without the name of its cluster": {
     file: giver,
-    find: "if (lineCount > 2) return envelope;",
-    replace: "if (lineCount > 0) return envelope;",
+    find: "withCluster(write.envelope, name, out)",
+    replace: "write.envelope",
   },
   "a taker knows only what the last page has told": {
     file: taker,
