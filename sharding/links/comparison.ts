@@ -43,7 +43,7 @@ export async function runCheck(
       return page;
     });
     const ranges = within(rangesOf(link.prefixes), differing);
-    const own = await sideOf({ ...question, ranges }, other, comparing);
+    const own = await sideOf({ ...question, ranges }, other, { ...comparing, link });
     const end: string | undefined = own.next ?? other.end;
     const sides = [own.keys, keys].map((side) => new Map(side.map((one) => [one.key, one])));
     for (const key of [...new Set(sides.flatMap((side) => [...side.keys()]))].sort()) {
@@ -68,7 +68,10 @@ export async function answerCheck(link: Definition, ask: Ask, comparing: Compari
   if (piece === undefined || buckets === undefined) return {};
   const { question, knowledge, position } = await sightOf(link, piece.start, comparing);
   const compared = await differingOf(buckets, question, comparing);
-  const { keys, next } = await sideOf({ ...question, ranges: compared.ranges }, ask, comparing);
+  const { keys, next } = await sideOf({ ...question, ranges: compared.ranges }, ask, {
+    ...comparing,
+    link,
+  });
   const end = next ?? compared.end;
   const differing = within(compared.ranges, [{ end }]).map(({ start, end }) => ({ start, end }));
   const page = { from: { position: 0 }, version: question.at, hasMore: true };
@@ -95,7 +98,7 @@ async function sightOf(
 async function sideOf(
   question: KeysAt & { readonly ranges: Knowledge },
   other: { readonly knowledge: Knowledge; readonly position?: number },
-  { states, reads }: Comparing,
+  { states, reads, link }: Comparing & { readonly link: Definition },
 ): Promise<{ keys: PageKey[]; next: string | undefined }> {
   if (question.ranges.length === 0) return { keys: [], next: undefined };
   const all = await reads.records({ ...question, ...pageBounds, withoutDead: false }, states.soon);
@@ -103,9 +106,12 @@ async function sideOf(
   const unbounded = { keyCountMax: Infinity, sizeBytesMax: Infinity };
   const living = await reads.records({ ...question, ...unbounded, ranges }, states.soon);
   const alive = new Set(living.keys.map(({ key }) => key));
+  // Over a link that only takes, no own write is on its way.
+  const staying = link.direction === "in" ? question.links.pasts.map((one) => one.identity) : [];
   const keys = all.keys.map(({ key, known, toldAt }) => {
     const seen = seenOf(other.knowledge, key);
-    const isTold = toldAt > (other.position ?? 0) || known.some((name) => !covers(seen, name));
+    const isTold = !known.some(({ identity }) => staying.includes(identity)) &&
+      (toldAt > (other.position ?? 0) || known.some((name) => !covers(seen, name)));
     return { key, known, fresh: [], isTold, isDead: !alive.has(key) };
   });
   return { keys, next: all.next };

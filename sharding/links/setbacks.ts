@@ -28,12 +28,15 @@ export interface SetbacksConfig {
 
 /** Time that all peers get to speak before one is given anything. */
 const waitMs = 4_000;
+/** Commits that come later than this behind the last page may be those of a cluster that was cut off. */
+const ungivenMicrosMax = 10_000_000;
 const foundCountMax = 256;
 
 /** See the module. */
 export class Setbacks {
   readonly #config: SetbacksConfig;
   readonly #beganMs: number;
+  readonly #beganMicros: number;
   /** The peers that have spoken, and the last commits that were found. */
   readonly #heard = new Set<string>();
   readonly #found = new Set<number>();
@@ -41,6 +44,7 @@ export class Setbacks {
   constructor(config: SetbacksConfig) {
     this.#config = config;
     this.#beganMs = config.clock.monotonicMs();
+    this.#beganMicros = config.reads.versionNow;
   }
 
   /** True until an operator begins a new past. */
@@ -112,10 +116,7 @@ export class Setbacks {
     if (!await this.#has(known, () => states.book)) missing = known;
     if (!await this.#has(position, () => states.find(link.peer.name))) missing = position;
     if (missing !== undefined) {
-      const isAhead = missing > await reads.present(states.soon);
-      const upTo = isAhead ? Math.min(missing, states.book.givenAt) : missing;
-      // Too low a version names a write twice. Too high a one would lose some.
-      const last = await reads.lastCommit(upTo, states.soon) ?? Math.min(upTo, link.givenAt);
+      const last = await this.#lastShared(link, missing);
       await states.change(async () => {
         if (this.isSetBack || identity !== states.identity) return;
         const after = Math.max(last, states.settings.pasts.at(-1)?.after ?? 0);
@@ -123,6 +124,21 @@ export class Setbacks {
       });
     }
     if (head.to.identity === identity) this.#heard.add(link.peer.name);
+  }
+
+  /**
+   * Returns the last commit that this cluster shares with the one that has made a missing commit. Too low a version
+   * names a write twice. Too high a one would lose the writes of both below it.
+   */
+  async #lastShared(link: Definition, missing: number): Promise<number> {
+    const { states, reads } = this.#config;
+    const { givenAt } = states.book;
+    const lastUpTo = async (version: number) =>
+      await reads.lastCommit(version, states.soon) ?? Math.min(version, link.givenAt);
+    const last = await lastUpTo(missing);
+    // Else both may have run side by side, or this clock is behind.
+    const isSuccessor = missing < this.#beganMicros && last - givenAt < ungivenMicrosMax;
+    return isSuccessor ? last : await lastUpTo(Math.min(missing, givenAt));
   }
 
   async #has(version: number, bound: () => { givenAt: number } | undefined): Promise<boolean> {

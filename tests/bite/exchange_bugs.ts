@@ -33,6 +33,13 @@ export const exchangeBugs: readonly PlantedBug[] = [
     "",
     "setbacks",
   ]),
+  bug("a clone claims what its twin wrote", "setbacks", ["missing < this.#beganMicros &&", ""]),
+  bug("a clone that was cut off does", "setbacks", ["last - givenAt < ungivenMicrosMax", "true"]),
+  bug("a check spares what a taker wrote", "comparison", [
+    'link.direction === "in"',
+    "false",
+    "peer",
+  ]),
   bug("pages fail in silence", "peer", ["this.#stuck ?? heard?.head.stuck", "this.#stuck"]),
   bug("a restored cluster answers", "orders", [
     "?? states.identity) !== states.identity",

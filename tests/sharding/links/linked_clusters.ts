@@ -159,6 +159,7 @@ export class Site {
   readonly #shape: SiteShape;
   readonly #all: LinkedClusters;
   readonly #names: readonly string[];
+  #callsAs: string | undefined;
 
   constructor(name: string, shape: SiteShape, all: LinkedClusters) {
     this.name = name;
@@ -216,6 +217,18 @@ export class Site {
       await this.stop();
       for (const [name, disk] of copies) this.disks.set(name, disk);
     };
+  }
+
+  /** Restarts it, and starts a copy of its folders beside it. That one's way to all others is cut. */
+  async clone(): Promise<Site> {
+    const twin = new Site(this.name, this.#shape, this.#all);
+    twin.#callsAs = `${this.name} again`;
+    for (const name of this.#all.sites.keys()) this.#all.cut(twin.#callsAs, name);
+    await this.stop();
+    for (const [name, disk] of this.disks) twin.disks.set(name, copyOf(disk));
+    await this.start();
+    await twin.start();
+    return twin;
   }
 
   /** Puts many keys in one commit. */
@@ -285,7 +298,7 @@ export class Site {
       layout: { shardCount: shardCount ?? 1 },
       links: {
         ...{ logSizeBytesMax: 2 ** 33, awayMs: 7 * 86_400_000, ...limits },
-        caller: all.callerOf(this.name),
+        caller: all.callerOf(this.#callsAs ?? this.name),
       },
       cluster: this.#names.length === 1 ? undefined : {
         transport: this.hub.transport(peerAddress),

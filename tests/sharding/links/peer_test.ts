@@ -34,6 +34,10 @@ Deno.test("A one-way link takes nothing back", async () => {
   await all.settled();
   deepEqual([await east.texts(), await west.texts()], [{ e: "x", w: "x" }, { w: "x" }]);
   equal((await west.view("east"))?.direction, "out");
+  await east.put("w", "other");
+  for (const [site, name] of [[east, "west"], [west, "east"]] as const) {
+    deepEqual((await site.links.check(name, site.soon)).differing, ["e", "w"]);
+  }
 });
 
 Deno.test(

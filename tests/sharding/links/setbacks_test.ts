@@ -2,7 +2,7 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../sharding/cluster/member.ts";
 import { recoverQuorum } from "../../../sharding/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
-import { isLongRun } from "../../share.ts";
+import { isLongRun, withShare } from "../../share.ts";
 import { dataDirectory } from "../test_node.ts";
 import { keysOf, LinkedClusters, type Site } from "./linked_clusters.ts";
 
@@ -140,3 +140,36 @@ Deno.test("After recover-quorum nothing is given until each peer has been copied
   await all.settled();
   for (const site of [a, b, c, d]) deepEqual(await site.texts(), { "at b": "x", sum: "2" });
 });
+
+Deno.test(
+  "A clone that has run beside its cluster loses no write of either",
+  { ignore: !isLongRun },
+  withShare(2, async (share) => {
+    for (const isRestarted of share.of([false, true])) {
+      await using all = await LinkedClusters.open({ a: {}, b: {} });
+      const [a, b] = all.sites.values();
+      await all.link("a", "b");
+      await a.put("old", "x");
+      await all.settled();
+      const twin = await a.clone();
+      await a.put("of a", "x");
+      if (isRestarted) await all.clock.sleep(15_000);
+      await twin.put("of twin", "x");
+      await a.put("last of a", "x");
+      await all.settled();
+      await a.stop();
+      if (isRestarted) await twin.stop().then(() => twin.start());
+      all.sites.set("a", twin);
+      all.heal();
+      await all.until(
+        "it stops",
+        async () => (await twin.view("b"))?.reason === "peer_rolled_back",
+      );
+      await twin.links.order("b", "resume", twin.soon);
+      await all.settled();
+      for (const site of [twin, b]) {
+        deepEqual(Object.keys(await site.texts()), ["last of a", "of a", "of twin", "old"]);
+      }
+    }
+  }),
+);
