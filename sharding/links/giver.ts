@@ -70,7 +70,7 @@ export class Giver {
 
   /** Returns the next page; nothing if the answer is due before there is one. @throws {ShardError} */
   async give(link: Definition, ask: Ask, wait: Wait): Promise<Body> {
-    const { clock } = this.#config;
+    const { clock, states } = this.#config;
     this.asked = ask;
     while (clock.monotonicMs() < this.freeAtMs) {
       if (!await wait(this.freeAtMs - clock.monotonicMs())) return {};
@@ -82,8 +82,11 @@ export class Giver {
       const { rateBytes } = link.terms;
       const sizeBytes = body.keys?.reduce((sum, one) => sum + sizeOf(one), 0) ?? 0;
       if (rateBytes > 0) this.freeAtMs = clock.monotonicMs() + 1_000 * sizeBytes / rateBytes;
-      if (body.page !== undefined) this.#pageAtMs = clock.monotonicMs();
-      return body;
+      if (body.page === undefined) return body;
+      this.#pageAtMs = clock.monotonicMs();
+      const { lenders } = states.book.lenders ? await states.read("book", body.page.version) : {};
+      if (!lenders?.includes(link.peer.name)) return body;
+      return { ...body, page: { ...body.page, mayLack: true } };
     } catch (error) {
       if (!(error instanceof ShardError) || error.code !== "version_vacuumed") throw error;
       const { position, piece } = ask;

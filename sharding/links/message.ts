@@ -103,6 +103,8 @@ export interface Page {
   readonly end?: string;
   readonly knowledge: Knowledge;
   readonly hasMore: boolean;
+  /** Set if the giver may have lost writes that the taker holds. Then the page only adds. */
+  readonly mayLack?: boolean;
   /** Of a copy: the ranges whose sums differ, the knowledge in the ask, and the part that is done, in 1,000. */
   readonly differing?: readonly KeyRange[];
   readonly basis?: Knowledge;
@@ -222,6 +224,7 @@ const messageShape = is.object<Omit<Message, "keys">>({
     end: is.maybe(is.key),
     knowledge: is.knowledge,
     hasMore: is.flag,
+    mayLack: is.maybe(is.flag),
     differing: is.maybe(is.ranges(is.object<KeyRange>({ start: is.key, end: is.maybe(is.key) }))),
     basis: is.maybe(is.knowledge),
     permille: is.maybe(is.whole(0, 1_000)),

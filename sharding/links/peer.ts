@@ -201,7 +201,9 @@ export class Peer {
     }
     const mayGive = (ask?: Ask): ask is Ask =>
       ask !== undefined && this.link.direction !== "in" && !this.#isHalted &&
-      pairOf(this.link) === pair && setbacks.awaited.length === 0;
+      pairOf(this.link) === pair &&
+      // Two that were both recovered must not wait for each other.
+      setbacks.awaited.every((name) => name === this.name && ask.knowledge.length === 0);
     while (!mayGive(ask) || !setbacks.hasWaited) {
       if (!await wait(mayGive(ask) ? 50 : holdMs)) return {};
     }

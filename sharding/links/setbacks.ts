@@ -8,6 +8,7 @@
  * A **recovery** after a lost majority may take commits from one shard and leave those of the others. No head shows
  * that, and no version divides what is lost from what is not. So the cluster begins a new past, copies from each peer
  * as if it knew no write, and gives nothing until then. After that it holds again all that it says it knows.
+ * Two that wait only for each other give pages that remove nothing.
  *
  * @module
  */
@@ -106,7 +107,7 @@ export class Setbacks {
 
   /** Commits that the cluster was set back, if a head shows it. @throws {ShardError} */
   async test(link: Definition, head: Head): Promise<void> {
-    const { states, reads } = this.#config;
+    const { states } = this.#config;
     const { identity } = link;
     if (this.isSetBack || this.isRecovered || identity !== states.identity) return;
     const known = head.known.get(identity) ?? 0;

@@ -124,6 +124,7 @@ export class Taker {
       changes = [...changes, ...gone.changes].filter(([key]) => cut === undefined || key < cut);
       this.permille = page.permille ?? 0;
     }
+    if (page.mayLack) changes = changes.map(([key, one]) => [key, { ...one, seen: new Map() }]);
     const place: Place = end === undefined || version === 0
       ? { position: version }
       : { position, piece: { version, start: end } };

@@ -29,8 +29,8 @@ export const exchangeBugs: readonly PlantedBug[] = [
   bug("a recovery goes unnoticed", "setbacks", ["!before.names.includes(one)", "!one"]),
   bug("a recovery trusts its knowledge", "taker", ["states.isLender(link) ? [] :", "", "setbacks"]),
   bug("a recovered cluster gives at once", "peer", [
-    " && setbacks.awaited.length === 0",
-    "",
+    "name === this.name && ask.knowledge.length === 0",
+    "true",
     "setbacks",
   ]),
   bug("a clone claims what its twin wrote", "setbacks", ["missing < this.#beganMicros &&", ""]),
@@ -40,6 +40,7 @@ export const exchangeBugs: readonly PlantedBug[] = [
     "false",
     "peer",
   ]),
+  bug("a page of a recovered giver removes", "taker", ["(page.mayLack)", "(false)", "setbacks"]),
   bug("pages fail in silence", "peer", ["this.#stuck ?? heard?.head.stuck", "this.#stuck"]),
   bug("a restored cluster answers", "orders", [
     "?? states.identity) !== states.identity",

@@ -42,6 +42,7 @@ export const mistakes = [
   "clocks are trusted",
   "a recovery trusts its knowledge",
   "a recovered cluster gives at once",
+  "a page of a recovered giver removes",
 ] as const;
 
 /** One of {@linkcode mistakes}. */
@@ -80,6 +81,8 @@ export interface Page {
   readonly stateVersion: number;
   readonly next: Position;
   readonly isCopy: boolean;
+  /** Set if its giver may have lost writes that the taker holds. */
+  readonly mayLack: boolean;
   readonly knowledge: Knowledge;
   readonly rows: readonly Knowledge[];
   readonly offers: ReadonlyMap<string, Offered>;
@@ -226,6 +229,8 @@ export class Cluster {
       stateVersion: taker.state.version,
       next,
       isCopy,
+      mayLack: this.lenders.includes(taker.place) &&
+        mistake !== "a page of a recovered giver removes",
       knowledge: within(knowledge, [range]),
       rows: end === undefined || mistake === "rows come with the first piece" ? rows : [],
       offers,
@@ -246,7 +251,8 @@ export class Cluster {
     }
     const context = this.next();
     const own = this.knownTo(giver);
-    if (giver.lenders.length > 0 && mistake !== "a recovered cluster gives at once") return;
+    const mayGive = giver.lenders.every((one) => one === this.place && own.length === 0);
+    if (!mayGive && mistake !== "a recovered cluster gives at once") return;
     if (page.next.after !== undefined) {
       this.lenders = this.lenders.filter((one) => one !== page.giver);
     }
@@ -255,7 +261,7 @@ export class Cluster {
       const fresh = writes.filter((write) => !known.includes(write));
       return changeWrites(
         key,
-        { known, fresh, seen: seenOf(page.knowledge, key), isTold },
+        { known, fresh, seen: seenOf(page.mayLack ? [] : page.knowledge, key), isTold },
         context,
       );
     });

@@ -60,6 +60,22 @@ export const stories: Partial<Record<Mistake, (mistake?: Mistake) => void>> = {
   "a recovery trusts its knowledge": recovery,
   "a recovered cluster gives at once": recovery,
 
+  "a page of a recovered giver removes"(mistake) {
+    const { all: [east, west], hear, write, talk } = begin(mistake);
+    const { store } = east.backup();
+    write(east, "word");
+    hear(west, east);
+    const { text } = look(west, key);
+    east.store = store;
+    for (const [one, other] of [[east, west], [west, east]]) {
+      one.lenders = [other.place];
+      one.beginPast(9 + one.place, one.lastVersion);
+      one.move(other.place, {});
+    }
+    talk(west, east);
+    for (const one of [east, west]) same(look(one, key).text, text);
+  },
+
   "a key without writes is left out"(mistake) {
     const { all: [east, west], hear, write, tidyLater } = begin(mistake);
     write(east, "word");

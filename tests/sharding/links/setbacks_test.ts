@@ -1,5 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../sharding/cluster/member.ts";
+import { decodeMessage } from "../../../sharding/links/message.ts";
 import { recoverQuorum } from "../../../sharding/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { isLongRun, withShare } from "../../share.ts";
@@ -16,6 +17,13 @@ async function command(all: LinkedClusters, site: Site, order: AdminCommand): Pr
       !job && leader !== undefined && replicas.every(({ move }) => move === undefined)
     );
   });
+}
+
+/** Has `recover-quorum` make a new cluster of one that is closed. */
+async function recover({ clock }: LinkedClusters, { disks }: Site): Promise<void> {
+  const [disk] = disks.values();
+  const parts = { disk, clock, random: new SeededRandom(99), logger: silentLogger };
+  await recoverQuorum({ ...parts, dataDirectory, isConfirmed: true });
 }
 
 function add(site: Site, key: string): Promise<number> {
@@ -120,10 +128,7 @@ Deno.test("After recover-quorum nothing is given until each peer has been copied
   await a.put("at b", "x");
   await all.until("b has it", async () => "at b" in await b.texts() && "at b" in await d.texts());
   await setBack();
-  const disk = a.disks.get("a1");
-  ok(disk !== undefined);
-  const parts = { disk, clock: all.clock, random: new SeededRandom(99), logger: silentLogger };
-  await recoverQuorum({ ...parts, dataDirectory, isConfirmed: true });
+  await recover(all, a);
   all.heal();
   all.cut("a", "b");
   await a.start();
@@ -173,3 +178,33 @@ Deno.test(
     }
   }),
 );
+
+Deno.test("Two clusters that were both recovered get back what the other has", {
+  ignore: !isLongRun,
+}, async () => {
+  await using all = await LinkedClusters.open({ a: {}, b: {} });
+  const [a, b] = all.sites.values();
+  await all.link("a", "b");
+  await all.settled();
+  const setBack = await b.copyFolders();
+  await b.put("lost", "x");
+  await all.settled();
+  await setBack();
+  await a.stop();
+  for (const site of [a, b]) await recover(all, site).then(() => site.start());
+  await all.clock.sleep(2_000);
+  // With its new past it says that it knows the lost write, and its pages come first.
+  all.onTheWay = ({ from, bytes }) => from === "a" && decodeMessage(bytes).page ? undefined : bytes;
+  await a.put("of a", "x");
+  await b.put("of b", "x");
+  for (const [site, name] of [[b, "a"], [a, "b"]] as const) {
+    await site.links.order(name, "resume", site.soon);
+  }
+  await all.until("a has copied", async () => "of b" in await a.texts());
+  all.onTheWay = ({ bytes }) => bytes;
+  await all.settled();
+  for (const site of [a, b]) deepEqual(await site.texts(), { lost: "x", "of a": "x", "of b": "x" });
+  await b.delete("lost");
+  await all.settled();
+  equal("lost" in await a.texts(), false);
+});
