@@ -177,7 +177,8 @@ function tidied(
   const { links, version } = context;
   if (before.dueAt === 0 || before.dueAt > version) return [];
   const view = viewOf(before.writes, version);
-  if (isDead(view)) {
+  // The key may still show additions that have ended with a loser that has expired.
+  if (isDead(view) && before.shown === undefined) {
     const isMet = before.writes.every((write) => covers(met, write));
     const isAway = version >= (before.deadSince || version) + awayMicros || !isLinked(links, key);
     if (isMet || isAway) return entryWrites(key, { before, view }, links);

@@ -108,10 +108,10 @@ export function joinedPages(
 }
 
 /** Returns the value of a lost write; undefined if it is a delete. */
-export function lostEnvelope(write: Write, { top }: View): Uint8Array | undefined {
+export function lostEnvelope(write: Write, { ending }: View): Uint8Array | undefined {
   if (!write.isAmount) return write.kind === "none" ? undefined : write.envelope;
   const { contentType, expiresAt } = decodeValue(write.envelope, 0);
-  return countEnvelope(restOf(write, top), { contentType, expiry: expiresAt });
+  return countEnvelope(restOf(write, ending), { contentType, expiry: expiresAt });
 }
 
 function conflictsOf(key: string, reading: RecordReading): Conflict[] {

@@ -11,7 +11,16 @@ import { ByteWriter } from "../../../storage/env/mod.ts";
 import { encodeHead, expiresAtOf, valueContentType } from "../value.ts";
 import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
 import { fieldsOf } from "./merge.ts";
-import { byRank, hasValue, isOutdone, isOver, isSameValue, type View, viewOf } from "./view.ts";
+import {
+  byRank,
+  hasValue,
+  isOutdone,
+  isOver,
+  isSameValue,
+  noteOf,
+  type View,
+  viewOf,
+} from "./view.ts";
 import { covers, isSameName, nameText, type Seen, type Write, type WriteName } from "./write.ts";
 
 /** Most lost writes that a local write leaves. */
@@ -134,21 +143,19 @@ function pastOf(writes: readonly Write[], ownIdentity: number): Seen | undefined
 function nextAmount(
   own: Write | undefined,
   local: LocalWrite & { readonly envelope: Uint8Array; readonly delta: Count },
-  { top }: View,
+  { top, ending }: View,
 ): Write {
   const { identity, version, envelope, writer } = local;
   const name = { identity, version, isAmount: true };
   const birth = own?.birth ?? nameText(name);
   const amount = plus(own ? countOf(own.envelope) ?? 0 : 0, local.delta);
-  const deleted = hasValue(top, version)
-    ? undefined
-    : (top as Write | undefined)?.noted?.get(birth)?.amount;
+  const deletes = hasValue(top, version) ? [] : ending;
   return {
     ...name,
     kind: "add",
     rank: Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1),
     birth,
-    floor: deleted ?? own?.floor ?? 0,
+    floor: own && noteOf(own, deletes),
     envelope: countEnvelope(amount, {
       contentType: valueContentType(envelope, 0, envelope.length),
       expiry: expiresAtOf(envelope, 0, envelope.length),

@@ -9,6 +9,8 @@
  * | `max`, `min`     | of those at the top, each with what it has not noted, the largest or smallest |
  * | documents | if one is on top: all that have not lost before, field by field (`merge.ts`) |
  *
+ * Deletes beside a delete on top, and sets of the value on top, are not listed. So their notes count as its own.
+ *
  * Only counts of one type go together: that of the value on top, or else that of the last amount.
  *
  * A value that has expired counts as a delete of the same name and rank: it uncovers no older loser.
@@ -19,7 +21,7 @@ import { Buffer } from "node:buffer";
 import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../value.ts";
 import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
 import { type Merge, mergeOf } from "./merge.ts";
-import { byRank, hadLost, nameText, type Write } from "./write.ts";
+import { byRank, hadLost, nameText, type Note, type Write } from "./write.ts";
 
 export { byRank };
 
@@ -29,11 +31,13 @@ export interface View {
   readonly envelope: Uint8Array | undefined;
   /** Undefined if there are only amounts. */
   readonly top: Write | undefined;
+  /** The writes whose notes count: the top, and the sets or deletes that leave the same. */
+  readonly ending: readonly Write[];
   /** They are in the value, equal to it, or over. */
   readonly shown: readonly Write[];
   /** They stay until somebody decides, or they are too old. */
   readonly lost: readonly Write[];
-  /** Amounts that the top has noted in whole. */
+  /** Amounts that `ending` has noted in whole. */
   readonly spent: readonly Write[];
   /** Set if the top is a document, and not alone. Then a lost write may have fields in the value, and be the top. */
   readonly merge?: Merge;
@@ -61,7 +65,7 @@ export function hasValue(write: Write | undefined, now: number): write is Write 
 export function viewOf(writes: readonly Write[], now: number): View {
   if (writes.length === 1 && !writes[0].isAmount) {
     const envelope = hasValue(writes[0], now) ? writes[0].envelope : undefined;
-    return { envelope, top: writes[0], shown: writes, lost: none, spent: none };
+    return { envelope, top: writes[0], ending: writes, shown: writes, lost: none, spent: none };
   }
   const standing = writes.filter(({ isAmount }) => !isAmount).sort(byRank);
   const top = standing.at(0);
@@ -84,6 +88,8 @@ export function viewOf(writes: readonly Write[], now: number): View {
         nameText(write) === top?.root;
     (isShown ? shown : lost).push(write);
   }
+  const equals = standing.filter((write) => leavesSame(write, whole, now));
+  const ending = top === undefined ? none : [top, ...equals];
   const amounts = writes.filter(({ isAmount }) => isAmount)
     .sort((left, right) => left.identity - right.identity || left.version - right.version);
   const spent: Write[] = [];
@@ -92,21 +98,29 @@ export function viewOf(writes: readonly Write[], now: number): View {
     const isAlone = run.length <= 1 || !isSameType(amount.envelope, run[0].envelope);
     if (isOver(amount, now)) shown.push(amount);
     else if (isOutdone(amount, amounts)) lost.push(amount);
-    else if (isAlone && isSpent(amount, top)) spent.push(amount);
+    else if (isAlone && isSpent(amount, ending)) spent.push(amount);
     else running.push(amount);
   }
   const lead = value ?? running.toSorted(byRank)[0];
   const counted: Write[] = [];
   for (const one of running) (isSameType(one.envelope, lead.envelope) ? counted : lost).push(one);
   const isPlain = counted.length === 0 && run.length <= 1;
-  const envelope = isPlain ? whole?.envelope : sumOf({ run, value, counted });
-  return { envelope, top, shown: [...shown, ...counted], lost, spent, merge };
+  const envelope = isPlain ? whole?.envelope : sumOf({ run, equals, value, counted });
+  return { envelope, top, ending, shown: [...shown, ...counted], lost, spent, merge };
 }
 
-/** Returns the part of an amount that a write has not met. */
-export function restOf(amount: Write, top: Write | undefined): Count {
-  const met = top?.noted?.get(amount.birth ?? "")?.amount ?? amount.floor ?? 0;
-  return plus(countOf(amount.envelope) ?? 0, -met);
+/** Returns the latest note of an amount among some writes and its floor. */
+export function noteOf(amount: Write, ending: readonly Write[]): Note | undefined {
+  const notes = [...ending.map(({ noted }) => noted?.get(amount.birth ?? "")), amount.floor]
+    .filter((note) => note !== undefined);
+  // After a setback, one may be of a later state that was outdone.
+  return notes.find(({ version }) => version === amount.version) ??
+    notes.sort((left, right) => right.version - left.version).at(0);
+}
+
+/** Returns the part of an amount that none of some writes has met. */
+export function restOf(amount: Write, ending: readonly Write[]): Count {
+  return plus(countOf(amount.envelope) ?? 0, -(noteOf(amount, ending)?.amount ?? 0));
 }
 
 /** Tells whether a cluster that was set back has gone on from an older state of an amount. */
@@ -115,21 +129,22 @@ export function isOutdone(amount: Write, writes: readonly Write[]): boolean {
     writes.some((one) => one.birth === amount.birth && byRank(one, amount) < 0);
 }
 
-/** Tells whether the top has met an amount as it is. Later additions give a key a value, also if they come to 0. */
-function isSpent(amount: Write, top: Write | undefined): boolean {
-  return top?.noted?.get(amount.birth ?? "")?.version === amount.version;
+/** Tells whether an amount was met as it is. Later additions give a key a value, also if they come to 0. */
+function isSpent(amount: Write, ending: readonly Write[]): boolean {
+  return noteOf(amount, ending)?.version === amount.version;
 }
 
 function sumOf(
-  { run, value, counted }: {
+  { run, equals, value, counted }: {
     readonly run: readonly Write[];
+    readonly equals: readonly Write[];
     readonly value: Write | undefined;
     readonly counted: readonly Write[];
   },
 ): Uint8Array {
   const totalOver = (write: Write | undefined) =>
     counted.reduce(
-      (sum, amount) => plus(sum, restOf(amount, write)),
+      (sum, amount) => plus(sum, restOf(amount, write ? [write, ...equals] : none)),
       value && write ? countOf(write.envelope) ?? 0 : 0,
     );
   const totals = run.length === 0 ? [totalOver(undefined)] : run.map(totalOver);
@@ -151,6 +166,13 @@ function isSame(write: Write, value: Write | undefined): boolean {
   if (write.kind === "sum") return true;
   if (value === undefined) return write.kind === "none";
   return write.kind !== "none" && isSameValue(write.envelope, value.envelope);
+}
+
+/** Tells whether a write has set the value on top, or has left none as the top has. */
+function leavesSame(write: Write, value: Write | undefined, now: number): boolean {
+  if (value === undefined) return write.kind === "none" || isOver(write, now);
+  // A `max`, a `min` or a `sum` has the additions in its number. It does not end them.
+  return (write.kind === "value" || write.kind === "fields") && isSame(write, value);
 }
 
 /** Tells whether two envelopes differ in their writers at most. */

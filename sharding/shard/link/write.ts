@@ -4,8 +4,9 @@
  * ```
  * name:  varint identity | varint version × 2, + 1 for an amount
  * write: name | u8 kind, + 0x10 with a rank, 0x20 with notes, 0x40 with a past, 0x80 with a root | [varint rank]
- *        | [varint count: birth | number | varint version] | [seen] | fields: stamps | open | add: birth | floor
+ *        | [varint count: note] | [seen] | fields: stamps | open | add: note, its floor (version 0: none)
  *        | [root] | varint length, envelope
+ * note:  birth | number | varint version
  * stamps: varint count: varint identity | varint version | varint rank | varint count: varint place among these
  * open:  varint count: u32 hash
  * seen:  varint count: varint identity | varint version
@@ -55,6 +56,12 @@ export interface Fields {
  */
 export const writeKinds = ["value", "none", "add", "max", "min", "sum", "fields"] as const;
 
+/** An amount as somebody has met it. Amounts may fall, so only the version tells which of two notes is later. */
+export interface Note {
+  readonly amount: Count;
+  readonly version: number;
+}
+
 /** A write that no other is known to have replaced. */
 export interface Write extends WriteName {
   readonly kind: typeof writeKinds[number];
@@ -63,11 +70,11 @@ export interface Write extends WriteName {
   /** As in the tree. That of `none` has no bytes, and an expiry if it stands for a value that has expired. */
   readonly envelope: Uint8Array;
   /** Each amount as its writer had met it, by birth. */
-  readonly noted?: ReadonlyMap<string, { readonly amount: Count; readonly version: number }>;
+  readonly noted?: ReadonlyMap<string, Note>;
   /** Of `add`: the name of the first write of this amount. */
   readonly birth?: string;
   /** Of `add`: the part that a delete had met. It stays out of the sum once that delete is forgotten. */
-  readonly floor?: Count;
+  readonly floor?: Note;
   /** Of `sum`, also when it has expired: the name of the value to which it has added, if any. */
   readonly root?: string;
   /** If it matters: the writes of its key that its cluster had met, but for those of its own identity. */
@@ -84,6 +91,7 @@ const flagRank = 0x10;
 const flagNoted = 0x20;
 const flagPast = 0x40;
 const flagRoot = 0x80;
+const noFloor: Note = { amount: 0, version: 0 };
 
 /** Tells whether a write is known. */
 export function covers(seen: Seen, { identity, version }: WriteName): boolean {
@@ -137,13 +145,10 @@ export function encodeWrite(out: ByteWriter, write: Write): void {
   out.u8(writeKinds.indexOf(kind) | flags | (root ? flagRoot : 0));
   if (rank !== version) out.varint(rank);
   if (noted !== undefined) out.varint(noted.size);
-  for (const [birth, note] of noted ?? []) {
-    encodeAmount(out, birth, note.amount);
-    out.varint(note.version);
-  }
+  for (const [birth, note] of noted ?? []) encodeNote(out, birth, note);
   if (past !== undefined) encodeSeen(out, past);
   if (kind === "fields") encodeFields(out, write.fields ?? { stamps: [], open: [] });
-  if (kind === "add") encodeAmount(out, write.birth ?? "", write.floor ?? 0);
+  if (kind === "add") encodeNote(out, write.birth ?? "", write.floor ?? noFloor);
   if (root) out.latin1Prefixed(root);
   out.bytesPrefixed(write.envelope);
 }
@@ -161,7 +166,7 @@ export function decodeWrite(reader: ByteReader): Write {
   const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeNote));
   const past = (head & flagPast) === 0 ? undefined : decodeSeen(reader);
   const fields = kind === "fields" ? decodeFields(reader) : undefined;
-  const [birth, floor] = kind === "add" ? decodeAmount(reader) : [];
+  const [birth, floor] = kind === "add" ? decodeNote(reader) : [];
   const root = (head & flagRoot) === 0 ? undefined : reader.latin1Prefixed();
   const envelope = reader.bytesPrefixed();
   return {
@@ -173,7 +178,7 @@ export function decodeWrite(reader: ByteReader): Write {
     envelope,
     noted,
     birth,
-    floor,
+    floor: floor?.version === 0 ? undefined : floor,
     root,
     past,
     fields,
@@ -247,16 +252,12 @@ function decodeFields(reader: ByteReader): Fields {
   return { stamps, open: decodeList(reader, () => reader.u32()) };
 }
 
-function encodeAmount(out: ByteWriter, birth: string, amount: Count): void {
+function encodeNote(out: ByteWriter, birth: string, { amount, version }: Note): void {
   out.latin1Prefixed(birth);
   encodeNumber(out, amount);
+  out.varint(version);
 }
 
-function decodeNote(reader: ByteReader) {
-  const [birth, amount] = decodeAmount(reader);
-  return [birth, { amount, version: reader.varint() }] as const;
-}
-
-function decodeAmount(reader: ByteReader): [string, Count] {
-  return [reader.latin1Prefixed(), decodeNumber(reader)];
+function decodeNote(reader: ByteReader): [string, Note] {
+  return [reader.latin1Prefixed(), { amount: decodeNumber(reader), version: reader.varint() }];
 }

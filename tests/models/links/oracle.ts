@@ -126,7 +126,7 @@ export class Oracle {
     same(wordsIn(text).filter((word) => ended.has(word)), [], "A word has come back");
   }
 
-  /** A number is the one that was written last, and each addition that its writer had not met. */
+  /** A number is the one that was written last, and each addition that neither it nor an equal write had met. */
   #judgeNumber(
     deeds: readonly Deed[],
     all: readonly { readonly deed: Deed; readonly write: Write }[],
@@ -146,8 +146,12 @@ export class Oracle {
     );
     if (isMixed || run.some(({ deed }) => Number.isNaN(Number(deed.text ?? 0)))) return;
     const additions = deeds.filter(({ delta }) => delta !== undefined);
-    const rests = run.map(({ deed }) => additions.filter((one) => !knows(deed, one)));
-    // Additions that a lost delete has met may count or not.
+    const equals = standing.filter(({ deed, write }) =>
+      (write.kind === "none" || write.kind === "value") && deed.text === run[0].deed.text
+    );
+    const open = additions.filter((one) => !equals.some(({ deed }) => knows(deed, one)));
+    const rests = run.map(({ deed }) => open.filter((one) => !knows(deed, one)));
+    // Additions that only a lost or a replaced delete has met may count or not.
     const deletes = deeds.filter((one) => one.kind === "delete");
     if (rests.flat().some((one) => deletes.some((deed) => knows(deed, one)))) return;
     if (run.length === 0) return near(text, sumOf(additions));

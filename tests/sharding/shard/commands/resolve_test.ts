@@ -37,7 +37,7 @@ async function stateOf(east: ConflictingCluster, version: number) {
   return [text, value?.version === version, (await east.conflicts()).length];
 }
 
-const amount = { kind: "add", isAmount: true, birth: "2+1", floor: 0 } as const;
+const amount = { kind: "add", isAmount: true, birth: "2+1" } as const;
 
 test("resolve takes one lost write as an own one, and leaves the others", async (east, version) => {
   await east.arrive("k", "first");

@@ -63,6 +63,18 @@ Deno.test("changeWrites() shows what is left when a part of a sum has expired", 
   equal(east.text, "2");
 });
 
+Deno.test("changeWrites() ends the additions that an expired loser had met, before it forgets", () => {
+  const [east, west] = sites();
+  east.add(5);
+  east.put("1", { expiry: hour });
+  west.put("2");
+  west.put(undefined);
+  meet(east, west);
+  equal(east.text, "5");
+  tidy(east, hour, east.knowledge());
+  equal(east.text, undefined);
+});
+
 for (const [kind, lost] of [["last", []], ["both", ["1"]]] as const) {
   Deno.test(`changeWrites() has ${lost.length} old losers under the policy ${kind}`, () => {
     const [east, west] = sites({ kind, keepMicros: hour });

@@ -91,3 +91,16 @@ Deno.test("written() counts nothing again whose delete was forgotten elsewhere",
   meet(east, west);
   same([east.text, west.text, west.record.writes.length], ["0", "0", 1]);
 });
+
+Deno.test("written() leaves a counter deleted that each cluster has added to and deleted", () => {
+  const all = sites();
+  const [east, west] = all;
+  for (const site of all) [site.add(5), site.put(undefined)];
+  meet(...all);
+  for (const site of all) same([site.text, site.lost], [undefined, []]);
+  west.clock.now += 1e8;
+  west.change({ met: west.knowledge(), awayMicros: 1e12 });
+  east.add(1);
+  meet(...all);
+  for (const site of all) same([site.text, site.record.writes.length], ["1", 1]);
+});

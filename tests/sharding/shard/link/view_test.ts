@@ -8,6 +8,7 @@ const amount = (identity: number, text: string, more: Partial<Write> = {}) =>
 const noted = (amount: number, version: number) => ({
   noted: new Map([["b1", { amount, version }]]),
 });
+const floor = { amount: 5, version: 3 };
 const expired = { envelope: envelopeOf("9", { expiry: 100 }) };
 const [max, min, none] = [{ kind: "max" }, { kind: "min" }, { kind: "none" }] as const;
 
@@ -39,7 +40,36 @@ const rows: Record<string, [Write[], string | undefined, ...string[]]> = {
     amount(1, "7"),
     writeOf([2, 9], "", { ...none, ...noted(7, 4) }),
   ], "0"],
-  "leaves out what a forgotten delete had met": [[amount(1, "7", { floor: 5 })], "2"],
+  "leaves out what a forgotten delete had met": [[amount(1, "7", { floor })], "2"],
+  "goes by a floor that is later than the note on top": [[
+    amount(1, "7", { floor }),
+    writeOf([2, 9], "", { ...none, ...noted(6, 2) }),
+  ], "2"],
+  "goes by the later note of two deletes, also if it is less": [[
+    amount(1, "7"),
+    writeOf([2, 9], "", { ...none, ...noted(6, 3) }),
+    writeOf([3, 8], "", { ...none, ...noted(4, 4) }),
+  ], "3"],
+  "goes by the note of an amount as it is, not by one that a setback has left": [[
+    amount(1, "7"),
+    writeOf([2, 9], "", { ...none, ...noted(7, 5) }),
+    writeOf([3, 8], "", { ...none, ...noted(9, 6) }),
+  ], undefined],
+  "leaves out what an expired value beside a delete had met": [[
+    amount(1, "7"),
+    writeOf([2, 9], "", none),
+    writeOf([3, 8], "", { ...expired, ...noted(7, 5) }),
+  ], undefined],
+  "leaves out what an equal set had met": [[
+    amount(1, "7"),
+    writeOf([2, 9], "0"),
+    writeOf([3, 8], "0", noted(5, 4)),
+  ], "2"],
+  "adds what only an equal max had met": [[
+    amount(1, "7"),
+    writeOf([2, 9], "7"),
+    writeOf([3, 8], "7", { ...max, ...noted(7, 5) }),
+  ], "14"],
   "leaves out an amount that has expired": [[amount(1, "7"), amount(2, "", expired)], "7"],
   "lists an amount beneath a text": [[amount(1, "7"), writeOf([2, 9], '"a"')], '"a"', "7"],
   "counts one state of an amount": [[amount(1, "7"), amount(2, "6", { birth: "b1" })], "6", "7"],

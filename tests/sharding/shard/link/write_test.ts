@@ -15,7 +15,8 @@ const defined = (write: Write) =>
 // On disk and between clusters: these bytes never change.
 const rows: [Partial<Write>, string][] = [
   [{}, "010400020231"],
-  [{ kind: "add", birth: "b", floor: 7 }, "01050201620137020231"],
+  [{ kind: "add", birth: "b", floor: { amount: 7, version: 1 } }, "0105020162013701020231"],
+  [{ kind: "add", birth: "b" }, "0105020162013000020231"],
   [{ kind: "max", rank: 9, noted }, "0104330901016203302e3504020231"],
   [{ kind: "min", past: new Map([[3, 4]]) }, "010444010304020231"],
   [{ kind: "sum", root: "r" }, "0104850172020231"],
@@ -25,7 +26,7 @@ const rows: [Partial<Write>, string][] = [
   ],
 ];
 for (const [more, hex] of rows) {
-  Deno.test(`encodeWrite() keeps the bytes of kind ${more.kind ?? "value"}`, () => {
+  Deno.test(`encodeWrite() keeps the bytes of kind ${more.kind ?? "value"}${more.floor ? " with a floor" : ""}`, () => {
     const write = writeOf([1, 2], "1", more);
     equal(bytesOf(write).toHex(), hex);
     same(defined(sent(write)), write);
