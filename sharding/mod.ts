@@ -178,6 +178,7 @@ export {
   type LinksView,
   type LinkView,
   type LinkWish,
+  withoutToken,
 } from "./links/link_admin.ts";
 export type { LinksConfig } from "./links/links.ts";
 export { changedPolicies, policyLimits, type PolicyWish } from "./links/policies.ts";

@@ -73,6 +73,7 @@ const ownOperations: ReadonlySet<string> = new Set([
   "createRestorePoint",
   "deleteRestorePoint",
   "getLinks",
+  "getLink",
   "putLink",
   "removeLink",
   "pauseLink",

@@ -142,6 +142,18 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       },
     }),
     route({
+      method: "GET",
+      path: `${path}/{name}`,
+      operation: "getLink",
+      summary: "Shows one link",
+      forms: jsonOrMsgpack,
+      answer: linkSchema,
+      problems: ["not_found", ...readProblems],
+      async handle(exchange) {
+        return exchange.answerObject(linkObject(await linkNamed(exchange, nameOf(exchange))));
+      },
+    }),
+    route({
       method: "PUT",
       path: `${path}/{name}`,
       operation: "putLink",
@@ -181,11 +193,8 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       answer: jobSchema,
       problems: ["not_found", ...readProblems],
       async handle(exchange) {
-        const { deadlineMs, startedAtMs, context: { node } } = exchange;
-        const name = nameOf(exchange, "/check");
-        if (!(await node.links.list({ deadlineMs })).links.some((link) => link.name === name)) {
-          throw new RequestError("not_found", `Cannot check ${name}: there is no such link`);
-        }
+        const { startedAtMs, context: { node } } = exchange;
+        const { name } = await linkNamed(exchange, nameOf(exchange, "/check"));
         return jobs.start(exchange, {
           kind: "linkCheck",
           parameters: { name },
@@ -215,6 +224,13 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       },
     }),
   ];
+}
+
+async function linkNamed({ context, deadlineMs }: Exchange, name: string): Promise<LinkView> {
+  const { links } = await context.node.links.list({ deadlineMs });
+  const link = links.find((one) => one.name === name);
+  if (link === undefined) throw new RequestError("not_found", `No link is named ${name}`);
+  return link;
 }
 
 /** Returns the answer to a message. It may be held, but not beyond the peer's patience or the start of a stop. */

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import { type LinkCaller, LinkError, type LinkPeer } from "../../sharding/mod.ts";
+import { type LinkCaller, LinkError, type LinkPeer, withoutToken } from "../../sharding/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { joinBytes } from "../middleware/body.ts";
 import { mediaTypes } from "./forms.ts";
@@ -157,7 +157,7 @@ function refusalOf(peer: LinkPeer, status: number, body: Uint8Array | undefined)
     new LinkError(
       kind,
       `Cannot link with ${peer.url}: it answers ${said}${advice}`,
-      typeof word === "string" && /^[a-z_]{1,40}$/.test(word) ? word : kind,
+      typeof word === "string" && /^[a-z_]{1,40}$/.test(word) ? withoutToken(word, peer) : kind,
     );
   if (status === 401 || status === 403) {
     return failure("denied", "token", "; give a token by `ankylo link set --peer-token-file`");
@@ -195,7 +195,6 @@ function failureOf(peer: LinkPeer, error: unknown): LinkError {
 }
 
 /** Returns foreign text as it may stand in answers and log lines. */
-function wordsOf({ token }: LinkPeer, text: string): string {
-  return (token ? text.replaceAll(token, "…") : text).slice(0, wordsLengthMax)
-    .replace(/[^ -~…]+/g, " ");
+function wordsOf(peer: LinkPeer, text: string): string {
+  return withoutToken(text, peer).slice(0, wordsLengthMax).replace(/[^ -~]+/g, " ");
 }

@@ -12,7 +12,7 @@
  */
 import { ShardError } from "../errors.ts";
 import { runCheck } from "./comparison.ts";
-import { type LinkCaller, type LinkCheck, LinkError } from "./link_admin.ts";
+import { type LinkCaller, type LinkCheck, LinkError, refusedBy } from "./link_admin.ts";
 import { type Body, decodeMessage } from "./message.ts";
 import { holdMs, type Peer, type PeerConfig } from "./peer.ts";
 import type { Definition } from "./states.ts";
@@ -141,7 +141,7 @@ export class Dialer {
     const { head, refusal, heldMs = 0, ...answer } = decodeMessage(bytes);
     if (head === undefined) {
       if (refusal?.reason === "removed") await forget(link);
-      throw new LinkError("refused", refusal?.detail ?? "", refusal?.reason);
+      throw refusedBy(link.address, refusal);
     }
     const wayMs = Math.max(0, endMs - startMs - heldMs);
     const hasKeys = Boolean(body.keys?.length || answer.keys?.length);

@@ -202,9 +202,7 @@ export class Giver {
     const count = fittingCount(found.keys, { ask, known });
     const end = found.keys.at(count)?.key ?? found.next ?? compared.end;
     const covered = [{ start, end }];
-    const whole = { ranges: rangesOf(link.prefixes), at: version };
-    const part = end === undefined ? 1 : await reads.partBefore({ ...whole, end }, states.soon);
-    this.permille = Math.floor(1_000 * part);
+    this.permille = end === undefined ? 1_000 : await this.#permilleBefore(link, end, version);
     const page = {
       ...{ from: { position: 0, piece }, version, end, hasMore: true, permille: this.permille },
       knowledge: within(known, covered),
@@ -212,6 +210,15 @@ export class Giver {
       differing: within(compared.ranges, covered).map(({ start, end }) => ({ start, end })),
     };
     return { page, keys: this.#offered(found.keys.slice(0, count), -1) };
+  }
+
+  /** Estimates the part of a link's values that lies before a key, in 1,000. */
+  async #permilleBefore({ prefixes }: Definition, end: string, at: number): Promise<number> {
+    const { states, reads } = this.#config;
+    const ranges = rangesOf(prefixes);
+    const all = await reads.size({ ranges, at }, states.soon);
+    const before = await reads.size({ ranges: within(ranges, [{ end }]), at }, states.soon);
+    return Math.floor(1_000 * Math.min(1, before.keyCount / (all.keyCount || 1)));
   }
 
   /** Commits that all up to now may have been given, and from where the log is needed. Returns the version. */

@@ -37,6 +37,8 @@ export interface WantedHold {
   readonly position: number;
   /** Set while a copy at this version makes progress. Then only the disk is a limit. */
   readonly isCopy?: boolean;
+  /** Set while the link runs. Then its peer is not away, though the position is some seconds old. */
+  readonly isRunning?: boolean;
 }
 
 /** The most that is held for one link. */
@@ -116,7 +118,7 @@ export class LinkHolds {
 
   /** Says why a position costs too much; undefined if it does not. */
   #excess(
-    { position, isCopy, sizeBytes }: WantedHold & { readonly sizeBytes: number },
+    { position, isCopy, isRunning, sizeBytes }: WantedHold & { readonly sizeBytes: number },
     { logSizeBytesMax, awayMs }: HoldLimits,
   ): string | undefined {
     const { replica, roomBytes, isFull } = this.#config;
@@ -129,7 +131,7 @@ export class LinkHolds {
     // Also if VACUUM was quicker than this: then it stops, and the next attempt finds its version.
     if (isCopy) return undefined;
     if (sizeBytes > logSizeBytesMax) return size;
-    if (ageMicros > awayMs * 1_000) return "the peer has been away for too long";
+    if (!isRunning && ageMicros > awayMs * 1_000) return "the peer has been away for too long";
     return position < replica.watermark ? "VACUUM has passed it" : undefined;
   }
 }

@@ -84,7 +84,7 @@ export interface LinkView {
   readonly sinceMicros: number;
   /** Age of the oldest write that the peer lacks; 0 if it has all. */
   readonly lagMicros: number;
-  /** Estimates. */
+  /** Estimates. While a copy goes out or is due, all that it has yet to compare. */
   readonly waitingKeyCount: number;
   readonly waitingBytes: number;
   /** One for each direction that copies. `part` is an estimate from 0 to 1. */
@@ -129,4 +129,17 @@ export class LinkError extends Error {
     this.code = code;
     this.reason = reason;
   }
+}
+
+/** Returns the words of a peer as they may be shown. It may have repeated its token in them. */
+export function withoutToken(text: string, peer: LinkPeer | undefined): string {
+  return peer?.token ? text.replaceAll(peer.token, "token") : text;
+}
+
+/** Returns the error for the refusal of a peer. */
+export function refusedBy(
+  peer: LinkPeer | undefined,
+  { reason = "refused", detail = "" }: { readonly reason?: string; readonly detail?: string } = {},
+): LinkError {
+  return new LinkError("refused", withoutToken(detail, peer), withoutToken(reason, peer));
 }

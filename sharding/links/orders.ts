@@ -22,6 +22,7 @@ import {
   type LinksView,
   type LinkView,
   type LinkWish,
+  refusedBy,
 } from "./link_admin.ts";
 import {
   type Body,
@@ -256,8 +257,7 @@ export class Orders implements LinkAdmin {
     this.#asking.add(wished);
     try {
       const answer = await this.#tell(link, encodeMessage({ head, hello }));
-      const { reason, detail = "" } = answer?.refusal ?? {};
-      if (finalReasons.includes(reason)) throw new LinkError("refused", detail, reason);
+      if (finalReasons.includes(answer?.refusal?.reason)) throw refusedBy(address, answer?.refusal);
       const agreed = answer?.head?.from.name === peer.name ? answer.head.from : peer;
       await states.change(async () => {
         // Its operator may have added it at the same time.

@@ -9,9 +9,10 @@
 import { crc32 } from "node:zlib";
 import type { Clock } from "../../storage/env/mod.ts";
 import { answerCheck } from "./comparison.ts";
-import { joinedRows, refusal } from "./directory.ts";
+import { joinedRows, rangesOf, refusal } from "./directory.ts";
 import { Giver, type GiverConfig, idleMs, type Wait } from "./giver.ts";
-import { type LinkCheck, LinkError, type LinkView } from "./link_admin.ts";
+import { within } from "./knowledge.ts";
+import { type LinkCheck, LinkError, type LinkView, withoutToken } from "./link_admin.ts";
 import { type Ask, type Body, encodeMessage, type Head, type Message } from "./message.ts";
 import type { Setbacks } from "./setbacks.ts";
 import { jsonOf, versionEnd } from "./shape.ts";
@@ -288,7 +289,9 @@ export class Peer {
     const isOver = link.status.state === "paused" && link.status.reason !== "peer_restored";
     if (heard === undefined && !isOver) return link.status;
     const stuck = this.#stuck ?? heard?.head.stuck;
-    if (stuck !== undefined) return { state: "down", reason: "pages_fail", detail: stuck };
+    if (stuck !== undefined) {
+      return { state: "down", reason: "pages_fail", detail: withoutToken(stuck, link.address) };
+    }
     if (setbacks.awaited.length > 0) {
       const detail = `Nothing is given until ${setbacks.awaited.join(", ")} has been copied from`;
       return { state: "copying", reason: "recovered", detail };
@@ -322,12 +325,19 @@ export class Peer {
     ));
     const at = await reads.present(options);
     const question = { prefixes, after: Math.min(after, at), at, known, links: states.settings };
-    const waiting = direction === "in" ? undefined : await reads.waiting(question, options)
-      .catch((error) => {
+    const leftToCopy = async (start?: string) => {
+      const ranges = within(rangesOf(prefixes), [{ start }]);
+      return { ...await reads.size({ ranges, at }, options), oldest: after };
+    };
+    const waiting = direction === "in"
+      ? undefined
+      : isCopy
+      ? await leftToCopy(asked?.position === 0 ? asked.piece?.start : undefined)
+      : await reads.waiting(question, options).catch((error) => {
         if (error?.code !== "version_vacuumed") throw error;
-        return { keyCount: 0, sizeBytes: 0, oldest: after };
+        return leftToCopy();
       });
-    const oldest = isCopy ? after : waiting?.oldest;
+    const oldest = waiting?.oldest;
     const isStored = link.status.state === state && link.status.reason === reason;
     return {
       ...{ name, url: link.address?.url, prefixes, direction, state, reason, detail, copies },

@@ -216,15 +216,17 @@ export class LinkReads {
     });
   }
 
-  /** Estimates the part of the values in some ranges that lies before a key: 0 to 1. */
-  async partBefore(
-    { ranges, at, end }: Pick<KeysAt, "ranges" | "at"> & { readonly end: string },
+  /** Estimates the values in some ranges. */
+  async size(
+    { ranges, at }: Pick<KeysAt, "ranges" | "at">,
     options: LinkDeadline,
-  ): Promise<number> {
+  ): Promise<{ keyCount: number; sizeBytes: number }> {
     const plain = ranges.map(({ start, end }) => ({ start, end }));
-    const parts = await this.#trees.read(sizeRead, { ranges: plain, at, end }, options);
-    const [before, all] = [0, 1].map((at) => parts.reduce((sum, part) => sum + part[at], 0));
-    return Math.min(1, before / (all || 1));
+    const parts = (await this.#trees.read(sizeRead, { ranges: plain, at }, options)).flat();
+    return {
+      keyCount: Math.round(parts.reduce((sum, part) => sum + part.count, 0)),
+      sizeBytes: Math.round(parts.reduce((sum, part) => sum + part.sizeBytes, 0)),
+    };
   }
 
   /** Returns the number of lost writes. Above 1,000 it may be of a moment ago: 10 s for 100,000. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
-import { linkedKeyOf, linkSpaces, versionMax } from "../../storage/mod.ts";
+import { linkedKeyOf, linkSpaces, type RangeSize, versionMax } from "../../storage/mod.ts";
 import { changesOf, changeTreeKey } from "../shard/change_record.ts";
 import { type KeyRange, prefixRange, treeKeyOf, treeRange } from "../shard/key_codec.ts";
 import {
@@ -211,18 +211,12 @@ export const sumsRead: TreeRead<KeysAt & { keyCountMax: number }, Part<[string, 
   },
 };
 
-/** The number of values before `end`, and of all, about. */
-export const sizeRead: TreeRead<Pick<KeysAt, "ranges" | "at"> & { end: string }, number[]> = {
+/** The values in each of some ranges as they are now, about. */
+export const sizeRead: TreeRead<Pick<KeysAt, "ranges" | "at">, RangeSize[]> = {
   name: "link_size",
   needsNoHold: true,
-  read: ({ ranges, end }, { replica: { store } }) =>
-    [treeRange({ end }).end, treeRange({}).end].map((bound) =>
-      ranges.map(treeRange).filter(({ start }) => start < bound).reduce(
-        (sum, { start, end }) =>
-          sum + store.sizeOf({ start, end: end < bound ? end : bound }).count,
-        0,
-      )
-    ),
+  read: ({ ranges }, { replica: { store } }) =>
+    ranges.map(treeRange).filter(({ start, end }) => start < end).map((one) => store.sizeOf(one)),
 };
 
 /** `stepCount` has the markers that are gone too, about. */

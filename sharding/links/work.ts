@@ -197,8 +197,8 @@ export class Work {
     const { states } = this;
     const wanted = states.book.links
       .filter(({ heldAt, identity }) => heldAt > 0 && identity === states.identity)
-      .map(({ peer: { name }, heldAt, status }) => (
-        { name, position: heldAt, isCopy: status.state === "copying" }
+      .map(({ peer: { name }, heldAt, status: { state } }) => (
+        { name, position: heldAt, isCopy: state === "copying", isRunning: state === "running" }
       ));
     const before = this.#letGo;
     this.#letGo = await this.config.holds.keep(wanted, { ...this.config, ...states.soon });

@@ -15,7 +15,10 @@ const bug = (name: string, file: string, [find, replace, test = file]: string[])
 
 /** The table. */
 export const exchangeBugs: readonly PlantedBug[] = [
-  bug("a copy skips what is gone", "taker", ["[...changes, ...gone.changes]", "changes"]),
+  bug("a copy leaves keys that the giver has let go", "taker", [
+    "[...changes, ...gone.changes]",
+    "changes",
+  ]),
   bug("a copy sends equal buckets", "giver", ["own[at]?.sum === sum &&", "false &&", "taker"]),
   bug("nothing is doubted", "giver", ["...bounds, doubted }", "...bounds }", "taker"]),
   bug("a copy outlives another join", "taker", ["if (hasLearnt(", "if (false && hasLearnt("]),
@@ -48,5 +51,8 @@ export const exchangeBugs: readonly PlantedBug[] = [
   ]),
   bug("clocks are trusted", "work", ["Math.abs(middle - before) > skewMicros", "false"]),
   bug("a check names keys on their way", "comparison", ["mine?.isTold || theirs?.isTold ||", ""]),
+  bug("a copy has nothing left", "peer", ["asked.piece?.start :", '"~" :']),
+  bug("a peer may repeat its token", "link_admin", ["peer?.token ?", "false ?", "dialer"]),
+  bug("a link that runs is away", "holds", ["!isRunning &&", "", "work"]),
   bug("a pause stays on one side", "peer", ["...isLater && { terms },", ""]),
 ];

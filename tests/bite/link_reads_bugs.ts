@@ -33,7 +33,7 @@ export const linkReadsBugs: readonly PlantedBug[] = [
   {
     name: "the sum of a bucket is blind to versions",
     ...treeReads,
-    find: "version, version / 2 ** 32, 0]",
+    find: "version | 0, version / 2 ** 32 | 0, 0]",
     replace: "0]",
   },
   {
@@ -45,8 +45,8 @@ export const linkReadsBugs: readonly PlantedBug[] = [
   {
     name: "a page of records goes beyond the slowest shard",
     ...reads,
-    find: "next === undefined || key < next",
-    replace: 'key !== ""',
+    find: "next === undefined || row[0] < next",
+    replace: 'row[0] !== ""',
   },
   {
     name: "a commit that VACUUM has taken counts as one that never was",

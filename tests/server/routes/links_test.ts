@@ -87,6 +87,13 @@ Deno.test("orders reach their link, and failures of links have their problems", 
   await problem(await h.send("POST", "/v1/admin/links/west/check"), 404, "not_found");
 });
 
+Deno.test("GET of a link answers as the list does", async () => {
+  const h = linked({ list: listOf({ ...west, name: "north" }, west) });
+  const { links } = await (await h.send("GET", "/v1/admin/links")).json();
+  deepEqual(await (await h.send("GET", "/v1/admin/links/west")).json(), links[1]);
+  await problem(await h.send("GET", "/v1/admin/links/south"), 404, "not_found");
+});
+
 Deno.test("a check of a link is a job, one for each link", async () => {
   const found = { keyCount: 9, differingCount: 2, differing: ["a", "\xff"] };
   const ending = Promise.withResolvers<typeof found>();

@@ -1,4 +1,5 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, rejects } from "node:assert/strict";
+import { decodeMessage, encodeMessage } from "../../../sharding/links/message.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { LinkedClusters } from "./linked_clusters.ts";
@@ -17,6 +18,27 @@ Deno.test("A link whose peer denies or is away is made, and asks again", async (
   await all.settled();
   deepEqual(await west.texts(), { k: "x" });
   equal(JSON.stringify([view, east.events("link")]).includes("secret"), false);
+});
+
+Deno.test("A token that a peer repeats is in no error, state or event", async () => {
+  await using all = await LinkedClusters.open({ east: {}, west: {} });
+  const [east, west] = all.sites.values();
+  const token = west.token = "secret";
+  const refuse = (reason: string) => {
+    const refusal = encodeMessage({ refusal: { reason, detail: `Not with ${token}` } });
+    all.onTheWay = ({ bytes, isAnswer }) => isAnswer ? refusal : bytes;
+  };
+  refuse("name_taken");
+  await rejects(all.link("east", "west", { token }), { message: "Not with token" });
+  refuse(token);
+  const refused = await all.link("east", "west", { token });
+  deepEqual([refused.reason, refused.detail], ["token", "Not with token"]);
+  all.onTheWay = ({ bytes }) => {
+    const { head, ...body } = decodeMessage(bytes);
+    return encodeMessage({ ...body, head: head && { ...head, stuck: `Stuck at ${token}` } });
+  };
+  equal((await east.links.put("west", {}, east.soon)).detail, "Stuck at token");
+  equal(east.events("link").join().includes(token), false);
 });
 
 Deno.test(

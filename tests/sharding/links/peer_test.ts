@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { decodeMessage } from "../../../sharding/links/message.ts";
 import { withShare } from "../../share.ts";
-import { LinkedClusters } from "./linked_clusters.ts";
+import { keysOf, LinkedClusters } from "./linked_clusters.ts";
 
 Deno.test("Pause and rate count for both ends, and a paused link shows what waits", async () => {
   await using all = await LinkedClusters.open({ east: {}, west: {} });
@@ -23,6 +23,25 @@ Deno.test("Pause and rate count for both ends, and a paused link shows what wait
   await all.settled();
   deepEqual(await east.texts(), { a: "west", b: "east" });
   equal((await west.view("east"))?.conflictCount, 1);
+});
+
+Deno.test("A copy shows what it has left", async () => {
+  await using all = await LinkedClusters.open({ east: {}, west: {} });
+  const [east, west] = all.sites.values();
+  await east.putAll([...keysOf("in/", 60), ...keysOf("out/", 30)], "x".repeat(1_000));
+  all.cut("east", "west");
+  const first = await all.link("east", "west", { prefixes: ["in/"], rateBytes: 21_000 });
+  equal(first.waitingKeyCount, 60);
+  ok(first.waitingBytes > 50_000 && first.waitingBytes < 80_000, `${first.waitingBytes} bytes`);
+  all.heal();
+  await all.until("a part", async () => Number((await east.view("west"))?.waitingKeyCount) < 60);
+  const view = await east.view("west");
+  const takenCount = Object.keys(await west.texts()).length;
+  deepEqual([view?.state, view?.waitingKeyCount], ["copying", 60 - takenCount]);
+  equal(
+    view?.copies.find(({ direction }) => direction === "out")?.part,
+    Math.floor(takenCount / 0.06) / 1_000,
+  );
 });
 
 Deno.test("A one-way link takes nothing back", async () => {

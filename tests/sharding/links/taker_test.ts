@@ -72,6 +72,7 @@ Deno.test(
       await all.clock.sleep(2_000);
       await east.node.vacuum();
       ok(east.events("link").some((text) => text.includes("no longer held")));
+      ok(Number((await east.view("west"))?.waitingKeyCount) > 500);
       all.heal();
       await all.until("half", async () => Object.keys(await west.texts()).length > 300);
       equal((await west.view("east"))?.state, "copying");

@@ -32,6 +32,17 @@ Deno.test("A clock that is an hour off decides nothing, and policies follow a ch
   deepEqual((await c.links.list(c.soon)).clusters.map(({ name }) => name), ["c", "b", "a"]);
 });
 
+Deno.test("A link that runs keeps its hold, however short a peer may be away", async () => {
+  await using all = await LinkedClusters.open({ a: { limits: { awayMs: 1_000 } }, b: {} });
+  const a = all.site("a");
+  const isLetGo = () => a.events("link").some((text) => text.includes("no longer held"));
+  await all.link("a", "b");
+  await all.clock.sleep(4_000);
+  equal(isLetGo(), false);
+  all.cut("a", "b");
+  await all.until("it is let go", isLetGo);
+});
+
 Deno.test(
   "A delete is forgotten once all have met it, and not before",
   withShare(0, async (share) => {
