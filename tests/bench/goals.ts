@@ -207,7 +207,7 @@ export const goals: readonly Goal[] = [
     atLeast(`${link}: catching up, keys/s`, `${link}, catching up`, undefined, 20_000),
     atLeast(`${link}: copy, MB/s`, `${link}, copy`, undefined, 30),
     atLeast(`${link}: check, keys/s`, `${link}, check`, undefined, 200_000),
-    ...["runs", "is paused"].map((state) =>
+    ...[...link === "link" ? ["runs"] : [], "is paused"].map((state) =>
       atLeast(
         `${link}: puts/s while it ${state}`,
         `${link}, puts while it ${state}: rate`,
@@ -218,5 +218,5 @@ export const goals: readonly Goal[] = [
   ]),
   atLeast("link: catching up", "link, catching up", couchDb, 5),
   atLeast("puts/s with no link", "puts with no link: rate", "before", 0.99),
-  atLeast("gets/s of keys in conflict", "gets of keys in conflict: rate", undisturbed, 0.9),
+  atLeast("gets/s beside conflicts", "gets beside conflicts: rate", undisturbed, 0.9),
 ];

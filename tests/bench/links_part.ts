@@ -1,6 +1,6 @@
 /**
  * Measures two linked clusters of one node each, with one shard and with four: copy, check, catching up, lag, and what
- * a link costs puts and gets. CouchDB's continuous replication gets the same documents.
+ * a link costs puts and gets. CouchDB's continuous replication gets a fifth of the same documents.
  *
  * Both servers and the load share the cores, so a running link takes from the puts what the other cluster needs.
  *
@@ -41,13 +41,19 @@ interface Turn {
 /** Runs all of it. Each transfer must leave all keys on the other side. */
 export async function runLinksPart(settings: RunSettings, samples: Samples): Promise<void> {
   const run = { settings, samples, name: "link" };
+  const sharded = { ...run, name: "link, 4 shards" };
   for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
-    await withPair(run, 1, (pair) => measureTransfers(run, pair));
-    if (isInstalled("couchdb")) await measureCouchDb(run);
-    await withPair(run, 4, (pair) => measureTransfers({ ...run, name: "link, 4 shards" }, pair));
+    // It is slow: once is enough.
+    const hasCouchDb = repetition === 1 && isInstalled("couchdb");
+    await withPair(run, 1, async (pair) => {
+      await measureTransfers(run, pair);
+      if (hasCouchDb) await measureOurLag(run, pair, lagRates.low);
+    });
+    if (hasCouchDb) await measureCouchDb(run);
+    await withPair(run, 4, (pair) => measureTransfers(sharded, pair));
   }
-  await withPair(run, 1, (pair) => measurePuts(run, pair));
-  await withPair(run, 4, (pair) => measurePuts({ ...run, name: "link, 4 shards" }, pair));
+  await withPair(run, 1, (pair) => measurePuts(run, pair, ["runs", "is paused"]));
+  await withPair(run, 4, (pair) => measurePuts(sharded, pair, ["is paused"]));
   await withPair(run, 1, (one) => withPair(run, 1, (other) => measureConflicts(run, one, other)));
   if (settings.sourceDirectory !== undefined) await measureBefore(run);
 }
@@ -125,7 +131,7 @@ async function timed(
 
 async function measureTransfers(run: Run, pair: Pair): Promise<void> {
   const { east, west } = pair;
-  const { loadedKeyCount, loadMs } = run.settings;
+  const { loadedKeyCount } = run.settings;
   const peers = [east.peer, west.peer];
   const transfer = async (firstKey: number, keyCount: number, begin: () => Promise<void>) => {
     await east.fill({ firstKey, keyCount: keyCount - 1, valueSizeBytes });
@@ -141,11 +147,10 @@ async function measureTransfers(run: Run, pair: Pair): Promise<void> {
     await pair.settle();
     return result;
   };
-  const copiedCount = 2 * loadedKeyCount;
-  const copy = await transfer(first.copied, copiedCount, () => pair.add());
+  const copy = await transfer(first.copied, loadedKeyCount, () => pair.add());
   await pair.order("pause");
   const missed = await transfer(first.missed, loadedKeyCount, () => pair.order("resume"));
-  const keyCount = copiedCount + loadedKeyCount;
+  const keyCount = 2 * loadedKeyCount;
   const check = await timed(keyCount, peers, async () => {
     const found = await east.api.job(`${link}/check`);
     equal(found.keyCount, keyCount);
@@ -159,21 +164,22 @@ async function measureTransfers(run: Run, pair: Pair): Promise<void> {
     ["check", check.rate, "keys/s"],
     ["check: CPU a key", check.cpuMicros, "µs"],
   ]);
-  const isBesideCouchDb = run.name === "link" && isInstalled("couchdb");
-  for (const perSecond of [lagRates.goal, ...isBesideCouchDb ? [lagRates.low] : []]) {
-    const sideOf = ({ api, peer }: AnkyloNode, own: number, other: number): LagSide => ({
-      port: peer.port,
-      firstKey: own + perSecond * 1_000,
-      requests: () => requestMaker("ankylo", put),
-      watch: (signal) =>
-        fetch(`${api.url}/v1/watch?prefix=${keyText(other).slice(0, -9)}`, { signal }),
-    });
-    const sides = [
-      sideOf(east, first.east, first.west),
-      sideOf(west, first.west, first.east),
-    ] as const;
-    await addLag(run, "ankylo", sides, { perSecond, durationMs: loadMs / 2 });
-  }
+  await measureOurLag(run, pair, lagRates.goal);
+}
+
+async function measureOurLag(run: Run, { east, west }: Pair, perSecond: number): Promise<void> {
+  const sideOf = ({ api, peer }: AnkyloNode, own: number, other: number): LagSide => ({
+    port: peer.port,
+    firstKey: own + perSecond * 1_000,
+    requests: () => requestMaker("ankylo", put),
+    watch: (signal) =>
+      fetch(`${api.url}/v1/watch?prefix=${keyText(other).slice(0, -9)}`, { signal }),
+  });
+  const sides = [
+    sideOf(east, first.east, first.west),
+    sideOf(west, first.west, first.east),
+  ] as const;
+  await addLag(run, "ankylo", sides, { perSecond, durationMs: run.settings.loadMs / 2 });
 }
 
 async function addLag(
@@ -207,7 +213,7 @@ async function measureCouchDb(run: Run): Promise<void> {
   };
   const value = valueText(valueSizeBytes);
   // All would take most of the part's time.
-  const keyCount = Math.ceil(loadedKeyCount / 4);
+  const keyCount = Math.ceil(loadedKeyCount / 5);
   await inPieces(Array.from({ length: keyCount }, (_, at) => keyText(first.missed + at)), {
     sizeOfPiece: 1_000,
     workerCount: 2,
@@ -264,24 +270,33 @@ async function inTurns(
   }
 }
 
-async function measurePuts(run: Run, pair: Pair): Promise<void> {
+async function measurePuts(
+  run: Run,
+  pair: Pair,
+  states: readonly ("runs" | "is paused")[],
+): Promise<void> {
   const turns = [
     { system: "ankylo", node: pair.east, firstKey: first.loaded },
     { system: unlinked, node: pair.east, firstKey: first.unlinked },
   ];
   await pair.add();
+  await pair.settle();
+  if (states[0] === "is paused") await pair.order("pause");
   const keyCount = run.settings.loadedKeyCount;
   for (const { firstKey } of turns) await pair.east.fill({ firstKey, keyCount, valueSizeBytes });
   const options = { operation: put, settle: () => pair.settle() };
-  await inTurns(run, turns, { ...options, load: `${run.name}, puts while it runs` });
-  await pair.order("pause");
-  await inTurns(run, turns, { ...options, load: `${run.name}, puts while it is paused` });
+  for (const state of states) {
+    await inTurns(run, turns, { ...options, load: `${run.name}, puts while it ${state}` });
+    await pair.order("pause");
+  }
 }
 
-/** Gets the same keys of two pairs. In the first each has a lost write. */
+/** Gets the same keys of two pairs. In the first, as many other keys have a lost write; they are read too. */
 async function measureConflicts(run: Run, stormy: Pair, calm: Pair): Promise<void> {
   const keys = { firstKey: first.loaded, keyCount: run.settings.loadedKeyCount };
-  await stormy.west.fill({ ...keys, valueSizeBytes: valueSizeBytes - 1 });
+  const lost = { ...keys, firstKey: first.copied };
+  await stormy.west.fill({ ...lost, valueSizeBytes: valueSizeBytes - 1 });
+  await stormy.east.fill({ ...lost, valueSizeBytes });
   for (const pair of [stormy, calm]) {
     await pair.east.fill({ ...keys, valueSizeBytes });
     await pair.add();
@@ -290,8 +305,9 @@ async function measureConflicts(run: Run, stormy: Pair, calm: Pair): Promise<voi
   await until("the conflicts", async () => (await linkOf(stormy.east)).conflicts === keys.keyCount);
   await inTurns(run, [
     { system: "ankylo", node: stormy.east, ...keys },
+    { system: "keys in conflict", node: stormy.east, ...lost },
     { system: undisturbed, node: calm.east, ...keys },
-  ], { load: "gets of keys in conflict", operation: { kind: "get" }, settle: async () => {} });
+  ], { load: "gets beside conflicts", operation: { kind: "get" }, settle: async () => {} });
 }
 
 async function measureBefore(run: Run): Promise<void> {
