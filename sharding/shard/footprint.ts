@@ -96,12 +96,13 @@ export function probe(
     ? footprint.writes
     : [...footprint.writes, ...probeRange(range, store, version)];
   const links = linksOf(catalog);
-  if (links !== undefined) probeRecords({ ...footprint, writes }, { store, links, version });
+  if (links !== undefined) probeRecords(writes, footprint, { store, links, version });
   if (past !== undefined) probePast(past, store, version);
 }
 
 function probeRecords(
-  { writes, states, isPlain = false }: Footprint,
+  writes: readonly string[],
+  { states, isPlain = false }: Footprint,
   reading: RecordReading,
 ): void {
   const { store, links, version } = reading;
