@@ -12,7 +12,7 @@ import { differingOf, pageBounds } from "./giver.ts";
 import { type Knowledge, seenOf, within } from "./knowledge.ts";
 import type { LinkCheck } from "./link_admin.ts";
 import { type Ask, type Body, checking, namedCountMax, type PageKey } from "./message.ts";
-import type { KeysAt, LinkReads } from "./reads.ts";
+import type { Bucket, KeysAt, LinkReads } from "./reads.ts";
 import { need } from "./shape.ts";
 import type { Definition, States } from "./states.ts";
 import { bucketKeyCount, summedCountMax } from "./taker.ts";
@@ -23,6 +23,9 @@ export interface Comparing {
   readonly reads: LinkReads;
 }
 
+/** The sums of the next keys from `start`, with the sight in which they were made. */
+type Summed = Awaited<ReturnType<typeof sightOf>> & { start: string; buckets: Bucket[] };
+
 /** Runs a check. @param call Brings an ask to `answerCheck` of the peer. @throws {LinkError} @throws {ShardError} */
 export async function runCheck(
   link: Definition,
@@ -31,13 +34,28 @@ export async function runCheck(
 ): Promise<LinkCheck> {
   const { states, reads } = comparing;
   const found = { keyCount: 0, differingCount: 0, differing: [] as string[] };
+  const cut = { cut: bucketKeyCount, keyCountMax: summedCountMax };
+  const summed = async (start: string): Promise<Summed> => {
+    const sight = await sightOf(link, start, comparing);
+    return {
+      ...sight,
+      start,
+      buckets: await reads.sums({ ...sight.question, ...cut }, states.soon),
+    };
+  };
+  let ahead: Summed | undefined;
   for (let start: string | undefined = ""; start !== undefined;) {
-    const { question, knowledge, position } = await sightOf(link, start, comparing);
-    const cut = { cut: bucketKeyCount, keyCountMax: summedCountMax };
-    const buckets = await reads.sums({ ...question, ...cut }, states.soon);
-    const piece = { version: question.at, start };
+    const sums: Summed = ahead?.start === start ? ahead : await summed(start);
+    const { question, knowledge, position, buckets } = sums;
+    const summedEnd: string | undefined = buckets[buckets.length - 1].end;
+    const piece: Required<Ask>["piece"] = { version: question.at, start };
     const { sizeBytesMax } = pageBounds;
-    const { page, keys = [] } = await call({ position, piece, knowledge, buckets, sizeBytesMax });
+    // This side makes its next sums while the other makes these.
+    const [{ page, keys = [] }, next]: [Body, Summed | undefined] = await Promise.all([
+      call({ position, piece, knowledge, buckets, sizeBytesMax }),
+      summedEnd === undefined ? undefined : summed(summedEnd),
+    ]);
+    ahead = next;
     const { differing = [], ...other } = checking(() => {
       need(page !== undefined && (page.end === undefined || page.end > piece.start), "no page");
       return page;
@@ -52,7 +70,7 @@ export async function runCheck(
       if (isAlike(mine, theirs)) continue;
       if (found.differingCount++ < namedCountMax) found.differing.push(key);
     }
-    const counted = end === buckets[buckets.length - 1].end ? buckets : await reads.sums(
+    const counted = end === summedEnd ? buckets : await reads.sums(
       { ...question, ...cut, ranges: within(question.ranges, [{ end }]) },
       states.soon,
     );
