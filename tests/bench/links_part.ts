@@ -1,6 +1,7 @@
 /**
  * Measures two linked clusters of one node each, with one shard and with four: copy, check, catching up, lag, and what
  * a link costs puts and gets. CouchDB's continuous replication gets a fifth of the same documents.
+ * It is measured once, and so are the transfers with four shards.
  *
  * Both servers and the load share the cores, so a running link takes from the puts what the other cluster needs.
  *
@@ -43,15 +44,14 @@ export async function runLinksPart(settings: RunSettings, samples: Samples): Pro
   const run = { settings, samples, name: "link" };
   const sharded = { ...run, name: "link, 4 shards" };
   for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
-    // It is slow: once is enough.
     const hasCouchDb = repetition === 1 && isInstalled("couchdb");
     await withPair(run, 1, async (pair) => {
       await measureTransfers(run, pair);
       if (hasCouchDb) await measureOurLag(run, pair, lagRates.low);
     });
     if (hasCouchDb) await measureCouchDb(run);
-    await withPair(run, 4, (pair) => measureTransfers(sharded, pair));
   }
+  await withPair(run, 4, (pair) => measureTransfers(sharded, pair));
   await withPair(run, 1, (pair) => measurePuts(run, pair, ["runs", "is paused"]));
   await withPair(run, 4, (pair) => measurePuts(sharded, pair, ["is paused"]));
   await withPair(run, 1, (one) => withPair(run, 1, (other) => measureConflicts(run, one, other)));
