@@ -144,9 +144,8 @@ export function connect(urls: string | readonly string[], options: ConnectOption
           const { type, key, prefix, versionstamp: version, cluster } = change;
           const origin = cluster ? { cluster } : {};
           if (type === "set") yield { type, ...await entryOf(range, change), ...origin };
-          else {yield type === "drop"
-              ? { type, prefix, version }
-              : { type, key, version, ...origin };}
+          else if (type === "drop") yield { type, prefix, version };
+          else yield { type, key, version, ...origin };
         }
       }
     },

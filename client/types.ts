@@ -124,8 +124,8 @@ export interface Entry<Stored = unknown> {
 }
 
 /**
- * Change of a key, or the drop of a partition: all keys that begin with `prefix` are gone. `cluster` has taken a
- * write that came over a link.
+ * Change of a key, or the drop of a partition: all keys that begin with `prefix` are gone. If a write came over a
+ * link, `cluster` names where it was made.
  */
 export type Change<Stored = unknown> =
   | ({ readonly type: "set"; readonly cluster?: string } & Entry<Stored>)

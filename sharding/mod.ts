@@ -178,9 +178,9 @@ export {
   type LinksView,
   type LinkView,
   type LinkWish,
-  withoutToken,
 } from "./links/link_admin.ts";
 export type { LinksConfig } from "./links/links.ts";
+export { withoutToken } from "./links/message.ts";
 export { changedPolicies, policyLimits, type PolicyWish } from "./links/policies.ts";
 export type { Conflict, ConflictName, ConflictSide } from "./shard/link/conflicts.ts";
 export { type ConflictPolicy, linksOf, unnamedLinks } from "./shard/link/settings.ts";

@@ -395,7 +395,7 @@ const linkFields: readonly ConfigField[] = [
     name: "linkAway",
     kind: "duration",
     shape: "DURATION",
-    description: "time for which deletes are kept for a linked cluster that is away",
+    description: "time for which changes and deletes are kept for a linked cluster that is away",
     default: 7 * dayMs,
     bounds: [1_000, 3_650 * dayMs],
   },

@@ -12,8 +12,8 @@
  */
 import { ShardError } from "../errors.ts";
 import { runCheck } from "./comparison.ts";
-import { type LinkCaller, type LinkCheck, LinkError, refusedBy } from "./link_admin.ts";
-import { type Body, decodeMessage } from "./message.ts";
+import { type LinkCaller, type LinkCheck, LinkError } from "./link_admin.ts";
+import { type Body, decodeMessage, refusedBy } from "./message.ts";
 import { holdMs, type Peer, type PeerConfig } from "./peer.ts";
 import type { Definition } from "./states.ts";
 

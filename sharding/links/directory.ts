@@ -42,7 +42,7 @@ export interface Met {
 }
 
 /** Most clusters that are linked with each other. */
-export const clusterCountMax = 16;
+const clusterCountMax = 16;
 
 /** Links that were added at once may come to more clusters than they should. */
 const rowCountMax = 4 * clusterCountMax;
@@ -122,7 +122,7 @@ export function metByAll(rows: readonly Row[], mets: readonly Met[]): Knowledge 
   return all;
 }
 
-/** Returns the middle one of all clocks, the slower of two, less the own. Undefined if no other is known. */
+/** Returns the middle clock less the own one; of two, the slower counts. Undefined if no other is known. */
 export function middleClock(rows: readonly Row[]): number | undefined {
   const offsets = new Map([[rows[0].name, 0]]);
   // All clusters choose the same tree of links, so they agree even if old measurements do not.

@@ -130,16 +130,3 @@ export class LinkError extends Error {
     this.reason = reason;
   }
 }
-
-/** Returns the words of a peer as they may be shown. It may have repeated its token in them. */
-export function withoutToken(text: string, peer: LinkPeer | undefined): string {
-  return peer?.token ? text.replaceAll(peer.token, "token") : text;
-}
-
-/** Returns the error for the refusal of a peer. */
-export function refusedBy(
-  peer: LinkPeer | undefined,
-  { reason = "refused", detail = "" }: { readonly reason?: string; readonly detail?: string } = {},
-): LinkError {
-  return new LinkError("refused", withoutToken(detail, peer), withoutToken(reason, peer));
-}

@@ -30,7 +30,7 @@ import {
 } from "../shard/link/write.ts";
 import { directionShape, type Met, metsShape, type Row, rowsShape } from "./directory.ts";
 import type { Knowledge } from "./knowledge.ts";
-import { type LinkCheck, type LinkDirection, LinkError } from "./link_admin.ts";
+import { type LinkCheck, type LinkDirection, LinkError, type LinkPeer } from "./link_admin.ts";
 import { checkedPolicies } from "./policies.ts";
 import type { Bucket } from "./reads.ts";
 import * as is from "./shape.ts";
@@ -162,14 +162,14 @@ const headSizeBytesMax = 8_388_608;
 /** The work of a join grows with the square of it. */
 const writeCountMax = 512;
 
-export const endShape: is.Shape<End> = is.object<End>({
+const endShape: is.Shape<End> = is.object<End>({
   name: is.name,
   root: is.identity,
   identity: is.identity,
   id: is.count,
 });
 
-export const termsShape: is.Shape<Terms> = is.object<Terms>({
+const termsShape: is.Shape<Terms> = is.object<Terms>({
   turn: is.count,
   by: is.name,
   isPaused: is.flag,
@@ -346,4 +346,17 @@ function decodeKeys(reader: ByteReader): PageKey[] {
     last = key;
   }
   return keys;
+}
+
+/** Returns the words of a peer as they may be shown. It may have repeated its token in them. */
+export function withoutToken(text: string, peer: LinkPeer | undefined): string {
+  return peer?.token ? text.replaceAll(peer.token, "token") : text;
+}
+
+/** Returns the error for the refusal of a peer. */
+export function refusedBy(
+  peer: LinkPeer | undefined,
+  { reason = "refused", detail = "" }: Partial<Message["refusal"]> = {},
+): LinkError {
+  return new LinkError("refused", withoutToken(detail, peer), withoutToken(reason, peer));
 }

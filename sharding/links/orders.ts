@@ -22,7 +22,6 @@ import {
   type LinksView,
   type LinkView,
   type LinkWish,
-  refusedBy,
 } from "./link_admin.ts";
 import {
   type Body,
@@ -32,6 +31,7 @@ import {
   type End,
   type Head,
   type Message,
+  refusedBy,
   senderOf,
   type Terms,
 } from "./message.ts";

@@ -12,8 +12,15 @@ import { answerCheck } from "./comparison.ts";
 import { joinedRows, rangesOf, refusal } from "./directory.ts";
 import { Giver, type GiverConfig, idleMs, type Wait } from "./giver.ts";
 import { within } from "./knowledge.ts";
-import { type LinkCheck, LinkError, type LinkView, withoutToken } from "./link_admin.ts";
-import { type Ask, type Body, encodeMessage, type Head, type Message } from "./message.ts";
+import { type LinkCheck, LinkError, type LinkView } from "./link_admin.ts";
+import {
+  type Ask,
+  type Body,
+  encodeMessage,
+  type Head,
+  type Message,
+  withoutToken,
+} from "./message.ts";
 import type { Setbacks } from "./setbacks.ts";
 import { jsonOf, versionEnd } from "./shape.ts";
 import { type Definition, pairOf, type Status } from "./states.ts";

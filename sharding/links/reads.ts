@@ -2,13 +2,12 @@
  * All that links read, on any data node: of one shard, of several, or of placed ones.
  *
  * Each call lets requests in between, holds what it reads, and has damage mended. It rejects with a `ShardError`:
- * `version_vacuumed` if VACUUM was there before. Between two calls only `hold` or a position (`holds.ts`) keeps
+ * `version_vacuumed` if VACUUM was there before. Between two calls only a position (`holds.ts`) keeps
  * a version. Prefixes do not overlap.
  *
  * @module
  */
-import { toShardError } from "../shard/failures.ts";
-import type { SnapshotHold } from "../shard/database.ts";
+import { sumOfSizes } from "../../storage/mod.ts";
 import type { Links } from "../shard/link/settings.ts";
 import type { Seen } from "../shard/link/write.ts";
 import type { StoreValue } from "../shard/replica_store.ts";
@@ -35,7 +34,7 @@ import {
   unpackKey,
   waitingRead,
 } from "./tree_reads.ts";
-import { linkHolder, Trees, type TreesConfig } from "./trees.ts";
+import { Trees, type TreesConfig } from "./trees.ts";
 
 export type { ChangesAt, KeysAt, KeyState, PageBounds };
 
@@ -99,15 +98,6 @@ export class LinkReads {
   async closed(options: LinkDeadline): Promise<number> {
     const { closedVersion } = this.#config.router.replica;
     return this.newestVersion > closedVersion ? await this.present(options) : closedVersion;
-  }
-
-  /** Keeps a closed version, and the changes above it, until it is released or this node stops. */
-  hold(version: number): SnapshotHold {
-    try {
-      return this.#config.router.replica.hold(linkHolder, { version, readsChanges: true });
-    } catch (error) {
-      throw toShardError(error);
-    }
   }
 
   /** Returns a state; undefined if there is none. */
@@ -222,11 +212,9 @@ export class LinkReads {
     options: LinkDeadline,
   ): Promise<{ keyCount: number; sizeBytes: number }> {
     const plain = ranges.map(({ start, end }) => ({ start, end }));
-    const parts = (await this.#trees.read(sizeRead, { ranges: plain, at }, options)).flat();
-    return {
-      keyCount: Math.round(parts.reduce((sum, part) => sum + part.count, 0)),
-      sizeBytes: Math.round(parts.reduce((sum, part) => sum + part.sizeBytes, 0)),
-    };
+    const parts = await this.#trees.read(sizeRead, { ranges: plain, at }, options);
+    const { count, sizeBytes } = sumOfSizes(parts.flat());
+    return { keyCount: Math.round(count), sizeBytes: Math.round(sizeBytes) };
   }
 
   /** Returns the number of lost writes. Above 1,000 it may be of a moment ago: 10 s for 100,000. */

@@ -53,7 +53,7 @@ export interface TreesConfig {
 }
 
 /** The holder of what links read, as operators see it. */
-export const linkHolder = { kind: "link", owner: "read" } as const;
+const linkHolder = { kind: "link", owner: "read" } as const;
 
 interface Asked<Question> {
   readonly question: Question;

@@ -1,6 +1,6 @@
 /**
  * All work for links, on the node that leads the first shard: a peer and a dialer for each link, the sweep, and an
- * upkeep each second. It ends with that leadership. It loses nothing then but counts.
+ * upkeep each second. It ends with that leadership. Only its counters are lost then.
  *
  * @module
  */

@@ -52,7 +52,7 @@ export const exchangeBugs: readonly PlantedBug[] = [
   bug("clocks are trusted", "work", ["Math.abs(middle - before) > skewMicros", "false"]),
   bug("a check names keys on their way", "comparison", ["mine?.isTold || theirs?.isTold ||", ""]),
   bug("a copy has nothing left", "peer", ["asked.piece?.start :", '"~" :']),
-  bug("a peer may repeat its token", "link_admin", ["peer?.token ?", "false ?", "dialer"]),
+  bug("a peer may repeat its token", "message", ["peer?.token ?", "false ?", "dialer"]),
   bug("a link that runs is away", "holds", ["!isRunning &&", "", "work"]),
   bug("a pause stays on one side", "peer", ["...isLater && { terms },", ""]),
 ];

@@ -14,6 +14,15 @@ Deno.test("two linked clusters weather some seconds of faults", async () => {
 });
 
 Deno.test(
+  "the later write wins, though the other clock is ahead",
+  { ignore: !isLongRun },
+  async () => {
+    // Few runs end with a conflict of writes that are a second apart. This one does.
+    await simulateLinks(8, { plan });
+  },
+);
+
+Deno.test(
   "linked clusters come to hold the same",
   withShare(isLongRun ? 1 : 0, async (share) => {
     for (const seed of share.of(numbersTo(200))) await simulateLinks(seed);
