@@ -1,4 +1,5 @@
 import { deepEqual, equal, notEqual, ok, rejects } from "node:assert/strict";
+import type { Links } from "../../../sharding/links/links.ts";
 import { everywhere } from "../../../sharding/links/knowledge.ts";
 import type { ChangedKeys, LinkReads } from "../../../sharding/links/reads.ts";
 import { placedCluster } from "../router/placed_cluster.ts";
@@ -146,6 +147,8 @@ for (const shardCount of [1, 3]) {
 Deno.test("LinkReads reads the same on a node that holds none of the placed shards", async () => {
   await using cluster = await placedCluster();
   const { node, scheduler, clock } = cluster.member();
+  // The work for links would take the prefixes out of the settings: no link has them.
+  for (const member of cluster.members.values()) await (member.node.links as Links).stop();
   await scheduler.until(LinkedData.open({ node, clock }).then(checkAll), 100_000);
 });
 
