@@ -189,7 +189,11 @@ export class Giver {
     if (buckets === undefined) return {};
     this.#newsAtMs = -Infinity;
     const version = piece?.version ?? await this.#mark(link, await reads.closed(states.soon));
-    if (piece === undefined) await keepHolds();
+    if (piece === undefined) {
+      await keepHolds();
+      // The version is that of the first mark, so it lies above the bound that this has set.
+      await this.#mark(link, version);
+    }
     const start = piece?.start ?? "";
     const known = states.knowledgeOf(link, version, await states.read("taken", version));
     const ranges = within(rangesOf(link.prefixes), [{ start }]);

@@ -54,5 +54,6 @@ export const exchangeBugs: readonly PlantedBug[] = [
   bug("a copy has nothing left", "peer", ["asked.piece?.start :", '"~" :']),
   bug("a peer may repeat its token", "message", ["peer?.token ?", "false ?", "dialer"]),
   bug("a link that runs is away", "holds", ["!isRunning &&", "", "work"]),
+  bug("a copy lies above what was given", "giver", ["await this.#mark(link, version);", ""]),
   bug("a pause stays on one side", "peer", ["...isLater && { terms },", ""]),
 ];

@@ -80,3 +80,24 @@ Deno.test("Policies from before a link follow its copy at once", async () => {
   await all.clock.sleep(idleMs / 2);
   deepEqual(linksOf(await east.database.catalog(east.soon))?.policies, [policy]);
 });
+
+Deno.test("A giver whose log is gone takes the version of its own copy for no setback", async () => {
+  const east = { options: { retentionMs: 500, upkeepMs: 500 }, limits: { awayMs: 1_000 } };
+  await using all = await LinkedClusters.open({ east, west: {} });
+  const [giver, taker] = all.sites.values();
+  // The copy is the last thing that passes.
+  all.onTheWay = ({ bytes, from }) =>
+    from === "west" && decodeMessage(bytes).head?.position ? undefined : bytes;
+  await giver.put("k", "x");
+  await all.link("east", "west", { direction: "out" });
+  await all.until("the copy", async () => "k" in await taker.texts());
+  all.cut("east", "west");
+  await all.until("no hold", () => giver.events("link").join().includes("no longer held"));
+  await giver.put("k", "y");
+  await all.clock.sleep(2_000);
+  await giver.node.vacuum();
+  all.onTheWay = ({ bytes }) => bytes;
+  all.heal();
+  await all.settled();
+  deepEqual(await taker.texts(), { k: "y" });
+});
