@@ -39,8 +39,9 @@ export const pageBounds: PageBounds = { keyCountMax: 4_096, sizeBytesMax: 4_194_
 export const idleMs = 5_000;
 
 const pollMs = { min: 10, max: 100 };
-/** Time that a third cluster gets to bring its own writes. */
+/** Time that a third cluster gets to bring its own writes, and the number of times that it gets it. */
 const detourMs = 150;
+const detourCountMax = 3;
 
 /** See the module. One serves one pair of ends. */
 export class Giver {
@@ -55,6 +56,7 @@ export class Giver {
   #clear = { position: 0, through: 0, newest: 0 };
   /** The changes up to here have waited for a detour. */
   #waitedThrough = 0;
+  #waitedCount = 0;
   #pageAtMs = -Infinity;
   #newsAtMs = -Infinity;
 
@@ -118,7 +120,8 @@ export class Giver {
         const found = await read(after, Math.max(at, after), boundsOf(link, ask));
         hasMore = found.hasMore || hasWaited;
         if (found.keys.length > 0) {
-          if (hasWaited || !this.#hasDetour(link, found.keys)) {
+          this.#waitedCount = hasWaited ? this.#waitedCount + 1 : 0;
+          if (this.#waitedCount >= detourCountMax || !this.#hasDetour(link, found.keys)) {
             return await this.#page(link, ask, found);
           }
           // The next ask will say whether they have come.
@@ -148,7 +151,7 @@ export class Giver {
   #hasDetour({ peer }: Definition, keys: readonly KeyState[]): boolean {
     const [, ...others] = this.#config.states.directory.rows;
     const near = others.filter(({ links }) =>
-      links.some(({ name, direction }) => name === peer.name && direction !== "in")
+      links.some((one) => one.name === peer.name && one.direction !== "in" && !one.isLost)
     ).map(({ identity }) => identity);
     return near.length > 0 &&
       keys.some(({ fresh }) => fresh.some(({ identity }) => near.includes(identity)));

@@ -38,6 +38,8 @@ export interface LinksConfig {
 export interface NodeLinksConfig extends Omit<WorkConfig, "signal" | "track"> {
   readonly calls: Pick<GroupCalls, "handle" | "atLeader">;
   readonly holdsData: boolean;
+  /** False on a node without a way to other clusters: it begins no work by itself. */
+  readonly hasCaller: boolean;
   /** Returns the group of the first shard. */
   first(): GroupView | undefined;
   /** Tells whether this node knows of a link, now or earlier. */
@@ -131,7 +133,7 @@ export class Links implements LinkAdmin {
     if (!isWanted) {
       this.#working?.ending.abort();
       this.#working = undefined;
-    } else if (hasLinks()) this.#begin();
+    } else if (this.#config.hasCaller && hasLinks()) this.#begin();
     const isLooking = !this.#isStopped && (hasLinks() || (isWanted && this.#lookCount > 0));
     if (!isLooking) return;
     this.#timer ??= clock.setTimer(lookMs, () => {

@@ -59,6 +59,7 @@ export function openLinks(
   const telling = new Set<Promise<unknown>>();
   const links = new Links({
     ...linksConfigDefault,
+    hasCaller: config.links !== undefined,
     ...config.links,
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     random: config.random.fork("links"),

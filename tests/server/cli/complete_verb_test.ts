@@ -16,7 +16,7 @@ Deno.test("complete knows the words that a flag or an argument takes, and where 
     "gen haproxy --balance r": "roundrobin",
     "get a -o j": "json",
     "completions z": "zsh",
-    "help co": "completions|config",
+    "help co": "conflicts|completions|config",
     "put a --ttl ": "",
     "serve --data-dir ": "files",
     "import -o json ": "files",

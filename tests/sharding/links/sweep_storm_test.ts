@@ -59,7 +59,8 @@ Deno.test("A storm of conflicts takes bounded room, slows no read, and leaves on
   // The value, the record, the marker, the due entry, the envelope of the loser.
   equal(storm.count, 5 * keyCount);
   ok(storm.sizeBytes - calm.sizeBytes <= keyCount * (lost.length + 200));
-  ok(await touchedBy(node) <= touched);
+  // A read also tells that its key has conflicts: one block for the marker.
+  ok(await touchedBy(node) <= touched + batches.length);
   const after = await settled(node, data, 1);
   equal(after.count, 2 * keyCount);
   ok(after.sizeBytes - calm.sizeBytes <= keyCount * 64);
