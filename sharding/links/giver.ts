@@ -12,13 +12,13 @@ import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";
 import { ShardError } from "../errors.ts";
 import type { KeyRange } from "../shard/key_codec.ts";
 import { overlaps } from "../shard/link/settings.ts";
-import type { Write } from "../shard/link/write.ts";
+import { covers, type Write } from "../shard/link/write.ts";
 import { expiryFlag } from "../shard/value.ts";
 import { rangesOf } from "./directory.ts";
-import { everywhere, type Knowledge, within } from "./knowledge.ts";
+import { everywhere, type Knowledge, seenOf, within } from "./knowledge.ts";
 import { type Ask, type Body, pageKeyCountMax, sizeOf } from "./message.ts";
 import type { Bucket, ChangedKeys, KeysAt, KeyState, LinkReads, PageBounds } from "./reads.ts";
-import { type Definition, type States } from "./states.ts";
+import { type Definition, type Join, type States } from "./states.ts";
 
 /** Dependencies of a {@linkcode Giver}. */
 export interface GiverConfig {
@@ -39,9 +39,8 @@ export const pageBounds: PageBounds = { keyCountMax: 4_096, sizeBytesMax: 4_194_
 export const idleMs = 5_000;
 
 const pollMs = { min: 10, max: 100 };
-/** Time that a third cluster gets to bring its own writes, and the number of times that it gets it. */
-const detourMs = 150;
-const detourCountMax = 3;
+/** Time after which a taker is asked again if a third cluster has brought its writes. */
+const detourMs = 75;
 
 /** See the module. One serves one pair of ends. */
 export class Giver {
@@ -54,9 +53,6 @@ export class Giver {
   readonly #config: GiverConfig;
   /** The taker needs nothing from its position up to `through`. Nothing was committed since `newest`. */
   #clear = { position: 0, through: 0, newest: 0 };
-  /** The changes up to here have waited for a detour. */
-  #waitedThrough = 0;
-  #waitedCount = 0;
   #pageAtMs = -Infinity;
   #newsAtMs = -Infinity;
 
@@ -115,17 +111,16 @@ export class Giver {
       let hasMore = false;
       if (newest > clear.newest) {
         const after = clear.through;
-        const hasWaited = this.#waitedThrough > after;
-        const at = hasWaited ? this.#waitedThrough : await reads.closed(states.soon);
+        const at = await reads.closed(states.soon);
         const found = await read(after, Math.max(at, after), boundsOf(link, ask));
-        hasMore = found.hasMore || hasWaited;
+        hasMore = found.hasMore;
         if (found.keys.length > 0) {
-          this.#waitedCount = hasWaited ? this.#waitedCount + 1 : 0;
-          if (this.#waitedCount >= detourCountMax || !this.#hasDetour(link, found.keys)) {
-            return await this.#page(link, ask, found);
-          }
+          const join = this.#firstDetour(link, found.keys);
+          if (join === undefined) return await this.#page(link, ask, found);
+          // What was here before goes at once: the third cluster may wait for it in the same way.
+          const early = await read(after, Math.max(join.version - 1, after), boundsOf(link, ask));
+          if (early.keys.length > 0) return await this.#page(link, ask, early);
           // The next ask will say whether they have come.
-          this.#waitedThrough = found.version;
           const endMs = clock.monotonicMs() + detourMs;
           while (clock.monotonicMs() < endMs && await wait(endMs - clock.monotonicMs()));
           return {};
@@ -147,14 +142,21 @@ export class Giver {
     }
   }
 
-  /** Tells whether some writes are of a third cluster that gives to the taker by itself. */
-  #hasDetour({ peer }: Definition, keys: readonly KeyState[]): boolean {
+  /** Returns the first recent join with one of some writes, of a third cluster that gives to the taker by itself. */
+  #firstDetour({ peer }: Definition, keys: readonly KeyState[]): Join | undefined {
     const [, ...others] = this.#config.states.directory.rows;
     const near = others.filter(({ links }) =>
       links.some((one) => one.name === peer.name && one.direction !== "in" && !one.isLost)
     ).map(({ identity }) => identity);
-    return near.length > 0 &&
-      keys.some(({ fresh }) => fresh.some(({ identity }) => near.includes(identity)));
+    if (near.length === 0) return undefined;
+    return this.#config.states.recentJoins.find(({ before, after }) =>
+      keys.some(({ key, fresh }) =>
+        fresh.some((write) =>
+          near.includes(write.identity) && covers(seenOf(after, key), write) &&
+          !covers(seenOf(before, key), write)
+        )
+      )
+    );
   }
 
   /** Makes a page of changes, or of a piece of a commit that the taker cannot take at once. */

@@ -83,6 +83,14 @@ interface Progress extends Place {
   readonly pair: string;
 }
 
+/** A commit that has joined keys, and the knowledge around it. */
+export interface Join {
+  readonly version: number;
+  readonly atMs: number;
+  readonly before: Knowledge;
+  readonly after: Knowledge;
+}
+
 interface Contents {
   book: Book;
   taken: {
@@ -104,6 +112,8 @@ export interface StatesConfig {
 }
 
 const stepMsMax = 10_000;
+/** Time that a cluster gets to bring its writes to all its peers by itself. */
+const recentMs = 600;
 const attemptCountMax = 8;
 const empty: Contents = {
   book: { links: [], removedIds: [], givenAt: 0 },
@@ -138,6 +148,7 @@ export class States {
   readonly #sleepers = new Set<() => void>();
   /** The settings of a cluster that has policies, but has had no link. They have no name. */
   #unnamed: Links | undefined;
+  #joins: readonly Join[] = [];
   #isStale = true;
   #queue: Promise<unknown> = Promise.resolve();
 
@@ -156,6 +167,12 @@ export class States {
 
   get directory(): Contents["directory"] {
     return this.#contents.directory;
+  }
+
+  /** The joins of the last moments, oldest first. */
+  get recentJoins(): readonly Join[] {
+    const sinceMs = this.#config.clock.monotonicMs() - recentMs;
+    return this.#joins.filter(({ atMs }) => atMs > sinceMs);
   }
 
   /** The settings, where there must be some. */
@@ -300,6 +317,11 @@ export class States {
     }));
     const settingsVersion = this.settings.version;
     const version = await this.#run({ kind: "link", settingsVersion, states, changes });
+    if (next.taken !== undefined && changes.length > 0) {
+      const around = { before: this.taken.knowledge, after: next.taken.knowledge };
+      const join = { version, atMs: this.#config.clock.monotonicMs(), ...around };
+      this.#joins = [...this.recentJoins, join];
+    }
     for (const name of changed) {
       Object.assign(this.#contents, { [name]: next[name] });
       this.#versions[name] = version;

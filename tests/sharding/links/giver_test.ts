@@ -44,6 +44,31 @@ Deno.test(
 );
 
 Deno.test(
+  "A giver sends at most 3 keys for each write of a mesh in which all write all the time",
+  { ignore: !isLongRun },
+  async () => {
+    await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
+    for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);
+    await all.settled();
+    // Each of two near clusters has the other's writes before the far one does.
+    all.delayMs = ({ from, to }) => from === "c" || to === "c" ? 40 : 3;
+    for (const key of keysOf("k", 200)) {
+      for (const [name, site] of all.sites) await site.put(key + name, "x");
+      await all.clock.sleep(15);
+    }
+    await all.settled();
+    let sentCount = 0;
+    for (const site of all.sites.values()) {
+      equal(Object.keys(await site.texts()).length, 600);
+      for (const { counts } of (await site.links.list(site.soon)).links) {
+        sentCount += counts.sentKeys;
+      }
+    }
+    ok(sentCount <= 3 * 600, `${sentCount} keys`);
+  },
+);
+
+Deno.test(
   "A giver cuts only a commit that no command of the taker holds, and keeps to its rate",
   withShare(0, async (share) => {
     for (const _ of share.of([1])) {

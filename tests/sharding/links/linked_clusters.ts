@@ -53,6 +53,8 @@ export class LinkedClusters {
   readonly faults: unknown[] = [];
   /** Returns the bytes that arrive; undefined loses them. */
   onTheWay: (passing: Passing) => Uint8Array | undefined = ({ bytes }) => bytes;
+  /** Returns the time that the way takes. */
+  delayMs: (passing: Passing) => number = () => 1;
   /** The bytes that have passed. */
   passedBytes = 0;
   startCount = 0;
@@ -119,7 +121,7 @@ export class LinkedClusters {
       call: async ({ url, token }, message, { signal }) => {
         const to = url.replace("https://", "");
         const pass = async (passing: Passing) => {
-          await this.clock.sleep(1);
+          await this.clock.sleep(this.delayMs(passing));
           const isCut = this.#cut.has([from, to].sort().join());
           const bytes = isCut ? undefined : this.onTheWay(passing);
           if (bytes === undefined) throw new LinkError("unreachable", `Cannot reach ${url}`);
