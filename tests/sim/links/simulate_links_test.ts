@@ -18,7 +18,7 @@ Deno.test(
   { ignore: !isLongRun },
   async () => {
     // Few runs end with a conflict of writes that are a second apart. This one does.
-    await simulateLinks(8, { plan });
+    await simulateLinks(7, { plan });
   },
 );
 
