@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { LinkHolds, type WantedHold } from "../../../sharding/links/holds.ts";
 import { applyMeta, emptyMetaState } from "../../../sharding/cluster/meta_state.ts";
 import { TestNode } from "../test_node.ts";
-import { hourMs, LinkedData, stopWork } from "./linked_data.ts";
+import { hourMs, LinkedData } from "./linked_data.ts";
 
 const mebibyte = 1_048_576;
 const limits = { logSizeBytesMax: 100 * mebibyte, awayMs: 24 * hourMs, deadlineMs: Infinity };
@@ -107,7 +107,6 @@ Deno.test("The position of a link keeps its commit from VACUUM, also over a rest
   const position = await data.set(["a/1"]);
   await keep([{ name: "x", position }]);
   await node.restart();
-  await stopWork(node.node);
   await vacuum();
   equal(await data.reads.hasCommit(position, data.soon), true);
   const [{ id, kind, owner, isHoldingBack }] = node.database.holders();

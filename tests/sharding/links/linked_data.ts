@@ -5,7 +5,6 @@
  */
 import { equal } from "node:assert/strict";
 import type { Command, Node } from "../../../sharding/mod.ts";
-import type { Links } from "../../../sharding/links/links.ts";
 import type { LinkReads } from "../../../sharding/links/reads.ts";
 import { Sweep, type SweepConfig } from "../../../sharding/links/sweep.ts";
 import type { Offer } from "../../../sharding/shard/link/rule.ts";
@@ -45,11 +44,6 @@ export function offerOf(version: number, value = "theirs", identity = peer): Off
   return { known: [], fresh, seen: new Map([[identity, version]]), isTold: false };
 }
 
-/** Ends a node's own work for links. It would sweep too, and remove the prefixes and holds that no link has. */
-export function stopWork(node: Node): Promise<void> {
-  return (node.links as Links).stop();
-}
-
 /** The commands of tests, on one node. */
 export class LinkedData {
   settingsVersion = 0;
@@ -60,7 +54,6 @@ export class LinkedData {
   }
 
   static async open(host: Pick<TestNode, "node"> & { readonly clock: Clock }): Promise<LinkedData> {
-    await stopWork(host.node);
     const data = new LinkedData(host);
     await data.declare(links);
     return data;

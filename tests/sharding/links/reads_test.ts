@@ -3,7 +3,7 @@ import { everywhere } from "../../../sharding/links/knowledge.ts";
 import type { ChangedKeys, LinkReads } from "../../../sharding/links/reads.ts";
 import { placedCluster } from "../router/placed_cluster.ts";
 import { TestNode } from "../test_node.ts";
-import { drain, keysOf, LinkedData, links, offerOf, own, peer, stopWork } from "./linked_data.ts";
+import { drain, keysOf, LinkedData, links, offerOf, own, peer } from "./linked_data.ts";
 
 const bounds = { keyCountMax: 1_000, sizeBytesMax: 1_000_000 };
 const knowing = (...seen: [number, number][]) => everywhere([{}], new Map(seen));
@@ -146,7 +146,6 @@ for (const shardCount of [1, 3]) {
 Deno.test("LinkReads reads the same on a node that holds none of the placed shards", async () => {
   await using cluster = await placedCluster();
   const { node, scheduler, clock } = cluster.member();
-  for (const member of cluster.members.values()) await stopWork(member.node);
   await scheduler.until(LinkedData.open({ node, clock }).then(checkAll), 100_000);
 });
 
