@@ -26,7 +26,7 @@ export const exchangeBugs: readonly PlantedBug[] = [
     "within(page.knowledge, version === 0 ? [] : covered)",
     "page.knowledge",
   ]),
-  bug("a mesh sends each write four times", "giver", ["if (hasWaited ||", "if (true ||"]),
+  bug("a mesh sends each write four times", "giver", ["join === undefined", "true"]),
   bug("a setback is not looked for", "setbacks", ["version === 0 ||", "true ||"]),
   bug("the first peer is given to at once", "setbacks", [">= waitMs ||", ">= 0 ||"]),
   bug("a recovery goes unnoticed", "setbacks", ["!before.names.includes(one)", "!one"]),
