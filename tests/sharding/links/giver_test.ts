@@ -44,7 +44,7 @@ Deno.test(
 );
 
 Deno.test(
-  "A giver sends at most 3 keys for each write of a mesh in which all write all the time",
+  "A giver sends few keys twice in a mesh in which all write all the time",
   { ignore: !isLongRun },
   async () => {
     await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
@@ -64,7 +64,8 @@ Deno.test(
         sentCount += counts.sentKeys;
       }
     }
-    ok(sentCount <= 3 * 600, `${sentCount} keys`);
+    // At least 2 for each write. Givers that wait for nobody send 2.9.
+    ok(sentCount <= 2.6 * 600, `${sentCount} keys`);
   },
 );
 
