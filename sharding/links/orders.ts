@@ -224,7 +224,11 @@ export class Orders implements LinkAdmin {
     if (states.book.removedIds.includes(to.id || from.id)) {
       throw refusal("removed", "the link was removed");
     }
-    if ((states.find(from.name)?.identity ?? states.identity) !== states.identity) {
+    const isSilent = () =>
+      (states.find(from.name)?.identity ?? states.identity) !== states.identity;
+    // A new past may be half begun.
+    if (isSilent() && states.book.unconfirmed) await this.#work.settle();
+    if (isSilent()) {
       throw refusal("peer_restored", `${to.name} was restored. Resume the link there`);
     }
     if (hello !== undefined) await states.change(() => this.#accept(head, hello));

@@ -213,6 +213,7 @@ export class Peer {
       // Two that were both recovered must not wait for each other.
       setbacks.awaited.every((name) => name === this.name && ask.knowledge.length === 0);
     while (!mayGive(ask) || !setbacks.hasWaited) {
+      if (mayGive(ask)) await setbacks.goOn();
       if (!await wait(mayGive(ask) ? 50 : holdMs)) return {};
     }
     const body = await this.#current.giver.give(this.link, ask, wait);
@@ -298,6 +299,12 @@ export class Peer {
     const stuck = this.#stuck ?? heard?.head.stuck;
     if (stuck !== undefined) {
       return { state: "down", reason: "pages_fail", detail: withoutToken(stuck, link.address) };
+    }
+    if (setbacks.isOutOfPasts && setbacks.missed.length > 0 && link.direction !== "in") {
+      const detail = `Nothing is given until ${
+        setbacks.missed.join(", ")
+      } has spoken or is removed`;
+      return { state: "down", reason: "start_unconfirmed", detail };
     }
     if (setbacks.awaited.length > 0) {
       const detail = `Nothing is given until ${setbacks.awaited.join(", ")} has been copied from`;

@@ -5,6 +5,10 @@
  * Each head names commits of this cluster that its sender has taken. They must be in the log. If the log was let go
  * there, they must not lie above what the book allows to have been given.
  *
+ * The only peer that knows of lost commits may be silent. So after a start of all nodes, nothing is given under the
+ * old identity before all peers have spoken. If that takes too long, the cluster begins a new past at its last commit
+ * before the start. That costs a copy, and is right whether it was set back or not.
+ *
  * A **recovery** after a lost majority may take commits from one shard and leave those of the others. No head shows
  * that, and no version divides what is lost from what is not. So the cluster begins a new past, copies from each peer
  * as if it knew no write, and gives nothing until then. After that it holds again all that it says it knows.
@@ -15,7 +19,7 @@
 import type { Clock, Random } from "../../storage/env/mod.ts";
 import type { Head } from "./message.ts";
 import type { LinkReads } from "./reads.ts";
-import { type Definition, type States } from "./states.ts";
+import { type Book, type Definition, type States } from "./states.ts";
 
 /** Dependencies of {@linkcode Setbacks}. */
 export interface SetbacksConfig {
@@ -23,6 +27,10 @@ export interface SetbacksConfig {
   readonly reads: LinkReads;
   readonly clock: Clock;
   readonly random: Random;
+  /** The monotonic time at which this node was opened. */
+  readonly startedMs: number;
+  /** Writes an event for operators. */
+  tell(reason: string): void;
   /** Returns names for the recoveries of this cluster. A new one is there before its shard serves again. */
   recoveries(): readonly string[];
 }
@@ -31,6 +39,10 @@ export interface SetbacksConfig {
 const waitMs = 4_000;
 /** Commits that come later than this behind the last page may be those of a cluster that was cut off. */
 const ungivenMicrosMax = 10_000_000;
+/** Nodes differ in their clocks and starts. A commit so close before a start may have come after that of another. */
+const startMicros = 2_000_000;
+/** A cluster with so many pasts begins none by itself: all clusters keep each identity for ever. */
+const pastCountMax = 16;
 const foundCountMax = 256;
 
 /** See the module. */
@@ -41,6 +53,7 @@ export class Setbacks {
   /** The peers that have spoken, and the last commits that were found. */
   readonly #heard = new Set<string>();
   readonly #found = new Set<number>();
+  #isStartNoted = false;
 
   constructor(config: SetbacksConfig) {
     this.#config = config;
@@ -71,6 +84,7 @@ export class Setbacks {
   async noteRecoveries(): Promise<void> {
     const { states, reads, recoveries } = this.#config;
     const names = recoveries();
+    await this.#declareUnconfirmed();
     if (this.isRecovered) {
       const { links, lenders = [] } = states.book;
       const all = new Set([...lenders, ...links.map(({ peer }) => peer.name)]);
@@ -82,22 +96,65 @@ export class Setbacks {
     await states.commit({ book: { ...book, recoveries: { identity, names } } });
   }
 
+  /** In a change: commits a start of all nodes, unless this node has seen the cluster give. @throws {ShardError} */
+  async noteStart(): Promise<void> {
+    const { states, reads, clock, startedMs } = this.#config;
+    if (this.#isStartNoted) return;
+    const { book, book: { givenAt, links }, identity, settings: { pasts } } = states;
+    const started = reads.versionNow - Math.ceil(1_000 * (clock.monotonicMs() - startedMs));
+    // An earlier start stays: the commits since may hide lost ones.
+    if (givenAt < started && !this.#start && links.some((link) => link.identity === identity)) {
+      const last = await reads.lastCommit(started - startMicros, states.soon) ?? 0;
+      const after = Math.max(last, givenAt, pasts[pasts.length - 1].after);
+      await states.commit({ book: { ...book, start: { identity, after, givenAt } } });
+    }
+    this.#isStartNoted = true;
+  }
+
   /** In a change: gives the own writes above a version a new identity. @throws {ShardError} */
-  async beginPast(after: number): Promise<void> {
-    const { states, random, reads } = this.#config;
-    // Folders that were copied back must not draw the same again, whatever the seed.
-    const low = (random.below(2 ** 32) + reads.versionNow) % 2 ** 32;
-    const identity = 1 + random.below(2 ** 16) * 2 ** 32 + low;
+  async beginPast(after: number, identity = this.#drawIdentity()): Promise<void> {
+    const { states } = this.#config;
     await states.declare({ pasts: [...states.settings.pasts, { identity, after }] });
   }
 
-  /** True once each peer that may know of lost commits has spoken, or has had the time to. */
+  /** True once each peer that may know of lost commits has spoken, or need not be waited for any longer. */
   get hasWaited(): boolean {
-    const { states, clock } = this.#config;
-    return clock.monotonicMs() - this.#beganMs >= waitMs ||
-      states.book.links.every(({ peer, identity }) =>
-        this.#heard.has(peer.name) || peer.id === 0 || identity !== states.identity
+    return this.#silent.length === 0 || (this.#isLate && this.missed.length === 0);
+  }
+
+  /** The peers that have had their time after a start of all nodes, and may have taken lost commits. */
+  get missed(): string[] {
+    if (!this.#isLate || this.#start === undefined) return [];
+    return this.#silent.filter(({ direction }) => direction !== "in").map(({ peer }) => peer.name);
+  }
+
+  /** True if the cluster waits for the missed peers, however long they take. */
+  get isOutOfPasts(): boolean {
+    return this.#config.states.settings.pasts.length >= pastCountMax;
+  }
+
+  /** Begins a new past if peers are missed. To be called when another one asks for a page. @throws {ShardError} */
+  async goOn(): Promise<void> {
+    const { states, reads, tell } = this.#config;
+    const isDue = () =>
+      this.missed.length > 0 && !this.isOutOfPasts && !this.isSetBack && !this.isRecovered;
+    if (!isDue()) return;
+    await states.change(async () => {
+      await this.noteRecoveries();
+      const [start, missed] = [this.#start, this.missed];
+      if (start === undefined || !isDue()) return;
+      const { book, identity: former } = states;
+      const identity = this.#drawIdentity();
+      const links = book.links.map((link) =>
+        link.identity === former ? { ...link, identity, heldAt: 0 } : link
       );
+      const unconfirmed = [...book.unconfirmed ?? [], { identity, after: start.after, former }];
+      const givenAt = Math.max(reads.versionNow, book.givenAt);
+      // The book comes first: then the next node finishes it, and no link waits for an operator.
+      await states.commit({ book: { ...book, links, unconfirmed, givenAt } });
+      tell(`the links copy: nothing was heard of ${missed.join(", ")} since this cluster's start`);
+      await this.noteRecoveries();
+    });
   }
 
   /** Waits for no word of a peer whose link is new. */
@@ -110,6 +167,7 @@ export class Setbacks {
     const { states } = this.#config;
     const { identity } = link;
     if (this.isSetBack || this.isRecovered || identity !== states.identity) return;
+    await this.#testUnconfirmed(head);
     const known = head.known.get(identity) ?? 0;
     const position = head.to.identity === identity ? head.position : 0;
     // Another cluster has gone on from these folders, and the peer has gone with it.
@@ -125,6 +183,59 @@ export class Setbacks {
       });
     }
     if (head.to.identity === identity) this.#heard.add(link.peer.name);
+  }
+
+  /** The start of all nodes, while nothing has been given since. */
+  get #start(): Book["start"] {
+    const { book: { start, givenAt }, identity } = this.#config.states;
+    return start?.identity === identity && start.givenAt === givenAt ? start : undefined;
+  }
+
+  get #silent(): Definition[] {
+    const { states } = this.#config;
+    return states.book.links.filter(({ peer, identity }) =>
+      !this.#heard.has(peer.name) && peer.id > 0 && identity === states.identity
+    );
+  }
+
+  get #isLate(): boolean {
+    return this.#isStartNoted && this.#config.clock.monotonicMs() - this.#beganMs >= waitMs;
+  }
+
+  #drawIdentity(): number {
+    const { random, reads } = this.#config;
+    // Folders that were copied back must not draw the same again, whatever the seed.
+    const low = (random.below(2 ** 32) + reads.versionNow) % 2 ** 32;
+    return 1 + random.below(2 ** 16) * 2 ** 32 + low;
+  }
+
+  /** In a change: declares the past that the book has begun. */
+  async #declareUnconfirmed(): Promise<void> {
+    const { book, identity } = this.#config.states;
+    const past = book.unconfirmed?.find(({ former }) => former === identity);
+    if (past !== undefined) await this.beginPast(past.after, past.identity);
+  }
+
+  /** Tells once of a setback that a head shows after the new past has begun. Nothing is left to do then. */
+  async #testUnconfirmed(head: Head): Promise<void> {
+    const { states, tell } = this.#config;
+    const met = [...head.former, head.to.identity];
+    // The lost commits may have begun a past of their own.
+    const hasLostPast = (former: number) =>
+      met.includes(former) && met.slice(met.indexOf(former))
+        .some((one) => !states.settings.pasts.some(({ identity }) => identity === one));
+    const left = () =>
+      states.book.unconfirmed?.filter(({ former, after }) =>
+        (head.known.get(former) ?? 0) <= after && !hasLostPast(former)
+      );
+    const isShown = () => left()?.length !== states.book.unconfirmed?.length;
+    if (!isShown()) return;
+    await states.change(async () => {
+      await this.#declareUnconfirmed();
+      if (!isShown()) return;
+      await states.commit({ book: { ...states.book, unconfirmed: left() } });
+      tell(`this cluster was set back without a restore. ${head.from.name} knows of lost commits`);
+    });
   }
 
   /**

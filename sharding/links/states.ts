@@ -18,7 +18,7 @@ import type { CommandResult } from "../shard/command_result.ts";
 import type { Link } from "../shard/commands/link.ts";
 import type { Database } from "../shard/database.ts";
 import { checkDeadline } from "../shard/failures.ts";
-import { type Links, type LinkSettings, unnamedLinks } from "../shard/link/settings.ts";
+import { type Links, type LinkSettings, type Past, unnamedLinks } from "../shard/link/settings.ts";
 import type { Seen } from "../shard/link/write.ts";
 import {
   isSameRow,
@@ -72,6 +72,10 @@ export interface Book {
   readonly givenAt: number;
   /** Set if the cluster has lost commits of this identity. It has those up to `after`. */
   readonly setBack?: { readonly identity: number; readonly after: number };
+  /** The last start of all nodes. It counts until something is given. All up to `after` was there before it. */
+  readonly start?: { readonly identity: number; readonly after: number; readonly givenAt: number };
+  /** The pasts that have begun because a peer was silent, each with the identity before it. */
+  readonly unconfirmed?: readonly (Past & { readonly former: number })[];
   /** The recoveries that the cluster had behind it when this identity began. */
   readonly recoveries?: { readonly identity: number; readonly names: readonly string[] };
   /** The peers that may hold writes which a recovery has lost here, until it has copied from them. */

@@ -31,6 +31,8 @@ export interface WorkConfig extends StatesConfig, HoldLimits {
   readonly logger: Logger;
   /** The size of the largest command. */
   readonly commandSizeBytesMax: number;
+  /** The monotonic time at which this node was opened. */
+  readonly startedMs: number;
   /** Returns names for the recoveries of this cluster. */
   recoveries(): readonly string[];
   /** Writes an event for operators, if the meta group takes it. */
@@ -65,7 +67,10 @@ export class Work {
   constructor(config: WorkConfig) {
     this.config = config;
     const states = this.states = new States(config);
-    const setbacks = this.setbacks = new Setbacks({ ...config, states });
+    const setbacks = this.setbacks = new Setbacks({
+      ...{ ...config, states },
+      tell: (reason) => config.tell(eventOf("link", reason)),
+    });
     this.sweep = new Sweep({ ...config, met: (key) => seenOf(this.#metByAll, key) });
     this.#shared = {
       ...{ ...config, states, setbacks },
@@ -123,6 +128,7 @@ export class Work {
       }
       if (states.links === undefined) return;
       await this.setbacks.noteRecoveries();
+      await this.setbacks.noteStart();
       for (const link of states.book.links) await this.#note(link);
       const { rows, directory } = states;
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });

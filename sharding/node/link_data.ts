@@ -64,6 +64,7 @@ export function openLinks(
     ...{ database, reads, holds, clock, logger, calls, holdsData },
     random: config.random.fork("links"),
     clusterId: identity.clusterId,
+    startedMs: parts.startedMs,
     // `recover-quorum` makes a new id.
     recoveries: () => [
       identity.clusterId,

@@ -28,7 +28,12 @@ export const exchangeBugs: readonly PlantedBug[] = [
   ]),
   bug("a mesh sends each write four times", "giver", ["join === undefined", "true"]),
   bug("a setback is not looked for", "setbacks", ["version === 0 ||", "true ||"]),
-  bug("the first peer is given to at once", "setbacks", [">= waitMs ||", ">= 0 ||"]),
+  bug("the first peer is given to at once", "setbacks", [">= waitMs;", ">= 0;"]),
+  bug("a silent peer is forgotten", "setbacks", ["if (givenAt < started &&", "if (false &&"]),
+  bug("an idle cluster takes itself for a clone", "setbacks", [
+    "isSuccessor ? last",
+    "false ? last",
+  ]),
   bug("a recovery goes unnoticed", "setbacks", ["!before.names.includes(one)", "!one"]),
   bug("a recovery trusts its knowledge", "taker", ["states.isLender(link) ? [] :", "", "setbacks"]),
   bug("a recovered cluster gives at once", "peer", [

@@ -33,6 +33,7 @@ export const mistakes = [
   "a restore keeps the identity",
   "a restore brings keys alone",
   "a setback goes unnoticed",
+  "a start that a peer has not confirmed keeps its past",
   "knowledge of a former self is refused",
   "what is told is left out",
   "a key without writes is left out",

@@ -60,6 +60,27 @@ export const stories: Partial<Record<Mistake, (mistake?: Mistake) => void>> = {
   "a recovery trusts its knowledge": recovery,
   "a recovered cluster gives at once": recovery,
 
+  // Only west knows of the lost write, and it speaks last.
+  "a start that a peer has not confirmed keeps its past"(mistake) {
+    const { all, hear, write, talk } = begin(mistake);
+    const [former, middle, west] = all;
+    const east = former.backup();
+    const after = east.lastVersion;
+    write(former, "word");
+    hear(west, former);
+    const { text } = look(west, key);
+    east.commit([], former.next().version);
+    const beginPast = () => {
+      east.beginPast(9, after);
+      for (const other of [middle, west]) [other.move(east.place, {}), east.move(other.place, {})];
+    };
+    if (mistake === undefined) beginPast();
+    talk(east, middle);
+    if (mistake !== undefined) beginPast();
+    for (const [one, other] of [[middle, west], [east, west], [east, middle]]) talk(one, other);
+    for (const one of [east, middle, west]) same(look(one, key).text, text);
+  },
+
   "a page of a recovered giver removes"(mistake) {
     const { all: [east, west], hear, write, talk } = begin(mistake);
     const { store } = east.backup();

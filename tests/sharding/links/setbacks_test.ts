@@ -2,6 +2,7 @@ import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { AdminCommand } from "../../../sharding/cluster/member.ts";
 import { decodeMessage } from "../../../sharding/links/message.ts";
 import { recoverQuorum } from "../../../sharding/mod.ts";
+import { linksOf } from "../../../sharding/shard/link/settings.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { isLongRun, withShare } from "../../share.ts";
 import { dataDirectory } from "../test_node.ts";
@@ -26,6 +27,17 @@ async function recover({ clock }: LinkedClusters, { disks }: Site): Promise<void
   await recoverQuorum({ ...parts, dataDirectory, isConfirmed: true });
 }
 
+/** Copies the folders of a. Then c confirms its start, and is cut off before it has taken anything. */
+async function copyUnknownToC(all: LinkedClusters): Promise<() => Promise<void>> {
+  all.cut("b", "c");
+  all.onTheWay = ({ to, bytes }) => to === "c" && decodeMessage(bytes).page ? undefined : bytes;
+  const setBack = await all.site("a").copyFolders();
+  await all.clock.sleep(3_000);
+  all.cut("a", "c");
+  all.onTheWay = ({ bytes }) => bytes;
+  return setBack;
+}
+
 function add(site: Site, key: string): Promise<number> {
   const mutations = [{ op: "add", key, operand: 1 }] as const;
   return site.run({ kind: "transaction", checks: [], reads: [], mutations });
@@ -39,8 +51,7 @@ Deno.test("A cluster of a mesh that was set back is found out, and loses nothing
   for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);
   await a.put("old", "x");
   await all.settled();
-  const setBack = await a.copyFolders();
-  for (const other of "ab") all.cut(other, "c");
+  const setBack = await copyUnknownToC(all);
   await a.put("lost", "x");
   await all.until("b has it", async () => "lost" in await b.texts());
   await setBack();
@@ -207,4 +218,103 @@ Deno.test("Two clusters that were both recovered get back what the other has", {
   await b.delete("lost");
   await all.settled();
   equal("lost" in await a.texts(), false);
+});
+
+Deno.test("An addition that was not given before the folders were copied keeps its name", {
+  ignore: !isLongRun,
+}, async () => {
+  await using all = await LinkedClusters.open({ a: {}, b: {} });
+  const [a, b] = all.sites.values();
+  await all.link("a", "b");
+  await all.settled();
+  all.cut("a", "b");
+  await add(a, "sum");
+  const setBack = await a.copyFolders();
+  all.heal();
+  await add(a, "sum");
+  await all.settled();
+  await setBack();
+  await a.start();
+  await all.until("it stops", async () => (await a.view("b"))?.reason === "peer_rolled_back");
+  await a.links.order("b", "resume", a.soon);
+  await all.settled();
+  for (const site of [a, b]) {
+    deepEqual(await site.texts(), { sum: "2" });
+    equal((await site.links.list(site.soon)).links[0].conflictCount, 0);
+  }
+});
+
+Deno.test(
+  "A setback that only a silent peer knows of loses nothing",
+  { ignore: !isLongRun },
+  withShare(2, async (share) => {
+    for (const story of share.of(["one start", "two starts", "two new pasts"])) {
+      await using all = await LinkedClusters.open({ a: {}, b: {}, c: {} });
+      const [a, b, c] = all.sites.values();
+      for (const [from, to] of ["ab", "bc", "ca"]) await all.link(from, to);
+      await a.put("old", "x");
+      await all.settled();
+      if (story === "two new pasts") { for (const other of "ab") all.cut(other, "c"); }
+      const setBack = await (story === "two new pasts" ? a.copyFolders() : copyUnknownToC(all));
+      await a.put("lost", "x");
+      await all.until("b has it", async () => "lost" in await b.texts());
+      await setBack();
+      all.heal();
+      for (const other of "ac") all.cut(other, "b");
+      await a.start();
+      await a.put("new", "x");
+      if (story === "two starts") {
+        await all.clock.sleep(3_000);
+        await a.stop().then(() => a.start());
+      }
+      await all.until("c is given to", async () => "new" in await c.texts());
+      const toldCount = () => a.events("link").filter((text) => text.includes("set back")).length;
+      equal(toldCount(), 0);
+      all.heal();
+      await all.settled();
+      equal(toldCount(), 1);
+      for (const site of [a, b, c]) {
+        deepEqual(await site.texts(), { lost: "x", new: "x", old: "x" });
+        equal((await site.links.list(site.soon)).links[0].conflictCount, 0);
+      }
+    }
+  }),
+);
+
+Deno.test("A silent peer costs a new past only after a start of all nodes, and not for ever", {
+  ignore: !isLongRun,
+}, async () => {
+  await using all = await LinkedClusters.open({ a: { nodeCount: 3 }, b: {}, c: {} });
+  const [a, , c] = all.sites.values();
+  const pastCount = async () => linksOf(await a.database.catalog(a.soon))?.pasts.length;
+  const give = async (key: string) => {
+    await a.put(key, "x");
+    await all.until("c is given to", async () => key in await c.texts());
+  };
+  for (const name of "bc") await all.link("a", name);
+  await all.settled();
+  all.cut("a", "b");
+  for (const name of [...a.nodes.keys()]) {
+    // An idle link has committed its bound by then.
+    await all.clock.sleep(15_000);
+    await a.stop([name]);
+    await give(`without ${name}`);
+    await a.start();
+    await give(`with ${name}`);
+  }
+  equal(await pastCount(), 1);
+  for (let count = 2; count <= 16; count++) {
+    await a.stop().then(() => a.start());
+    await give(`start ${count}`);
+    equal(await pastCount(), count);
+  }
+  await a.stop().then(() => a.start());
+  await a.put("last", "x");
+  await all.until("it waits", async () => (await a.view("c"))?.reason === "start_unconfirmed");
+  await all.clock.sleep(5_000);
+  equal("last" in await c.texts(), false);
+  all.heal();
+  await all.settled();
+  deepEqual([await pastCount(), "last" in await c.texts()], [16, true]);
+  deepEqual(a.events("link").filter((text) => text.includes("set back")), []);
 });
