@@ -55,7 +55,7 @@ import {
 export interface Tidy {
   /** The writes that all clusters are known to have met. */
   readonly met: Seen;
-  /** A delete that is so old goes though somebody has not met it. */
+  /** A delete that is so old goes though somebody has not met it, unless it has ended amounts of others. */
   readonly awayMicros: number;
 }
 
@@ -180,8 +180,12 @@ function tidied(
   // The key may still show additions that have ended with a loser that has expired.
   if (isDead(view) && before.shown === undefined) {
     const isMet = before.writes.every((write) => covers(met, write));
-    const isAway = version >= (before.deadSince || version) + awayMicros || !isLinked(links, key);
-    if (isMet || isAway) return entryWrites(key, { before, view }, links);
+    // A cluster that is away may go on with its amount. Only the delete says how much of that has ended.
+    const mayGoOn = before.writes.some((write) =>
+      write.isAmount && !isOver(write, version) && write.identity !== identityAt(links, version)
+    );
+    const isAway = !mayGoOn && version >= (before.deadSince || version) + awayMicros;
+    if (isMet || isAway || !isLinked(links, key)) return entryWrites(key, { before, view }, links);
   }
   const keepMicros = keepOf(key, context);
   const aged = view.lost.filter((write) =>
@@ -235,7 +239,8 @@ export function treeWrites(
   const deadSince = !isDead(view) ? 0 : isTidied && !isTold && before.deadSince || version;
   const dues = [droppedCount > 0 ? version + 1 : Infinity];
   if (deadSince > 0) {
-    const waitMicros = Math.min(version - deadSince, deadSince + (tidyAwayMicros ?? 0) - version);
+    const leftMicros = deadSince + (tidyAwayMicros ?? 0) - version;
+    const waitMicros = Math.min(version - deadSince, leftMicros > 0 ? leftMicros : lostMicros);
     dues.push(version + Math.max(deadMicros, waitMicros));
   }
   for (const write of writes) if (!isOver(write, version)) dues.push(expiryOfWrite(write));

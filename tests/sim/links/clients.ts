@@ -17,7 +17,7 @@
  */
 import type { Command, Mutation, StoredValue } from "../../../sharding/mod.ts";
 import type { Written } from "./oracle.ts";
-import { homedPrefix, mergedPrefix, oneOf, prefixes, unlinkedPrefix, wide } from "./plan.ts";
+import { homedPrefix, mergedPrefix, oneOf, prefixes, unlinkedPrefix } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { pause } from "./world.ts";
@@ -100,9 +100,7 @@ export class Clients {
         history.sights.push({ ...deed, key, id: textOf(values.get(key)) });
       }
     }
-    // With a small log any link may copy at any time.
-    if (calm === undefined || calm !== stage.calm) return;
-    if (stage.plan.logSizeBytesMax < wide.logSizeBytesMax) return;
+    if (calm === undefined || calm !== stage.calm || stage.mayCopy) return;
     for (const [prefix, begun] of this.#wholes) {
       if (begun !== calm) continue;
       const versions = partsOf(prefix).map((key) => values.get(key)?.version);

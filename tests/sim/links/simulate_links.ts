@@ -97,7 +97,12 @@ export async function onStage(
   const plan = { ...drawPlan(random.fork("plan")), ...options.plan };
   trace.note("run", "plan", plan);
   const world: World = {
-    ...{ scheduler, random, plan, over: over.signal, wrongs: [], note: trace.note },
+    ...{ scheduler, random, plan, over: over.signal, wrongs: [] },
+    note(who, what, fields) {
+      const { reason = "" } = (fields ?? {}) as { reason?: string };
+      if (what === "cluster_event" && reason.startsWith("the links copy")) stage.mayCopy = true;
+      trace.note(who, what, fields);
+    },
     count: (what, by = 1) => void counts.set(what, (counts.get(what) ?? 0) + by),
   };
   const way = new Way(world, (name) => sites.find((site) => site.name === name)?.members ?? []);
@@ -116,6 +121,7 @@ export async function onStage(
     isLinked: false,
     hasPolicies: false,
     calm: undefined,
+    mayCopy: plan.logSizeBytesMax < wide.logSizeBytesMax,
     isBusy: true,
   };
   const wrong = new Promise<void>((resolve) => {

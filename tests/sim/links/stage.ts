@@ -17,6 +17,8 @@ export interface Stage extends World {
   isLinked: boolean;
   /** Stands for a time in which all links have run, and none has had a reason to copy; else undefined. */
   calm: object | undefined;
+  /** Set if the log is small, or once a cluster has begun a new past by itself after its start. */
+  mayCopy: boolean;
   /** Set once all clusters have the policies. */
   hasPolicies: boolean;
   /** Set while clients are to write. */

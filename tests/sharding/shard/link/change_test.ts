@@ -54,6 +54,17 @@ Deno.test("changeWrites() forgets a delete when all have met it, or one is away"
   same(west.store.keys(west.version), []);
 });
 
+Deno.test("changeWrites() keeps the delete of a counter to which a cluster that is away has added", () => {
+  const [east, west] = sites();
+  east.add(27);
+  west.hear(east);
+  west.put(undefined);
+  tidy(west, 101 * hour);
+  east.add(1);
+  meet(east, west);
+  same([east.text, west.text], ["1", "1"]);
+});
+
 Deno.test("changeWrites() shows what is left when a part of a sum has expired", () => {
   const [east, west] = sites();
   east.add(1, { expiry: hour });
