@@ -142,6 +142,15 @@ Deno.test("place() copies only to a node that joins, and no more than its part",
   }));
 });
 
+Deno.test("place() evens the nodes out with no pinned shard", () => {
+  const countsWith = (hold?: "pinned") => {
+    const shards = [2, 3].map((groupId) => ({ groupId, nodes: [1], hold }));
+    const nodes = [node(1), node(2)];
+    return countsOf([1, 2], place({ nodes, shards, replicaCount: 1, isEvened: true }));
+  };
+  deepEqual([countsWith(), countsWith("pinned")], [[1, 1], [2, 0]]);
+});
+
 Deno.test("place() drops a replica that is away first, and fills up in a new zone, then with a holder", () => {
   const nodesOf = (nodes: PlacementNode[], shard: { nodes: number[]; holders?: number[] }) =>
     place({ nodes, shards: [{ groupId: 2, ...shard }], replicaCount: 2, isEvened: false })[0].nodes;
