@@ -215,7 +215,7 @@ async function complaint(wanted: Wanted, response: Response): Promise<string | u
   const isEndless = response.headers.get("content-type") === "text/event-stream";
   if (isEndless) await response.body?.cancel();
   const text = isEndless ? "" : await response.text();
-  if (status >= 500 && status !== 501 && status !== 504) return `${status} ${text}`;
+  if (status >= 500 && status !== 504) return `${status} ${text}`;
   // A deadline that the client set too short is the one time-out that may be met here.
   if (status === 504 && wanted.headers["ankylo-timeout"] !== "1ms") return `${status} ${text}`;
   const isExplained = wanted.headers["ankylo-explain"] === "1";
@@ -304,7 +304,7 @@ Deno.test(
     const statuses = new Set<number>();
     for (const seed of share.of(numbersTo(60))) await send(randomRequests(seed), statuses);
     if (!share.isWhole) return;
-    for (const status of [200, 202, 204, 400, 404, 405, 406, 409, 410, 412, 413, 415, 422, 501]) {
+    for (const status of [200, 202, 204, 400, 404, 405, 406, 409, 410, 412, 413, 415, 422]) {
       ok(statuses.has(status), `no request met ${status}`);
     }
   }),
