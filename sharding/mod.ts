@@ -34,6 +34,17 @@ export type {
 } from "./backup/archive_admin.ts";
 export type { ArchiveTarget } from "./backup/archive_work.ts";
 export type { BackupSchedule, NextTime } from "./backup/schedule.ts";
+export {
+  type AccessChange,
+  accessLimits,
+  type AccessState,
+  type AuditSeal,
+  type MadeToken,
+  type Quota,
+  type Right,
+  type RightLevel,
+  rightLevels,
+} from "./cluster/access_state.ts";
 export type { ArchiveState } from "./cluster/archive_state.ts";
 export type { Founder } from "./cluster/founding.ts";
 export {

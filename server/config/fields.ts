@@ -253,8 +253,8 @@ const clusterFields: readonly ConfigField[] = [
     kind: "integer",
     shape: "N",
     description: "newest version of the peers' protocol to speak; an older one allows a way back",
-    default: 12,
-    bounds: [3, 12],
+    default: 13,
+    bounds: [3, 13],
   },
   {
     name: "handOver",

@@ -105,7 +105,7 @@ async function commit(
   command: Transaction,
   request: RequestIdentity,
 ): Promise<Uint8Array<ArrayBuffer>> {
-  const { context: { database, clock, config }, tokenName: writer } = exchange;
+  const { context: { database, clock, config }, caller: { id: writer } } = exchange;
   const endMs = exchange.deadlineMs + findOutMsMax;
   let { deadlineMs } = exchange;
   let isInDoubt = false;

@@ -28,8 +28,7 @@ export interface BodyOwner {
   readonly deadlineMs: number;
   /** Memory reserved for the body: `release` gives it back. */
   reservedSizeBytes: number;
-  /** Name of the client's token. */
-  readonly tokenName: string;
+  readonly caller: { readonly tenant: string };
   header(name: string): string | null;
 }
 
@@ -78,7 +77,7 @@ export class BodyReader {
 
   /** Gives back the memory of a request's body. */
   release(owner: BodyOwner): void {
-    this.#memory.give(owner.tokenName, owner.reservedSizeBytes);
+    this.#memory.give(owner.caller.tenant, owner.reservedSizeBytes);
     owner.reservedSizeBytes = 0;
   }
 
@@ -104,10 +103,10 @@ export class BodyReader {
   }
 
   #reserve(owner: BodyOwner, sizeBytes: number): void {
-    if (!this.#memory.hasRoom(owner.tokenName, sizeBytes)) {
+    if (!this.#memory.hasRoom(owner.caller.tenant, sizeBytes)) {
       throw new RequestError("overloaded", "Cannot take the body: too many are in work");
     }
-    this.#memory.take(owner.tokenName, sizeBytes);
+    this.#memory.take(owner.caller.tenant, sizeBytes);
     owner.reservedSizeBytes += sizeBytes;
   }
 

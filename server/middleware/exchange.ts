@@ -13,6 +13,7 @@ import {
   isAbandoned,
   type KeyRange,
 } from "../../sharding/mod.ts";
+import { type Caller, stranger } from "../access/caller.ts";
 import type { AppContext } from "../context.ts";
 import {
   type ProblemBody,
@@ -99,8 +100,8 @@ export class Exchange {
   readonly startedAtMs: number;
   /** End of the request's time, on the monotonic clock. */
   deadlineMs: number;
-  /** Name of the access token; empty if the API is open. */
-  tokenName = "";
+  /** Set once the request is let in. */
+  caller: Caller = stranger;
   /** Form of the answer. */
   form: BodyForm = "json";
   /** Memory reserved for the request body. */
@@ -151,7 +152,7 @@ export class Exchange {
 
   /** Name that operators see for what this request holds: the token, or the request without one. */
   get owner(): string {
-    return this.tokenName === "" ? this.requestId : this.tokenName;
+    return this.caller.id === "" ? this.requestId : this.caller.id;
   }
 
   /** Returns a header; `null` if there is none. */
@@ -257,7 +258,7 @@ export class Exchange {
    * @throws {RequestError} `overloaded`.
    */
   admitAnswer(): void {
-    this.#host.answers.admit(this.tokenName);
+    this.#host.answers.admit(this.caller.tenant);
   }
 
   /**
@@ -266,16 +267,16 @@ export class Exchange {
    * @throws {RequestError} `overloaded`.
    */
   admitStream(kind: "streams" | "watches", count = 1): void {
-    if (this.#host[kind].hasRoom(this.tokenName, count)) return;
+    if (this.#host[kind].hasRoom(this.caller.tenant, count)) return;
     throw new RequestError("overloaded", `Cannot answer: too many ${kind} are open`);
   }
 
   /** Counts a stream of this client until the returned function is called. */
   countStream(kind: "streams" | "watches", count = 1): () => void {
-    const { tokenName } = this;
+    const { tenant } = this.caller;
     const shares = this.#host[kind];
-    shares.take(tokenName, count);
-    return () => shares.give(tokenName, count);
+    shares.take(tenant, count);
+    return () => shares.give(tenant, count);
   }
 
   /**
@@ -285,12 +286,12 @@ export class Exchange {
    * waits for the answer any more.
    */
   queryMemory(): { readonly need: (sizeBytes: number) => void; end(): void } {
-    const { tokenName, request, startedAtMs, context: { clock, closing } } = this;
+    const { caller: { tenant }, request, startedAtMs, context: { clock, closing } } = this;
     const { queries } = this.#host;
     let takenBytes = 0;
     let isEnded = false;
     const giveBack = () => {
-      queries.give(tokenName, takenBytes);
+      queries.give(tenant, takenBytes);
       takenBytes = 0;
     };
     return {
@@ -303,10 +304,10 @@ export class Exchange {
         if (closing.aborted) {
           throw new RequestError("stopping", "Cannot go on with the query: the server is stopping");
         }
-        if (!queries.hasRoom(tokenName, sizeBytes)) {
+        if (!queries.hasRoom(tenant, sizeBytes)) {
           throw new RequestError("overloaded", "Cannot go on with the query: too many are in work");
         }
-        queries.take(tokenName, takenBytes = sizeBytes);
+        queries.take(tenant, takenBytes = sizeBytes);
       },
       end() {
         isEnded = true;
@@ -441,8 +442,8 @@ export class Exchange {
     const { answers } = this.#host;
     // The answer to a write cannot be refused any more.
     const isRead = this.isPostedRead || this.request.method === "GET";
-    if (isRead) answers.admit(this.tokenName, bytes.length);
-    return answers.hold(this.tokenName, bytes, gzip);
+    if (isRead) answers.admit(this.caller.tenant, bytes.length);
+    return answers.hold(this.caller.tenant, bytes, gzip);
   }
 
   /** Appends the headers that the client has asked for. Each takes as long as a look into the memtable. */

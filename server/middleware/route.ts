@@ -18,8 +18,11 @@ export interface Route<Query extends Fields = Fields> {
   readonly operation: string;
   /** One line for the OpenAPI document. */
   readonly summary: string;
-  /** `open` needs no access token; `metrics` needs none unless the operator wants it. */
-  readonly access?: "open" | "metrics";
+  /**
+   * Left out, the route needs `admin` on all keys. `token` lets every token in, and the handler checks its
+   * rights. `open` needs no token; `metrics` needs none unless the operator wants it.
+   */
+  readonly access?: "token" | "open" | "metrics";
   /** Set if a node answers even after it was removed from its cluster. */
   readonly isAboutNode?: boolean;
   /** Parameters allowed in the query. Left out, there are none; `any` ignores them. */

@@ -7,7 +7,10 @@
  *
  * @module
  */
+import type { AccessState } from "../../sharding/mod.ts";
 import { durationBoundsMs, InvariantError } from "../../storage/env/mod.ts";
+import { Authenticator, checkReach } from "../access/authenticator.ts";
+import { everybody } from "../access/caller.ts";
 import type { AccessToken, AppContext } from "../context.ts";
 import { problemOf, RequestError } from "../errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
@@ -18,7 +21,6 @@ import { readQuery } from "../wire/fields.ts";
 import { negotiate } from "../wire/forms.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
 import { AnswerMemory } from "./answer_memory.ts";
-import { Authenticator, checkReach } from "./auth.ts";
 import { BodyReader } from "./body.ts";
 import { PageGuard } from "./page_guard.ts";
 import { Shares } from "./shares.ts";
@@ -46,6 +48,8 @@ export class RequestServer implements ExchangeHost {
   /** Set if requests have to be passed on because of what they ask for. */
   readonly #forwarder: Proxy | undefined;
   #authenticator: Authenticator;
+  /** The tokens that the authenticator was made of. */
+  #known: { readonly given: readonly AccessToken[]; readonly access: AccessState };
   readonly #guard: PageGuard;
   readonly #meters = new Map<string, RouteMeter>();
   /** Start of request ids, different in each run of the node. */
@@ -73,7 +77,8 @@ export class RequestServer implements ExchangeHost {
     });
     this.proxy = new Proxy({ context, bodies: this.bodies, requests });
     this.#forwarder = this.proxy.isNeeded ? this.proxy : undefined;
-    this.#authenticator = new Authenticator(config.tokens);
+    this.#authenticator = new Authenticator(config.tokens, context.cluster.access);
+    this.#known = { given: config.tokens, access: context.cluster.access };
     this.#guard = new PageGuard(config.advertisedHost, config.pageOrigin);
   }
 
@@ -96,7 +101,9 @@ export class RequestServer implements ExchangeHost {
 
   /** Knows other access tokens from now on. */
   renewTokens(tokens: readonly AccessToken[]): void {
-    this.#authenticator = new Authenticator(tokens);
+    const { access } = this.context.cluster;
+    this.#authenticator = new Authenticator(tokens, access);
+    this.#known = { given: tokens, access };
   }
 
   nextRequestId(): string {
@@ -142,7 +149,7 @@ export class RequestServer implements ExchangeHost {
   }
 
   giveBack(exchange: Exchange): void {
-    if (exchange.hasPlace) this.#places.give(exchange.tokenName);
+    if (exchange.hasPlace) this.#places.give(exchange.caller.tenant);
     exchange.hasPlace = false;
   }
 
@@ -190,12 +197,15 @@ export class RequestServer implements ExchangeHost {
     }
     if (access === "open") return false;
     const { cluster, config } = this.context;
+    if (cluster.access !== this.#known.access) this.renewTokens(this.#known.given);
     const authenticator = this.#authenticator;
     if (authenticator.isOpen) {
+      exchange.caller = everybody;
       if (!(exchange.request instanceof PassedRequest)) this.#guard.check(exchange.request);
     } else if (access !== "metrics" || !config.isMetricsOpen) {
-      exchange.tokenName = authenticator.nameOf(exchange.header("authorization"));
-      checkReach(exchange.tokenName, exchange.path);
+      exchange.caller = authenticator.callerOf(exchange.header("authorization"));
+      checkReach(exchange.caller.id, exchange.path);
+      if (access === undefined) exchange.caller.rights.checkPrefix("admin", "");
     }
     if (hasDotSegment(exchange.path)) {
       throw new RequestError(
@@ -204,13 +214,13 @@ export class RequestServer implements ExchangeHost {
           "name it in the body of /v1/txn",
       );
     }
-    if (!this.#places.hasRoom(exchange.tokenName)) {
+    if (!this.#places.hasRoom(exchange.caller.tenant)) {
       throw new RequestError("overloaded", "Cannot take the request: too many are in work");
     }
     if (cluster.removal !== undefined && isAboutNode !== true) {
       throw new RequestError("removed", `Cannot answer: ${cluster.removal}; ask another node`);
     }
-    this.#places.take(exchange.tokenName);
+    this.#places.take(exchange.caller.tenant);
     return true;
   }
 
@@ -240,7 +250,7 @@ export class RequestServer implements ExchangeHost {
       path: exchange.path,
       ...seen,
       durationMs: Math.round(seen.durationMs * 1_000) / 1_000,
-      token: exchange.tokenName,
+      token: exchange.caller.id,
     };
     if (seen.durationMs >= config.slowRequestMs) logger.log("warn", "slow_request", fields);
     if (config.isAccessLogged) logger.log("debug", "request", fields);

@@ -48,7 +48,8 @@ export function problemsOf(route: Route): readonly ProblemCode[] {
   const derived: readonly (readonly [ProblemCode, boolean])[] = [
     ["invalid_request", true],
     ["key_too_large", path.endsWith("{key}")],
-    ["unauthorized", access === undefined],
+    ["unauthorized", needsToken(route)],
+    ["forbidden", needsToken(route)],
     ["not_acceptable", forms.length > 1],
     ["precondition_failed", headers.includes("If-Match")],
     ["request_timeout", body !== undefined],
@@ -63,13 +64,16 @@ export function problemsOf(route: Route): readonly ProblemCode[] {
   return [...new Set([...codes, ...problems])];
 }
 
+function needsToken({ access }: Route): boolean {
+  return access === undefined || access === "token";
+}
+
 function operationOf(route: Route): object {
-  const { operation, summary, access, body, forms, answer, line, status = 200, others = {} } =
-    route;
+  const { operation, summary, body, forms, answer, line, status = 200, others = {} } = route;
   return {
     operationId: operation,
     summary,
-    ...(access === undefined ? {} : { security: [] }),
+    ...(needsToken(route) ? {} : { security: [] }),
     parameters: parametersOf(route),
     ...(body === undefined ? {} : {
       requestBody: {

@@ -87,7 +87,7 @@ export const batchRoutes: readonly Route[] = [route({
   answer: objectSchema("BatchResults", { results: listSchema(result) }),
   problems: writeProblems,
   async handle(exchange, query) {
-    const { deadlineMs, tokenName, context: { database, config } } = exchange;
+    const { deadlineMs, caller, context: { database, config } } = exchange;
     const { form, bytes, value } = await exchange.readMessage({ sizeBytesMax: batchSizeBytesMax });
     const asked = readBatch(value, config.valueSizeBytesMax);
     const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
@@ -107,7 +107,7 @@ export const batchRoutes: readonly Route[] = [route({
     }
     const results = await database.batch(operations, {
       deadlineMs,
-      writer: tokenName,
+      writer: caller.id,
       request,
       freshness,
     });

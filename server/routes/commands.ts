@@ -2,7 +2,7 @@
  * Commands that requests run: how a request is remembered by its `Idempotency-Key`, and what each
  * outcome means to the client.
  *
- * A request is remembered under an id made of the token's name, the client's key and its scope: the
+ * A request is remembered under an id made of the token's id, the client's key and its scope: the
  * method, the path and, for transactions and batches, the first key. The fingerprint covers everything
  * that can change its effect. Each part is hashed after its length, so that no two requests run
  * together.
@@ -40,9 +40,9 @@ export function runCommand(
   options: { readonly request?: RequestIdentity; readonly key?: string; readonly label?: string } =
     {},
 ): Promise<Committed> {
-  const { context, deadlineMs, tokenName } = exchange;
+  const { context, deadlineMs, caller } = exchange;
   const { request, key, label } = options;
-  const running = context.database.run(command, { deadlineMs, writer: tokenName, label, request });
+  const running = context.database.run(command, { deadlineMs, writer: caller.id, label, request });
   return running.then((result) => {
     if (result.outcome !== "committed") throw refusalOf(result, { key, command });
     exchange.sawVersion(result.version, command);
@@ -65,7 +65,7 @@ export function runDeclaration(
  * @throws {RequestError} `invalid_request` for a key out of its bounds.
  */
 export function identityOf(
-  exchange: Pick<Exchange, "header" | "tokenName">,
+  exchange: Pick<Exchange, "header" | "caller">,
   parts: () => RememberedParts,
 ): RequestIdentity | undefined {
   const idempotencyKey = exchange.header("idempotency-key");
@@ -79,7 +79,7 @@ export function identityOf(
   }
   const { scope, content, body } = parts();
   return {
-    id: digest([exchange.tokenName, idempotencyKey, ...scope]),
+    id: digest([exchange.caller.id, idempotencyKey, ...scope]),
     fingerprint: digest(content, body),
   };
 }

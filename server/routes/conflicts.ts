@@ -254,7 +254,7 @@ async function linksNow({ context: { database }, deadlineMs }: Exchange) {
 
 /** Declares the settings with another policy: again and again while others change them, up to the deadline. */
 async function changePolicy(exchange: Exchange, wish: PolicyWish): Promise<Response> {
-  const { context: { database, node }, deadlineMs, tokenName: writer } = exchange;
+  const { context: { database, node }, deadlineMs, caller: { id: writer } } = exchange;
   for (;;) {
     const links = await linksNow(exchange) ?? unnamedLinks;
     if (links.isRestored && links.name !== "") {

@@ -250,8 +250,8 @@ export function indexCheckObject({ faults, ...counts }: IndexCheckReport): objec
   };
 }
 
-function logged({ tokenName }: Exchange, { prefix, fields }: ReturnType<typeof readName>) {
-  return { ...prefixDetails(prefix), fields: keyText(fields) ?? "", token: tokenName };
+function logged({ caller }: Exchange, { prefix, fields }: ReturnType<typeof readName>) {
+  return { ...prefixDetails(prefix), fields: keyText(fields) ?? "", token: caller.id };
 }
 
 function refused(reason: string): RequestError {

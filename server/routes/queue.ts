@@ -108,7 +108,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       others: { 204: "Nothing is due" },
       problems: [...keyWriteProblems, "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0, exact: isExact }) {
-        const { path, tokenName: writer } = exchange;
+        const { path, caller: { id: writer } } = exchange;
         exchange.admitAnswer();
         const line = lineOf(prefixOf(path.slice(pathPrefix.length, -takeEnding.length)));
         const { promise, resolve, reject } = Promise.withResolvers<TakenItem | undefined>();
@@ -147,7 +147,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       }),
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault }) {
-        const worker = { heldMicros: holdMs * 1_000, writer: exchange.tokenName };
+        const worker = { heldMicros: holdMs * 1_000, writer: exchange.caller.id };
         const kept = await keepItem(context, itemKeyOf(exchange), worker);
         if (kept === undefined) {
           const message = "Cannot keep the item: it was ended, or another worker has it";

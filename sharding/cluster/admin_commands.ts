@@ -8,6 +8,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
+import { accessSince } from "./access_state.ts";
 import { goneFrom } from "./peer_book.ts";
 import { onlyHeldBy } from "./placement_state.ts";
 import { layoutFrom } from "./shard_layout.ts";
@@ -71,6 +72,12 @@ export async function runAdminCommand(
         if (Number.isSafeInteger(value) && value >= 0) continue;
         return refused("invalid", `${name} is a whole number from 0 on`);
       }
+      return await proposeMeta(parts, command, options);
+    }
+    case "access": {
+      // After the first change no older member joins. A token must be revoked also while a member is away.
+      const unknown = state.access === undefined ? whyUnknown(parts, accessSince) : undefined;
+      if (unknown !== undefined) return refused("member_missing", unknown);
       return await proposeMeta(parts, command, options);
     }
     case "split":

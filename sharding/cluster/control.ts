@@ -18,6 +18,7 @@ import { linksSince } from "../shard/link/settings.ts";
 import { toCallError } from "../shard/failures.ts";
 import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_calls.ts";
 import type { ShardMap } from "../shard/shard_map.ts";
+import { accessSince, type AccessState, emptyAccess } from "./access_state.ts";
 import {
   type AdminContext,
   reshardSince,
@@ -174,6 +175,10 @@ export class ClusterControl implements ClusterAdmin {
 
   get leader(): LeaderView {
     return shardGroupsOf(this.#parts).at(0) ?? this.#parts.metaGroup;
+  }
+
+  get access(): AccessState {
+    return this.#parts.machine.state.access ?? emptyAccess;
   }
 
   get isMetaLeader(): boolean {
@@ -384,6 +389,10 @@ export class ClusterControl implements ClusterAdmin {
     }
     if (this.#parts.hasLinks?.() === true && (asked.protocolVersion ?? 0) < linksSince) {
       const message = `${who.name} runs an older version, which knows no links: upgrade it first`;
+      throw new PeerCallError("refused", message);
+    }
+    if (machine.state.access !== undefined && (asked.protocolVersion ?? 0) < accessSince) {
+      const message = `${who.name} runs an older version, which knows no rights: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;

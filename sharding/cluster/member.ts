@@ -6,6 +6,7 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import type { LeaderView } from "../shard/group_calls.ts";
 import type { HashRange, ShardMap } from "../shard/shard_map.ts";
+import type { AccessChange, AccessState } from "./access_state.ts";
 
 /**
  * The roles of a node. `data` holds data and votes, `learner` holds data and does not vote, `witness`
@@ -249,6 +250,8 @@ export type AdminCommand =
   | { readonly kind: "failover"; readonly to: string }
   | { readonly kind: "drain" | "undrain"; readonly name: string; readonly isEmptying?: boolean }
   | { readonly kind: "set"; readonly settings: Partial<ClusterSettings> }
+  /** Changes tokens or quotas, or keeps a seal of the audit. */
+  | { readonly kind: "access"; readonly change: AccessChange }
   /** Begins to cut a shard in two, at a hash or in the middle. */
   | {
     readonly kind: "split";
@@ -297,6 +300,8 @@ export interface ClusterAdmin {
    * node leads the data: any one that holds it answers as well as the others.
    */
   readonly leader: LeaderView;
+  /** Tokens, quotas and seals as this node knows them. Each change makes another object. */
+  readonly access: AccessState;
   readonly isMetaLeader: boolean;
   /** True if this node leads all shards. */
   readonly isDataLeader: boolean;

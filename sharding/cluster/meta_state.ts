@@ -12,6 +12,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import { UnknownFormatError } from "../../storage/env/mod.ts";
+import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
 import { type ArchiveChange, type ArchiveState, withArchive } from "./archive_state.ts";
 import type {
   AdminOutcome,
@@ -52,6 +53,8 @@ export interface MetaState {
   /** The end of the last window of versions: see `oracle.ts`. 0 while there is one shard. */
   readonly windowEnd: number;
   readonly archives: readonly ArchiveState[];
+  /** Absent until the first token, quota or seal. */
+  readonly access?: AccessState;
   /** Absent until a link has needed the log. */
   readonly links?: readonly LinkPosition[];
   /** The archive that the cluster takes its data from, or has taken it from. */
@@ -126,6 +129,8 @@ export type MetaCommand =
   | { readonly kind: "place"; readonly change: PlacementChange }
   /** Replaces all positions of links. Known since version 12. */
   | { readonly kind: "links"; readonly positions: readonly LinkPosition[] }
+  /** Known since version 13. */
+  | { readonly kind: "access"; readonly change: AccessChange }
   /**
    * Removes lost members at once, and begins the recovery of the shards that they stop. This and `inherit` are
    * proposed only after all other members have answered a call that came with them (`shard_recovery.ts`).
@@ -219,6 +224,11 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     }
     case "links":
       return done({ ...state, links: command.positions });
+    case "access": {
+      const access = withAccess(state.access ?? emptyAccess, command.change, atMicros);
+      if ("code" in access) refused(access.code, access.reason);
+      return done({ ...state, access });
+    }
     case "shards": {
       if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
       const changed = withShardsChange(state.shards, command.change);

@@ -144,6 +144,7 @@ export function harness(
 ): Harness {
   const clock = new ManualClock();
   const database = new MemoryDatabase(clock, config.valueSizeBytesMax);
+  cluster.nowMicros = () => clock.wallMicros();
   const lines: LoggedLine[] = [];
   const fatal: unknown[] = [];
   const closing = new AbortController();

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { emptyAccess, withAccess } from "../../sharding/cluster/access_state.ts";
 import type { AdminOutcome, Member } from "../../sharding/cluster/member.ts";
 import type {
   AdminCommand,
@@ -37,6 +38,9 @@ export function memberView(name: string, given: Partial<MemberView> = {}): Membe
 /** A {@linkcode ClusterAdmin} in memory. By default it is one node that leads. */
 export class MemoryCluster implements ClusterAdmin {
   shardMap = new ShardMap(1, { kind: "tag" });
+  access = emptyAccess;
+  /** The time of changes of `access`. */
+  nowMicros = (): number => 0;
   isMetaLeader = true;
   isDataLeader = true;
   holdsData = true;
@@ -128,6 +132,10 @@ export class MemoryCluster implements ClusterAdmin {
   run(command: AdminCommand): Promise<AdminOutcome> {
     if (this.failure !== undefined) return Promise.reject(this.failure);
     this.commands.push(command);
-    return Promise.resolve(this.outcome);
+    if (command.kind !== "access") return Promise.resolve(this.outcome);
+    const access = withAccess(this.access, command.change, this.nowMicros());
+    if ("code" in access) return Promise.resolve({ isDone: false, ...access });
+    this.access = access;
+    return Promise.resolve({ isDone: true });
   }
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import { equal, notDeepEqual, throws } from "node:assert/strict";
+import { everybody } from "../../../server/access/caller.ts";
 import { identityOf, type RememberedParts } from "../../../server/routes/commands.ts";
 
 const parts: RememberedParts = {
@@ -12,13 +13,16 @@ const parts: RememberedParts = {
   body: Uint8Array.of(1, 2),
 };
 
-function identity(change: Partial<RememberedParts>, { key = "k", tokenName = "t" } = {}) {
-  const found = identityOf({ tokenName, header: () => key }, () => ({ ...parts, ...change }));
+function identity(change: Partial<RememberedParts>, { key = "k", id = "t" } = {}) {
+  const found = identityOf(
+    { caller: { ...everybody, id }, header: () => key },
+    () => ({ ...parts, ...change }),
+  );
   return { id: found?.id.toHex(), fingerprint: found?.fingerprint.toHex() };
 }
 
 Deno.test("identityOf() is nothing without the header, and 16 bytes each with it", () => {
-  equal(identityOf({ tokenName: "t", header: () => null }, () => parts), undefined);
+  equal(identityOf({ caller: everybody, header: () => null }, () => parts), undefined);
   // Remembered over restarts: a change here breaks retries over an upgrade.
   equal(identity({}).id, "f15b9dfbb46e46fc347345faef144021");
   equal(identity({}).fingerprint, "7ae31390cab2b2a891815ee5529a2f05");
@@ -28,7 +32,7 @@ Deno.test("identityOf() is nothing without the header, and 16 bytes each with it
 Deno.test("identityOf() tells every part from every other", () => {
   const same = identity({});
   const others = [
-    identity({}, { tokenName: "u" }),
+    identity({}, { id: "u" }),
     identity({}, { key: "l" }),
     identity({ scope: ["DELETE", "/v1/kv/", "a"] }),
     identity({ scope: ["PUT", "/v1/kv/a", ""] }),

@@ -2,21 +2,22 @@
  * @module
  */
 import { equal, throws } from "node:assert/strict";
-import { Authenticator, checkReach } from "../../../server/middleware/auth.ts";
+import { Authenticator, checkReach } from "../../../server/access/authenticator.ts";
+import { emptyAccess } from "../../../sharding/cluster/access_state.ts";
 
-Deno.test("nameOf() knows every token, and returns no name without tokens", () => {
+Deno.test("callerOf() knows every token, and returns no name without tokens", () => {
   const tokens = [{ name: "a", token: "one" }, { name: "b", token: "two" }];
-  const authenticator = new Authenticator(tokens);
+  const authenticator = new Authenticator(tokens, emptyAccess);
   equal(authenticator.isOpen, false);
-  equal(authenticator.nameOf("Bearer one"), "a");
-  equal(authenticator.nameOf("Bearer two"), "b");
-  equal(new Authenticator([]).nameOf(null), "");
+  equal(authenticator.callerOf("Bearer one").id, "a");
+  equal(authenticator.callerOf("Bearer two").id, "b");
+  equal(new Authenticator([], emptyAccess).callerOf(null).id, "");
 });
 
 for (const header of [null, "", "Bearer ", "Bearer on", "Bearer onee", "Bearer ONE", "Token one"]) {
-  Deno.test(`nameOf() refuses ${header}`, () => {
-    const authenticator = new Authenticator([{ name: "a", token: "one" }]);
-    throws(() => authenticator.nameOf(header), { code: "unauthorized" });
+  Deno.test(`callerOf() refuses ${header}`, () => {
+    const authenticator = new Authenticator([{ name: "a", token: "one" }], emptyAccess);
+    throws(() => authenticator.callerOf(header), { code: "unauthorized" });
   });
 }
 

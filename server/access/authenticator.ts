@@ -9,8 +9,11 @@
  * @module
  */
 import { hash, randomBytes } from "node:crypto";
+import type { AccessState } from "../../sharding/mod.ts";
 import type { AccessToken } from "../context.ts";
 import { RequestError } from "../errors.ts";
+import { type Caller, everybody } from "./caller.ts";
+import { Rights } from "./rights.ts";
 
 const bearer = /^bearer +(\S+) *$/i;
 const headerLengthMax = 4_096;
@@ -19,23 +22,38 @@ const headerLengthMax = 4_096;
 export class Authenticator {
   /** Without tokens the API is open to everybody. */
   readonly isOpen: boolean;
-  /** True if the tokens have several names. */
+  /** True if the tokens have several tenants. */
   readonly isShared: boolean;
-  readonly #nameByDigest: ReadonlyMap<string, string>;
+  readonly #givenByDigest: ReadonlyMap<string, Caller>;
+  readonly #madeByDigest: ReadonlyMap<string, Caller>;
 
-  constructor(tokens: readonly AccessToken[]) {
-    this.isOpen = tokens.length === 0;
-    this.isShared = new Set(tokens.map(({ name }) => name)).size > 1;
-    this.#nameByDigest = new Map(tokens.map(({ name, token }) => [digestOf(token), name]));
+  /** @param given The tokens from flag and file. */
+  constructor(given: readonly AccessToken[], access: AccessState) {
+    this.isOpen = given.length === 0 && !access.isClosed;
+    this.#givenByDigest = new Map(
+      given.map(({ name: id, token }) => [digestOf(token), { id, tenant: id, rights: Rights.all }]),
+    );
+    this.#madeByDigest = new Map(
+      access.tokens.map((
+        made,
+      ) => [made.digest, {
+        id: made.id,
+        tenant: made.tenant,
+        rights: new Rights(made.rights),
+        made,
+      }]),
+    );
+    const callers = [...this.#givenByDigest.values(), ...this.#madeByDigest.values()];
+    this.isShared = new Set(callers.map(({ tenant }) => tenant)).size > 1;
   }
 
   /**
-   * Returns the name of the token in an `Authorization` header; empty if the API is open.
+   * Returns the holder of the token in an `Authorization` header.
    *
    * @throws {RequestError} `unauthorized` without a known token.
    */
-  nameOf(authorization: string | null): string {
-    if (this.isOpen) return "";
+  callerOf(authorization: string | null): Caller {
+    if (this.isOpen) return everybody;
     if (authorization === null) {
       throw new RequestError("unauthorized", "Cannot answer without Authorization: Bearer <token>");
     }
@@ -46,11 +64,12 @@ export class Authenticator {
         "Cannot read Authorization: it must be Bearer <token>",
       );
     }
-    const name = this.#nameByDigest.get(digestOf(token));
-    if (name === undefined) {
+    const caller = this.#givenByDigest.get(digestOf(token)) ??
+      this.#madeByDigest.get(hash("sha256", token));
+    if (caller === undefined) {
       throw new RequestError("unauthorized", "Cannot answer: the access token is unknown");
     }
-    return name;
+    return caller;
   }
 }
 

@@ -1,0 +1,24 @@
+/**
+ * The one who sends a request, as its access token tells.
+ *
+ * @module
+ */
+import type { MadeToken } from "../../sharding/mod.ts";
+import { Rights } from "./rights.ts";
+
+/** The holder of an access token. */
+export interface Caller {
+  /** Stands in histories, logs and the audit, and scopes `Idempotency-Key`. Empty without a token. */
+  readonly id: string;
+  /** The id under which it takes its shares of the node. */
+  readonly tenant: string;
+  readonly rights: Rights;
+  /** Set if it was made at run time. */
+  readonly made?: MadeToken;
+}
+
+/** The caller of an API that is open. */
+export const everybody: Caller = { id: "", tenant: "", rights: Rights.all };
+
+/** The caller of a request that has not shown a token yet, or needs none. */
+export const stranger: Caller = { id: "", tenant: "", rights: new Rights([]) };

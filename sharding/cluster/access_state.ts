@@ -1,0 +1,205 @@
+/**
+ * The state of access in the meta group: tokens that were made at run time, quotas, and the seals of the audit.
+ *
+ * The server decides who may give an order. Here is checked only what two orders at once could break.
+ *
+ * Invariants:
+ *
+ *  1. No secret is in it, only digests.
+ *  2. Two tokens never share an id or a name.
+ *  3. A token that is revoked or has expired makes and rotates no other.
+ *
+ * @module
+ */
+
+/** The version of the peers' protocol from which on a node knows this state. */
+export const accessSince = 13;
+
+/** Levels of rights, the lowest first. Each includes those before it. */
+export const rightLevels = ["read", "write", "admin"] as const;
+
+/** One of {@linkcode rightLevels}. */
+export type RightLevel = typeof rightLevels[number];
+
+/** A right on all keys that begin with a prefix, one character a byte. */
+export interface Right {
+  readonly prefix: string;
+  readonly can: RightLevel;
+}
+
+/** A token that was made at run time. */
+export interface MadeToken {
+  readonly id: string;
+  readonly name: string;
+  readonly rights: readonly Right[];
+  /** SHA-256 of the whole token, in hex. */
+  readonly digest: string;
+  /** The token before the last rotation. */
+  readonly old?: { readonly digest: string; readonly untilMicros: number };
+  /** The ids of its maker, of the maker of that, and so on. The last one is from flag or file. */
+  readonly makers: readonly string[];
+  /** The id of the token whose shares it uses: its own, unless a tenant has made it. */
+  readonly tenant: string;
+  readonly createdAtMicros: number;
+  /** Absent if it never expires. */
+  readonly expiresAtMicros?: number;
+  readonly requestsPerSecond?: number;
+  /** The beginning of the last hour in which it was used. */
+  readonly usedAtMicros?: number;
+}
+
+/** A bound for what the keys under a prefix take on disk. */
+export interface Quota {
+  readonly prefix: string;
+  readonly sizeBytesMax: number;
+}
+
+/** The last seal of the audit of one node that the cluster knows. */
+export interface AuditSeal {
+  readonly node: string;
+  /** The number of the line that has it. */
+  readonly line: number;
+  readonly digest: string;
+}
+
+/** Plain data, stored and sent as JSON. */
+export interface AccessState {
+  /** Set for good by the first token. No node answers without a token then. */
+  readonly isClosed: boolean;
+  readonly tokens: readonly MadeToken[];
+  /** In the order of their prefixes. */
+  readonly quotas: readonly Quota[];
+  readonly seals: readonly AuditSeal[];
+}
+
+/** A change of the state. */
+export type AccessChange =
+  | { readonly step: "create"; readonly token: MadeToken }
+  | {
+    readonly step: "rotate";
+    readonly id: string;
+    readonly digest: string;
+    readonly keepOldMicros: number;
+    /** The id of the token that asks, if that was made at run time. */
+    readonly by?: string;
+  }
+  | { readonly step: "revoke"; readonly id: string; readonly withMade: boolean }
+  | { readonly step: "use"; readonly ids: readonly string[]; readonly atMicros: number }
+  /** Without a size it removes the quota. */
+  | { readonly step: "quota"; readonly prefix: string; readonly sizeBytesMax?: number }
+  | { readonly step: "seal"; readonly seal: AuditSeal };
+
+/** The reason for which a change did nothing. */
+export interface AccessRefusal {
+  readonly code:
+    | "name_taken"
+    | "too_many_tokens"
+    | "too_many_made"
+    | "too_many_quotas"
+    | "unknown_token"
+    | "unknown_maker";
+  readonly reason: string;
+}
+
+/** Limits of the state. */
+export const accessLimits = { tokenCount: 1_000, madeCount: 100, quotaCount: 256 } as const;
+
+/** The state of a cluster that has never changed it. */
+export const emptyAccess: AccessState = { isClosed: false, tokens: [], quotas: [], seals: [] };
+
+/** Applies a change. @param atMicros The time of its log entry. */
+export function withAccess(
+  state: AccessState,
+  change: AccessChange,
+  atMicros: number,
+): AccessState | AccessRefusal {
+  switch (change.step) {
+    case "quota":
+      return withQuota(state, change);
+    case "seal": {
+      const others = state.seals.filter(({ node }) => node !== change.seal.node);
+      return { ...state, seals: [...others, change.seal] };
+    }
+    default: {
+      const living = state.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > atMicros);
+      const tokens = changedTokens(living, change, atMicros);
+      if ("code" in tokens) return tokens;
+      return { ...state, tokens, isClosed: state.isClosed || tokens.length > 0 };
+    }
+  }
+}
+
+function changedTokens(
+  tokens: readonly MadeToken[],
+  change: Exclude<AccessChange, { step: "quota" | "seal" }>,
+  atMicros: number,
+): readonly MadeToken[] | AccessRefusal {
+  if (change.step === "create") return withToken(tokens, change.token);
+  if (change.step === "use") {
+    const ids = new Set(change.ids);
+    return tokens.map((token) =>
+      ids.has(token.id)
+        ? { ...token, usedAtMicros: Math.max(token.usedAtMicros ?? 0, change.atMicros) }
+        : token
+    );
+  }
+  const known = tokens.find(({ id }) => id === change.id);
+  if (known === undefined) return { code: "unknown_token", reason: "There is no such token" };
+  if (change.step === "revoke") {
+    const { id, withMade } = change;
+    return tokens.filter((token) => token !== known && !(withMade && token.makers.includes(id)));
+  }
+  if (change.by !== undefined && !tokens.some(({ id }) => id === change.by)) return makerGone;
+  // The same change once more must not push the old secret out.
+  if (known.digest === change.digest) return tokens;
+  const old = { digest: known.digest, untilMicros: atMicros + change.keepOldMicros };
+  const rotated = {
+    ...known,
+    digest: change.digest,
+    old: change.keepOldMicros > 0 ? old : undefined,
+  };
+  return tokens.map((token) => token === known ? rotated : token);
+}
+
+const makerGone: AccessRefusal = {
+  code: "unknown_maker",
+  reason: "The token that asks was revoked, or has expired",
+};
+
+function withToken(
+  tokens: readonly MadeToken[],
+  token: MadeToken,
+): readonly MadeToken[] | AccessRefusal {
+  const { name, makers, tenant } = token;
+  if (tokens.some(({ id }) => id === token.id)) return tokens;
+  if (makers.length > 1 && !tokens.some(({ id }) => id === makers[0])) return makerGone;
+  if (tokens.some((other) => other.name === name)) {
+    return { code: "name_taken", reason: `A token is called ${name} already` };
+  }
+  if (tokens.length >= accessLimits.tokenCount) {
+    return { code: "too_many_tokens", reason: `There are ${tokens.length} tokens already` };
+  }
+  // A tenant is one maker: else its tokens would make more of them.
+  const made = tokens.filter((other) =>
+    tenant === token.id
+      ? other.makers[0] === makers[0]
+      : other.tenant === tenant && other.id !== tenant
+  );
+  if (made.length >= accessLimits.madeCount) {
+    return { code: "too_many_made", reason: `Its maker has made ${made.length} tokens already` };
+  }
+  return [...tokens, token];
+}
+
+function withQuota(
+  state: AccessState,
+  { prefix, sizeBytesMax }: Extract<AccessChange, { step: "quota" }>,
+): AccessState | AccessRefusal {
+  const quotas = state.quotas.filter((quota) => quota.prefix !== prefix);
+  if (sizeBytesMax === undefined) return { ...state, quotas };
+  if (quotas.length >= accessLimits.quotaCount) {
+    return { code: "too_many_quotas", reason: `${quotas.length} prefixes have a quota already` };
+  }
+  quotas.push({ prefix, sizeBytesMax });
+  return { ...state, quotas: quotas.sort((left, right) => left.prefix < right.prefix ? -1 : 1) };
+}
