@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { equal } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
 
 const script = new URL("../../.ci/run", import.meta.url).pathname;
 
 /** Runs the script with an `npx` that prints a text and ends with a code. */
-function count(printed: string, exitCode: number): { closing: string; code: number } {
+function count(printed: string, exitCode: number): { lines: string[]; code: number } {
   const folder = Deno.makeTempDirSync();
   try {
     Deno.writeTextFileSync(`${folder}/printed`, printed);
@@ -22,7 +22,7 @@ function count(printed: string, exitCode: number): { closing: string; code: numb
       env: { PATH: `${folder}:${Deno.env.get("PATH")}` },
     }).outputSync();
     const lines = new TextDecoder().decode(stdout).trimEnd().split("\n");
-    return { closing: lines.at(-1) ?? "", code };
+    return { lines, code };
   } finally {
     Deno.removeSync(folder, { recursive: true });
   }
@@ -76,8 +76,15 @@ const cases = [
 
 for (const { name, printed, exitCode, want } of cases) {
   Deno.test(`.ci/run ${name}`, () => {
-    const { closing, code } = count(printed, exitCode);
-    equal(closing, want.closing);
+    const { lines, code } = count(printed, exitCode);
+    equal(lines.at(-1), want.closing);
     equal(code, want.code);
   });
 }
+
+Deno.test(".ci/run names the failed tests again at its end", () => {
+  const failure = ["a storm ... FAILED (7s)", "error: Error: Case 25 failed"];
+  const printed = [...failure, "a calm ... ok (1ms)", "gate: FAILED long tests (9 s)", ""];
+  const { lines } = count(printed.join("\n"), 1);
+  deepEqual(lines.slice(-3), [...failure, "0 passed, 1 failed"]);
+});
