@@ -77,6 +77,7 @@ export { contentTypeU64, contentTypeV8 } from "./shard/commands/kv_number.ts";
 export { hasNumber, type Mutation } from "./shard/commands/mutation.ts";
 export type { Check } from "./shard/commands/transaction.ts";
 export { footprint } from "./shard/command.ts";
+export { commandOfOperation } from "./shard/database_batch.ts";
 export type {
   BatchOperation,
   BatchOperationResult,

@@ -69,6 +69,17 @@ export class Rights {
     if (!this.has(level, key)) throw forbidden(level, keyShown(key), keyDetails(key));
   }
 
+  /** Checks all keys of a range. @throws {RequestError} `forbidden` with `needs` and the first `key` outside. */
+  checkRange(level: RightLevel, range: KeyRange): void {
+    if (this.covers(level, range)) return;
+    const { start = "" } = range;
+    const first =
+      this.#spans[level].find((span) =>
+        span.start <= start && span.end !== undefined && start < span.end
+      )?.end ?? start;
+    throw forbidden(level, `the whole range, also on ${keyShown(first)}`, keyDetails(first));
+  }
+
   /** Checks all keys under a prefix. @throws {RequestError} `forbidden` with `prefix` and `needs`. */
   checkPrefix(level: RightLevel, prefix: string): void {
     if (this.isAll || this.covers(level, prefixRange(prefix))) return;

@@ -14,6 +14,7 @@ import {
   type RequestIdentity,
   ShardError,
 } from "../../sharding/mod.ts";
+import { submit } from "../access/gate.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf, refusalOf } from "../routes/commands.ts";
 import { isPause, itemName, newSerial, termsDefault, withTerms } from "../routes/queue_item.ts";
@@ -105,13 +106,13 @@ async function commit(
   command: Transaction,
   request: RequestIdentity,
 ): Promise<Uint8Array<ArrayBuffer>> {
-  const { context: { database, clock, config }, caller: { id: writer } } = exchange;
+  const { clock, config } = exchange.context;
   const endMs = exchange.deadlineMs + findOutMsMax;
   let { deadlineMs } = exchange;
   let isInDoubt = false;
   for (;;) {
     try {
-      const result = await database.run(command, { deadlineMs, writer, request });
+      const result = await submit(exchange, command, { deadlineMs, request });
       if (result.outcome === "committed") exchange.sawVersion(result.version, command);
       return answerOf(result, config.valueSizeBytesMax);
     } catch (error) {

@@ -6,8 +6,14 @@
  *
  * @module
  */
-import type { BatchOperation, BatchOperationResult, Condition } from "../../sharding/mod.ts";
+import {
+  type BatchOperation,
+  type BatchOperationResult,
+  commandOfOperation,
+  type Condition,
+} from "../../sharding/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
+import { admitCommand, shownResult } from "../access/gate.ts";
 import { problemBody, problemOf, RequestError } from "../errors.ts";
 import { inDoubtHeader } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -79,6 +85,7 @@ export const batchRoutes: readonly Route[] = [route({
   method: "POST",
   path: "/v1/batch",
   operation: "runBatch",
+  access: "token",
   summary: "Runs many operations, each on its own",
   query: freshnessQuery,
   headers: ["Idempotency-Key"],
@@ -87,9 +94,9 @@ export const batchRoutes: readonly Route[] = [route({
   answer: objectSchema("BatchResults", { results: listSchema(result) }),
   problems: writeProblems,
   async handle(exchange, query) {
-    const { deadlineMs, caller, context: { database, config } } = exchange;
+    const { deadlineMs, caller, context: { database } } = exchange;
     const { form, bytes, value } = await exchange.readMessage({ sizeBytesMax: batchSizeBytesMax });
-    const asked = readBatch(value, config.valueSizeBytesMax);
+    const asked = readBatch(exchange, value);
     const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
     const request = identityOf(exchange, () => ({
       scope: ["POST", "/v1/batch", operations[0]?.key ?? ""],
@@ -120,17 +127,17 @@ export const batchRoutes: readonly Route[] = [route({
 })];
 
 /**
- * Returns the operations in order, and an error in the place of each that cannot be read.
+ * Returns the operations in order, and an error in the place of each that cannot be read or may not run.
  *
  * @throws {RequestError} without a list of operations, or for one that is too long.
  */
-function readBatch(
-  body: unknown,
-  sizeBytesMax: number,
-): readonly (BatchOperation | RequestError)[] {
+function readBatch(exchange: Exchange, body: unknown): readonly (BatchOperation | RequestError)[] {
+  const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
   return readFields(batchFields, body).operations.map((given, index) => {
     try {
-      return readOperation(given, `operations[${index}]`, sizeBytesMax);
+      const operation = readOperation(given, `operations[${index}]`, sizeBytesMax);
+      admitCommand(exchange, commandOfOperation(operation));
+      return operation;
     } catch (error) {
       if (error instanceof RequestError) return error;
       throw error;
@@ -223,7 +230,8 @@ function writeResult(
     return problemBody("outcome_unknown", message);
   }
   if (result.result.outcome !== "committed") {
-    return problemOf(refusalOf(result.result, { key })).problem;
+    return problemOf(refusalOf(shownResult(exchange.caller.rights, result.result), { key }))
+      .problem;
   }
   const { version, deletedCount, numbers } = result.result;
   exchange.wroteKey(version, key);

@@ -11,6 +11,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Command, CommandResult, Declaration, RequestIdentity } from "../../sharding/mod.ts";
+import { submit } from "../access/gate.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { keyDetails, keyShown, keyText } from "../wire/keys.ts";
@@ -40,11 +41,8 @@ export function runCommand(
   options: { readonly request?: RequestIdentity; readonly key?: string; readonly label?: string } =
     {},
 ): Promise<Committed> {
-  const { context, deadlineMs, caller } = exchange;
-  const { request, key, label } = options;
-  const running = context.database.run(command, { deadlineMs, writer: caller.id, label, request });
-  return running.then((result) => {
-    if (result.outcome !== "committed") throw refusalOf(result, { key, command });
+  return submit(exchange, command, options).then((result) => {
+    if (result.outcome !== "committed") throw refusalOf(result, { key: options.key, command });
     exchange.sawVersion(result.version, command);
     return result;
   });
@@ -136,10 +134,11 @@ export function refusalOf(
     }
     case "not_unique": {
       const field = keyText(result.field);
-      const message = `Cannot write: ${
-        keyShown(result.key)
-      } has the same ${field}, which is unique`;
-      return refusal("not_unique", message, { ...keyDetails(result.key), field });
+      // Empty for a key that the client may not read.
+      const isNamed = result.key !== "";
+      const other = isNamed ? keyShown(result.key) : "another key";
+      const message = `Cannot write: ${other} has the same ${field}, which is unique`;
+      return refusal("not_unique", message, { ...isNamed && keyDetails(result.key), field });
     }
     case "refused":
       return refusalByLinks(result);

@@ -19,6 +19,7 @@ import {
   unnamedLinks,
 } from "../../sharding/mod.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
+import { submit } from "../access/gate.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
@@ -254,7 +255,7 @@ async function linksNow({ context: { database }, deadlineMs }: Exchange) {
 
 /** Declares the settings with another policy: again and again while others change them, up to the deadline. */
 async function changePolicy(exchange: Exchange, wish: PolicyWish): Promise<Response> {
-  const { context: { database, node }, deadlineMs, caller: { id: writer } } = exchange;
+  const { context: { database, node }, deadlineMs } = exchange;
   for (;;) {
     const links = await linksNow(exchange) ?? unnamedLinks;
     if (links.isRestored && links.name !== "") {
@@ -278,7 +279,7 @@ async function changePolicy(exchange: Exchange, wish: PolicyWish): Promise<Respo
       settings: JSON.stringify(settings),
     } as const;
     const command = { kind: "declare", declaration } as const;
-    const result = await database.run(command, { deadlineMs, writer });
+    const result = await submit(exchange, command);
     if (result.outcome === "condition_failed") continue;
     if (result.outcome !== "committed") throw refusalOf(result);
     exchange.sawVersion(result.version, command);

@@ -58,6 +58,7 @@ export const historyRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/history/{key}",
     operation: "getHistory",
+    access: "token",
     summary: "Lists the versions of a key that are still kept, newest first",
     query: {
       ...freshnessQuery,
@@ -88,7 +89,7 @@ export const historyRoutes: readonly Route[] = [
     }),
     problems: [...readProblems, "key_not_found"],
     async handle(exchange, query) {
-      const key = keyOfPath(exchange, pathPrefix);
+      const key = keyOfPath(exchange, pathPrefix, "read");
       const { limit = historyVersionCountDefault, cursor: before, values = true, exact } = query;
       const freshness = exchange.freshness(query);
       exchange.admitAnswer();
@@ -111,6 +112,7 @@ export const historyRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/history/{key}",
     operation: "revertKey",
+    access: "token",
     summary: "Writes the value that a key had at a version or time once more",
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Revert", ...schemaOf(revertFields) },
@@ -118,7 +120,7 @@ export const historyRoutes: readonly Route[] = [
     answer: written,
     problems: [...keyWriteProblems, "key_not_found", "version_vacuumed", "not_unique"],
     async handle(exchange) {
-      const key = keyOfPath(exchange, pathPrefix);
+      const key = keyOfPath(exchange, pathPrefix, "write");
       const condition = readCondition(exchange);
       const { form, bytes, value } = await exchange.readMessage();
       const { revertTo: toVersion, ttl: ttlMicros } = readFields(revertFields, value);

@@ -8,6 +8,7 @@ import {
   type GetResult,
   type NewValue,
   type RequestIdentity,
+  type RightLevel,
   type StoredValue,
   utf8Text,
 } from "../../sharding/mod.ts";
@@ -40,6 +41,7 @@ export const keyRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/kv/{key}",
     operation: "getKey",
+    access: "token",
     summary: "Reads a value",
     query: { ...freshnessQuery, at: moment, ...waitQuery },
     headers: ["If-Match", "If-None-Match"],
@@ -48,7 +50,7 @@ export const keyRoutes: readonly Route[] = [
     problems: [...readProblems, "key_not_found", "version_vacuumed"],
     handle(exchange, query) {
       const { context: { database }, deadlineMs } = exchange;
-      const key = keyOfPath(exchange, keyPathPrefix);
+      const key = keyOfPath(exchange, keyPathPrefix, "read");
       const { at, wait: waitMs, after } = query;
       const freshness = exchange.freshness(query);
       if (waitMs !== undefined || after !== undefined) {
@@ -70,6 +72,7 @@ export const keyRoutes: readonly Route[] = [
     method: "PUT",
     path: "/v1/kv/{key}",
     operation: "putKey",
+    access: "token",
     summary: "Writes a value",
     query: { ttl },
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
@@ -78,7 +81,7 @@ export const keyRoutes: readonly Route[] = [
     answer: written,
     problems: [...keyWriteProblems, "not_unique"],
     handle(exchange, { ttl: ttlMicros }) {
-      const key = keyOfPath(exchange, keyPathPrefix);
+      const key = keyOfPath(exchange, keyPathPrefix, "write");
       const contentType = typeOfBody(exchange);
       return write(exchange, { key, contentType, ttlMicros, condition: readCondition(exchange) });
     },
@@ -87,13 +90,14 @@ export const keyRoutes: readonly Route[] = [
     method: "DELETE",
     path: "/v1/kv/{key}",
     operation: "deleteKey",
+    access: "token",
     summary: "Deletes a key",
     headers: ["If-Match", "Idempotency-Key"],
     forms: jsonOrMsgpack,
     answer: deleted,
     problems: keyWriteProblems,
     async handle(exchange) {
-      const key = keyOfPath(exchange, keyPathPrefix);
+      const key = keyOfPath(exchange, keyPathPrefix, "write");
       const condition = readCondition(exchange);
       if (condition?.kind === "absent") {
         const message = "Cannot take If-None-Match: a delete takes If-Match";
@@ -211,9 +215,11 @@ function confine({ headers }: Response): void {
   headers.append("x-content-type-options", "nosniff");
 }
 
-/** Returns the key that a path names after its prefix. @throws {RequestError} if it is none. */
-export function keyOfPath(exchange: Exchange, pathPrefix: string): string {
-  return checkKey(percentDecode(exchange.path.slice(pathPrefix.length), "the key"));
+/** Returns the key that a path names after its prefix. @throws {RequestError} if it is none, or `forbidden`. */
+export function keyOfPath(exchange: Exchange, pathPrefix: string, needs: RightLevel): string {
+  const key = checkKey(percentDecode(exchange.path.slice(pathPrefix.length), "the key"));
+  exchange.caller.rights.checkKey(needs, key);
+  return key;
 }
 
 /** Returns the condition that the headers of a write state. @throws {RequestError} */

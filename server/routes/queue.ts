@@ -108,12 +108,12 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       others: { 204: "Nothing is due" },
       problems: [...keyWriteProblems, "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0, exact: isExact }) {
-        const { path, caller: { id: writer } } = exchange;
+        const { path } = exchange;
         exchange.admitAnswer();
         const line = lineOf(prefixOf(path.slice(pathPrefix.length, -takeEnding.length)));
         const { promise, resolve, reject } = Promise.withResolvers<TakenItem | undefined>();
         const heldMicros = holdMs * 1_000;
-        const taker: Taker = { heldMicros, writer, isPatient: waitMs > 0, resolve, reject };
+        const taker: Taker = { heldMicros, exchange, isPatient: waitMs > 0, resolve, reject };
         const take = () => {
           line.join(taker);
           return promise;
@@ -147,8 +147,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       }),
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault }) {
-        const worker = { heldMicros: holdMs * 1_000, writer: exchange.caller.id };
-        const kept = await keepItem(context, itemKeyOf(exchange), worker);
+        const kept = await keepItem(exchange, itemKeyOf(exchange), holdMs * 1_000);
         if (kept === undefined) {
           const message = "Cannot keep the item: it was ended, or another worker has it";
           throw new RequestError("not_found", message);

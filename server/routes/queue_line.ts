@@ -25,7 +25,9 @@ import {
   type StoredEntry,
   type StoredValue,
 } from "../../sharding/mod.ts";
+import { submit } from "../access/gate.ts";
 import type { AppContext } from "../context.ts";
+import type { Exchange } from "../middleware/exchange.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
 import { refusalOf } from "./commands.ts";
 import { type ItemName, itemName, openItem, parseItemName } from "./queue_item.ts";
@@ -47,8 +49,8 @@ export interface TakenItem {
 export interface Taker {
   /** Time for which it wants an item. */
   readonly heldMicros: number;
-  /** Name of its token. */
-  readonly writer: string;
+  /** Its request. */
+  readonly exchange: Exchange;
   /** False if it wants to know at once that there is nothing. */
   readonly isPatient: boolean;
   resolve(item: TakenItem | undefined): void;
@@ -95,10 +97,11 @@ export async function presentVersion(
  * @returns Undefined if the item is not the worker's any more.
  */
 export async function keepItem(
-  { clock, database }: Pick<AppContext, "clock" | "database">,
+  exchange: Exchange,
   key: string,
-  { heldMicros, writer }: Pick<Taker, "heldMicros" | "writer">,
+  heldMicros: number,
 ): Promise<Pick<TakenItem, "id" | "version" | "until"> | undefined> {
+  const { clock, database } = exchange.context;
   const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
   const range = { start: key, end: `${key}\0` };
   const { entries: [entry] } = await database.scan(range, { deadlineMs, limit: 1 });
@@ -109,7 +112,7 @@ export async function keepItem(
   const until = await presentVersion(database, { prefix, deadlineMs }) + heldMicros;
   const id = itemName({ ...name, due: until + (pausesMs[name.tryCount - 1] ?? 0) * 1_000 });
   const { bytes, contentType } = entry;
-  const result = await database.run({
+  const result = await submit(exchange, {
     kind: "transaction",
     checks: [{ key, version: entry.version }],
     mutations: [
@@ -117,7 +120,7 @@ export async function keepItem(
       { op: "set", key: prefix + id, value: { bytes, contentType } },
     ],
     reads: [],
-  }, { deadlineMs, writer });
+  }, { deadlineMs });
   if (result.outcome === "check_failed") return undefined;
   if (result.outcome !== "committed") throw refusalOf(result, { key });
   return { id, version: result.version, until };
@@ -256,8 +259,8 @@ export class QueueLine {
     { entry, serial, tryCount: before }: Item,
     { taker, version }: { readonly taker: Taker; readonly version: number },
   ): Promise<boolean> {
-    const { clock, database } = this.#context;
-    const { heldMicros, writer } = taker;
+    const { clock } = this.#context;
+    const { heldMicros, exchange } = taker;
     const { value, terms: { pausesMs, undelivered } } = openItem(entry);
     const isDead = before > pausesMs.length;
     const tryCount = before + 1;
@@ -276,11 +279,11 @@ export class QueueLine {
     const checks = [{ key: from, version: entry.version }];
     const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
     const command = { kind: "transaction", checks, mutations, reads: [] } as const;
-    let result = await database.run(command, { deadlineMs, writer });
+    let result = await submit(exchange, command, { deadlineMs });
     if ((result.outcome === "not_unique" || result.outcome === "refused") && isDead) {
       // Else it would stand in the way of all other items for ever.
       const aside = [mutations[0], { op: "set", key: dead, value }] as const;
-      result = await database.run({ ...command, mutations: aside }, { deadlineMs, writer });
+      result = await submit(exchange, { ...command, mutations: aside }, { deadlineMs });
     }
     if (result.outcome === "check_failed") return false;
     if (result.outcome !== "committed") throw refusalOf(result, { key: from });

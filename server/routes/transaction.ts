@@ -72,6 +72,7 @@ export const transactionRoutes: readonly Route[] = [route({
   method: "POST",
   path: "/v1/txn",
   operation: "runTransaction",
+  access: "token",
   summary: "Checks, changes and reads keys in one step, all or nothing",
   headers: ["Idempotency-Key"],
   body: { title: "Transaction", ...schemaOf(transactionFields) },

@@ -222,14 +222,15 @@ async function runOne(
   target: BatchTarget,
 ): Promise<BatchOperationResult> {
   try {
-    const result = await target.propose(commandOf(operation), options);
+    const result = await target.propose(commandOfOperation(operation), options);
     return operation.op === "get" ? readResultOf(result) : { kind: "write", result };
   } catch (error) {
     return { kind: "failed", error };
   }
 }
 
-function commandOf(operation: BatchOperation): Command {
+/** Returns the command that does one operation. */
+export function commandOfOperation(operation: BatchOperation): Command {
   switch (operation.op) {
     case "get":
       return { kind: "transaction", checks: [], mutations: [], reads: [operation.key] };

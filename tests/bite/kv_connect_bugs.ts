@@ -20,9 +20,9 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   {
     name: "a commit of Deno KV has another name each time a node tries it",
     file,
-    find: "database.run(command, { deadlineMs, writer, request })",
+    find: "submit(exchange, command, { deadlineMs, request })",
     replace:
-      "database.run(command, { deadlineMs, writer, request: { ...request, id: crypto.getRandomValues(new Uint8Array(identitySizeBytes)) } })",
+      "submit(exchange, command, { deadlineMs, request: { ...request, id: crypto.getRandomValues(new Uint8Array(identitySizeBytes)) } })",
     tests,
   },
   {

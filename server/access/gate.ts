@@ -1,0 +1,60 @@
+/**
+ * The gate for commands: all that a client has the database do passes `admitCommand`.
+ *
+ * A command is checked by its footprint, before anything is read. So a refusal is the same whatever the keys hold.
+ *
+ * @module
+ */
+import {
+  type Command,
+  type CommandResult,
+  footprint,
+  type RequestIdentity,
+} from "../../sharding/mod.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import type { Rights } from "./rights.ts";
+
+/** Options of {@linkcode submit}. */
+export interface SubmitOptions {
+  /** Left out, that of the request. */
+  readonly deadlineMs?: number;
+  readonly request?: RequestIdentity;
+  readonly label?: string;
+}
+
+/** Runs a command for a request. @throws {RequestError} as `admitCommand`. @throws {ShardError} */
+export function submit(
+  exchange: Exchange,
+  command: Command,
+  { deadlineMs = exchange.deadlineMs, request, label }: SubmitOptions = {},
+): Promise<CommandResult> {
+  const { context: { database }, caller: { id: writer, rights } } = exchange;
+  admitCommand(exchange, command);
+  const running = database.run(command, { deadlineMs, writer, label, request });
+  return rights.isAll ? running : running.then((result) => shownResult(rights, result));
+}
+
+/** Lets a command pass: that of `submit`, or one operation of a batch. @throws {RequestError} `forbidden` */
+export function admitCommand({ caller: { rights } }: Exchange, command: Command): void {
+  if (!rights.isAll) checkRights(rights, command);
+}
+
+/** Returns a result without the name of another key, if that may not be read. */
+export function shownResult<Result extends CommandResult>(rights: Rights, result: Result): Result {
+  const isHidden = result.outcome === "not_unique" && !rights.has("read", result.key);
+  return isHidden ? { ...result, key: "" } : result;
+}
+
+/** All other kinds are orders. */
+const kindsOfKeys: ReadonlySet<Command["kind"]> = new Set(
+  ["put", "delete", "delete_range", "transaction", "revert", "resolve"] as const,
+);
+
+function checkRights(rights: Rights, command: Command): void {
+  if (!kindsOfKeys.has(command.kind)) rights.checkPrefix("admin", "");
+  const { reads, writes, range } = footprint(command);
+  // A stamped key begins with the key that its mutation names, and so lies under the same prefixes.
+  for (const key of writes) rights.checkKey("write", key);
+  for (const key of reads) rights.checkKey("read", key);
+  if (range !== undefined) rights.checkRange("write", range);
+}
