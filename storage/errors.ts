@@ -3,13 +3,14 @@
  *
  * @module
  */
-import { type Disk, DiskError, type DiskFile } from "./env/mod.ts";
+import { type Disk, DiskError, type DiskFile, MissingKeyError } from "./env/mod.ts";
 
 /**
  * The stable codes:
  *
  *  - `corruption`: bytes on disk are not what was written. The message names file and offset.
  *  - `unsupported_format`: the folder was written by a version whose format this one cannot read.
+ *  - `key_missing`: a file is encrypted with a key that is not given. The message names its id.
  *  - `disk_full`: nothing was lost; the call may be made again once there is room.
  *  - `io`: the disk failed in another way.
  *  - `sync_failed`: the content of the disk is unknown from now on. The process must end.
@@ -19,6 +20,7 @@ import { type Disk, DiskError, type DiskFile } from "./env/mod.ts";
 export type StorageErrorCode =
   | "corruption"
   | "unsupported_format"
+  | "key_missing"
   | "disk_full"
   | "io"
   | "sync_failed"
@@ -58,8 +60,11 @@ export function isUnreadable(error: unknown): error is StorageError {
   return error instanceof StorageError && (error.code === "corruption" || error.code === "io");
 }
 
-/** Returns a disk's failure as a `StorageError`; any other error as it is. */
+/** Returns a disk's failure or a missing key as a `StorageError`; any other error as it is. */
 export function asStorageError(error: unknown): unknown {
+  if (error instanceof MissingKeyError) {
+    return new StorageError("key_missing", error.message, { cause: error });
+  }
   if (!(error instanceof DiskError)) return error;
   const code = error.code === "disk_full" ? "disk_full" : "io";
   return new StorageError(code, error.message, { cause: error });

@@ -273,9 +273,11 @@ function reportOf(found: LogFindings, tree: CheckReport): NodeCheckReport {
 
 /** A {@linkcode Disk} that never changes the files of the disk below. */
 export class CheckDisk implements Disk {
+  readonly keys: Disk["keys"];
   readonly #disk: Disk;
 
   constructor(disk: Disk) {
+    this.keys = disk.keys;
     this.#disk = disk;
   }
 

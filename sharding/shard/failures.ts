@@ -30,6 +30,7 @@ const consensusCodes: Record<ConsensusErrorCode, ShardErrorCode> = {
 };
 
 const storageCodes: Record<StorageErrorCode, ShardErrorCode> = {
+  key_missing: "storage_failed",
   corruption: "storage_failed",
   unsupported_format: "storage_failed",
   disk_full: "disk_full",

@@ -15,6 +15,7 @@
  *
  * @module
  */
+import type { KeyRing } from "./key_ring.ts";
 
 /** The cause of a failed disk call. `denied`: missing permission. `io`: everything else. */
 export type DiskErrorCode =
@@ -73,6 +74,8 @@ export interface DiskEntry {
 
 /** A file system. */
 export interface Disk {
+  /** The keys of its files, if they are encrypted. The formats use them: the disk stores what it gets. */
+  readonly keys?: KeyRing;
   /** @throws {DiskError} `not_found`, `disk_full`, `io`. */
   open(path: string, mode: OpenMode): DiskFile;
   /** Lists a folder, sorted by name. @throws {DiskError} `not_found`, `io`. */

@@ -16,6 +16,7 @@ import { invariant } from "./invariant.ts";
 import { type DescriptorReserve, isShortage } from "./descriptors_deno.ts";
 import type { Disk, DiskEntry, DiskErrorCode, DiskFile, DiskLock, OpenMode } from "./disk.ts";
 import { DiskError } from "./disk.ts";
+import type { KeyRing } from "./key_ring.ts";
 
 const flagsOf: Record<OpenMode, string> = { read: "r", modify: "r+", create: "w+" };
 
@@ -37,11 +38,13 @@ const shortageMs = 20;
 
 /** The {@linkcode Disk} of the host. */
 export class DenoDisk implements Disk {
+  readonly keys: KeyRing | undefined;
   readonly #reserve: DescriptorReserve | undefined;
   #openFileCount = 0;
 
   /** @param reserve File descriptors for files that find no others. */
-  constructor(reserve?: DescriptorReserve) {
+  constructor(reserve?: DescriptorReserve, keys?: KeyRing) {
+    this.keys = keys;
     this.#reserve = reserve;
   }
 

@@ -31,10 +31,12 @@ type Counters = { -readonly [Name in keyof Omit<DiskStatistics, "syncDuration">]
 
 /** Counts the calls of another {@linkcode Disk}. */
 export class MeteredDisk implements Disk {
+  readonly keys: Disk["keys"];
   readonly #disk: Disk;
   readonly #meter: DiskMeter;
 
   constructor(disk: Disk, clock: Clock) {
+    this.keys = disk.keys;
     this.#disk = disk;
     this.#meter = new DiskMeter(clock);
   }

@@ -1,5 +1,5 @@
 /**
- * The machine under the database: clock, disk, random numbers, log lines, bytes. Every room may use
+ * The machine under the database: clock, disk, random numbers, keys, log lines, bytes. Every room may use
  * this door.
  *
  * @module
@@ -35,5 +35,19 @@ export {
   type DurationStatistics,
 } from "./duration_histogram.ts";
 export { invariant, InvariantError, within } from "./invariant.ts";
+export {
+  decryptWhole,
+  encryptWhole,
+  type FileCipher,
+  isKeyId,
+  KeyRing,
+  MissingKeyError,
+  type NamedKey,
+  noKeyId,
+  stampSizeBytesMax,
+  sumByKeyId,
+  unitOverheadBytes,
+} from "./key_ring.ts";
 export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logger.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
+export { secureRandom } from "./random_system.ts";

@@ -37,6 +37,7 @@ const pageSizeBytes = 512;
 
 /** A simulated {@linkcode Disk}. */
 export class SimDisk implements Disk {
+  keys: Disk["keys"];
   readonly image: DiskImage;
   readonly faults: FaultPlan;
   /** Every change, where they are kept. */

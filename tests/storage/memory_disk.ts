@@ -14,6 +14,7 @@ interface Content {
 
 /** A {@linkcode Disk} that forgets everything with the process. */
 export class MemoryDisk implements Disk {
+  keys: Disk["keys"];
   readonly #files = new Map<string, Content>();
   readonly #directories = new Set<string>([""]);
   readonly #locks = new Set<string>();
