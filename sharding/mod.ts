@@ -194,5 +194,10 @@ export {
 export type { LinksConfig } from "./links/links.ts";
 export { withoutToken } from "./links/message.ts";
 export { changedPolicies, policyLimits, type PolicyWish } from "./links/policies.ts";
-export type { Conflict, ConflictName, ConflictSide } from "./shard/link/conflicts.ts";
+export {
+  type Conflict,
+  type ConflictName,
+  type ConflictSide,
+  joinedPages,
+} from "./shard/link/conflicts.ts";
 export { type ConflictPolicy, linksOf, unnamedLinks } from "./shard/link/settings.ts";

@@ -14,6 +14,7 @@ import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
   duration,
+  rangeClientOf,
   type ServerVerbOptions,
   wholeNumber,
   withExamples,
@@ -132,7 +133,7 @@ async function pageOf(
 }
 
 async function runList(io: CliIo, options: ConflictOptions): Promise<void> {
-  const client = clientOf(io, options);
+  const client = rangeClientOf(io, options);
   const { limit: total = limitDefault } = options;
   const conflicts: Page["conflicts"][number][] = [];
   let cursor: string | null | undefined;

@@ -10,8 +10,8 @@ import { keyBytes, queryOf } from "./key_argument.ts";
 import { printJson, printTable, shorten } from "./output.ts";
 import {
   atHelp,
-  clientOf,
   moment,
+  rangeClientOf,
   type ServerVerbOptions,
   wholeNumber,
   withExamples,
@@ -110,7 +110,7 @@ async function runExplain(
   prefix: string | undefined,
   options: ListOptions,
 ): Promise<void> {
-  const answer = await clientOf(io, options).json(pathOf(prefix, options, "true"));
+  const answer = await rangeClientOf(io, options).json(pathOf(prefix, options, "true"));
   if (options.output === "json") return await printJson(io, answer);
   // A node without a planner tells no estimates.
   const { plan, estimated = "", cost = "", rivals = [], ...figures } =
@@ -134,7 +134,7 @@ async function runList(
   prefix: string | undefined,
   options: ListOptions,
 ): Promise<void> {
-  const client = clientOf(io, options);
+  const client = rangeClientOf(io, options);
   const path = pathOf(prefix, options);
   if (options.count === true || options.group !== undefined) {
     const answer = await client.json(path);

@@ -54,6 +54,8 @@ export class ServerCalls {
   readonly urls: readonly string[];
   readonly token: string | undefined;
   readonly ca: string | undefined;
+  /** Called for the first answer that leaves out keys which the token may not read. */
+  onCut: (() => void) | undefined;
   readonly #connection: Connection;
   /** The URLs at which a server has answered. */
   readonly #found = new Set<string>();
@@ -86,6 +88,10 @@ export class ServerCalls {
         const answer =
           await (mayRepeat ? pooled.fetch(`${url}`, init) : this.#fetchOnce(`${url}`, init));
         this.#found.add(server);
+        if (answer.ok && answer.headers.has("ankylo-cut")) {
+          this.onCut?.();
+          this.onCut = undefined;
+        }
         return answer;
       },
     });

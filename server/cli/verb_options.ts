@@ -69,6 +69,13 @@ export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   }
 }
 
+/** Returns calls that say once, on stderr, if an answer was cut to the rights of the token. */
+export function rangeClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
+  const client = clientOf(io, options);
+  client.onCut = () => io.writeError("the answer is cut to the keys that the token may read\n");
+  return client;
+}
+
 /** Adds examples to the help of a verb. */
 export function withExamples(command: Command, examples: readonly string[]): Command {
   const lines = examples.map((example) => `  $ ankylo ${example}`).join("\n");

@@ -12,8 +12,8 @@ import { keyBytes, queryOf } from "./key_argument.ts";
 import { type OutputForm, shorten, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
-  clientOf,
   moment,
+  rangeClientOf,
   type ServerVerbOptions,
   wholeNumber,
   withExamples,
@@ -81,7 +81,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
   });
   const stopping = new AbortController();
   const stop = () => stopping.abort();
-  const commits = watchedCommits(clientOf(io, options), {
+  const commits = watchedCommits(rangeClientOf(io, options), {
     path: `/v1/watch${query}`,
     from: options.from,
     signal: stopping.signal,

@@ -3,6 +3,8 @@
  *
  * Deno asks for a key as the range that has nothing else in it.
  *
+ * A range needs `read` on all its keys. It is not cut: the program sees no header, and would take a part for the whole.
+ *
  * @module
  */
 import type { KeyRange, SnapshotHold, StoredEntry } from "../../sharding/mod.ts";
@@ -26,6 +28,11 @@ export const readCall: Call = async (exchange) => {
   const kv = new KvDatabase(exchange.path);
   const ranges = await readMessage(exchange, readRanges, orderSizeBytesMax);
   checkRanges(ranges);
+  const { rights } = exchange.caller;
+  for (const { start, end } of ranges) {
+    if (end === `${start}\0`) rights.checkKey("read", kv.storedKey(start));
+    else rights.checkRange("read", kv.storedRange(start, end));
+  }
   exchange.isPostedRead = true;
   return async () => {
     exchange.admitAnswer();

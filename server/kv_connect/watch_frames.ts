@@ -45,6 +45,7 @@ export async function answerWatch(
     if (key.length <= kv.keySizeBytesMax) continue;
     refuse(`Key too large for write (max ${kv.keySizeBytesMax} bytes)`);
   }
+  for (const key of keys) exchange.caller.rights.checkKey("read", kv.storedKey(key));
   // Each key takes a watch of the database.
   exchange.admitStream("watches", keys.length);
   const stream = new WatchFrames(exchange, { ...parts, kv, keys });

@@ -110,6 +110,8 @@ export class Exchange {
   hasPlace = false;
   /** Set for a `POST` that changes nothing. */
   isPostedRead = false;
+  /** Set if the answer leaves out keys of its range, which the token may not read. */
+  isCut = false;
   /** Time that it has only waited for a change. */
   waitedMs = 0;
 
@@ -453,6 +455,7 @@ export class Exchange {
     if (response.status >= 400 || this.header("x-request-id") !== null) {
       headers.append("x-request-id", this.requestId);
     }
+    if (this.isCut) headers.append("ankylo-cut", "true");
     if (this.#isExplained) {
       headers.append("ankylo-node", this.context.config.nodeName);
       if (this.#shards !== undefined) headers.append("ankylo-shard", shardNames(this.#shards));

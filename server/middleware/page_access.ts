@@ -30,6 +30,7 @@ const allowed = {
 const shown = [
   "ankylo-conflicts",
   "ankylo-consistency",
+  "ankylo-cut",
   "ankylo-expires-at",
   "ankylo-node",
   "ankylo-session",

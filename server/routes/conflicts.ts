@@ -20,6 +20,7 @@ import {
 } from "../../sharding/mod.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import { submit } from "../access/gate.ts";
+import { cutRange, readsOf } from "../access/cut.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
@@ -116,6 +117,7 @@ export const conflictRoutes: readonly Route[] = [
     path: "/v1/conflicts",
     operation: "listConflicts",
     summary: "Lists writes that have lost to those of linked clusters",
+    access: "token",
     query: {
       ...freshnessQuery,
       prefix: text,
@@ -142,12 +144,13 @@ export const conflictRoutes: readonly Route[] = [
       if (key !== undefined && prefix !== undefined) {
         throw unreadable({ parameter: "key" }, "it does not go with prefix=");
       }
+      if (key !== undefined) exchange.caller.rights.checkKey("read", checkKey(key));
       const range = key === undefined
-        ? readRange(query)
-        : { start: checkKey(key), end: `${key}\0` };
+        ? cutRange(exchange, readRange(query))
+        : { start: key, end: `${key}\0` };
       const freshness = exchange.freshness(query);
       exchange.admitAnswer();
-      const { conflicts, hasMore, version } = await exchange.context.database.conflicts(
+      const { conflicts, hasMore, version } = await readsOf(exchange).conflicts(
         { range, after, limit, sizeBytesMax: pageSizeBytesMax },
         { deadlineMs: exchange.deadlineMs, freshness },
       );

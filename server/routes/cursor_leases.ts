@@ -12,6 +12,7 @@
  *  1. Every snapshot held here is released exactly once, at the latest when the server stops.
  *  2. Until a list's time is over, a snapshot at or below its version that covers its range is held,
  *     unless an operator ends it: then the list is over.
+ *  3. A lease that is not shared is extended and ended only by the caller who has opened it.
  *
  * @module
  */
@@ -35,6 +36,8 @@ export interface HeldCursor {
 export interface WantedCursor {
   /** Name that operators see. */
   readonly owner: string;
+  /** Id of the access token. */
+  readonly callerId?: string;
   readonly version: number;
   /** Range of all its pages. */
   readonly range: KeyRange;
@@ -43,6 +46,7 @@ export interface WantedCursor {
 /** A snapshot for one or more lists. It keeps its version and all later ones readable. */
 interface Lease extends TimeLimited {
   readonly id: number;
+  readonly callerId: string | undefined;
   readonly hold: SnapshotHold;
   readonly range: KeyRange;
   /** Set once several lists use it: only time ends it then. */
@@ -83,19 +87,21 @@ export class CursorLeases {
    */
   async resume(
     token: CursorToken,
-    { owner, deadlineMs }: { readonly owner: string; readonly deadlineMs: number },
+    { owner, callerId, deadlineMs }: Pick<WantedCursor, "owner" | "callerId"> & {
+      readonly deadlineMs: number;
+    },
   ): Promise<HeldCursor> {
     const { leaseId, version, range } = token;
     if (this.#endedIds.has(leaseId)) throw cursorEnded();
-    const isHeld = this.#leaseOf(token)?.hold.version === version;
+    const isHeld = this.#leaseOf(token, callerId)?.hold.version === version;
     if (!isHeld && token.expiresAtMs < this.#nowMs()) throw expired();
     // Also if it is held: the lease of all keys may be that of a list in another shard.
     await this.#reach(token, deadlineMs);
-    const kept = this.#leaseOf(token);
+    const kept = this.#leaseOf(token, callerId);
     if (kept !== undefined) return this.#extended(kept, version);
     try {
       const id = this.#leases.has(leaseId) ? freshId() : leaseId;
-      return this.#open(id, { owner, version, range });
+      return this.#open(id, { owner, callerId, version, range });
     } catch (error) {
       if (error instanceof ShardError && error.code === "version_vacuumed") throw expired();
       throw error;
@@ -121,6 +127,7 @@ export class CursorLeases {
     const lease: Lease = {
       kind: "cursor",
       id,
+      callerId: wanted.callerId,
       hold,
       range,
       isShared: false,
@@ -181,10 +188,13 @@ export class CursorLeases {
   }
 
   /** Returns the lease that keeps the version of a token; `undefined` if there is none. */
-  #leaseOf({ leaseId, version, range }: CursorToken): Lease | undefined {
+  #leaseOf(
+    { leaseId, version, range }: CursorToken,
+    callerId: string | undefined,
+  ): Lease | undefined {
     const lease = this.#leases.get(leaseId);
     const isKept = lease !== undefined && lease.hold.version <= version &&
-      covers(lease.range, range);
+      covers(lease.range, range) && (lease.isShared || lease.callerId === callerId);
     return isKept ? lease : undefined;
   }
 

@@ -7,6 +7,7 @@
  * @module
  */
 import {
+  type Database,
   type Freshness,
   type KeyRange,
   prefixRange,
@@ -43,7 +44,7 @@ const scanCountMax = 32;
 
 /** Reads the folders and keys of a range. Without `at` they may be of several versions. @throws {ShardError} */
 export async function readFolders(
-  { clock, database }: Pick<AppContext, "clock" | "database">,
+  { clock, database }: Pick<AppContext, "clock"> & { readonly database: Pick<Database, "scan"> },
   { range, prefix, delimiter, limit, ...options }: FolderRequest,
 ): Promise<Folders> {
   const folders: string[] = [];

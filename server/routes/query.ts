@@ -25,6 +25,7 @@ import {
   type StoredEntry,
 } from "../../sharding/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
+import { readsOf } from "../access/cut.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { QueryText } from "../wire/cursor_token.ts";
@@ -238,11 +239,12 @@ export class QueryPieces implements Pieces {
     const first = this.#first;
     this.#first = undefined;
     if (first !== undefined) return first;
-    const { context: { clock, config, database }, deadlineMs, startedAtMs } = this.#exchange;
+    const { context: { clock, config }, deadlineMs, startedAtMs } = this.#exchange;
     const { query, range, isReverse, isKeysOnly } = this.#request;
     const isOrdered = query.order.length > 0;
     const last = this.#last;
-    const found = await database.query(isOrdered ? range : restOf(range, { last, isReverse }), {
+    const reads = readsOf(this.#exchange);
+    const found = await reads.query(isOrdered ? range : restOf(range, { last, isReverse }), {
       ...{ query, reverse: isReverse, keysOnly: isKeysOnly, snapshot: this.#snapshot },
       deadlineMs: endMs ??
         clock.monotonicMs() + Math.max(deadlineMs - startedAtMs, timeoutMsDefault),
@@ -316,11 +318,11 @@ async function run(
   range: KeyRange,
   options: Omit<QueryOptions, "deadlineMs" | "sizeBytesMax">,
 ): Promise<QueryResult> {
-  const { context: { database }, deadlineMs } = exchange;
+  const { deadlineMs } = exchange;
   const memory = exchange.queryMemory();
   try {
     const bounds = { deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
-    return await database.query(range, { ...options, ...bounds });
+    return await readsOf(exchange).query(range, { ...options, ...bounds });
   } finally {
     memory.end();
   }

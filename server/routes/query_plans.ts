@@ -72,12 +72,14 @@ const freshness = { kind: "eventual" } as const;
 
 /** Checks that the index of a request is there. @throws {RequestError} `invalid_request`. */
 export async function checkIndex(
-  { context, deadlineMs }: Exchange,
+  { context, deadlineMs, caller: { rights } }: Exchange,
   { index: fields, range, query, freshness }: QueryRequest,
 ): Promise<void> {
   if (!fields) return;
   const { indexes } = await context.database.catalog({ deadlineMs, freshness });
-  const named = indexes.filter((index) => index.fields === fields);
+  const named = indexes.filter((index) =>
+    index.fields === fields && rights.cut(keysOf(index)).length > 0
+  );
   if (named.some((index) => isUnder(index, keySpansOf(range, query.where)))) return;
   const reason = named.length === 0
     ? `there is no index over ${keyText(fields)}; \`ankylo index\` lists them`
@@ -119,9 +121,18 @@ export async function explanationOf(
   };
 }
 
-/** Returns the catalog for advice. */
-export function catalogOf({ context, deadlineMs }: Exchange): Promise<Catalog> {
-  return context.database.catalog({ deadlineMs, freshness });
+/** Returns the catalog for advice: the indexes and partitions of which the caller may read all keys. */
+export async function catalogOf(
+  { context, deadlineMs, caller: { rights } }: Exchange,
+): Promise<Catalog> {
+  const catalog = await context.database.catalog({ deadlineMs, freshness });
+  const isOwn = (one: { readonly prefix: string }) => rights.covers("read", keysOf(one));
+  const { indexes, partitionings } = catalog;
+  return { ...catalog, indexes: indexes.filter(isOwn), partitionings: partitionings.filter(isOwn) };
+}
+
+function keysOf({ prefix }: { readonly prefix: string }): KeyRange {
+  return prefixRange(userKeyOf(prefix));
 }
 
 /** Names the index that would help; undefined if none would, or if the query may use it already. */

@@ -14,6 +14,8 @@ import {
   ShardError,
   type SnapshotHold,
 } from "../../sharding/mod.ts";
+import { cutRange, readsOf } from "../access/cut.ts";
+import { forbidden } from "../access/rights.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -130,6 +132,7 @@ export function rangeRoutes(context: AppContext, timeouts: Timeouts): readonly R
       operation: "listKeys",
       summary:
         "Lists or queries a range of keys, page by page, as folders or as a stream, or counts them",
+      access: "token",
       query: listQuery,
       forms: [...jsonOrMsgpack, "ndjson"],
       answer: { title: "List", anyOf: [page, folders, count, groupsSchema, explanationSchema] },
@@ -144,7 +147,11 @@ export function rangeRoutes(context: AppContext, timeouts: Timeouts): readonly R
       ],
       async handle(exchange, query) {
         const { cursor, count_only, group, explain } = query;
-        const request = readList(exchange, query);
+        const asked = readList(exchange, query);
+        // The range of a later page is in its cursor.
+        const request = cursor === undefined
+          ? { ...asked, range: cutRange(exchange, asked.range) }
+          : asked;
         if (query.delimiter !== undefined) return await answerFolders(exchange, query, request);
         // The later pages of a list outlast its index.
         if (request.index && hasQuery(request) && cursor === undefined) {
@@ -178,7 +185,7 @@ export function rangeRoutes(context: AppContext, timeouts: Timeouts): readonly R
         const token = cursor === undefined
           ? undefined
           : readToken(query, request, decodeCursor(cursor, restoredAt(exchange)));
-        return await answerPage(exchange, leases, { request, token });
+        return await answerPage(exchange, leases, { request, token, range: asked.range });
       },
     }),
     deleteRange,
@@ -330,9 +337,10 @@ async function answerFolders(
     const message = "it goes without cursor, reverse and count_only, and is no stream";
     throw unreadable({ parameter: "delimiter" }, message);
   }
-  const { deadlineMs, context } = exchange;
+  const { deadlineMs, context: { clock } } = exchange;
   const request = { range, prefix, delimiter, limit, at, freshness, deadlineMs };
-  const { folders, entries, next, version } = await readFolders(context, request);
+  const database = readsOf(exchange);
+  const { folders, entries, next, version } = await readFolders({ clock, database }, request);
   exchange.sawVersion(version, range);
   return exchange.answerObject({
     folders: folders.map(prefixDetails),
@@ -347,9 +355,8 @@ async function answerFolders(
 
 async function answerCount(exchange: Exchange, request: ListRequest): Promise<Response> {
   const { range, at, freshness } = request;
-  const { database } = exchange.context;
   const { deadlineMs } = exchange;
-  const { count, version } = await database.count(range, { deadlineMs, at, freshness });
+  const { count, version } = await readsOf(exchange).count(range, { deadlineMs, at, freshness });
   exchange.sawVersion(version, range);
   return exchange.answerObject({ count, versionstamp: versionstampText(version) });
 }
@@ -358,23 +365,28 @@ async function answerCount(exchange: Exchange, request: ListRequest): Promise<Re
 async function answerPage(
   exchange: Exchange,
   leases: CursorLeases,
-  asked: { readonly request: PageRequest; readonly token: CursorToken | undefined },
+  asked: {
+    readonly request: PageRequest;
+    readonly token: CursorToken | undefined;
+    /** That of the parameters, before it was cut. */
+    readonly range: KeyRange;
+  },
 ): Promise<Response> {
-  const { owner, deadlineMs } = exchange;
+  const { owner, deadlineMs, caller: { id: callerId } } = exchange;
   const { token } = asked;
   const request = token === undefined ? asked.request : nextPage(asked.request, token);
-  const range = token?.range ?? request.range;
-  let lease = token && await leases.resume(token, { owner, deadlineMs });
+  const range = token === undefined ? request.range : cutCursor(exchange, token, request);
+  let lease = token && await leases.resume({ ...token, range }, { owner, callerId, deadlineMs });
   let page = await scan(exchange, request, lease?.snapshot);
   if (page.hasMore && lease === undefined) {
     try {
-      lease = leases.open({ owner, version: page.version, range });
+      lease = leases.open({ owner, callerId, version: page.version, range });
     } catch (error) {
       if (request.at !== undefined || !isVacuumed(error)) throw error;
       // The version was vacuumed since the page was read: hold a new one, and read the page again.
       const { freshness } = request;
       const version = await exchange.context.database.fresh({ deadlineMs, freshness });
-      lease = leases.open({ owner, version, range });
+      lease = leases.open({ owner, callerId, version, range });
       page = await scan(exchange, request, lease.snapshot);
     }
   }
@@ -384,7 +396,7 @@ async function answerPage(
     return answerEntries(exchange, request, { page, cursor: null });
   }
   const cursor = encodeCursor({
-    range,
+    range: token?.range ?? asked.range,
     isReverse: request.isReverse,
     isKeysOnly: request.isKeysOnly,
     version: lease.snapshot.version,
@@ -396,6 +408,21 @@ async function answerPage(
       { ...request.text, resultCount: (token?.query?.resultCount ?? 0) + page.entries.length },
   }, restoredAt(exchange));
   return answerEntries(exchange, request, { page, cursor });
+}
+
+/** Checks a later page like a new request, and returns the range of the list as it is cut. */
+function cutCursor(
+  exchange: Exchange,
+  token: CursorToken,
+  { range, before }: PageRequest,
+): KeyRange {
+  const { rights } = exchange.caller;
+  // An order goes on behind the value of that key, and would tell it.
+  const isOwn = before === undefined
+    ? rights.covers("read", range) || rights.cut(range).length > 0
+    : rights.has("read", before.key);
+  if (!isOwn) throw forbidden("read", "the keys at which the cursor goes on");
+  return cutRange(exchange, token.range);
 }
 
 /** Returns the first version of the cluster if it was restored, else 0. */
@@ -431,7 +458,7 @@ async function scan(
   try {
     const page = hasQuery(request)
       ? await queryPage(exchange, request, { snapshot })
-      : await exchange.context.database.scan(range, {
+      : await readsOf(exchange).scan(range, {
         deadlineMs,
         limit,
         reverse: isReverse,

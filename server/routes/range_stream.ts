@@ -17,6 +17,7 @@ import {
   type SnapshotHold,
   type StoredEntry,
 } from "../../sharding/mod.ts";
+import { readsOf } from "../access/cut.ts";
 import type { AppContext } from "../context.ts";
 import { type ProblemBody, problemBody, problemOf } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -87,7 +88,7 @@ export async function openStream(
     hold.release();
     return exchange.answer(200, type, null);
   }
-  const pieces: Pieces = request.piecesAt?.(hold) ?? new RangePieces(context, hold, request);
+  const pieces: Pieces = request.piecesAt?.(hold) ?? new RangePieces(exchange, hold, request);
   const uncount = exchange.countStream("streams");
   const onEnd = () => {
     hold.release();
@@ -109,7 +110,7 @@ export async function openStream(
 export class RangePieces implements Pieces {
   /** Set once all entries were returned. */
   isOver = false;
-  readonly #context: AppContext;
+  readonly #exchange: Exchange;
   readonly #hold: SnapshotHold;
   readonly #request: Pick<ListRequest, "isReverse" | "isKeysOnly">;
   /** Part of the range that is left. */
@@ -117,11 +118,11 @@ export class RangePieces implements Pieces {
   #leftCount: number;
 
   constructor(
-    context: AppContext,
+    exchange: Exchange,
     hold: SnapshotHold,
     request: Pick<ListRequest, "range" | "limit" | "isReverse" | "isKeysOnly">,
   ) {
-    this.#context = context;
+    this.#exchange = exchange;
     this.#hold = hold;
     this.#request = request;
     this.#rest = request.range;
@@ -130,9 +131,9 @@ export class RangePieces implements Pieces {
 
   /** Returns the next entries. @throws {ShardError} `version_vacuumed` if the hold was ended. */
   async next(): Promise<readonly StoredEntry[]> {
-    const { clock, database } = this.#context;
+    const { clock } = this.#exchange.context;
     const { isReverse, isKeysOnly } = this.#request;
-    const { entries, hasMore } = await database.scan(this.#rest, {
+    const { entries, hasMore } = await readsOf(this.#exchange).scan(this.#rest, {
       deadlineMs: clock.monotonicMs() + timeoutMsDefault,
       limit: Math.min(pieceEntryCountMax, this.#leftCount),
       sizeBytesMax: pieceSizeBytesMax,

@@ -8,6 +8,7 @@
  * @module
  */
 import { type KeyRange, prefixRange, ShardError } from "../../sharding/mod.ts";
+import { cutRange, readsOf } from "../access/cut.ts";
 import type { AppContext } from "../context.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route } from "../middleware/route.ts";
@@ -48,12 +49,13 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
     path: "/v1/watch",
     operation: "watchKeys",
     summary: "Sends changes as server-sent events, from now on or after a version",
+    access: "token",
     query: watchQuery,
     headers: ["Last-Event-ID"],
     forms: ["events"],
     problems: [...readProblems, "key_too_large"],
     async handle(exchange, query) {
-      const range = readWatched(query);
+      const range = readWatched(exchange, query);
       const lastId = readLastId(exchange);
       const { prev: withPrevious = false, progress: progressMs, initial = false } = query;
       const { exact: isExact = false, conflicts: withConflicts } = query;
@@ -69,14 +71,13 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       await reachStart(exchange, from);
       exchange.admitStream("watches");
       const { owner } = exchange;
-      const watch = database.watch({ range, from, withPrevious, withConflicts, progressMs, owner });
+      const request = { range, from, withPrevious, withConflicts, progressMs, owner };
+      const watch = readsOf(exchange).watch(request);
       using unanswered = new DisposableStack();
       unanswered.defer(() => watch.close());
       exchange.sawVersion(watch.version, range);
       const oldestVersion = () => oldestVersionOf(context, range);
-      const state = hasState
-        ? openState(context, { range, version: watch.version, owner })
-        : undefined;
+      const state = hasState ? openState(exchange, range, watch.version) : undefined;
       const onEnd = exchange.countStream("watches");
       const parts = { watch, withPrevious, isExact, pacer, timeouts, oldestVersion, onEnd, state };
       const stream = new WatchStream(context, parts);
@@ -89,16 +90,14 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
 
 /** Holds the state with which a watch begins. */
 function openState(
-  context: AppContext,
-  { range, version, owner }: {
-    readonly range: KeyRange;
-    readonly version: number;
-    readonly owner: string;
-  },
+  exchange: Exchange,
+  range: KeyRange,
+  version: number,
 ): WatchedState {
+  const { context, owner } = exchange;
   const hold = context.database.hold({ kind: "watch", owner }, { version, range });
   const request = { range, limit: undefined, isReverse: false, isKeysOnly: false };
-  return { pieces: new RangePieces(context, hold, request), release: () => hold.release() };
+  return { pieces: new RangePieces(exchange, hold, request), release: () => hold.release() };
 }
 
 /**
@@ -140,13 +139,14 @@ function answer(exchange: Exchange, body: ReadableStream<Uint8Array<ArrayBuffer>
   return response;
 }
 
-function readWatched(query: ValuesOf<typeof watchQuery>): KeyRange {
+function readWatched(exchange: Exchange, query: ValuesOf<typeof watchQuery>): KeyRange {
   const { key } = query;
-  if (key === undefined) return readRange(query);
+  if (key === undefined) return cutRange(exchange, readRange(query));
   if (hasRange(query)) {
     throw unreadable({ parameter: "key" }, "it does not go with prefix=, start= and end=");
   }
-  return { start: checkKey(key), end: `${key}\0` };
+  exchange.caller.rights.checkKey("read", checkKey(key));
+  return { start: key, end: `${key}\0` };
 }
 
 function readLastId(exchange: Exchange): number | undefined {

@@ -22,7 +22,7 @@ import { ExpiryWalk } from "../shard/expiry_index.ts";
 import { resharding, toShardError } from "../shard/failures.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { type CatchUpRequest, commitsOf } from "../shard/watch/catch_up.ts";
-import { ChangeEvents, type SharedEvent } from "../shard/watch/event.ts";
+import { ChangeEvents, isWithin, type SharedEvent } from "../shard/watch/event.ts";
 import type { PulledWatches } from "../shard/watch/hub.ts";
 import { type Watchers, WatchIndex } from "../shard/watch/key_index.ts";
 import type { HolderContext, HolderKind } from "./holder_calls.ts";
@@ -299,6 +299,8 @@ function hand(members: readonly Member[], { events, through }: Changes): void {
       for (const member of watchers) {
         if (event.version <= member.position) continue;
         if (event.kind === "conflict" && member.request.withConflicts !== true) continue;
+        const { within } = member.request;
+        if (within !== undefined && !isWithin(within, event.key, event.kind)) continue;
         if (!pieces.has(member)) pieces.set(member, []);
         pieces.get(member)?.push(member.request.withPrevious ? event : plain);
       }

@@ -203,6 +203,8 @@ export interface QueryOptions extends ReadOptions, Pick<PlanWishes, "index" | "i
   readonly keysOnly?: boolean;
   /** With an order: only entries behind this one match. */
   readonly afterKey?: string;
+  /** The keys that its client may read, as ranges that lie apart. It examines no entry of another key. */
+  readonly within?: readonly KeyRange[];
   /** The query stops once it has examined more entries. */
   readonly examinedCountMax: number;
   /** Hears of the memory that the query needs now. It may throw to end the query. */
@@ -358,6 +360,8 @@ export interface KeyVersion {
 /** Options of a watch. */
 export interface WatchRequest {
   readonly range: KeyRange;
+  /** The keys that its client may read. It has no event of another key. */
+  readonly within?: readonly KeyRange[];
   /** Begins after this version, which the shards of the range have closed; after the newest by default. */
   readonly from?: number;
   /** Ends the watch if it may have news that wait for another shard. Its consumer then reads the keys. */

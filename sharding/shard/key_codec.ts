@@ -82,6 +82,14 @@ export function prefixRange(prefix: string): KeyRange {
   return { start: prefix, end: prefix.slice(0, length - 1) + last };
 }
 
+/** Returns the keys that two ranges have in common; undefined if there are none. */
+export function commonRange(left: KeyRange, right: KeyRange): KeyRange | undefined {
+  const { start = "" } = (left.start ?? "") > (right.start ?? "") ? left : right;
+  const isLeftShorter = right.end === undefined || (left.end !== undefined && left.end < right.end);
+  const { end } = isLeftShorter ? left : right;
+  return end === undefined || start < end ? { start, end } : undefined;
+}
+
 /** Appends a user key. */
 export function encodeUserKey(out: ByteWriter, key: string): void {
   invariant(

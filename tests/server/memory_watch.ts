@@ -96,6 +96,7 @@ export class MemoryWatch implements Watch {
       this.version = commit.version;
       for (const event of commit.events) {
         if (!isInside(event.key, this.#request.range)) continue;
+        if (this.#request.within?.some((range) => isInside(event.key, range)) === false) continue;
         const previous = this.#request.withPrevious
           ? this.#versions.peek(event.key, event.version - 1)
           : undefined;

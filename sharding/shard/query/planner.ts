@@ -15,7 +15,7 @@
  */
 import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
 import { isWholeAt } from "../declarations.ts";
-import { type KeyRange, type TreeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
+import { type KeyRange, type TreeRange, treeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
 import type { ReadStore } from "../replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "./filter.ts";
@@ -32,6 +32,8 @@ export interface PlanWishes {
   readonly isExplained?: boolean;
   /** A plan that stays below this bound is better than any other. */
   readonly examinedCountMax?: number;
+  /** The keys that the client may read. No path has an entry of another: figures and bounds would tell of it. */
+  readonly within?: KeyRange;
 }
 
 /** A query that needs a plan. */
@@ -104,7 +106,7 @@ export function isCovered(path: Path, asked: Pick<PlanRequest, "query" | "wanted
 
 /** Plans a query. @throws {StorageError} */
 export function planOf(request: PlanRequest, source: PlanSource): Plan & { readonly path: Path } {
-  const { query, keySpans, at, isExplained = false } = request;
+  const { query, keySpans, at, within, isExplained = false } = request;
   const scan = scanPath(request);
   let spanCount = 0;
   const ofIndexes = source.catalog.indexes
@@ -115,7 +117,7 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
       if (spanCount >= plannedSpanCountMax && index.fields !== request.index) return [];
       const path = indexPath(index, request);
       spanCount += path.spans.length;
-      return [path];
+      return within === undefined || staysWithin(path, treeRange(within), keySpans) ? [path] : [];
     });
   const forced = [scan, ...ofIndexes].find(({ index }) => (index?.fields ?? "") === request.index);
   const paths = [
@@ -129,7 +131,8 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
   const plan = { path, index: path.index, isOrderGiven };
   if (!isExplained) return plan;
   const all = costing.estimates();
-  const samples = samplesOver(source, keySpans);
+  // A sample may be of a wider prefix, and tells how much of that has changed.
+  const samples = within === undefined ? samplesOver(source, keySpans) : [];
   const isChosen = ({ index }: Estimate) => index === path.index;
   return {
     ...plan,
@@ -139,6 +142,18 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
       changed: Math.max(...samples.map(({ changed }) => changed)),
     },
   };
+}
+
+/** Tells whether all entries of a path through an index are of some keys. The spans of keys are among those. */
+function staysWithin(
+  path: Path,
+  { start, end }: TreeRange,
+  keySpans: readonly TreeRange[],
+): boolean {
+  const prefix = path.index?.prefix ?? "";
+  // Every index of the cluster is over no keys at all.
+  return (path.isInKeySpans && keySpans.length > 0) ||
+    (start <= prefix && endOfPrefix(prefix) <= end);
 }
 
 /** The costs of the paths of one query. */

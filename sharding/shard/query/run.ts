@@ -2,7 +2,8 @@
  * A query from its start to its end: steps on one or several **lanes**, put together.
  *
  * A lane is the trees of this node, or one placed shard. In each round every lane that may still add something takes
- * a step (`step.ts`). Between the steps a query keeps only what it would answer now.
+ * a step (`step.ts`). Between the steps a query keeps only what it would answer now. If a client may read only some
+ * parts of the range, each part has lanes of its own.
  *
  * Invariants:
  *
@@ -16,7 +17,7 @@ import type { Clock } from "../../../storage/env/mod.ts";
 import { ShardError } from "../../errors.ts";
 import type { QueryOptions, QueryResult } from "../database.ts";
 import { checkDeadline } from "../failures.ts";
-import type { KeyRange } from "../key_codec.ts";
+import { commonRange, type KeyRange } from "../key_codec.ts";
 import { compareValues, type FieldValue } from "./fields.ts";
 import type { Plan } from "./planner.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
@@ -33,6 +34,9 @@ export type Lane = (step: QueryStep) => Promise<StepResult>;
 
 /** The way that a lane has come. */
 interface Progress {
+  readonly range: KeyRange;
+  /** The keys around its range that the client may read; undefined for all. */
+  readonly within?: KeyRange;
   /** Undefined before the first step, and on a holder that does not plan. */
   plan?: Plan;
   /** The last key or entry of an index that was examined. */
@@ -74,36 +78,41 @@ export async function runQuery(
       groups.set(value, (groups.get(value) ?? 0) + count);
     }
   };
-  const all = lanes.map((lane): [Lane, Progress] => [lane, {}]);
+  const parts = options.within?.flatMap((within) => {
+    const part = commonRange(range, within);
+    return part === undefined ? [] : [{ range: part, within }];
+  }) ?? [{ range }];
+  const all = lanes.flatMap((lane) => parts.map((part): [Progress, Lane] => [{ ...part }, lane]));
   /** The lanes that may add something. */
   const open = new Map(all);
   const isPast = (rank: Rank, { frontier }: Progress) =>
     frontier !== undefined && hasPassed(ordering, frontier, rank);
-  const isSure = (rank: Rank) => open.values().every((progress) => isPast(rank, progress));
+  const isSure = (rank: Rank) => open.keys().every((progress) => isPast(rank, progress));
   const sureOnes = () => ranking.kept.slice(0, ranking.kept.findLastIndex(isSure) + 1);
   const { index, isExplained } = options;
-  const wishes = { index, isExplained, examinedCountMax: examinedCountMax / lanes.length };
+  const wishes = { index, isExplained, examinedCountMax: examinedCountMax / all.length };
   for (let roundCount = 0; open.size > 0; roundCount++) {
     if (examinedCount > examinedCountMax || hasTooManyGroups()) break;
     if (roundCount > 0) await clock.yield();
     // One more than a page tells that there is another one.
-    const share = lanes.length === 1
+    const share = all.length === 1
       ? limit + 1 - sureOnes().length
       : Math.min(limit + 1, Math.ceil(limit / open.size) + spareCount);
     const leftCount = examinedCountMax + 1 - examinedCount;
     const step = {
-      ...{ query, at, after, isReverse, isKeysOnly, share, wishes },
+      ...{ query, at, after, isReverse, isKeysOnly, share },
       limit: limit && limit + 1,
       examinedCountMax: Math.min(stepCountMax, Math.ceil(leftCount / open.size)),
       examinedSizeBytesMax: Math.ceil(Math.min(roundSizeBytesMax, sizeBytesMax) / open.size),
     };
     let isIndexLost = false;
-    await Promise.all([...open].map(async ([lane, progress]) => {
-      const { plan, last } = progress;
+    await Promise.all([...open].map(async ([progress, lane]) => {
+      const { range, within, plan, last } = progress;
       const result = await lane(
         plan?.index === undefined
           ? {
             ...step,
+            wishes: within === undefined ? wishes : { ...wishes, within },
             range: restOf(range, { last, isReverse }),
             course: roundCount > 0 ? {} : undefined,
           }
@@ -115,7 +124,7 @@ export async function runQuery(
       progress.last = result.reached;
       const isKeyWalk = isByKey && progress.plan?.index === undefined;
       progress.frontier = isKeyWalk ? { key: result.reached, values: [] } : result.frontier;
-      if (result.reached === undefined) open.delete(lane);
+      if (result.reached === undefined) open.delete(progress);
       const itemsSizeBytes = (ranking.kept.length + groups.size) * itemSizeBytes;
       // A long query counts with room for its next round. That also bounds the number of them.
       const roomBytes = roundCount > 0 ? roundSizeBytesMax : 0;
@@ -124,16 +133,16 @@ export async function runQuery(
     if (isIndexLost) return await runQuery(range, options, { lanes, clock });
     const { bar } = ranking;
     if (bar === undefined) continue;
-    for (const [lane, progress] of open) if (isPast(bar, progress)) open.delete(lane);
+    for (const progress of open.keys()) if (isPast(bar, progress)) open.delete(progress);
   }
-  const lasts = isByKey ? [...open.values()].map(({ frontier }) => frontier?.key) : [];
+  const lasts = isByKey ? [...open.keys()].map(({ frontier }) => frontier?.key) : [];
   const reached = lasts.length > 0 && lasts.every((last) => last !== undefined)
     ? lasts.reduce((left, right) => isBefore(right, left) ? right : left)
     : undefined;
   const entries = sureOnes().map(({ entry }) => entry);
   const hasMore = ranking.bar !== undefined || open.size > 0;
   // A page that is full is not refused for the search of the entry behind it.
-  const hasOrderedWalk = isByKey || all.some(([, { frontier }]) => frontier !== undefined);
+  const hasOrderedWalk = isByKey || all.some(([{ frontier }]) => frontier !== undefined);
   const isFull = limit > 0 && hasOrderedWalk && hasMore &&
     (open.size === 0 || entries.length === limit);
   const isStopped = examinedCount > examinedCountMax && !isFull;
@@ -143,7 +152,7 @@ export async function runQuery(
       .map(([value, count]) => ({ value, count })),
     stoppedBy: hasTooManyGroups() ? "groups" : isStopped ? "examined" : undefined,
     reached: isStopped ? reached : undefined,
-    plans: all.map(([, { plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
+    plans: all.map(([{ plan }]) => plan ?? { index: undefined, isOrderGiven: false }),
   };
 }
 

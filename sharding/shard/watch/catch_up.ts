@@ -46,6 +46,7 @@ export interface CatchUpConfig {
 /** A request for the next piece of one watch. */
 export interface CatchUpRequest {
   readonly range: KeyRange;
+  readonly within?: readonly KeyRange[];
   readonly withPrevious: boolean;
   readonly withConflicts?: boolean;
   /** The position: commits above it are wanted, and stay readable while `isWanted` is true. */

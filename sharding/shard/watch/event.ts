@@ -7,8 +7,9 @@
 import { invariant } from "../../../storage/env/mod.ts";
 import { type Drop, EntryKind, linkSpaces, userTreeKey } from "../../../storage/mod.ts";
 import { type Change, ChangeKind } from "../change_record.ts";
-import type { StoredValue, WatchEvent, WatchRequest } from "../database.ts";
+import type { KeyRange, StoredValue, WatchEvent, WatchRequest } from "../database.ts";
 import { hasExpired } from "../expiry_index.ts";
+import { commonRange, prefixRange } from "../key_codec.ts";
 import { decodeMarker } from "../link/record.ts";
 import type { ReadStore } from "../replica_store.ts";
 import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../value.ts";
@@ -63,8 +64,12 @@ export class ChangeEvents {
    * @throws {StorageError} `corruption`, `io`.
    */
   of(
-    { withPrevious, withConflicts }: Pick<WatchRequest, "withPrevious" | "withConflicts">,
+    { withPrevious, withConflicts, within }: Pick<
+      WatchRequest,
+      "withPrevious" | "withConflicts" | "within"
+    >,
   ): SharedEvent | undefined {
+    if (within && !isWithin(within, this.#change.key, kinds[this.#change.kind])) return undefined;
     if (this.#change.kind === ChangeKind.link && withConflicts !== true) return undefined;
     if (!this.#hasHappened()) return undefined;
     return withPrevious
@@ -78,6 +83,17 @@ export class ChangeEvents {
     if (kind === ChangeKind.link) return this.#isTrue ??= hasNewConflict(key, this.#source);
     return this.#isTrue ??= kind !== ChangeKind.expire || hasExpired(store, key, version, drops);
   }
+}
+
+/** Tells whether an event is about a key of some ranges. */
+export function isWithin(
+  ranges: readonly KeyRange[],
+  key: string,
+  kind: WatchEvent["kind"],
+): boolean {
+  return kind === "drop"
+    ? ranges.some((range) => commonRange(range, prefixRange(key)) !== undefined)
+    : ranges.some(({ start = "", end }) => start <= key && (end === undefined || key < end));
 }
 
 /** Copies the values: an event may wait long, and a view would keep whole buffers of the tree alive. */

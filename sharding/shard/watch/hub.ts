@@ -374,6 +374,7 @@ export class WatchHub {
     const pulled = this.#config.pulled?.();
     (pulled ?? this.#catchUp).want({
       range: watch.request.range,
+      within: watch.request.within,
       withPrevious: watch.request.withPrevious,
       withConflicts: watch.request.withConflicts,
       after: watch.version,

@@ -1,0 +1,92 @@
+/**
+ * Reads of ranges, cut to what a token may read.
+ *
+ * A route calls `cutRange` once, which refuses or marks the answer. It reads through `readsOf`, which cuts each range
+ * again: so neither a cursor nor the leap over a folder can lead outside. Several parts of a range are read as one
+ * query, and so at one version.
+ *
+ * @module
+ */
+import {
+  type Database,
+  joinedPages,
+  type KeyRange,
+  prefixRange,
+  type QueryOptions,
+} from "../../sharding/mod.ts";
+import type { RequestError } from "../errors.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import { keyShown, prefixDetails } from "../wire/keys.ts";
+import { pageSizeBytesMax } from "../wire/limits.ts";
+import { forbidden, type Span } from "./rights.ts";
+
+/** The reads of a database that take a range. */
+export type RangeReads = Pick<Database, "scan" | "count" | "query" | "conflicts" | "watch">;
+
+/**
+ * Returns a range from its first to its last key that may be read. If that is not all, the answer says so.
+ *
+ * @throws {RequestError} `forbidden` if none may be read.
+ */
+export function cutRange(exchange: Exchange, range: KeyRange): KeyRange {
+  const { rights } = exchange.caller;
+  if (rights.isAll || rights.covers("read", range)) return range;
+  const parts = rights.cut(range);
+  if (parts.length === 0) throw nothingLeft(range);
+  exchange.isCut = true;
+  return hullOf(parts);
+}
+
+/** Returns the reads of a caller. They know no key that it may not read. */
+export function readsOf({ caller: { rights }, context: { database } }: Exchange): RangeReads {
+  if (rights.isAll || rights.covers("read", {})) return database;
+  const within = rights.cut({});
+  const query = (range: KeyRange, options: QueryOptions) => {
+    const parts = rights.cut(range);
+    return database.query(parts.length === 0 ? range : hullOf(parts), { ...options, within });
+  };
+  const walk = (range: KeyRange, options: Pick<QueryOptions, "limit" | "deadlineMs">) =>
+    query(range, { ...plainWalk, ...options });
+  return {
+    query,
+    scan(range, options) {
+      const parts = rights.cut(range);
+      return parts.length === 1 ? database.scan(parts[0], options) : walk(range, options);
+    },
+    async count(range, options) {
+      const parts = rights.cut(range);
+      if (parts.length === 1) return await database.count(parts[0], options);
+      const { matchedCount: count, version } = await walk(range, { ...options, limit: 0 });
+      return { count, version };
+    },
+    async conflicts(question, options) {
+      const parts = rights.cut(question.range);
+      const at = options.at ?? await database.fresh(options);
+      const sizeBytesMax = question.sizeBytesMax / parts.length;
+      const pages = await Promise.all(
+        parts.map((range) =>
+          database.conflicts({ ...question, range, sizeBytesMax }, { ...options, at })
+        ),
+      );
+      return { ...joinedPages(pages, question.limit), version: at };
+    },
+    watch: (request) => database.watch({ ...request, within }),
+  };
+}
+
+const plainWalk = {
+  query: { where: [], order: [] },
+  index: "",
+  sizeBytesMax: pageSizeBytesMax,
+  examinedCountMax: Infinity,
+};
+
+function hullOf(parts: readonly Span[]): Span {
+  return { start: parts[0].start, end: parts[parts.length - 1].end };
+}
+
+function nothingLeft({ start = "", end }: KeyRange): RequestError {
+  return prefixRange(start).end === end
+    ? forbidden("read", `keys with the prefix ${keyShown(start)}`, prefixDetails(start))
+    : forbidden("read", "keys of the range");
+}
