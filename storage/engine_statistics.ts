@@ -27,6 +27,8 @@ export interface LevelStatistics {
 /** Figures of one engine. Metrics are named after the fields. */
 export interface EngineStatistics extends Readonly<EngineCounters> {
   readonly levels: readonly LevelStatistics[];
+  /** Bytes of tables and manifest, by the id of their key; `none` if they are not encrypted. */
+  readonly bytesByKeyId: Readonly<Record<string, number>>;
   readonly memtableBytes: number;
   readonly memtableEntryCount: number;
   readonly frozenMemtableCount: number;
@@ -74,6 +76,7 @@ export function engineStatistics(
   return {
     ...counters,
     levels: metas.map(levelStatistics),
+    bytesByKeyId: files.bytesByKeyId,
     memtableBytes: active.sizeBytes,
     memtableEntryCount: active.entryCount,
     frozenMemtableCount: frozen.length,

@@ -86,6 +86,16 @@ export function attempt<Result>(run: () => Result): Result {
   }
 }
 
+/** Runs a read. Returns undefined if it fails for another reason than `key_missing`, which it throws. */
+export function checkKeyOf<Result>(read: () => Result): Result | undefined {
+  try {
+    return attempt(read);
+  } catch (error) {
+    if (error instanceof StorageError && error.code !== "key_missing") return undefined;
+    throw error;
+  }
+}
+
 /** Makes the written bytes of a file durable. @throws {StorageError} `sync_failed`. */
 export async function syncFile(file: DiskFile): Promise<void> {
   await file.sync().catch((error) => {

@@ -170,7 +170,7 @@ export {
 } from "./partition.ts";
 export type { ContentEntry, ContentRequest } from "./range_content.ts";
 export { type RangeSize, sumOfSizes } from "./range_size.ts";
-export { readAppliedState } from "./recovery.ts";
+export { checkTreeKeys, readAppliedState } from "./recovery.ts";
 export type { TableRepairOutcome } from "./table_repair.ts";
 export { EngineCounters } from "./tree.ts";
 export type { WriteTally } from "./memtables.ts";

@@ -16,7 +16,7 @@
  */
 import { appliedNothing, type AppliedState } from "./applied_state.ts";
 import type { Disk } from "./env/mod.ts";
-import { attempt, StorageError, syncNames } from "./errors.ts";
+import { attempt, checkKeyOf, StorageError, syncNames } from "./errors.ts";
 import {
   currentFileName,
   currentTemporaryFileName,
@@ -24,6 +24,7 @@ import {
   manifestNumberOf,
   readManifest,
 } from "./lsm/manifest.ts";
+import { readFooter, tableFileName } from "./lsm/table_footer.ts";
 import { EditFold } from "./lsm/version_edit.ts";
 import { isIncomingName } from "./snapshot_parts.ts";
 import { removeFile, TreeFiles, type TreeFilesConfig } from "./tree_files.ts";
@@ -65,6 +66,25 @@ export async function recoverTree(config: TreeFilesConfig): Promise<TreeFiles> {
  */
 export function readAppliedState(tree: { disk: Disk; directory: string }): AppliedState {
   return readManifest(tree)?.fold.applied ?? appliedNothing;
+}
+
+/**
+ * Checks that the disk has the keys of a tree that is not open. It writes nothing, and leaves damage to
+ * the open.
+ *
+ * @throws {StorageError} `key_missing`.
+ */
+export function checkTreeKeys({ disk, directory }: { disk: Disk; directory: string }): void {
+  for (const { meta } of checkKeyOf(() => readManifest({ disk, directory }))?.fold.tables() ?? []) {
+    checkKeyOf(() => {
+      const file = disk.open(`${directory}/${tableFileName(meta.number)}`, "read");
+      try {
+        readFooter(file, meta, disk.keys);
+      } finally {
+        file.close();
+      }
+    });
+  }
 }
 
 async function makeFolder({ disk, directory }: TreeFilesConfig): Promise<void> {

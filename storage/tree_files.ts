@@ -23,6 +23,8 @@ import {
   DurationHistogram,
   invariant,
   type Logger,
+  noKeyId,
+  sumByKeyId,
 } from "./env/mod.ts";
 import { isSyncFailure, StorageError, syncNames } from "./errors.ts";
 import type { BlockCache } from "./lsm/block_cache.ts";
@@ -130,6 +132,22 @@ export class TreeFiles {
     const message = `Cannot read ${this.pathOf(meta.number)}: ${damagedBlocks.size} of its ` +
       `${index.blockCount} blocks are damaged`;
     return damage ?? new StorageError("corruption", message);
+  }
+
+  /** Bytes of the manifest and the live tables, by the id of their key. */
+  get bytesByKeyId(): Record<string, number> {
+    const tables = this.current.tables().map(({ keyId, meta }) => [keyId, meta.sizeBytes] as const);
+    // Every open writes the manifest anew.
+    const firstId = this.#config.disk.keys?.firstId ?? noKeyId;
+    return sumByKeyId([[firstId, this.#manifest.sizeBytes], ...tables]);
+  }
+
+  /** Returns the numbers of the live tables that are not under the first key of the disk. */
+  tablesOfOtherKeys(): Set<number> {
+    const { keys } = this.#config.disk;
+    const tables = keys === undefined ? [] : this.current.tables();
+    const others = tables.filter(({ keyId }) => keyId !== keys?.firstId);
+    return new Set(others.map(({ meta }) => meta.number));
   }
 
   /** The state as of the tables. Later entries have to be applied again after a crash. */

@@ -150,12 +150,13 @@ export class GroupLog implements StoredLog {
       if (place.position !== position) {
         position = place.position;
         const frame = reader.frameAt(position);
-        if (frame === undefined) {
-          const { path } = this.#segments.get(fileNumber).file;
-          const message = `Cannot read the frame at ${position} of ${path}: it is damaged`;
+        const { file, cipher } = this.#segments.get(fileNumber);
+        const content = frame && cipher ? cipher.decrypt(frame.body, position) : frame?.body;
+        if (content === undefined) {
+          const message = `Cannot read the frame at ${position} of ${file.path}: it is damaged`;
           throw new ConsensusError("corruption", message);
         }
-        body = frame.body;
+        body = content;
       }
       const { term, kind, start, end } = place;
       yield { index, term, kind, payload: body.subarray(start, end) };

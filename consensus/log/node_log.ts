@@ -11,6 +11,9 @@
  * 4. Once the log has been idle for a while, an empty frame states the last sync, so that rot in the last
  *    frames can be told from a torn write.
  *
+ * A log that finds segments of another key than the first of its disk begins a new one, and has the groups
+ * flush until those are gone.
+ *
  * Invariants:
  *
  *  1. Records whose append has resolved are in the log until their group truncates them.
@@ -29,6 +32,7 @@ import {
   invariant,
   type Logger,
   type Timer,
+  unitOverheadBytes,
 } from "../../storage/env/mod.ts";
 import {
   frameHeaderSizeBytes,
@@ -67,6 +71,10 @@ const roomRetryMs = 200;
 /** Pause after a failure to make a segment ahead of time, in milliseconds. */
 const spareRetryMs = 1_000;
 
+/** First and longest pause between two attempts to get rid of segments of another key, in milliseconds. */
+const renewMsMin = 250;
+const renewMsMax = 4_000;
+
 /** Larger buffers are not kept for the next frame. */
 const frameKeptSizeBytesMax = 4 * 1_048_576;
 
@@ -94,6 +102,8 @@ export interface NodeLogStatistics {
   readonly failedWriteCount: number;
   readonly segmentCount: number;
   readonly sizeBytes: number;
+  /** Bytes of the segments by the id of their key; `none` if they are not encrypted. */
+  readonly bytesByKeyId: Readonly<Record<string, number>>;
   readonly groupCount: number;
   /** Bytes cut off as torn when the log was opened. */
   readonly tornBytes: number;
@@ -142,6 +152,7 @@ export class NodeLog {
   #markTimer: Timer | undefined;
   #markTimerFrameCount = 0;
   #spareTimer: Timer | undefined;
+  #renewTimer: Timer | undefined;
   /** The last append was refused. */
   #isRefusing = false;
   #roomFailure: { readonly error: DiskError; readonly retryAtMs: number } | undefined;
@@ -164,13 +175,14 @@ export class NodeLog {
       append: (records) => this.append(records),
       fail: (error) => this.#fail(error),
     });
+    this.#renewAfter(renewMsMin);
   }
 
   /**
    * Opens the log of a folder, recovered and durable to its end.
    *
    * @throws {ConsensusError} `corruption`, `unsupported_format`.
-   * @throws {DiskError} if the disk fails. @throws {StorageError} `sync_failed`.
+   * @throws {DiskError} if the disk fails. @throws {StorageError} `key_missing`, `sync_failed`.
    */
   static async open(config: NodeLogConfig): Promise<NodeLog> {
     const options = nodeLogOptions(config.options);
@@ -232,7 +244,9 @@ export class NodeLog {
    * The end of what is durable, as a number. It only rises, also over restarts, as long as the folder lives.
    */
   get end(): number {
-    return this.#mark.fileNumber * segmentSizeBytesCeiling + this.#mark.position;
+    // An encrypted segment is a little longer than its size.
+    const position = Math.min(this.#mark.position, segmentSizeBytesCeiling);
+    return this.#mark.fileNumber * segmentSizeBytesCeiling + position;
   }
 
   /** Returns a group's hard state and log. They change as records become durable. */
@@ -306,6 +320,7 @@ export class NodeLog {
       ...this.#counters,
       segmentCount: this.#segments.count,
       sizeBytes: this.#segments.sizeBytes,
+      bytesByKeyId: this.#segments.bytesByKeyId,
       groupCount: this.#groups.size,
       tornBytes: this.#recovered.tornBytes,
       rewrittenBytes: this.#recovered.rewrittenBytes,
@@ -322,6 +337,7 @@ export class NodeLog {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#spareTimer?.cancel();
+    this.#renewTimer?.cancel();
     await this.#retention.close();
     this.#isStopped = true;
     this.#markTimer?.cancel();
@@ -372,7 +388,8 @@ export class NodeLog {
   /** Stores a batch. Returns the error for those who appended to it. */
   async #store(batch: Batch): Promise<ConsensusError | undefined> {
     const segments = this.#segments;
-    const sizeBytes = frameSizeBytes(batch.frame.length - frameHeaderSizeBytes);
+    const addedBytes = this.#config.disk.keys === undefined ? 0 : unitOverheadBytes;
+    const sizeBytes = frameSizeBytes(batch.frame.length - frameHeaderSizeBytes + addedBytes);
     try {
       if (!segments.hasRoom(sizeBytes)) await this.#makeRoom(sizeBytes);
     } catch (error) {
@@ -499,6 +516,19 @@ export class NodeLog {
         if (segments.isRunningOut) this.#prepareSpare();
         else segments.spareFailure = undefined;
       });
+    });
+  }
+
+  /** Works on the segments of another key after a pause, and again until they are gone. */
+  #renewAfter(delayMs: number): void {
+    const segments = this.#segments;
+    if (segments.oldest.number > segments.lastOfOtherKey) return;
+    this.#renewTimer = this.#config.clock.setTimer(delayMs, () => {
+      if (this.#isStopped) return;
+      // An idle log leaves its segment only for a frame. A failure is logged, and met again next time.
+      if (segments.current.number <= segments.lastOfOtherKey) this.append([]).catch(() => {});
+      this.#retention.renew();
+      this.#renewAfter(Math.min(2 * delayMs, renewMsMax));
     });
   }
 

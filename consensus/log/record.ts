@@ -52,6 +52,8 @@ const entryKinds: ReadonlyMap<number, EntryKind> = new Map([
 
 /** Format of the segments that this version writes. */
 export const logFormatVersion = 3;
+/** The same if they are encrypted. */
+export const logFormatVersionEncrypted = 4;
 /** Format from which on a log tells where it begins. */
 export const logFormatVersionWithBeginning = 3;
 /** Oldest format of segments that this version reads. */

@@ -18,11 +18,13 @@
 import {
   type Clock,
   type Disk,
+  DiskError,
   type DiskFile,
   MalformedBytesError,
 } from "../../storage/env/mod.ts";
 import {
   checkLogReaches,
+  contentOf,
   isCorruption,
   type LogFrame,
   type LogMark,
@@ -36,7 +38,6 @@ import {
   type NewestSegment,
   openSegment,
   type Segment,
-  segmentHeaderSizeBytes,
   SegmentList,
   segmentName,
   segmentNumberOf,
@@ -64,7 +65,7 @@ const firstSizeBytesMax = 1_048_576;
  * Recovers the log of a folder; makes its first segment if there is none.
  *
  * @throws {ConsensusError} `corruption`, `unsupported_format`.
- * @throws {DiskError} if the disk fails. @throws {StorageError} `sync_failed`.
+ * @throws {DiskError} if the disk fails. @throws {StorageError} `key_missing`, `sync_failed`.
  */
 export async function recoverLog(
   config: {
@@ -100,6 +101,23 @@ export async function recoverLog(
   }
 }
 
+/**
+ * Checks that the disk has the keys of a log that is not open. It writes nothing, and leaves damage to the
+ * open.
+ *
+ * @throws {StorageError} `key_missing`.
+ */
+export function checkLogKeys({ disk, directory }: { disk: Disk; directory: string }): void {
+  for (const { name } of disk.exists(directory) ? disk.list(directory) : []) {
+    const number = segmentNumberOf(name);
+    try {
+      if (number !== undefined) openSegment(disk, directory, number).file.close();
+    } catch (error) {
+      if (!(error instanceof ConsensusError || error instanceof DiskError)) throw error;
+    }
+  }
+}
+
 /** Checks that no segment after the last one found is missing. @throws {ConsensusError} `corruption`. */
 export function checkNewest(directory: string, last: number, newest?: NewestSegment): void {
   if (newest === undefined || newest.number <= last) return;
@@ -124,7 +142,7 @@ async function recoverSegments(
   for (const segment of files) {
     const { end, dirtyEnd, marks: found } = scanLog(segment.file, {
       fileNumber: segment.number,
-      start: segmentHeaderSizeBytes,
+      start: segment.start,
       onFrame: (frame) => {
         beginning = addFrame(frame, segment, { groups, gaps }) ?? beginning;
       },
@@ -150,7 +168,7 @@ async function recoverSegments(
   let rewrittenBytes = 0;
   for (const { segment, end, dirtyEnd } of ends) {
     const { file, number } = segment;
-    const start = Math.max(marks.get(number) ?? 0, segmentHeaderSizeBytes);
+    const start = Math.max(marks.get(number) ?? 0, segment.start);
     if (dirtyEnd === end && start === end) continue;
     erase(file, { start: end, end: dirtyEnd });
     rewrite(file, { start, end });
@@ -158,7 +176,7 @@ async function recoverSegments(
     tornBytes += dirtyEnd - end;
     rewrittenBytes += end - start;
   }
-  const last = ends.findLast(({ end }) => end > segmentHeaderSizeBytes) ?? ends[0];
+  const last = ends.findLast(({ segment, end }) => end > segment.start) ?? ends[0];
   const end = { fileNumber: last.segment.number, position: last.end };
   segments.continueAt(end);
   return { segments, groups, end, tornBytes, rewrittenBytes };
@@ -189,10 +207,11 @@ type Gaps = Map<number, { readonly index: number; readonly error: ConsensusError
  * @returns The oldest segment as of this frame, if it tells of one. @throws {ConsensusError} `corruption`.
  */
 function addFrame(
-  { body, position }: LogFrame,
+  frame: LogFrame,
   segment: Segment,
   { groups, gaps }: { groups: GroupLogs; gaps: Gaps },
 ): number | undefined {
+  const { position } = frame;
   const place = { fileNumber: segment.number, position };
   const damaged = (reason: string) => {
     const message = `Cannot read the frame at ${position} of ${segment.file.path}: ${reason}`;
@@ -200,7 +219,7 @@ function addFrame(
   };
   let beginning: number | undefined;
   try {
-    for (const record of readRecords(body)) {
+    for (const record of readRecords(contentOf(frame, segment.cipher))) {
       if (record.kind === "beginning") {
         beginning = record.segment;
         continue;

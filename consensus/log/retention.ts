@@ -10,6 +10,8 @@
  *    segment that was lost is not taken for a removed one.
  * 3. The segment is removed, durably, and the next oldest is looked at.
  *
+ * After a change of the key, `renew` asks the groups that pin a segment of another key, whatever the size.
+ *
  * Invariant: when a segment goes, the entries in it are truncated or replaced, and the hard state and the
  * base of every group are durable in a newer segment.
  *
@@ -54,6 +56,15 @@ export class LogRetention {
       this.#isWantedAgain = false;
       this.collect();
     });
+  }
+
+  /** Asks the groups that pin a segment of another key to flush, and starts to remove what can be removed. */
+  renew(): void {
+    const { segments, groups } = this.#config;
+    for (const group of groups.values()) {
+      if (group.segmentNeeded <= segments.lastOfOtherKey) this.#relieve(group);
+    }
+    this.collect();
   }
 
   /** Starts nothing more, and waits for the removal in progress. */

@@ -9,18 +9,27 @@
  *  1. A segment has its name only once all of its zeros and its header are durable. So one of another size
  *     than its header says, or with a damaged header, is corrupt, never torn.
  *  2. A segment's size never changes.
+ *  3. An encrypted segment is longer than its header says, by what its stamp and one unit take. So it holds
+ *     the largest entry of a node without keys.
  *
  * @module
  */
 import {
+  ByteReader,
   ByteWriter,
   type Disk,
   DiskError,
   type DiskFile,
+  type FileCipher,
   invariant,
+  KeyRing,
   MalformedBytesError,
+  noKeyId,
+  stampSizeBytesMax,
+  sumByKeyId,
 } from "../../storage/env/mod.ts";
 import {
+  attempt,
   frameAlignmentBytes,
   frameHeaderSizeBytes,
   FrameReader,
@@ -33,16 +42,22 @@ import {
 import { ConsensusError } from "../errors.ts";
 import {
   logFormatVersion,
+  logFormatVersionEncrypted,
   logFormatVersionMin,
   readSegmentHeader,
-  type SegmentHeader,
   writeSegmentHeader,
 } from "./record.ts";
 
 export interface Segment {
   readonly number: number;
   readonly file: DiskFile;
+  /** The size in its header. */
   readonly sizeBytes: number;
+  /** Position of the first frame with records, and size of the file. */
+  readonly start: number;
+  readonly end: number;
+  /** Undefined if it is not encrypted. */
+  readonly cipher: FileCipher | undefined;
   /** Groups with entries or a base in it. Some may be removed. */
   readonly groupIds: Set<number>;
   readonly formatVersion: number;
@@ -51,6 +66,12 @@ export interface Segment {
 // kind 1 + format version 4 + number 8 + size 8
 /** Start of the first frame after the header. */
 export const segmentHeaderSizeBytes: number = frameSizeBytes(21);
+
+/** The same in an encrypted segment, where a frame with the stamp follows the header. On disk. */
+const encryptedStart = segmentHeaderSizeBytes + frameSizeBytes(stampSizeBytesMax);
+
+// frame of the stamp 96 + overhead of a unit 24 + padding 8
+const encryptedExtraBytes = 128;
 
 /** Upper bound of what a frame adds to its records, in bytes. */
 export const frameOverheadSizeBytesMax: number = frameHeaderSizeBytes + frameAlignmentBytes;
@@ -104,15 +125,23 @@ export async function createSegment(
       `Cannot make ${path}: ${sizeBytes} bytes are wanted, ${freeBytes} are free`,
     );
   }
-  const formatVersion = logFormatVersion;
+  const cipher = disk.keys?.newCipher(segmentName(number));
+  const formatVersion = cipher === undefined ? logFormatVersion : logFormatVersionEncrypted;
+  const layout = layoutOf(sizeBytes, cipher);
   const file = disk.open(temporary, "create");
   try {
     const header = new ByteWriter();
     writeSegmentHeader(header, { formatVersion, number, sizeBytes });
-    new FrameWriter(file, { fileNumber: number, position: 0 }).append(header.view(), logMarkNone);
-    for (let at = segmentHeaderSizeBytes; at < sizeBytes; at += zeros.length) {
+    const writer = new FrameWriter(file, { fileNumber: number, position: 0 });
+    writer.append(header.view(), logMarkNone);
+    if (cipher !== undefined) {
+      const stamp = new Uint8Array(stampSizeBytesMax);
+      stamp.set(cipher.stamp);
+      writer.append(stamp, logMarkNone);
+    }
+    for (let at = layout.start; at < layout.end; at += zeros.length) {
       if (options.isCancelled?.()) throw new DiskError("io", `Cannot make ${path}: cancelled`);
-      await file.write(zeros.subarray(0, Math.min(zeros.length, sizeBytes - at)), at);
+      await file.write(zeros.subarray(0, Math.min(zeros.length, layout.end - at)), at);
       // Piece by piece: the log's own sync waits behind whatever the disk has to write just then.
       // The disk may turn out to be full only now.
       await syncOrFail(file.path, () => file.sync(), { isNew: true });
@@ -127,26 +156,35 @@ export async function createSegment(
   file.close();
   disk.rename(temporary, path);
   await syncOrFail(directory, () => disk.syncDirectory(directory));
-  return { number, file: disk.open(path, "modify"), sizeBytes, formatVersion, groupIds: new Set() };
+  return { number, file: disk.open(path, "modify"), ...layout, formatVersion, groupIds: new Set() };
 }
 
 /**
  * Opens a segment and checks its header against its name and size.
  *
- * @throws {ConsensusError} `corruption`, `unsupported_format`.
+ * @throws {ConsensusError} `corruption`, `unsupported_format`. @throws {StorageError} `key_missing`.
  */
 export function openSegment(disk: Disk, directory: string, number: number): Segment {
-  const file = disk.open(`${directory}/${segmentName(number)}`, "modify");
+  const name = segmentName(number);
+  const file = disk.open(`${directory}/${name}`, "modify");
   try {
-    const { formatVersion, number: found, sizeBytes: wanted } = readHeader(file, number);
+    const header = readHead(file, { number, position: 0 }, readSegmentHeader);
+    const { formatVersion, number: found } = header;
     const sizeBytes = file.sizeBytes();
-    if (formatVersion < logFormatVersionMin || formatVersion > logFormatVersion) {
+    if (formatVersion < logFormatVersionMin || formatVersion > logFormatVersionEncrypted) {
       throw new ConsensusError(
         "unsupported_format",
         `Cannot read ${file.path}: its format is ${formatVersion}, not ${logFormatVersionMin} to ` +
-          `${logFormatVersion}`,
+          `${logFormatVersionEncrypted}`,
       );
     }
+    const readStamp = (body: Uint8Array) =>
+      attempt(() => KeyRing.cipherOf(disk.keys, new ByteReader(body), { name, path: file.path }));
+    const cipher = formatVersion === logFormatVersionEncrypted
+      ? readHead(file, { number, position: segmentHeaderSizeBytes }, readStamp)
+      : undefined;
+    const layout = layoutOf(header.sizeBytes, cipher);
+    const wanted = layout.end;
     if (found !== number || wanted !== sizeBytes) {
       throw new ConsensusError(
         "corruption",
@@ -154,7 +192,7 @@ export function openSegment(disk: Disk, directory: string, number: number): Segm
           `${found} of ${wanted} bytes`,
       );
     }
-    return { number, file, sizeBytes, formatVersion, groupIds: new Set() };
+    return { number, file, ...layout, formatVersion, groupIds: new Set() };
   } catch (error) {
     file.close();
     throw error;
@@ -189,6 +227,8 @@ export class SegmentList {
   readonly #segmentSizeBytes: number;
   readonly #newest: NewestSegment | undefined;
   readonly #segments: Segment[];
+  /** The newest segment that is not under the first key of the disk; 0 if there is none. */
+  readonly lastOfOtherKey: number;
   #currentAt = 0;
   #writer: FrameWriter;
   #preparing: Promise<void> | undefined;
@@ -208,7 +248,9 @@ export class SegmentList {
     this.#segmentSizeBytes = config.segmentSizeBytes;
     this.#newest = config.newest;
     this.#segments = segments;
-    this.#writer = this.#writerAt(segmentHeaderSizeBytes);
+    const firstId = config.disk.keys?.firstId;
+    this.lastOfOtherKey = segments.findLast(({ cipher }) => cipher?.keyId !== firstId)?.number ?? 0;
+    this.#writer = this.#writerAt(this.current.start);
   }
 
   get current(): Segment {
@@ -232,6 +274,10 @@ export class SegmentList {
     return this.#segments.reduce((sum, segment) => sum + segment.sizeBytes, 0);
   }
 
+  get bytesByKeyId(): Record<string, number> {
+    return sumByKeyId(this.#segments.map(({ cipher, end }) => [cipher?.keyId ?? noKeyId, end]));
+  }
+
   get(number: number): Segment {
     const segment = this.#segments[number - this.oldest.number];
     invariant(segment?.number === number, () => `Segment ${number} is open`);
@@ -245,17 +291,17 @@ export class SegmentList {
 
   /**
    * Returns whether the current segment has room for a frame. One of an older format has none: a version
-   * that reads only those must not find records in it that it does not know.
+   * that reads only those must not find records in it that it does not know. Nor has one of another key.
    */
   hasRoom(sizeBytes: number): boolean {
-    return this.#isOfThisFormat && this.#writer.position + sizeBytes <= this.current.sizeBytes;
+    return this.#isOfThisFormat && this.#writer.position + sizeBytes <= this.current.end;
   }
 
   /** The current segment is the last one, of the size made now, and empty. */
   get isFresh(): boolean {
     return this.#currentAt === this.#segments.length - 1 && this.#isOfThisFormat &&
       this.current.sizeBytes === this.#segmentSizeBytes &&
-      this.#writer.position === segmentHeaderSizeBytes;
+      this.#writer.position === this.current.start;
   }
 
   get isRunningOut(): boolean {
@@ -282,7 +328,7 @@ export class SegmentList {
   async advance(): Promise<void> {
     if (this.#currentAt === this.#segments.length - 1) await this.prepare();
     this.#currentAt++;
-    this.#writer = this.#writerAt(segmentHeaderSizeBytes);
+    this.#writer = this.#writerAt(this.current.start);
   }
 
   /** Makes the next segment ahead of time. Calls meanwhile share the result. Fails as `advance` does. */
@@ -328,19 +374,31 @@ export class SegmentList {
   }
 
   get #isOfThisFormat(): boolean {
-    return this.current.formatVersion === logFormatVersion;
+    const { formatVersion, number } = this.current;
+    return formatVersion >= logFormatVersion && number > this.lastOfOtherKey;
   }
 
   #writerAt(position: number): FrameWriter {
-    const { file, number } = this.current;
-    return new FrameWriter(file, { fileNumber: number, position });
+    const { file, number, cipher } = this.current;
+    return new FrameWriter(file, { fileNumber: number, position, cipher });
   }
 }
 
-function readHeader(file: DiskFile, number: number): SegmentHeader {
-  const frame = new FrameReader(file, { fileNumber: number, chunkSizeBytes: 64 }).frameAt(0);
+function layoutOf(sizeBytes: number, cipher: FileCipher | undefined) {
+  return cipher === undefined
+    ? { sizeBytes, cipher, start: segmentHeaderSizeBytes, end: sizeBytes }
+    : { sizeBytes, cipher, start: encryptedStart, end: sizeBytes + encryptedExtraBytes };
+}
+
+/** Reads the header or the stamp. */
+function readHead<Content>(
+  file: DiskFile,
+  { number, position }: { number: number; position: number },
+  decode: (body: Uint8Array) => Content,
+): Content {
+  const frame = new FrameReader(file, { fileNumber: number, chunkSizeBytes: 64 }).frameAt(position);
   try {
-    if (frame !== undefined) return readSegmentHeader(frame.body);
+    if (frame !== undefined) return decode(frame.body);
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
   }

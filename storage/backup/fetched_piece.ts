@@ -136,7 +136,7 @@ async function fetchLog(piece: Piece, options: Fetching): Promise<PieceNote> {
   const file = scratch.disk.open(path, "read");
   let meta: TableMeta;
   try {
-    meta = readTableMeta(file, { number, seed: pieceSeed(piece) });
+    meta = readTableMeta(file, { number, seed: pieceSeed(piece), keys: scratch.disk.keys });
   } catch (error) {
     scratch.disk.remove(path);
     throw error;

@@ -16,7 +16,7 @@
  * @module
  */
 import { versionMax } from "../cursor.ts";
-import { type Clock, type Disk, invariant } from "../env/mod.ts";
+import { type Clock, type Disk, invariant, type NamedKey } from "../env/mod.ts";
 import { StorageError } from "../errors.ts";
 import type { Horizons } from "../key_space.ts";
 import { BlockCache } from "../lsm/block_cache.ts";
@@ -53,6 +53,8 @@ export interface CompactionJob {
   readonly ioBytesPerSecond: number;
   /** Blocks and keys that the result is to lack; undefined for none. */
   readonly leftOut?: LeftOut;
+  /** The keys of the disk, for an executor that has a disk of its own. */
+  readonly keys?: readonly NamedKey[];
 }
 
 /** Damaged blocks, which are not read, and all keys that they may have held. */

@@ -124,13 +124,19 @@ export class Merger {
 
   /** Completes a job, and reserves the numbers of its result. */
   prepare(order: Omit<CompactionJob, "directory" | "options" | "tableNumbers">): CompactionJob {
-    const { files, options, directory } = this.#tree;
+    const { disk, files, options, directory } = this.#tree;
     const { inputs, splitKeys } = order.plan;
     // Compressed inputs may become many more uncompressed outputs. Numbers cost nothing.
     const count = 64 + splitKeys.length +
       16 * Math.ceil(sizeBytesOf(inputs.flat()) / options.tableSizeBytesTarget);
     const first = files.reserveTableNumbers(count);
-    return { ...order, directory, options, tableNumbers: { first, count } };
+    return {
+      ...order,
+      directory,
+      options,
+      tableNumbers: { first, count },
+      keys: disk.keys?.list(),
+    };
   }
 
   /** Merges. The caller installs the result. @throws {StorageError} As the executor; no file is left. */

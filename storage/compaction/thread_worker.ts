@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { DenoDisk, SystemClock } from "../env/mod.ts";
+import { DenoDisk, KeyRing, secureRandom, SystemClock } from "../env/mod.ts";
 import { StorageError, type StorageErrorCode } from "../errors.ts";
 import { compact, type CompactionJob, type CompactionOutcome, IoPacer } from "./compaction.ts";
 
@@ -30,13 +30,16 @@ interface WorkerScope {
 }
 
 const scope = globalThis as unknown as WorkerScope;
-const disk = new DenoDisk();
 const clock = new SystemClock();
 let pacer: IoPacer | undefined;
 
 scope.onmessage = ({ data }) => {
   if (data === "lift") return pacer?.lift();
   pacer = new IoPacer(clock, data.ioBytesPerSecond);
+  const disk = new DenoDisk(
+    undefined,
+    data.keys && new KeyRing(data.keys, { random: secureRandom }),
+  );
   compact(data, { disk, pacer }).then(
     (outcome) => scope.postMessage({ ok: true, outcome }),
     (error: unknown) => scope.postMessage(replyOf(error)),

@@ -2,6 +2,8 @@
  * VACUUM by request: one sweep over a range of a tree, a merge at a time, between the urgent ones of the
  * compaction lane. Flushes, writes and reads go on beside it. The indexes of its keys are swept afterwards.
  *
+ * It also rewrites every table that is not under the first key of the disk: so keys are rotated.
+ *
  * A tree runs one request at a time; the others wait for their turn. What was merged stays merged: a
  * request that met a full disk, or ended with the process, is taken up by the next one, which finds less
  * to do.
@@ -85,12 +87,14 @@ export class Vacuum {
   async run(request: VacuumRequest, lane: WorkLane): Promise<VacuumOutcome> {
     while (this.#run !== undefined) await this.#progress(lane);
     const { metas, applied } = this.#tree.files;
+    const ofOtherKeys = this.#tree.files.tablesOfOtherKeys();
     const sweeps = rangesOf(request, applied.horizons).map((range) =>
       new VacuumSweep({
         ...range,
         lastFlushed: Math.max(0, ...metas[0].map(({ number }) => number)),
         horizons: applied.horizons,
         memory: this.#merger.memory,
+        ofOtherKeys,
       })
     );
     const run: Run = { request, sweeps, figures: { ...noFigures }, isEnded: false };
@@ -182,6 +186,8 @@ export interface SweepConfig {
   /** As of the begin. */
   readonly horizons: Horizons;
   readonly memory: ReclaimMemory;
+  /** Numbers of the tables that are rewritten even if nothing in them is dead. A move keeps the number. */
+  readonly ofOtherKeys?: ReadonlySet<number>;
 }
 
 /** Plans the merges of one pass through a tree, from the top level down. */
@@ -246,7 +252,7 @@ export class VacuumSweep {
       if (table.number > this.#config.lastFlushed || !this.#isInRange(table)) continue;
       const upper = level0Closure(state.levels[0], table);
       const isAlone = upper.length === 1 && nextBelow(state.levels, 0, table).length === 0;
-      if (!isAlone || this.#mayDrop(table)) return planDown(state, 0, { upper, reason });
+      if (!isAlone || this.#isDue(table)) return planDown(state, 0, { upper, reason });
     }
     return undefined;
   }
@@ -255,11 +261,12 @@ export class VacuumSweep {
     if (nextBelow(state.levels, this.#level, table).length > 0) {
       return planDownInPieces(state, this.#level, { table, reason });
     }
-    return this.#mayDrop(table) ? planInPlace(state, this.#level, { table, reason }) : undefined;
+    return this.#isDue(table) ? planInPlace(state, this.#level, { table, reason }) : undefined;
   }
 
-  #mayDrop(table: TableMeta): boolean {
-    return this.#config.memory.mayDrop(table, this.#config.horizons);
+  #isDue(table: TableMeta): boolean {
+    const { ofOtherKeys, memory, horizons } = this.#config;
+    return ofOtherKeys?.has(table.number) === true || memory.mayDrop(table, horizons);
   }
 
   #isInRange({ smallestKey, largestKey }: TableMeta): boolean {

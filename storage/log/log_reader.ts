@@ -23,8 +23,8 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import type { DiskFile } from "../env/mod.ts";
-import { invariant } from "../env/mod.ts";
+import type { DiskFile, FileCipher } from "../env/mod.ts";
+import { invariant, MalformedBytesError } from "../env/mod.ts";
 import { StorageError } from "../errors.ts";
 import type { FrameHeader, LogMark } from "./log_format.ts";
 import {
@@ -183,6 +183,20 @@ export function scanLog(
   const dirtyEnd = reader.searchBehind(end, onMark);
   checkLogReaches(marks.get(options.fileNumber) ?? 0, { path: file.path, end });
   return { end, dirtyEnd, marks };
+}
+
+/**
+ * Returns the body of a frame as it was given to its writer.
+ *
+ * @throws {MalformedBytesError} For a wrong tag. The checksum was right, so this is no torn write.
+ */
+export function contentOf(
+  { body, position }: LogFrame,
+  cipher: FileCipher | undefined,
+): Uint8Array {
+  const content = cipher === undefined || body.length === 0 ? body : cipher.decrypt(body, position);
+  if (content === undefined) throw new MalformedBytesError("The tag of a frame is wrong");
+  return content;
 }
 
 /**

@@ -2,7 +2,7 @@
  * Appends frames to a log file. The caller syncs the file and supplies the marks.
  *
  * `append` copies a small body into a frame. The node log avoids that copy: it builds a frame in
- * place, seals it, and writes it.
+ * place, seals it, and writes it. With a cipher, each body but an empty one is stored as a unit.
  *
  * Invariants:
  *
@@ -12,7 +12,7 @@
  *
  * @module
  */
-import type { DiskFile } from "../env/mod.ts";
+import type { DiskFile, FileCipher } from "../env/mod.ts";
 import { ByteWriter, invariant } from "../env/mod.ts";
 import type { LogMark } from "./log_format.ts";
 import { alignFrame, frameHeaderSizeBytes, sealFrame } from "./log_format.ts";
@@ -23,18 +23,23 @@ const headerErased = new Uint8Array(frameHeaderSizeBytes);
 export class FrameWriter {
   readonly #file: DiskFile;
   readonly #fileNumber: number;
+  readonly #cipher: FileCipher | undefined;
   readonly #frame = new ByteWriter();
   #position: number;
   #isWriting = false;
 
   /** @param file Synced and closed by the caller. */
-  constructor(file: DiskFile, options: { fileNumber: number; position: number }) {
+  constructor(
+    file: DiskFile,
+    options: { fileNumber: number; position: number; cipher?: FileCipher },
+  ) {
     invariant(
       alignFrame(options.position) === options.position,
       `Frames start at multiples of 16: ${options.position}`,
     );
     this.#file = file;
     this.#fileNumber = options.fileNumber;
+    this.#cipher = options.cipher;
     this.#position = options.position;
   }
 
@@ -54,10 +59,13 @@ export class FrameWriter {
    * Adds header and padding for the current position. Returns the bytes of the frame without a
    * copy.
    *
-   * @param frame Begun by {@linkcode startFrame}, then the body.
+   * @param frame Begun by {@linkcode startFrame}, then the body. A cipher encrypts it in place.
    */
   seal(frame: ByteWriter, mark: LogMark): Uint8Array {
     const place = { fileNumber: this.#fileNumber, position: this.#position };
+    if (frame.length > frameHeaderSizeBytes) {
+      this.#cipher?.encrypt(frame, { start: frameHeaderSizeBytes, position: place.position });
+    }
     sealFrame(frame.view(), place, mark);
     const bodyEnd = frame.length;
     const end = alignFrame(bodyEnd);

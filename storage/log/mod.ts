@@ -4,7 +4,7 @@
  *
  * @module
  */
-export { isCorruption, StorageError } from "../errors.ts";
+export { attempt, isCorruption, StorageError } from "../errors.ts";
 export {
   frameAlignmentBytes,
   frameHeaderSizeBytes,
@@ -12,5 +12,5 @@ export {
   type LogMark,
   logMarkNone,
 } from "./log_format.ts";
-export { checkLogReaches, FrameReader, type LogFrame, scanLog } from "./log_reader.ts";
+export { checkLogReaches, contentOf, FrameReader, type LogFrame, scanLog } from "./log_reader.ts";
 export { FrameWriter, startFrame } from "./log_writer.ts";

@@ -8,6 +8,8 @@
  *                    each an empty frame with the mark that it is durable
  * ```
  *
+ * An encrypted manifest has format version 4 in `CURRENT`, and begins with a frame that holds its stamp.
+ *
  * An edit counts once its frame is synced. The empty frame after it is not synced. It tells a
  * later reader that a damaged last edit was durable, and not cut off by a crash.
  *
@@ -24,10 +26,12 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { Disk, DiskFile } from "../env/mod.ts";
+import type { Disk, DiskFile, FileCipher } from "../env/mod.ts";
 import {
+  ByteReader,
   DiskError,
   invariant,
+  KeyRing,
   latin1Bytes,
   latin1Decode,
   MalformedBytesError,
@@ -41,7 +45,7 @@ import {
   syncNames,
   syncNewFile,
 } from "../errors.ts";
-import { FrameWriter, logMarkNone, scanLog } from "../log/mod.ts";
+import { contentOf, FrameWriter, logMarkNone, scanLog } from "../log/mod.ts";
 import { decodeEdit, EditFold, encodeEdit } from "./version_edit.ts";
 import type { VersionEdit } from "./version_edit.ts";
 
@@ -52,6 +56,8 @@ export const currentTemporaryFileName = "CURRENT.tmp";
 
 /** The written version of all formats of a tree's folder. On disk. */
 const treeFormatVersion = 3;
+/** The same with an encrypted manifest. */
+const treeFormatVersionEncrypted = 4;
 /** The oldest version that is read: it has no seeds of tables. */
 const treeFormatVersionMin = 2;
 
@@ -74,24 +80,29 @@ function manifestFileName(number: number): string {
  * Reads the manifest in force.
  *
  * @returns Its number and the result of its edits; undefined for a folder without `CURRENT`.
- * @throws {StorageError} `corruption`, `unsupported_format`, `io`.
+ * @throws {StorageError} `corruption`, `unsupported_format`, `key_missing`, `io`.
  */
 export function readManifest(
   { disk, directory }: { disk: Disk; directory: string },
 ): { number: number; fold: EditFold } | undefined {
-  const number = readCurrent(disk, `${directory}/${currentFileName}`);
-  if (number === undefined) return undefined;
-  const path = `${directory}/${manifestFileName(number)}`;
+  const current = readCurrent(disk, `${directory}/${currentFileName}`);
+  if (current === undefined) return undefined;
+  const { number, isEncrypted } = current;
+  const name = manifestFileName(number);
+  const path = `${directory}/${name}`;
   const file = openToRead(disk, path);
   if (file === undefined) {
     throw new StorageError("corruption", `Cannot open ${path}: CURRENT names it and it is missing`);
   }
   const fold = new EditFold();
+  let cipher: FileCipher | undefined;
   try {
     scanLog(file, {
       fileNumber: number,
       onFrame(frame) {
-        if (frame.body.length > 0) fold.add(decodeEdit(frame.body));
+        if (isEncrypted && cipher === undefined) {
+          cipher = KeyRing.cipherOf(disk.keys, new ByteReader(frame.body), { name, path });
+        } else if (frame.body.length > 0) fold.add(decodeEdit(contentOf(frame, cipher)));
       },
     });
   } catch (error) {
@@ -108,7 +119,10 @@ export function readManifest(
   return { number, fold };
 }
 
-function readCurrent(disk: Disk, path: string): number | undefined {
+function readCurrent(
+  disk: Disk,
+  path: string,
+): { number: number; isEncrypted: boolean } | undefined {
   const file = openToRead(disk, path);
   if (file === undefined) return undefined;
   const bytes = new Uint8Array(currentSizeBytesMax);
@@ -123,18 +137,18 @@ function readCurrent(disk: Disk, path: string): number | undefined {
     throw new StorageError("corruption", `Cannot read ${path}: it is ${JSON.stringify(text)}`);
   }
   const version = Number(match[2]);
-  if (version < treeFormatVersionMin || version > treeFormatVersion) {
+  if (version < treeFormatVersionMin || version > treeFormatVersionEncrypted) {
     throw new StorageError(
       "unsupported_format",
       `Cannot read ${path}: its format version is ${version}, want ${treeFormatVersionMin} to ` +
-        `${treeFormatVersion}`,
+        `${treeFormatVersionEncrypted}`,
     );
   }
   const number = manifestNumberOf(match[3]);
   if (number === undefined) {
     throw new StorageError("corruption", `Cannot read ${path}: it names ${match[3]}`);
   }
-  return number;
+  return { number, isEncrypted: version === treeFormatVersionEncrypted };
 }
 
 function openToRead(disk: Disk, path: string): DiskFile | undefined {
@@ -146,8 +160,9 @@ function openToRead(disk: Disk, path: string): DiskFile | undefined {
   }
 }
 
-function currentText(number: number): string {
-  const text = `ankylo-tree ${treeFormatVersion} ${manifestFileName(number)}`;
+function currentText(number: number, { keys }: Disk): string {
+  const version = keys === undefined ? treeFormatVersion : treeFormatVersionEncrypted;
+  const text = `ankylo-tree ${version} ${manifestFileName(number)}`;
   return `${text} ${checksumOf(text)}\n`;
 }
 
@@ -185,6 +200,11 @@ export class Manifest {
     return this.#isUncertain;
   }
 
+  /** The size of the manifest that this process appends to; 0 if there is none. */
+  get sizeBytes(): number {
+    return this.#open?.writer.position ?? 0;
+  }
+
   /**
    * Makes an edit durable.
    *
@@ -220,7 +240,12 @@ export class Manifest {
     let isOffered = false;
     try {
       file = this.#disk.open(path, "create");
-      const writer = new FrameWriter(file, { fileNumber: number, position: 0 });
+      let writer = new FrameWriter(file, { fileNumber: number, position: 0 });
+      const cipher = this.#disk.keys?.newCipher(manifestFileName(number));
+      if (cipher !== undefined) {
+        writer.append(cipher.stamp, logMarkNone);
+        writer = new FrameWriter(file, { fileNumber: number, position: writer.position, cipher });
+      }
       writer.append(encodeEdit(full), logMarkNone);
       await syncNewFile(file);
       await syncNames(this.#disk, this.#directory);
@@ -261,7 +286,7 @@ export class Manifest {
   async #writeCurrentTemporary(number: number): Promise<void> {
     const file = this.#disk.open(`${this.#directory}/${currentTemporaryFileName}`, "create");
     try {
-      file.writeSync(latin1Bytes(currentText(number)), 0);
+      file.writeSync(latin1Bytes(currentText(number, this.#disk)), 0);
       await syncNewFile(file);
     } finally {
       file.close();

@@ -6,7 +6,8 @@
  * ```
  *
  * The checksum is the CRC-32 of all bytes before it. It starts from {@linkcode checksumSeed}, so
- * that a block never passes in another file or at another offset.
+ * that a block never passes in another file or at another offset. In an encrypted table all before the
+ * checksum is one unit of the table's cipher.
  *
  * Invariants:
  *
@@ -16,8 +17,8 @@
  * @module
  */
 import * as zlib from "node:zlib";
-import type { ByteWriter, DiskFile } from "../env/mod.ts";
-import { invariant } from "../env/mod.ts";
+import type { ByteWriter, DiskFile, FileCipher } from "../env/mod.ts";
+import { invariant, unitOverheadBytes } from "../env/mod.ts";
 import { attempt, StorageError } from "../errors.ts";
 import type { Compression } from "../options.ts";
 
@@ -57,13 +58,14 @@ export function checksumSeed(tableNumber: number, offset: number): number {
 export function appendBlock(
   out: ByteWriter,
   payload: Uint8Array,
-  place: { tableNumber: number; offset: number; compression: Compression },
+  place: { tableNumber: number; offset: number; compression: Compression; cipher?: FileCipher },
 ): number {
   const start = out.length;
   const stored = compress(payload, place.compression);
   out.bytes(stored ?? payload);
   out.u8(stored === undefined ? compressionCodes.none : compressionCodes[place.compression]);
   out.u32(payload.length);
+  place.cipher?.encrypt(out, { start, position: place.offset });
   const covered = out.buffer.subarray(start, out.length);
   out.u32(zlib.crc32(covered, checksumSeed(place.tableNumber, place.offset)));
   return out.length - start;
@@ -81,7 +83,7 @@ function compress(payload: Uint8Array, compression: Compression): Uint8Array | u
 /**
  * Reads a stored block and returns its payload.
  *
- * @param seed The seed of its table.
+ * @param table The seed of its table, and its cipher if it is encrypted.
  * @param passing Memory for a block that is needed only until the next read: the payload may lie in it.
  * Without it the caller owns the payload.
  * @throws {StorageError} `corruption`, `io`.
@@ -89,11 +91,17 @@ function compress(payload: Uint8Array, compression: Compression): Uint8Array | u
 export function readBlock(
   file: DiskFile,
   handle: BlockHandle,
-  seed: number,
+  { seed, cipher }: { readonly seed: number; readonly cipher?: FileCipher },
   passing?: Uint8Array,
 ): Uint8Array {
-  const bytes = readStored(file, handle, seed, passing);
-  const storedSizeBytes = handle.sizeBytes - blockTrailerSizeBytes;
+  let bytes = readStored(file, handle, seed, passing);
+  let storedSizeBytes = handle.sizeBytes - blockTrailerSizeBytes;
+  if (cipher !== undefined) {
+    const content = cipher.decrypt(bytes.subarray(0, -4), handle.offset);
+    if (content === undefined) throw corruptionAt(file.path, handle.offset, "its tag is wrong");
+    bytes = content;
+    storedSizeBytes -= unitOverheadBytes;
+  }
   const sizeBytes = readU32(bytes, storedSizeBytes + 1);
   const code = bytes[storedSizeBytes];
   const stored = bytes.subarray(0, storedSizeBytes);

@@ -18,7 +18,10 @@ import {
   type Disk,
   DiskError,
   type DiskFile,
+  type FileCipher,
+  type KeyRing,
   MalformedBytesError,
+  noKeyId,
 } from "../env/mod.ts";
 import { asStorageError, attempt, isCorruption, StorageError } from "../errors.ts";
 import { repeated } from "../lifecycle.ts";
@@ -34,9 +37,9 @@ import {
   readStored,
 } from "./physical_block.ts";
 import {
-  decodeFooter,
   decodeProperties,
   footerSizeBytes,
+  readFooter,
   type TableMeta,
   tableMetaOf,
   type TableProperties,
@@ -60,6 +63,7 @@ interface TableParts {
   readonly properties: TableProperties;
   readonly index: TableIndex;
   readonly filter: BloomFilter;
+  readonly cipher?: FileCipher;
 }
 
 // Shared by all tables: a cursor keeps its last block, which may hold a value of many megabytes.
@@ -78,6 +82,10 @@ export class SstableReader {
   /** The description in the manifest. */
   readonly meta: TableMeta;
   readonly index: TableIndex;
+  /** The id of its key: `none` if it is not encrypted, `?` if damage hides it. */
+  readonly keyId: string;
+  readonly #keys: KeyRing | undefined;
+  readonly #coding: { readonly seed: number; readonly cipher?: FileCipher };
   readonly #filter: BloomFilter;
   readonly #file: DiskFile;
   readonly #cache: BlockCache;
@@ -91,9 +99,12 @@ export class SstableReader {
 
   private constructor(
     file: DiskFile,
-    { meta, cache }: OpenTable,
-    { index, filter, damage }: Pick<TableParts, "index" | "filter"> & { damage?: StorageError },
+    { disk, meta, cache }: OpenTable,
+    { index, filter, cipher, damage }: Omit<TableParts, "properties"> & { damage?: StorageError },
   ) {
+    this.keyId = damage === undefined ? cipher?.keyId ?? noKeyId : "?";
+    this.#keys = disk.keys;
+    this.#coding = { seed: meta.seed, cipher };
     this.#file = file;
     this.damage = damage;
     this.meta = meta;
@@ -107,7 +118,7 @@ export class SstableReader {
   /**
    * Opens a table and verifies everything but its data blocks.
    *
-   * @throws {StorageError} `corruption`, also for a missing file; `unsupported_format`; `io`.
+   * @throws {StorageError} `corruption`, also for a missing file; `unsupported_format`; `key_missing`; `io`.
    */
   static open(table: OpenTable): SstableReader {
     const { disk, path } = table;
@@ -119,7 +130,7 @@ export class SstableReader {
       throw isMissing ? corruptionAt(path, 0, "there is no such file") : asStorageError(error);
     }
     try {
-      return new SstableReader(file, table, readParts(file, table.meta));
+      return new SstableReader(file, table, readParts(file, table.meta, disk.keys));
     } catch (error) {
       if (table.mayBeDamaged === true && isCorruption(error) && isComplete(file, table.meta)) {
         return new SstableReader(file, table, { ...unknownParts(table.meta), damage: error });
@@ -214,7 +225,7 @@ export class SstableReader {
    * @throws {StorageError} `corruption`, `io`: from `next()`.
    */
   *verify(): Generator<number, void, undefined> {
-    const parts = readParts(this.#file, this.meta);
+    const parts = readParts(this.#file, this.meta, this.#keys);
     const { index, properties } = parts;
     yield this.meta.sizeBytes - index.dataEnd;
     const tally = new TableTally(properties.expiryFlag);
@@ -321,7 +332,7 @@ export class SstableReader {
   /** Reads filter, index, properties and footer. Without them all blocks are damaged. */
   #checkParts(): void {
     try {
-      readParts(this.#file, this.meta);
+      readParts(this.#file, this.meta, this.#keys);
       this.#hasParts = true;
     } catch (error) {
       if (error instanceof StorageError) {
@@ -346,7 +357,7 @@ export class SstableReader {
 
   #readDataBlock(handle: BlockHandle, passing?: Uint8Array): Block {
     const { path } = this.#file;
-    return new Block(readBlock(this.#file, handle, this.meta.seed, passing), {
+    return new Block(readBlock(this.#file, handle, this.#coding, passing), {
       path,
       offset: handle.offset,
     });
@@ -384,18 +395,17 @@ function unknownParts({ largestKey, sizeBytes }: TableMeta): Pick<TableParts, "i
 }
 
 /** Reads and verifies everything but the data blocks. */
-function readParts(file: DiskFile, meta: TableMeta): TableParts {
+function readParts(file: DiskFile, meta: TableMeta, keys: KeyRing | undefined): TableParts {
   const { path } = file;
   const { number, seed } = meta;
   const sizeBytes = attempt(() => file.sizeBytes());
   if (sizeBytes !== meta.sizeBytes || sizeBytes < footerSizeBytes) {
     throw corruptionAt(path, 0, `it has ${sizeBytes} bytes, want ${meta.sizeBytes}`);
   }
-  const offset = sizeBytes - footerSizeBytes;
-  const footerBytes = readBytes(file, offset, footerSizeBytes);
-  const footer = decodeFooter(footerBytes, { tableNumber: seed, offset, path });
+  const footer = readFooter(file, meta, keys);
+  const { cipher } = footer;
   const read = <Part>(handle: BlockHandle, decode: (reader: ByteReader) => Part): Part => {
-    const payload = readBlock(file, handle, seed);
+    const payload = readBlock(file, handle, { seed, cipher });
     try {
       return decode(new ByteReader(payload));
     } catch (error) {
@@ -410,7 +420,7 @@ function readParts(file: DiskFile, meta: TableMeta): TableParts {
     throw corruptionAt(path, footer.index.offset, `the index ends at ${index.dataEnd}`);
   }
   expectEqual(tableMetaOf(properties, { number, seed, sizeBytes }), meta, path);
-  return { properties, index, filter };
+  return { properties, index, filter, cipher };
 }
 
 /** Compares two descriptions of a table. @throws {StorageError} `corruption` */

@@ -2,7 +2,7 @@
  * Writes one sstable.
  *
  * ```
- * data block * | filter block | index block | properties block | footer
+ * data block * | filter block | index block | properties block | stamp, if encrypted | footer
  * ```
  *
  * A flush feeds it a memtable, a compaction a merge. Bytes gather in a buffer and go to the disk in
@@ -16,13 +16,21 @@
  * @module
  */
 import type { EntryKind } from "../cursor.ts";
-import { ByteWriter, type Disk, DiskError, type DiskFile, invariant } from "../env/mod.ts";
+import {
+  ByteWriter,
+  type Disk,
+  DiskError,
+  type DiskFile,
+  type FileCipher,
+  invariant,
+} from "../env/mod.ts";
 import { attempt, isSyncFailure, syncNewFile } from "../errors.ts";
 import type { Compression, TableOptions } from "../options.ts";
 import { BlockBuilder } from "./block_builder.ts";
 import { BloomFilterBuilder } from "./bloom_filter.ts";
 import { appendBlock, type BlockHandle, blockTrailerSizeBytes } from "./physical_block.ts";
 import {
+  cipherNameOf,
   encodeFooter,
   encodeProperties,
   footerSizeBytes,
@@ -40,6 +48,7 @@ export class SstableWriter {
   readonly #disk: Disk;
   readonly #file: DiskFile;
   readonly #tableNumber: number;
+  readonly #cipher: FileCipher | undefined;
   readonly #options: TableOptions;
   readonly #isTemporary: boolean;
   readonly #pending = new ByteWriter(writeSizeBytes + 65_536);
@@ -54,7 +63,7 @@ export class SstableWriter {
   #blockToIndexSizeBytes = 0;
 
   /**
-   * Creates the file.
+   * Creates the file. It is encrypted if the disk has keys.
    *
    * @param table `tableNumber` is part of every checksum. Nothing rests on a temporary table, so it is not synced.
    * @throws {StorageError} `disk_full`, `io`.
@@ -70,6 +79,7 @@ export class SstableWriter {
     this.#isTemporary = isTemporary;
     this.#disk = disk;
     this.#tableNumber = tableNumber;
+    this.#cipher = disk.keys?.newCipher(cipherNameOf(tableNumber));
     this.#options = options;
     this.#block = new BlockBuilder({
       restartInterval: options.restartInterval,
@@ -124,10 +134,11 @@ export class SstableWriter {
     const index = this.#appendPart(indexBytes.view());
     const totals = this.#tally.finish(this.#index.blockCount);
     const properties = this.#appendPart(encodeProperties(totals));
+    const stamp = this.#cipher && this.#appendStamp(this.#cipher);
     const offset = this.#position();
     const number = this.#tableNumber;
     this.#pending.bytes(
-      encodeFooter({ filter, index, properties }, { tableNumber: number, offset }),
+      encodeFooter({ filter, index, properties, stamp }, { tableNumber: number, offset }),
     );
     this.#write();
     try {
@@ -181,11 +192,18 @@ export class SstableWriter {
     return { offset, sizeBytes: this.#appendPayload(payload, "none") };
   }
 
+  #appendStamp({ stamp }: FileCipher): BlockHandle {
+    const offset = this.#position();
+    const place = { tableNumber: this.#tableNumber, offset, compression: "none" } as const;
+    return { offset, sizeBytes: appendBlock(this.#pending, stamp, place) };
+  }
+
   #appendPayload(payload: Uint8Array, compression: Compression): number {
     const sizeBytes = appendBlock(this.#pending, payload, {
       tableNumber: this.#tableNumber,
       offset: this.#position(),
       compression,
+      cipher: this.#cipher,
     });
     if (this.#pending.length >= writeSizeBytes) this.#write();
     return sizeBytes;

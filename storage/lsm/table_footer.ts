@@ -6,7 +6,7 @@
  * last sixteen bytes are the same in every format: the checksum is verified before the version is
  * used.
  *
- * Invariant: data blocks, filter, index, properties and footer fill the file without a gap.
+ * Invariant: data blocks, filter, index, properties, stamp and footer fill the file without a gap.
  *
  * @module
  */
@@ -16,10 +16,12 @@ import {
   ByteReader,
   ByteWriter,
   type DiskFile,
+  type FileCipher,
   invariant,
+  KeyRing,
   MalformedBytesError,
 } from "../env/mod.ts";
-import { attempt, StorageError } from "../errors.ts";
+import { asStorageError, attempt, StorageError } from "../errors.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
 import { type DeathSketch, DeathTally, decodeSketches, encodeSketches } from "./death_sketch.ts";
 import {
@@ -33,6 +35,8 @@ import {
 
 export const footerSizeBytes = 68;
 const tableFormatVersion = 2;
+/** The format of encrypted tables. */
+const tableFormatVersionEncrypted = 3;
 
 const magic = "ANKYLOTB";
 const reservedSizeBytes = 8;
@@ -232,19 +236,20 @@ export function decodeProperties(reader: ByteReader): TableProperties {
 /**
  * Reads the description of a table from the table itself, for one that no manifest names.
  *
- * @throws {StorageError} `corruption`, `unsupported_format`, `io`.
+ * @throws {StorageError} `corruption`, `unsupported_format`, `key_missing`, `io`.
  */
 export function readTableMeta(
   file: DiskFile,
-  { number, seed }: { readonly number: number; readonly seed: number },
+  { number, seed, keys }: {
+    readonly number: number;
+    readonly seed: number;
+    readonly keys?: KeyRing;
+  },
 ): TableMeta {
   const { path } = file;
   const sizeBytes = attempt(() => file.sizeBytes());
-  const offset = sizeBytes - footerSizeBytes;
-  if (offset < 0) throw corruptionAt(path, 0, `it has ${sizeBytes} bytes`);
-  const footerBytes = readBytes(file, offset, footerSizeBytes);
-  const { properties } = decodeFooter(footerBytes, { tableNumber: seed, offset, path });
-  const payload = readBlock(file, properties, seed);
+  const { properties, cipher } = readFooter(file, { seed, sizeBytes }, keys);
+  const payload = readBlock(file, properties, { seed, cipher });
   try {
     return tableMetaOf(decodeProperties(new ByteReader(payload)), { number, seed, sizeBytes });
   } catch (error) {
@@ -253,11 +258,43 @@ export function readTableMeta(
   }
 }
 
+/**
+ * Reads the footer of a table, and finds its cipher if it is encrypted.
+ *
+ * @throws {StorageError} `corruption`, `unsupported_format`, `key_missing`, `io`.
+ */
+export function readFooter(
+  file: DiskFile,
+  { seed, sizeBytes }: Pick<TableMeta, "seed" | "sizeBytes">,
+  keys: KeyRing | undefined,
+): TableFooter & { readonly cipher?: FileCipher } {
+  const { path } = file;
+  const offset = sizeBytes - footerSizeBytes;
+  if (offset < 0) throw corruptionAt(path, 0, `it has ${sizeBytes} bytes`);
+  const footerBytes = readBytes(file, offset, footerSizeBytes);
+  const footer = decodeFooter(footerBytes, { tableNumber: seed, offset, path });
+  if (footer.stamp === undefined) return footer;
+  const stamp = new ByteReader(readBlock(file, footer.stamp, { seed }));
+  try {
+    return { ...footer, cipher: KeyRing.cipherOf(keys, stamp, { name: cipherNameOf(seed), path }) };
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw asStorageError(error);
+    throw corruptionAt(path, footer.stamp.offset, error.message);
+  }
+}
+
+/** Returns the name of a table for its cipher. Unlike the file's name, it stays on another node. */
+export function cipherNameOf(seed: number): string {
+  return `table ${seed}`;
+}
+
 /** The places of the parts after the data blocks. */
 export interface TableFooter {
   readonly filter: BlockHandle;
   readonly index: BlockHandle;
   readonly properties: BlockHandle;
+  /** Only in an encrypted table. */
+  readonly stamp?: BlockHandle;
 }
 
 /** Returns the bytes of a footer that starts at `offset`. */
@@ -272,7 +309,7 @@ export function encodeFooter(
   }
   out.u64(place.tableNumber);
   out.bytes(new Uint8Array(reservedSizeBytes));
-  out.u32(tableFormatVersion);
+  out.u32(footer.stamp === undefined ? tableFormatVersion : tableFormatVersionEncrypted);
   out.u32(zlib.crc32(out.view(), checksumSeed(place.tableNumber, place.offset)));
   out.latin1(magic);
   invariant(out.length === footerSizeBytes, () => `A footer has its size: ${out.length}`);
@@ -303,10 +340,12 @@ export function decodeFooter(
     const state = `the footer's checksum is ${found.toString(16)}, want ${wanted.toString(16)}`;
     throw corruptionAt(path, offset, state);
   }
-  if (version !== tableFormatVersion) {
+  const isEncrypted = version === tableFormatVersionEncrypted;
+  if (version !== tableFormatVersion && !isEncrypted) {
     throw new StorageError(
       "unsupported_format",
-      `Cannot read ${path}: its format is ${version}, this version reads ${tableFormatVersion}`,
+      `Cannot read ${path}: its format is ${version}, this version reads ${tableFormatVersion} ` +
+        `and ${tableFormatVersionEncrypted}`,
     );
   }
   const reader = new ByteReader(bytes);
@@ -314,10 +353,12 @@ export function decodeFooter(
     offset: reader.u64(),
     sizeBytes: reader.u32(),
   }));
+  const end = properties.offset + properties.sizeBytes;
+  const stamp = { offset: end, sizeBytes: offset - end };
   const isFilled = filter.offset + filter.sizeBytes === index.offset &&
     index.offset + index.sizeBytes === properties.offset &&
-    properties.offset + properties.sizeBytes === offset &&
+    (isEncrypted ? stamp.sizeBytes > blockTrailerSizeBytes : end === offset) &&
     [filter, index, properties].every(({ sizeBytes }) => sizeBytes > blockTrailerSizeBytes);
   if (!isFilled) throw corruptionAt(path, offset, "the parts do not fill the file");
-  return { filter, index, properties };
+  return { filter, index, properties, ...isEncrypted && { stamp } };
 }

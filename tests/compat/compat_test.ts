@@ -129,7 +129,7 @@ for (const { name, read } of cases) {
 }
 
 const group = (id: number) => `${dataDirectory}/groups/000000000000000${id}`;
-const tree = "ankylo-tree 4 MANIFEST-000001";
+const tree = "ankylo-tree 5 MANIFEST-000001";
 const later = [
   { path: `${dataDirectory}/NODE`, text: '{"format":7}' },
   { path: `${group(1)}/STATE`, text: '{"format":2}' },

@@ -27,6 +27,7 @@ for (const [code, want] of consensus) {
 }
 
 const storage: [StorageErrorCode, string][] = [
+  ["key_missing", "storage_failed"],
   ["disk_full", "disk_full"],
   ["io", "storage_failed"],
   ["sync_failed", "storage_failed"],

@@ -143,7 +143,7 @@ Deno.test("readManifest() refuses CURRENT when it is cut, of another version, or
     { bytes: latin1Bytes("ankylo-tree 2 MANI"), code: "corruption" },
     { bytes: new Uint8Array(0), code: "corruption" },
     { bytes: text("ankylo-tree 1 MANIFEST-000001"), code: "unsupported_format" },
-    { bytes: text("ankylo-tree 4 MANIFEST-000001"), code: "unsupported_format" },
+    { bytes: text("ankylo-tree 5 MANIFEST-000001"), code: "unsupported_format" },
     { bytes: text("ankylo-tree 2 MANIFEST-000007"), code: "corruption" },
     { bytes: text("ankylo-tree 2 NOTES"), code: "corruption" },
   ];

@@ -34,7 +34,7 @@ function read(
     const at = place.offset ?? offset;
     file.writeSync(bytes, at);
     const handle = { offset: at, sizeBytes: bytes.length };
-    return readBlock(file, handle, place.tableNumber ?? 3);
+    return readBlock(file, handle, { seed: place.tableNumber ?? 3 });
   } finally {
     file.close();
   }

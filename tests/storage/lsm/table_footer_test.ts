@@ -54,7 +54,7 @@ Deno.test("decodeFooter() refuses the footer of another table or of a file of an
 Deno.test("decodeFooter() reports an unknown format as unsupported", () => {
   const bytes = encodeFooter(footer, place);
   const view = new DataView(bytes.buffer);
-  view.setUint32(footerSizeBytes - 16, 3, true);
+  view.setUint32(footerSizeBytes - 16, 4, true);
   const covered = bytes.subarray(0, footerSizeBytes - 12);
   view.setUint32(footerSizeBytes - 12, zlib.crc32(covered, checksumSeed(9, 600)), true);
   equal(codeOf(() => decodeFooter(bytes, place)), "unsupported_format");
