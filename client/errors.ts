@@ -8,7 +8,7 @@
 export type ErrorCode =
   /** A condition did not hold. */
   | "conflict"
-  /** Another key has the value in a unique index. It is `problem.key`. */
+  /** Another key has the value in a unique index. It is `problem.key`, if the token may read it. */
   | "not_unique"
   /** Another cluster takes the writes of the key: `problem.home`, at `problem.url`. */
   | "not_home"

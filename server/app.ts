@@ -116,6 +116,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...plain,
     path: "",
     operation: "unknown",
+    access: "token",
     handle(exchange) {
       const pattern = patternOf(exchange.path);
       return answerUnknown(exchange, routes.filter(({ path }) => path === pattern));

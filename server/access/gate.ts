@@ -9,9 +9,11 @@ import {
   type Command,
   type CommandResult,
   footprint,
+  type NewValue,
   type RequestIdentity,
 } from "../../sharding/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import { itemType, openItem } from "../routes/queue_item.ts";
 import type { Rights } from "./rights.ts";
 
 /** Options of {@linkcode submit}. */
@@ -20,23 +22,29 @@ export interface SubmitOptions {
   readonly deadlineMs?: number;
   readonly request?: RequestIdentity;
   readonly label?: string;
+  /** Set if a queue renames an item, whose value was checked when it was put. */
+  readonly isMove?: boolean;
 }
 
 /** Runs a command for a request. @throws {RequestError} as `admitCommand`. @throws {ShardError} */
 export function submit(
   exchange: Exchange,
   command: Command,
-  { deadlineMs = exchange.deadlineMs, request, label }: SubmitOptions = {},
+  { deadlineMs = exchange.deadlineMs, request, label, isMove }: SubmitOptions = {},
 ): Promise<CommandResult> {
   const { context: { database }, caller: { id: writer, rights } } = exchange;
-  admitCommand(exchange, command);
+  admitCommand(exchange, command, isMove);
   const running = database.run(command, { deadlineMs, writer, label, request });
   return rights.isAll ? running : running.then((result) => shownResult(rights, result));
 }
 
 /** Lets a command pass: that of `submit`, or one operation of a batch. @throws {RequestError} `forbidden` */
-export function admitCommand({ caller: { rights } }: Exchange, command: Command): void {
-  if (!rights.isAll) checkRights(rights, command);
+export function admitCommand(
+  { caller: { rights } }: Exchange,
+  command: Command,
+  isMove = false,
+): void {
+  if (!rights.isAll) checkRights(rights, command, isMove);
 }
 
 /** Returns a result without the name of another key, if that may not be read. */
@@ -50,11 +58,26 @@ const kindsOfKeys: ReadonlySet<Command["kind"]> = new Set(
   ["put", "delete", "delete_range", "transaction", "revert", "resolve"] as const,
 );
 
-function checkRights(rights: Rights, command: Command): void {
+function checkRights(rights: Rights, command: Command, isMove: boolean): void {
   if (!kindsOfKeys.has(command.kind)) rights.checkPrefix("admin", "");
   const { reads, writes, range } = footprint(command);
   // A stamped key begins with the key that its mutation names, and so lies under the same prefixes.
   for (const key of writes) rights.checkKey("write", key);
   for (const key of reads) rights.checkKey("read", key);
   if (range !== undefined) rights.checkRange("write", range);
+  if (isMove) return;
+  if (command.kind === "put") checkItem(rights, command.value);
+  if (command.kind !== "transaction") return;
+  for (const mutation of command.mutations) {
+    if ("value" in mutation) checkItem(rights, mutation.value);
+  }
+}
+
+/** An item of a queue can name keys that get its value later, by a worker that may have more rights. */
+function checkItem(rights: Rights, item: NewValue): void {
+  if (item.contentType !== itemType) return;
+  const { value, terms } = openItem(item);
+  // Terms that cannot be read yet could be completed by appends, and those of an inner item count later.
+  if (value.contentType === itemType) rights.checkPrefix("write", "");
+  for (const key of terms.undelivered) rights.checkKey("write", key);
 }

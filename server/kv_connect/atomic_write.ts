@@ -15,6 +15,7 @@ import {
   ShardError,
 } from "../../sharding/mod.ts";
 import { submit } from "../access/gate.ts";
+import type { Rights } from "../access/rights.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf, refusalOf } from "../routes/commands.ts";
 import { isPause, itemName, newSerial, termsDefault, withTerms } from "../routes/queue_item.ts";
@@ -86,7 +87,10 @@ export const writeCall: Call = async (exchange) => {
     return () => commit(exchange, command, { id, fingerprint: noFingerprint });
   }
   // The client, or the node that has passed it on, may send it again.
-  const mutations = [...anchorOf(write, kv, named), ...command.mutations];
+  const mutations = [
+    ...anchorOf(write, kv, { ...named, rights: exchange.caller.rights }),
+    ...command.mutations,
+  ];
   return () => commit(exchange, { ...command, mutations }, named);
 };
 
@@ -94,11 +98,19 @@ export const writeCall: Call = async (exchange) => {
  * Returns a first mutation that changes nothing, if the commit's own may be another one the next time. A commit is
  * remembered beside its first key. That of a message is drawn anew, and a stamped key is left out after its time.
  */
-function anchorOf({ mutations }: AtomicWrite, kv: KvDatabase, { id }: RequestIdentity): Mutation[] {
+function anchorOf(
+  { mutations }: AtomicWrite,
+  kv: KvDatabase,
+  { id, rights }: RequestIdentity & { readonly rights: Rights },
+): Mutation[] {
   const first = mutations.at(0);
   const isSteady = first !== undefined &&
     (first.type !== MutationType.setStamped || first.expireAtMs < 1);
-  return isSteady ? [] : [{ op: "delete", key: `${kv.queuePrefix}put-${id.toHex()}` }];
+  if (isSteady) return [];
+  const key = `${kv.queuePrefix}put-${id.toHex()}`;
+  if (rights.has("write", key)) return [{ op: "delete", key }];
+  // Without that right it has no messages. It only checks, or begins with a stamped key; no key of Deno ends like this one.
+  return first === undefined ? [] : [{ op: "delete", key: `${kv.storedKey(first.key)}put` }];
 }
 
 async function commit(

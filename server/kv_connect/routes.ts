@@ -17,6 +17,7 @@
  *
  * @module
  */
+import { prefixRange } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { type ProblemBody, RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -64,7 +65,13 @@ export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readon
       },
     },
   ];
-  const plain = { method: "POST", summary: "", query: "any", forms: ["bytes"] } as const;
+  const plain = {
+    method: "POST",
+    access: "token",
+    summary: "",
+    query: "any",
+    forms: ["bytes"],
+  } as const;
   return ["", `${databasePathPrefix}{name}`].flatMap((base) =>
     calls.map((call): Route => ({
       ...plain,
@@ -87,6 +94,12 @@ async function answerMetadata(exchange: Exchange): Promise<Response> {
   const kv = new KvDatabase(path);
   if (path.replace(/\/$/, "") !== kv.path) {
     throw new RequestError("not_found", "Cannot answer POST: there is no such path");
+  }
+  const { rights } = exchange.caller;
+  const ranges = [kv.storedRange("", "\xff"), prefixRange(kv.queuePrefix)];
+  // A right on a part of the database opens it. Each call checks its own keys.
+  if (ranges.every((range) => rights.cut(range).length === 0)) {
+    rights.checkPrefix("read", kv.storedKey(""));
   }
   const version = await negotiate(exchange);
   const { clusterId } = await cluster.view({ deadlineMs });

@@ -73,6 +73,7 @@ function operationOf(route: Route): object {
   return {
     operationId: operation,
     summary,
+    ...route.access === undefined && { description: "Needs the right admin on all keys" },
     ...(needsToken(route) ? {} : { security: [] }),
     parameters: parametersOf(route),
     ...(body === undefined ? {} : {

@@ -188,6 +188,7 @@ export const clusterRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/cluster",
     operation: "getCluster",
+    access: "token",
     summary: "Shows the members and their state, as this node sees them",
     isAboutNode: true,
     forms: jsonOrMsgpack,

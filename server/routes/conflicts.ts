@@ -170,6 +170,7 @@ export const conflictRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/conflicts/{id}",
     operation: "decideConflict",
+    access: "token",
     summary: "Ends a conflict: writes the lost value again, or keeps the one that is shown",
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Decision", ...schemaOf(decisionFields) },

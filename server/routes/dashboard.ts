@@ -28,6 +28,7 @@ export const dashboardRoutes: readonly Route[] = [
     method: "GET",
     path: "/",
     operation: "getHome",
+    access: "token",
     summary: "Returns the dashboard to a browser, and links to the documents to others",
     isAboutNode: true,
     // Browsers and trackers may add parameters.

@@ -7,7 +7,7 @@ import { type Route, route } from "../middleware/route.ts";
 import { answerPage, docsPage } from "../openapi/page.ts";
 import { openApiDocument } from "../openapi/document.ts";
 
-const get = { method: "GET", isAboutNode: true } as const;
+const get = { method: "GET", access: "token", isAboutNode: true } as const;
 
 /** Returns the routes of documents that describe all routes, these included. */
 export function documentRoutes(others: readonly Route[]): readonly Route[] {

@@ -34,6 +34,7 @@ export function hotRoutes({ context, hotKeys }: RequestServer): readonly Route[]
     method: "GET",
     path: "/v1/hot",
     operation: "getHot",
+    access: "token",
     summary: "Shows the keys and prefixes that clients ask for most",
     query: { limit: integerText(1, 100) },
     forms: jsonOrMsgpack,
@@ -44,8 +45,12 @@ export function hotRoutes({ context, hotKeys }: RequestServer): readonly Route[]
     async handle(exchange, { limit = countDefault }) {
       const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
       const all = [...(await question.ask(null, deadlineMs)).values()];
+      const { rights } = exchange.caller;
+      exchange.isCut = !rights.covers("read", {});
+      // A right that has a prefix as a key has all keys under it.
+      const readable = (rates: Rates) => rates.filter(([name]) => rights.has("read", name));
       const shown = <Shown>(rates: readonly Rates[], show: (name: string) => Shown) =>
-        mergedRates(rates).slice(0, limit).map(([name, perSecond]) => ({
+        mergedRates(rates.map(readable)).slice(0, limit).map(([name, perSecond]) => ({
           ...show(name),
           perSecond: Math.round(perSecond * 10) / 10,
         }));

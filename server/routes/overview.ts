@@ -11,6 +11,7 @@ import type { ClusterAdmin, ShardView } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { archiverOf } from "../forwarding/archivers.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
+import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import { type Load, loadColumns, LoadSeries } from "../telemetry/load_series.ts";
@@ -108,6 +109,7 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       method: "GET",
       path: "/v1/overview",
       operation: "getOverview",
+      access: "token",
       summary:
         "Tells in one answer if all is well: nodes, shards, archives, and what needs somebody",
       isAboutNode: true,
@@ -115,7 +117,10 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       answer: objectSchema("Overview", {
         node: described("string", "Node that answers"),
         metaLeader: "string|null",
-        metaLeaderSince: described("string|null", "Null where no event tells it any more"),
+        metaLeaderSince: described(
+          "string|null",
+          "Null where no event tells it any more, and without admin on all keys",
+        ),
         canWrite: described("boolean", "True if every shard has a leader"),
         canLoseCount: described("integer", "More nodes, whichever they are, that may fail now"),
         standby: described(
@@ -153,13 +158,14 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
           figures.ask(null, deadlineMs),
           linksInTime(context, deadlineMs),
         ]);
-        return exchange.answerObject(overviewOf(context, { shards, told, links: view?.links }));
+        return exchange.answerObject(overviewOf(exchange, { shards, told, links: view?.links }));
       },
     }),
     route({
       method: "GET",
       path: "/v1/series",
       operation: "getSeries",
+      access: "token",
       summary: "Returns reads, writes and their durations over time, of the whole cluster",
       isAboutNode: true,
       query: { window: word("5m", "1h") },
@@ -223,8 +229,9 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
   };
 }
 
+/** Only an operator is told the time of an event, and the texts of errors: they may name prefixes. */
 function overviewOf(
-  context: AppContext,
+  { context, caller: { rights: { isAll: isOperator } } }: Exchange,
   { shards, told, links }: Pick<ClusterFacts, "shards" | "told" | "links">,
 ): object {
   const { cluster, config, node } = context;
@@ -236,6 +243,7 @@ function overviewOf(
     node: archiverOf(context, state) ?? null,
     ...(figures.flatMap(({ archives }) => archives).find(({ target }) => target === state.target) ??
       { phase: "silent" as const, protected: null, rpoMs: null, waiting: null, lastDrill: null }),
+    ...!isOperator && { waiting: null },
   }));
   const voters = nodes.filter(({ role }) => role === "data" || role === "witness");
   const shardVoters = shards.map(({ replicas }) =>
@@ -255,7 +263,7 @@ function overviewOf(
     : undefined;
   const metaLeader = [...told].find(([, { isMetaLeader }]) => isMetaLeader)?.[0] ?? last?.name ??
     null;
-  const led = leads.findLast(({ node }) => node === metaLeader);
+  const led = isOperator ? leads.findLast(({ node }) => node === metaLeader) : undefined;
   const latest = shards.flatMap(({ id: shard, leader, replicas }) =>
     replicas.filter(({ node }) => node !== leader)
       .map(({ node, lagMs }) => ({ shard, node, lagMs }))
@@ -267,7 +275,8 @@ function overviewOf(
       (worst, copy) => worst === undefined || copy.lagMs > worst.lagMs ? copy : worst,
       undefined,
     );
-  const facts: ClusterFacts = { nodes, shards, archives, told, links };
+  const shownLinks = isOperator ? links : links?.map((link) => ({ ...link, detail: undefined }));
+  const facts: ClusterFacts = { nodes, shards, archives, told, links: shownLinks };
   return {
     node: config.nodeName,
     metaLeader,

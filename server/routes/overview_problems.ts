@@ -99,7 +99,8 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     // After a start of all nodes an archive is watched and compared first, which is no reason to worry.
     const isLate = phase === "shipping" && rpoMs !== null && rpoMs > rpoMsMax;
     if (phase === "silent") add("archive_late", [], `No node answers for the archive ${target}`);
-    if (phase === "waiting") add("archive_late", [], `Nothing goes to ${target}: ${waiting}`);
+    const why = waiting === null ? "" : `: ${waiting}`;
+    if (phase === "waiting") add("archive_late", [], `Nothing goes to ${target}${why}`);
     if (isLate) {
       add("archive_late", [], `The archive ${target} is ${Math.round(rpoMs / 1_000)} s behind`);
     }

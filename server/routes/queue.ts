@@ -58,6 +58,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       method: "POST",
       path: "/v1/queue/{queue}",
       operation: "putItem",
+      access: "token",
       summary: "Puts an item at the end of a queue",
       query: { delay: time(0, queueDelayMsMax) },
       headers: ["Idempotency-Key"],
@@ -67,7 +68,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       problems: [...keyWriteProblems, "key_too_large", "not_unique"],
       async handle(exchange, { delay: delayMs = 0 }) {
         const { deadlineMs, path } = exchange;
-        const prefix = prefixOf(path.slice(pathPrefix.length));
+        const prefix = prefixOf(exchange, path.slice(pathPrefix.length));
         const value = await readNewValue(exchange);
         const { bytes: body, contentType } = value;
         const request = identityOfWrite(exchange, { pathPrefix, key: prefix, contentType, body });
@@ -95,6 +96,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       method: "POST",
       path: "/v1/queue/{queue}/take",
       operation: "takeItem",
+      access: "token",
       summary: "Gives the next item to one worker, for some time",
       query: { for: time(1, queueHoldMsMax), wait: time(0, waitMsMax), exact: flag },
       forms: jsonOrMsgpack,
@@ -110,7 +112,8 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0, exact: isExact }) {
         const { path } = exchange;
         exchange.admitAnswer();
-        const line = lineOf(prefixOf(path.slice(pathPrefix.length, -takeEnding.length)));
+        const prefix = prefixOf(exchange, path.slice(pathPrefix.length, -takeEnding.length));
+        const line = lineOf(prefix);
         const { promise, resolve, reject } = Promise.withResolvers<TakenItem | undefined>();
         const heldMicros = holdMs * 1_000;
         const taker: Taker = { heldMicros, exchange, isPatient: waitMs > 0, resolve, reject };
@@ -128,15 +131,16 @@ export function queueRoutes(context: AppContext): readonly Route[] {
           // It may have got an item just now.
           return await promise;
         }));
-        return item === undefined
-          ? exchange.answerEmpty(204)
-          : answerItem(exchange, item, { isExact });
+        if (item === undefined) return exchange.answerEmpty(204);
+        exchange.sawVersion(item.version, prefix + item.id);
+        return answerItem(exchange, item, { isExact });
       },
     }),
     route({
       method: "PUT",
       path: "/v1/queue/{queue}",
       operation: "keepItem",
+      access: "token",
       summary: "Gives a worker more time for the item whose id follows the queue and a slash",
       query: { for: time(1, queueHoldMsMax) },
       forms: jsonOrMsgpack,
@@ -147,12 +151,13 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       }),
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault }) {
-        const kept = await keepItem(exchange, itemKeyOf(exchange), holdMs * 1_000);
+        const key = itemKeyOf(exchange);
+        const kept = await keepItem(exchange, key, holdMs * 1_000);
         if (kept === undefined) {
           const message = "Cannot keep the item: it was ended, or another worker has it";
           throw new RequestError("not_found", message);
         }
-        exchange.sawVersion(kept.version, kept.id);
+        exchange.sawVersion(kept.version, key);
         return exchange.answerObject({
           id: kept.id,
           until: timeText(kept.until),
@@ -165,6 +170,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       // The name in braces stands for the rest of the path.
       path: "/v1/queue/{queue}",
       operation: "endItem",
+      access: "token",
       summary: "Ends the item whose id follows the queue and a slash",
       headers: ["Idempotency-Key"],
       forms: jsonOrMsgpack,
@@ -182,17 +188,19 @@ export function queueRoutes(context: AppContext): readonly Route[] {
   ];
 }
 
-/** Returns the key of the item that a path names. @throws {RequestError} `not_found`, `key_too_large`. */
-function itemKeyOf({ path }: Exchange): string {
+/** Returns the key of the item that a path names. @throws {RequestError} `forbidden`, `not_found`, `key_too_large`. */
+function itemKeyOf({ path, caller }: Exchange): string {
   const key = checkKey(percentDecode(path.slice(pathPrefix.length), "the item"));
+  caller.rights.checkKey("write", key);
   if (parseItemName(key.slice(key.lastIndexOf("/") + 1)) !== undefined) return key;
   throw new RequestError("not_found", "Cannot find the item: the path does not end in an id");
 }
 
-/** Returns the beginning of the keys of a queue. @throws {RequestError} `invalid_request`, `key_too_large`. */
-function prefixOf(path: string): string {
+/** Returns the beginning of the keys of a queue. @throws {RequestError} `invalid_request`, `forbidden`, `key_too_large`. */
+function prefixOf({ caller }: Exchange, path: string): string {
   const name = percentDecode(path, "the queue").replace(/\/$/, "");
   if (name === "") throw new RequestError("invalid_request", "Cannot use a queue without a name");
+  caller.rights.checkKey("write", `${name}/`);
   const sizeBytesMax = keySizeBytesMax - nameSizeBytesMax - 1;
   if (name.length <= sizeBytesMax) return `${name}/`;
   const message = `Cannot use a queue of ${name.length} bytes: the limit is ${sizeBytesMax}`;
@@ -227,10 +235,9 @@ function rememberedPut(
 
 function answerItem(
   exchange: Exchange,
-  { id, value, version, tryCount: tries, until }: TakenItem,
+  { id, value, tryCount: tries, until }: TakenItem,
   shape: EntryShape,
 ): Response {
-  exchange.sawVersion(version, id);
   if (exchange.form === "msgpack") {
     return exchange.answerObject({
       id,

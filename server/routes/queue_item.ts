@@ -47,7 +47,8 @@ export interface ItemTerms {
 }
 
 const namePattern = /^([0-9a-f]{16})-([0-9a-f]{8})-(\d\d)$/;
-const itemType = "application/x-ankylo-item";
+/** Content type of an item with terms of its own. */
+export const itemType = "application/x-ankylo-item";
 /** Terms of an item that has none of its own. */
 export const termsDefault: ItemTerms = {
   pausesMs: [100, 1_000, 5_000, 30_000, 60_000],

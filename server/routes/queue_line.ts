@@ -120,7 +120,7 @@ export async function keepItem(
       { op: "set", key: prefix + id, value: { bytes, contentType } },
     ],
     reads: [],
-  }, { deadlineMs });
+  }, { deadlineMs, isMove: true });
   if (result.outcome === "check_failed") return undefined;
   if (result.outcome !== "committed") throw refusalOf(result, { key });
   return { id, version: result.version, until };
@@ -269,21 +269,23 @@ export class QueueLine {
     const id = itemName({ due, serial, tryCount });
     const dead = this.#prefix + deadFolder + itemName({ due: version, serial, tryCount: 0 });
     const { key: from, bytes, contentType } = entry;
+    const { rights } = exchange.caller;
+    const isSent = undelivered.length > 0 && undelivered.every((key) => rights.has("write", key));
     const sets = isDead
-      ? (undelivered.length > 0 ? undelivered : [dead]).map((key) => ({ key, value }))
+      ? (isSent ? undelivered : [dead]).map((key) => ({ key, value }))
       : [{ key: this.#prefix + id, value: { bytes, contentType } }];
     const mutations: Mutation[] = [
       { op: "delete", key: from },
       ...sets.map((set) => ({ op: "set" as const, ...set })),
     ];
     const checks = [{ key: from, version: entry.version }];
-    const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+    const options = { deadlineMs: clock.monotonicMs() + timeoutMsDefault, isMove: true };
     const command = { kind: "transaction", checks, mutations, reads: [] } as const;
-    let result = await submit(exchange, command, { deadlineMs });
+    let result = await submit(exchange, command, options);
     if ((result.outcome === "not_unique" || result.outcome === "refused") && isDead) {
       // Else it would stand in the way of all other items for ever.
       const aside = [mutations[0], { op: "set", key: dead, value }] as const;
-      result = await submit(exchange, { ...command, mutations: aside }, { deadlineMs });
+      result = await submit(exchange, { ...command, mutations: aside }, options);
     }
     if (result.outcome === "check_failed") return false;
     if (result.outcome !== "committed") throw refusalOf(result, { key: from });

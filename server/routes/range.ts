@@ -196,6 +196,7 @@ const deleteRange = route({
   method: "DELETE",
   path: "/v1/kv",
   operation: "deleteRange",
+  access: "token",
   summary: `Deletes the keys of a range in one step, up to ${rangeDeleteKeyCountMax}`,
   query: { ...rangeQuery, limit: integerText(1, rangeDeleteKeyCountMax) },
   headers: ["Idempotency-Key"],
@@ -211,6 +212,8 @@ const deleteRange = route({
       const message = "Cannot delete without a range: give prefix=, start= or end=";
       throw new RequestError("invalid_request", message);
     }
+    // With a limit the range is read first, and the command has only a part of it.
+    exchange.caller.rights.checkRange("write", readRange(query));
     const { version, deletedCount, hasMore } = await runDeletion(exchange, query);
     const more = query.limit === undefined
       ? undefined

@@ -55,6 +55,7 @@ export const shardRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/shards",
     operation: "getShards",
+    access: "token",
     summary: "Shows the shards: their hashes, leaders, copies and state",
     query: {
       limit: integerText(1, countMax),
@@ -86,6 +87,7 @@ export const shardRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/shards/locate",
     operation: "locateKey",
+    access: "token",
     summary: "Tells the shard of a key, and its leader",
     query: { key: text },
     forms: jsonOrMsgpack,

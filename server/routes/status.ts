@@ -40,6 +40,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
       method: "GET",
       path: "/v1/status",
       operation: "getStatus",
+      access: "token",
       summary: "Shows the state and the statistics of this node",
       isAboutNode: true,
       forms: jsonOrMsgpack,
