@@ -39,6 +39,7 @@ import { shardRoutes } from "./routes/shards.ts";
 import { standbyRoutes } from "./routes/standby.ts";
 import { statisticsRoutes } from "./routes/statistics.ts";
 import { statusRoutes } from "./routes/status.ts";
+import { tokenRoutes } from "./routes/tokens.ts";
 import { transactionRoutes } from "./routes/transaction.ts";
 import { vacuumRoutes } from "./routes/vacuum.ts";
 import { watchRoutes } from "./routes/watch.ts";
@@ -46,18 +47,6 @@ import { splitUrl } from "./wire/url.ts";
 
 /** Routes that no document describes. */
 const plain = { method: "GET", summary: "", query: "any", forms: ["json"] } as const;
-
-/** Routes of the API that this version does not have yet. */
-const laterRoutes = (["GET", "PUT", "POST", "DELETE"] as const).map((method): Route => ({
-  ...plain,
-  method,
-  path: "/v1/admin/tokens",
-  operation: "notBuilt",
-  handle({ request, path }) {
-    const message = `Cannot answer ${request.method} ${path.slice(0, 100)}: this is not built yet`;
-    throw new RequestError("not_implemented", message);
-  },
-}));
 
 /**
  * Builds the application. What it holds and waits for ends when `context.closing` is aborted.
@@ -92,6 +81,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...backupRoutes(jobs, archivers),
     ...archiveRoutes(archivers),
     ...linkRoutes(jobs),
+    ...tokenRoutes(server.authenticator),
     ...clusterRoutes,
     ...shardRoutes,
     ...hotRoutes(server),
@@ -101,7 +91,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...dashboardRoutes,
   ];
   const kvConnect = kvConnectRoutes(context, timeouts);
-  const routes = [...built, ...documentRoutes(built), ...kvConnect, ...laterRoutes];
+  const routes = [...built, ...documentRoutes(built), ...kvConnect];
   const patternOf = patternFinder(routes);
   const app = new Hono({
     router: new RegExpRouter(),

@@ -264,7 +264,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     requests,
     handle: allowPages(config.text("corsOrigin"), shortWay(app, requests)),
     renew: (renewed) => {
-      requests.renewTokens(renewed.tokens);
+      requests.authenticator.renew(renewed.tokens);
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
       certificateEndTime = certificateEnds(renewed);
     },

@@ -47,7 +47,6 @@ export const problemKinds = {
   overloaded: { status: 429, title: "The node has too much to do", isRetryable: true },
   storage_failed: { status: 500, title: "The disk failed, or its data is damaged" },
   internal_error: { status: 500, title: "The server failed" },
-  not_implemented: { status: 501, title: "This is not built yet" },
   archive_failed: { status: 502, title: "The archive cannot be used now", isRetryable: true },
   no_leader: { status: 503, title: "There is no leader", isRetryable: true },
   standby: { status: 503, title: "The cluster follows an archive", isRetryable: true },

@@ -1,76 +1,208 @@
 /**
- * Access tokens in `Authorization: Bearer`.
+ * Access tokens in `Authorization: Bearer`: those given by flag or file, and those made at run time.
  *
- * A token is found in one step, by its digest. The digest begins with a secret of this process, so that
- * nobody can choose tokens whose digests are alike: the time of an answer reveals nothing about a token.
+ * A header that was seen before is found in a map. Any other token is found by its digest, so the time of an
+ * answer reveals nothing about it. The digest of a given token, which may be a weak one, begins with a secret
+ * of this process.
  *
- * A token named `db.NAME` opens the database NAME of Deno KV, and nothing else.
+ * A given token named `db.NAME` opens the database NAME of Deno KV, and nothing else.
+ *
+ * Invariants:
+ *
+ *  1. A secret has one {@linkcode Caller} for as long as it counts. Then that is ended, with all it has open.
+ *  2. The map of headers has one entry for each secret at most, and none for a secret that has ended.
  *
  * @module
  */
 import { hash, randomBytes } from "node:crypto";
-import type { AccessState } from "../../sharding/mod.ts";
-import type { AccessToken } from "../context.ts";
+import type { AccessState, MadeToken } from "../../sharding/mod.ts";
+import type { AccessToken, AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import { type Caller, everybody } from "./caller.ts";
 import { Rights } from "./rights.ts";
+import { TokenUses } from "./token_uses.ts";
 
 const bearer = /^bearer +(\S+) *$/i;
 const headerLengthMax = 4_096;
+/** The time of the cluster is asked this often. In between the monotonic clock stands in. */
+const lookMs = 1_000;
+
+/** Dependencies of an {@linkcode Authenticator}. */
+export type AuthenticatorContext = Pick<AppContext, "cluster" | "clock" | "closing" | "config">;
+
+type Holder = { -readonly [Name in keyof Caller]: Caller[Name] };
 
 /** Recognizes access tokens. */
 export class Authenticator {
-  /** Without tokens the API is open to everybody. */
-  readonly isOpen: boolean;
-  /** True if the tokens have several tenants. */
-  readonly isShared: boolean;
-  readonly #givenByDigest: ReadonlyMap<string, Caller>;
-  readonly #madeByDigest: ReadonlyMap<string, Caller>;
+  readonly uses: TokenUses;
+  readonly #context: AuthenticatorContext;
+  readonly #onEnded: () => void;
+  readonly #byHeader = new Map<string, Caller>();
+  /** By digest. */
+  #given = new Map<string, Holder>();
+  #made = new Map<string, Holder>();
+  /** Set while the API is open. */
+  #anybody: Holder | undefined;
+  #isShared = false;
+  /** The state that `#made` comes from. */
+  #access: AccessState | undefined;
+  /** The earliest end of a secret. */
+  #nextEndMicros = Infinity;
+  #lookAtMs = -Infinity;
 
-  /** @param given The tokens from flag and file. */
-  constructor(given: readonly AccessToken[], access: AccessState) {
-    this.isOpen = given.length === 0 && !access.isClosed;
-    this.#givenByDigest = new Map(
-      given.map(({ name: id, token }) => [digestOf(token), { id, tenant: id, rights: Rights.all }]),
-    );
-    this.#madeByDigest = new Map(
-      access.tokens.map((
-        made,
-      ) => [made.digest, {
-        id: made.id,
-        tenant: made.tenant,
-        rights: new Rights(made.rights),
-        made,
-      }]),
-    );
-    const callers = [...this.#givenByDigest.values(), ...this.#madeByDigest.values()];
-    this.isShared = new Set(callers.map(({ tenant }) => tenant)).size > 1;
+  /** @param onEnded Called after callers have ended. */
+  constructor(context: AuthenticatorContext, onEnded: () => void = () => {}) {
+    this.#context = context;
+    this.#onEnded = onEnded;
+    this.uses = new TokenUses(context, () => this.#byHeader.clear());
+    this.renew(context.config.tokens);
+    context.cluster.onAccess(() => this.look());
+  }
+
+  /** Without tokens the API is open to everybody. */
+  get isOpen(): boolean {
+    return this.#anybody !== undefined;
+  }
+
+  /** True if the tokens have several tenants. */
+  get isShared(): boolean {
+    return this.#isShared;
+  }
+
+  /** True if there is a token from flag or file. */
+  get hasGiven(): boolean {
+    return this.#given.size > 0;
+  }
+
+  /** Takes other tokens from flag and file. */
+  renew(tokens: readonly AccessToken[]): void {
+    const before = this.#given;
+    this.#given = new Map(tokens.map(({ name: id, token }) => {
+      const digest = digestOf(token);
+      const known = before.get(digest);
+      return [digest, known?.id === id ? known : holder({ id, tenant: id, rights: Rights.all })];
+    }));
+    this.#changed(before, this.#given);
+    this.look();
   }
 
   /**
    * Returns the holder of the token in an `Authorization` header.
    *
-   * @throws {RequestError} `unauthorized` without a known token.
+   * @param nowMs On the monotonic clock.
+   * @throws {RequestError} `unauthorized` without a known token; `no_leader` while the node cannot tell.
    */
-  callerOf(authorization: string | null): Caller {
-    if (this.isOpen) return everybody;
+  callerOf(authorization: string | null, nowMs = this.#context.clock.monotonicMs()): Caller {
+    if (nowMs >= this.#lookAtMs || this.#context.cluster.access !== this.#access) this.look();
+    return this.#anybody ?? this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
+  }
+
+  /** Tells whether a header can be judged only once the node has heard from its cluster. */
+  mustWait(authorization: string | null): boolean {
+    const { isAccessBehind, access } = this.#context.cluster;
+    if (!isAccessBehind) return false;
+    if (!this.hasGiven && !access.isClosed) return true;
+    const token = tokenIn(authorization);
+    return token?.startsWith(madePrefix) === true && !this.#given.has(digestOf(token));
+  }
+
+  /** Follows the state of the cluster and its time. */
+  look(): void {
+    const { cluster, clock } = this.#context;
+    const { access } = cluster;
+    const nowMicros = cluster.nowMicros();
+    const isChanged = access !== this.#access &&
+      (this.#access === undefined || !haveSameSecrets(access.tokens, this.#access.tokens));
+    this.#access = access;
+    if (isChanged || nowMicros >= this.#nextEndMicros) this.#renewMade(access.tokens, nowMicros);
+    const anybody = this.#anybody;
+    if (!this.hasGiven && !access.isClosed && !cluster.isAccessBehind) {
+      this.#anybody ??= holder(everybody);
+    } else if (anybody !== undefined) {
+      this.#anybody = undefined;
+      anybody.isEnded = true;
+      this.#onEnded();
+    }
+    this.uses.look(nowMicros);
+    const leftMs = (this.#nextEndMicros - nowMicros) / 1_000;
+    this.#lookAtMs = clock.monotonicMs() + Math.min(lookMs, leftMs);
+  }
+
+  #find(authorization: string | null): Caller {
+    if (this.mustWait(authorization)) {
+      const found = "the node has not heard from its cluster which access tokens count";
+      throw new RequestError("no_leader", `Cannot answer yet: ${found}`);
+    }
     if (authorization === null) {
       throw new RequestError("unauthorized", "Cannot answer without Authorization: Bearer <token>");
     }
-    const [, token] = authorization.length <= headerLengthMax && bearer.exec(authorization) || [];
+    const token = tokenIn(authorization);
     if (token === undefined) {
       throw new RequestError(
         "unauthorized",
         "Cannot read Authorization: it must be Bearer <token>",
       );
     }
-    const caller = this.#givenByDigest.get(digestOf(token)) ??
-      this.#madeByDigest.get(hash("sha256", token));
+    const caller = this.#given.get(digestOf(token)) ??
+      (token.startsWith(madePrefix) ? this.#made.get(hash("sha256", token)) : undefined);
     if (caller === undefined) {
-      throw new RequestError("unauthorized", "Cannot answer: the access token is unknown");
+      const message = "Cannot answer: the access token is unknown, has expired or was revoked";
+      throw new RequestError("unauthorized", message);
     }
+    if (caller.made !== undefined) this.uses.note(caller.id);
+    // One spelling only: a client could fill the map with others.
+    if (authorization === `Bearer ${token}`) this.#byHeader.set(authorization, caller);
     return caller;
   }
+
+  #renewMade(tokens: readonly MadeToken[], nowMicros: number): void {
+    const before = this.#made;
+    this.#made = new Map();
+    this.#nextEndMicros = Infinity;
+    const add = (made: MadeToken, digest: string, untilMicros: number) => {
+      const endsAtMicros = Math.min(untilMicros, made.expiresAtMicros ?? Infinity);
+      if (endsAtMicros <= nowMicros) return;
+      const { id, tenant, rights } = made;
+      const caller = before.get(digest) ?? holder({ id, tenant, rights: new Rights(rights), made });
+      caller.endsAtMicros = endsAtMicros;
+      this.#made.set(digest, caller);
+      this.#nextEndMicros = Math.min(this.#nextEndMicros, endsAtMicros);
+    };
+    for (const made of tokens) {
+      add(made, made.digest, Infinity);
+      if (made.old !== undefined) add(made, made.old.digest, made.old.untilMicros);
+    }
+    this.#changed(before, this.#made);
+  }
+
+  /** Ends the callers that are gone. */
+  #changed(before: ReadonlyMap<string, Holder>, now: ReadonlyMap<string, Holder>): void {
+    this.#byHeader.clear();
+    const callers = [...this.#given.values(), ...this.#made.values()];
+    this.#isShared = callers.some(({ tenant }) => tenant !== callers[0].tenant);
+    const gone = [...before].filter(([digest, caller]) => now.get(digest) !== caller);
+    for (const [, caller] of gone) caller.isEnded = true;
+    if (gone.length > 0) this.#onEnded();
+  }
+}
+
+/** Beginning of each token that is made at run time. */
+export const madePrefix = "ank_";
+
+/** Returns a caller of its own. All have one shape, which keeps the code that reads them fast. */
+function holder({ id, tenant, rights, made }: Caller): Holder {
+  return { id, tenant, rights, made, endsAtMicros: Infinity, isEnded: false };
+}
+
+function tokenIn(authorization: string | null): string | undefined {
+  if (authorization === null || authorization.length > headerLengthMax) return undefined;
+  return bearer.exec(authorization)?.[1];
+}
+
+/** Nothing else of a token changes but its last use. */
+function haveSameSecrets(left: readonly MadeToken[], right: readonly MadeToken[]): boolean {
+  return left === right || (left.length === right.length &&
+    left.every(({ digest }, place) => digest === right[place].digest));
 }
 
 /** Also `db.` alone, as from a script whose variable was empty: it opens nothing. */

@@ -4,6 +4,7 @@
  * @module
  */
 import type { MadeToken } from "../../sharding/mod.ts";
+import { RequestError } from "../errors.ts";
 import { Rights } from "./rights.ts";
 
 /** The holder of an access token. */
@@ -15,6 +16,15 @@ export interface Caller {
   readonly rights: Rights;
   /** Set if it was made at run time. */
   readonly made?: MadeToken;
+  /** The end of its secret, which a rotation may bring forward. */
+  readonly endsAtMicros?: number;
+  /** Turns true once its secret does not count any more. */
+  readonly isEnded?: boolean;
+}
+
+/** Returns the error for a request whose secret has ended while it was in work. */
+export function tokenEnded(): RequestError {
+  return new RequestError("unauthorized", "Cannot go on: the access token does not count any more");
 }
 
 /** The caller of an API that is open. */

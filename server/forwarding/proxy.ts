@@ -63,6 +63,11 @@ const ownOperations: ReadonlySet<string> = new Set([
   "getEvents",
   "listJobs",
   "runClusterVerb",
+  "getToken",
+  "listTokens",
+  "createToken",
+  "rotateToken",
+  "revokeToken",
   // They pass the request on to the one node that knows the answer.
   "getJob",
   "getArchive",
@@ -90,7 +95,6 @@ const ownOperations: ReadonlySet<string> = new Set([
   "getLeader",
   "getReplica",
   "openKv",
-  "notBuilt",
   "unknown",
 ]);
 /** Reads that any replica may answer if the client allows it. */

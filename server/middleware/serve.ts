@@ -7,11 +7,9 @@
  *
  * @module
  */
-import type { AccessState } from "../../sharding/mod.ts";
 import { durationBoundsMs, InvariantError } from "../../storage/env/mod.ts";
 import { Authenticator, checkReach } from "../access/authenticator.ts";
-import { everybody } from "../access/caller.ts";
-import type { AccessToken, AppContext } from "../context.ts";
+import type { AppContext } from "../context.ts";
 import { problemOf, RequestError } from "../errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
 import { Proxy } from "../forwarding/proxy.ts";
@@ -47,9 +45,7 @@ export class RequestServer implements ExchangeHost {
   readonly proxy: Proxy;
   /** Set if requests have to be passed on because of what they ask for. */
   readonly #forwarder: Proxy | undefined;
-  #authenticator: Authenticator;
-  /** The tokens that the authenticator was made of. */
-  #known: { readonly given: readonly AccessToken[]; readonly access: AccessState };
+  readonly authenticator: Authenticator;
   readonly #guard: PageGuard;
   readonly #meters = new Map<string, RouteMeter>();
   /** Start of request ids, different in each run of the node. */
@@ -62,7 +58,8 @@ export class RequestServer implements ExchangeHost {
     const { clock, closing, config } = context;
     this.context = context;
     this.timeouts = new Timeouts(clock, closing);
-    const share = (max: number) => new Shares(max, () => this.#authenticator.isShared);
+    this.authenticator = new Authenticator(context);
+    const share = (max: number) => new Shares(max, () => this.authenticator.isShared);
     this.#places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
     this.watches = share(config.watchCountMax);
@@ -77,8 +74,6 @@ export class RequestServer implements ExchangeHost {
     });
     this.proxy = new Proxy({ context, bodies: this.bodies, requests });
     this.#forwarder = this.proxy.isNeeded ? this.proxy : undefined;
-    this.#authenticator = new Authenticator(config.tokens, context.cluster.access);
-    this.#known = { given: config.tokens, access: context.cluster.access };
     this.#guard = new PageGuard(config.advertisedHost, config.pageOrigin);
   }
 
@@ -97,13 +92,6 @@ export class RequestServer implements ExchangeHost {
     this.#idle ??= Promise.withResolvers();
     if (this.#inWorkCount === 0) this.#idle.resolve();
     return this.#idle.promise;
-  }
-
-  /** Knows other access tokens from now on. */
-  renewTokens(tokens: readonly AccessToken[]): void {
-    const { access } = this.context.cluster;
-    this.#authenticator = new Authenticator(tokens, access);
-    this.#known = { given: tokens, access };
   }
 
   nextRequestId(): string {
@@ -197,13 +185,15 @@ export class RequestServer implements ExchangeHost {
     }
     if (access === "open") return false;
     const { cluster, config } = this.context;
-    if (cluster.access !== this.#known.access) this.renewTokens(this.#known.given);
-    const authenticator = this.#authenticator;
+    const { authenticator } = this;
+    const isFree = access === "metrics" && config.isMetricsOpen;
+    if (!isFree || authenticator.isOpen) {
+      const authorization = authenticator.isOpen ? null : exchange.header("authorization");
+      exchange.caller = authenticator.callerOf(authorization, exchange.startedAtMs);
+    }
     if (authenticator.isOpen) {
-      exchange.caller = everybody;
       if (!(exchange.request instanceof PassedRequest)) this.#guard.check(exchange.request);
-    } else if (access !== "metrics" || !config.isMetricsOpen) {
-      exchange.caller = authenticator.callerOf(exchange.header("authorization"));
+    } else if (!isFree) {
       checkReach(exchange.caller.id, exchange.path);
       if (access === undefined) exchange.caller.rights.checkPrefix("admin", "");
     }

@@ -8,6 +8,7 @@
  *  1. No secret is in it, only digests.
  *  2. Two tokens never share an id or a name.
  *  3. A token that is revoked or has expired makes and rotates no other.
+ *  4. A change of tokens that comes again, also after later ones, brings no secret back. So it may be repeated.
  *
  * @module
  */
@@ -67,6 +68,8 @@ export interface AccessState {
   /** Set for good by the first token. No node answers without a token then. */
   readonly isClosed: boolean;
   readonly tokens: readonly MadeToken[];
+  /** The ids of the last revoked tokens. */
+  readonly revokedIds?: readonly string[];
   /** In the order of their prefixes. */
   readonly quotas: readonly Quota[];
   readonly seals: readonly AuditSeal[];
@@ -78,6 +81,8 @@ export type AccessChange =
   | {
     readonly step: "rotate";
     readonly id: string;
+    /** The digest that it replaces. */
+    readonly from: string;
     readonly digest: string;
     readonly keepOldMicros: number;
     /** The id of the token that asks, if that was made at run time. */
@@ -96,6 +101,7 @@ export interface AccessRefusal {
     | "too_many_tokens"
     | "too_many_made"
     | "too_many_quotas"
+    | "changing"
     | "unknown_token"
     | "unknown_maker";
   readonly reason: string;
@@ -106,6 +112,11 @@ export const accessLimits = { tokenCount: 1_000, madeCount: 100, quotaCount: 256
 
 /** The state of a cluster that has never changed it. */
 export const emptyAccess: AccessState = { isClosed: false, tokens: [], quotas: [], seals: [] };
+
+/** Tells whether a change makes or ends a secret. */
+export function isOfSecrets({ step }: AccessChange): boolean {
+  return step === "create" || step === "rotate" || step === "revoke";
+}
 
 /** Applies a change. @param atMicros The time of its log entry. */
 export function withAccess(
@@ -121,10 +132,20 @@ export function withAccess(
       return { ...state, seals: [...others, change.seal] };
     }
     default: {
+      const { revokedIds = [] } = state;
+      if (change.step === "create" && revokedIds.includes(change.token.id)) return state;
       const living = state.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > atMicros);
       const tokens = changedTokens(living, change, atMicros);
       if ("code" in tokens) return tokens;
-      return { ...state, tokens, isClosed: state.isClosed || tokens.length > 0 };
+      const gone = change.step === "revoke"
+        ? living.filter((token) => !tokens.includes(token))
+        : [];
+      return {
+        ...state,
+        tokens,
+        revokedIds: [...revokedIds, ...gone.map(({ id }) => id)].slice(-accessLimits.tokenCount),
+        isClosed: state.isClosed || tokens.length > 0,
+      };
     }
   }
 }
@@ -143,15 +164,17 @@ function changedTokens(
         : token
     );
   }
-  const known = tokens.find(({ id }) => id === change.id);
-  if (known === undefined) return { code: "unknown_token", reason: "There is no such token" };
   if (change.step === "revoke") {
     const { id, withMade } = change;
-    return tokens.filter((token) => token !== known && !(withMade && token.makers.includes(id)));
+    return tokens.filter((token) => token.id !== id && !(withMade && token.makers.includes(id)));
   }
-  if (change.by !== undefined && !tokens.some(({ id }) => id === change.by)) return makerGone;
-  // The same change once more must not push the old secret out.
+  const known = tokens.find(({ id }) => id === change.id);
+  if (known === undefined) return { code: "unknown_token", reason: "There is no such token" };
   if (known.digest === change.digest) return tokens;
+  if (change.by !== undefined && !tokens.some(({ id }) => id === change.by)) return makerGone;
+  if (known.digest !== change.from) {
+    return { code: "changing", reason: "Another order has rotated the token meanwhile" };
+  }
   const old = { digest: known.digest, untilMicros: atMicros + change.keepOldMicros };
   const rotated = {
     ...known,

@@ -8,7 +8,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
-import { accessSince } from "./access_state.ts";
+import { changeAccess } from "./access_calls.ts";
 import { goneFrom } from "./peer_book.ts";
 import { onlyHeldBy } from "./placement_state.ts";
 import { layoutFrom } from "./shard_layout.ts";
@@ -74,12 +74,8 @@ export async function runAdminCommand(
       }
       return await proposeMeta(parts, command, options);
     }
-    case "access": {
-      // After the first change no older member joins. A token must be revoked also while a member is away.
-      const unknown = state.access === undefined ? whyUnknown(parts, accessSince) : undefined;
-      if (unknown !== undefined) return refused("member_missing", unknown);
-      return await proposeMeta(parts, command, options);
-    }
+    case "access":
+      return await changeAccess(parts, command.change, options);
     case "split":
     case "merge":
       return await reshard(parts, command, options);

@@ -18,7 +18,8 @@ import { linksSince } from "../shard/link/settings.ts";
 import { toCallError } from "../shard/failures.ts";
 import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_calls.ts";
 import type { ShardMap } from "../shard/shard_map.ts";
-import { accessSince, type AccessState, emptyAccess } from "./access_state.ts";
+import { AccessCopy } from "./access_calls.ts";
+import { accessSince, type AccessState, emptyAccess, isOfSecrets } from "./access_state.ts";
 import {
   type AdminContext,
   reshardSince,
@@ -85,6 +86,7 @@ export class ClusterControl implements ClusterAdmin {
   readonly #keeper: ClusterKeeper;
   readonly #peers: PeerBook;
   readonly #announcer: Announcer;
+  readonly #access: AccessCopy;
   readonly #journal: ClusterJournal;
   readonly #context: AdminContext;
   /** Of each replica, by its group. */
@@ -100,6 +102,7 @@ export class ClusterControl implements ClusterAdmin {
     const balancer = new Balancer(parts, (options) => this.shards(options));
     this.#keeper = new ClusterKeeper(parts, balancer);
     this.#peers = new PeerBook(parts);
+    this.#access = new AccessCopy(parts);
     this.#journal = new ClusterJournal(parts, () => this.removal !== undefined);
     this.#announcer = new Announcer({
       parts,
@@ -113,6 +116,7 @@ export class ClusterControl implements ClusterAdmin {
     this.#serve();
     this.#peers.start();
     this.#journal.start();
+    this.#access.start();
     this.#attend(this.#parts.metaGroup);
     this.#inBackground(this.#announcer.run());
     this.#keeper.start();
@@ -162,7 +166,8 @@ export class ClusterControl implements ClusterAdmin {
     this.#announcer.stop();
     this.#journal.stop();
     for (const stop of this.#stops.values()) stop();
-    await Promise.all([this.#keeper.stop(), this.#peers.stop(), ...this.#background]);
+    const stopping = [this.#keeper.stop(), this.#peers.stop(), this.#access.stop()];
+    await Promise.all([...stopping, ...this.#background]);
   }
 
   get shardMap(): ShardMap {
@@ -179,6 +184,22 @@ export class ClusterControl implements ClusterAdmin {
 
   get access(): AccessState {
     return this.#parts.machine.state.access ?? emptyAccess;
+  }
+
+  get isAccessBehind(): boolean {
+    return this.#access.isBehind;
+  }
+
+  onAccess(changed: () => void): void {
+    this.#access.observe(changed);
+  }
+
+  refreshAccess(options: { readonly deadlineMs: number }): Promise<void> {
+    return this.#access.refresh(options);
+  }
+
+  nowMicros(): number {
+    return this.#parts.time.wallMicros();
   }
 
   get isMetaLeader(): boolean {
@@ -250,7 +271,8 @@ export class ClusterControl implements ClusterAdmin {
   ): Promise<AdminOutcome> {
     const { calls, metaGroup: group } = this.#parts;
     const call = { kind: adminKind, group, question: command };
-    const outcome = await calls.atLeader(call, { deadlineMs, effect: "once" });
+    const effect = command.kind === "access" && isOfSecrets(command.change) ? "idempotent" : "once";
+    const outcome = await calls.atLeader(call, { deadlineMs, effect });
     if (outcome === null) {
       const reason = "The leader runs an older version, which does not know this order";
       return { isDone: false, code: "member_missing", reason };

@@ -302,6 +302,14 @@ export interface ClusterAdmin {
   readonly leader: LeaderView;
   /** Tokens, quotas and seals as this node knows them. Each change makes another object. */
   readonly access: AccessState;
+  /** True while `access` may lack what happened before this node started. */
+  readonly isAccessBehind: boolean;
+  /** Calls `changed` whenever one of these two may have changed. */
+  onAccess(changed: () => void): void;
+  /** Resolves once `access` has all changes that were answered. @throws {ShardError} `no_leader`. */
+  refreshAccess(options: { readonly deadlineMs: number }): Promise<void>;
+  /** Returns the time of the cluster, which no single wrong clock moves. */
+  nowMicros(): number;
   readonly isMetaLeader: boolean;
   /** True if this node leads all shards. */
   readonly isDataLeader: boolean;

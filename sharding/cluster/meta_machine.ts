@@ -36,6 +36,8 @@ export interface MetaMachineConfig {
 
 const fileName = "STATE";
 const fileFormat = 1;
+/** The same, of a cluster that has made tokens. A program that knows no rights would let everybody in. */
+const closedFormat = 2;
 const headerSizeBytes = 8;
 
 /** The contents of the file: the state as of a log entry. */
@@ -88,6 +90,11 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
   /** The state as of `appliedIndex`. */
   get state(): MetaState {
     return this.#applied.state;
+  }
+
+  /** The state as of `durableIndex`. */
+  get durableState(): MetaState {
+    return this.#durable.state;
   }
 
   get appliedIndex(): number {
@@ -231,7 +238,8 @@ export function encodeMetaCommand(out: ByteWriter, command: MetaCommand): void {
 function encode({ index, term, state }: MetaFile): Uint8Array {
   const text = JSON.stringify(state);
   const checksum = crc32(`${index} ${term} ${text}`);
-  const head = JSON.stringify({ format: fileFormat, index, term, checksum });
+  const format = state.access?.isClosed === true ? closedFormat : fileFormat;
+  const head = JSON.stringify({ format, index, term, checksum });
   return new TextEncoder().encode(`${head.slice(0, -1)},"state":${text}}\n`);
 }
 
@@ -244,10 +252,10 @@ function parse(text: string, path: string): MetaFile {
     throw corrupt("it is not JSON");
   }
   const { format, index, term, checksum, state } = fields;
-  if (format !== fileFormat) {
+  if (format !== fileFormat && format !== closedFormat) {
     throw new StorageError(
       "unsupported_format",
-      `Cannot read ${path}: it has format ${String(format)}, known is ${fileFormat}`,
+      `Cannot read ${path}: it has format ${String(format)}, known is ${closedFormat}`,
     );
   }
   const found = crc32(`${String(index)} ${String(term)} ${JSON.stringify(state)}`);

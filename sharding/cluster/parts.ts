@@ -52,10 +52,10 @@ export interface ClusterParts {
   readonly channel: PeerChannel;
   readonly calls: GroupCalls;
   readonly clock: Clock;
-  readonly time: Pick<ClusterTime, "isOff" | "isSound" | "view">;
+  readonly time: Pick<ClusterTime, "isOff" | "isSound" | "view" | "wallMicros">;
   readonly logger: Logger;
   readonly machine: MetaMachine;
-  readonly metaGroup: AdminGroup & Pick<RaftGroup<AdminOutcome>, "propose">;
+  readonly metaGroup: AdminGroup & Pick<RaftGroup<AdminOutcome>, "propose" | "whenApplied">;
   /** The groups of the shards on this node, in order. None on a router. */
   readonly dataGroups: readonly AdminGroup[];
   /** The groups of all shards, in order, once a node with data need not hold all of them. */

@@ -69,15 +69,6 @@ Deno.test("an unknown path is 404, another method 405 with Allow, OPTIONS 204", 
   equal(options.headers.get("allow"), "GET, HEAD, PUT, DELETE, OPTIONS");
 });
 
-const later: [string, string][] = [
-  ["POST", "/v1/admin/tokens"],
-];
-for (const [method, path] of later) {
-  Deno.test(`${method} ${path} is not built yet, and says so`, async () => {
-    await problem(await harness().send(method, path), 501, "not_implemented");
-  });
-}
-
 Deno.test("a mistyped route of operators is not found", async () => {
   await problem(await harness().send("GET", "/v1/admin/retentoin"), 404, "not_found");
 });

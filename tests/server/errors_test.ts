@@ -30,7 +30,6 @@ const statuses: Record<string, number> = {
   method_not_allowed: 405,
   not_acceptable: 406,
   unsupported_media_type: 415,
-  not_implemented: 501,
 };
 
 Deno.test("every promised code has its status", () => {

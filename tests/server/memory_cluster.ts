@@ -41,6 +41,8 @@ export class MemoryCluster implements ClusterAdmin {
   access = emptyAccess;
   /** The time of changes of `access`. */
   nowMicros = (): number => 0;
+  isAccessBehind = false;
+  readonly #accessObservers: (() => void)[] = [];
   isMetaLeader = true;
   isDataLeader = true;
   holdsData = true;
@@ -75,6 +77,19 @@ export class MemoryCluster implements ClusterAdmin {
   lead(leaderId: number | undefined): void {
     this.leader.leaderId = leaderId;
     for (const { roleChanged } of this.#observers) roleChanged();
+  }
+
+  onAccess(changed: () => void): void {
+    this.#accessObservers.push(changed);
+  }
+
+  /** Tells that `access` or `isAccessBehind` has changed. */
+  tellAccess(): void {
+    for (const changed of this.#accessObservers) changed();
+  }
+
+  refreshAccess(): Promise<void> {
+    return this.failure === undefined ? Promise.resolve() : Promise.reject(this.failure);
   }
 
   view(): Promise<ClusterView> {
@@ -136,6 +151,7 @@ export class MemoryCluster implements ClusterAdmin {
     const access = withAccess(this.access, command.change, this.nowMicros());
     if ("code" in access) return Promise.resolve({ isDone: false, ...access });
     this.access = access;
+    this.tellAccess();
     return Promise.resolve({ isDone: true });
   }
 }

@@ -2,21 +2,21 @@
  * @module
  */
 import { equal, throws } from "node:assert/strict";
-import { Authenticator, checkReach } from "../../../server/access/authenticator.ts";
-import { emptyAccess } from "../../../sharding/cluster/access_state.ts";
+import { checkReach } from "../../../server/access/authenticator.ts";
+import { harness } from "../harness.ts";
 
 Deno.test("callerOf() knows every token, and returns no name without tokens", () => {
   const tokens = [{ name: "a", token: "one" }, { name: "b", token: "two" }];
-  const authenticator = new Authenticator(tokens, emptyAccess);
+  const { authenticator } = harness({ tokens }).server;
   equal(authenticator.isOpen, false);
   equal(authenticator.callerOf("Bearer one").id, "a");
   equal(authenticator.callerOf("Bearer two").id, "b");
-  equal(new Authenticator([], emptyAccess).callerOf(null).id, "");
+  equal(harness().server.authenticator.callerOf(null).id, "");
 });
 
 for (const header of [null, "", "Bearer ", "Bearer on", "Bearer onee", "Bearer ONE", "Token one"]) {
   Deno.test(`callerOf() refuses ${header}`, () => {
-    const authenticator = new Authenticator([{ name: "a", token: "one" }], emptyAccess);
+    const { authenticator } = harness({ tokens: [{ name: "a", token: "one" }] }).server;
     throws(() => authenticator.callerOf(header), { code: "unauthorized" });
   });
 }

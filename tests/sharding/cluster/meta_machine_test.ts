@@ -202,7 +202,7 @@ Deno.test("Any damage of the file is found when it is opened", async () => {
 Deno.test("MetaMachine refuses a file of another format", async () => {
   const disk = await emptyDisk();
   const file = disk.open(path, "create");
-  file.writeSync(new TextEncoder().encode('{"format":2,"index":1}'), 0);
+  file.writeSync(new TextEncoder().encode('{"format":3,"index":1}'), 0);
   file.close();
   await rejects(open(disk), { code: "unsupported_format" });
 });
