@@ -56,8 +56,8 @@ export const queryBugs: readonly PlantedBug[] = [
   {
     name: "a query returns entries before a slower shard has come as far",
     file: "sharding/shard/query/run.ts",
-    find: "if (isPast(bar, progress)) open.delete(lane);",
-    replace: "open.delete(lane);",
+    find: "if (isPast(bar, progress)) open.delete(progress);",
+    replace: "open.delete(progress);",
     tests: ["tests/sharding/shard/query/run_test.ts"],
   },
   {
