@@ -9,6 +9,7 @@
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import project from "../deno.json" with { type: "json" };
+import { billOfMaterials } from "./sbom.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 
@@ -37,6 +38,7 @@ export async function pack(folder: string): Promise<string> {
     Deno.copyFileSync(`${root}deploy/npm/ankylo`, `${stage}/bin/ankylo`);
     Deno.copyFileSync(`${root}deploy/npm/README.md`, `${stage}/README.md`);
     Deno.writeTextFileSync(`${stage}/LICENSE`, licences(bundled));
+    Deno.writeTextFileSync(`${stage}/sbom.cdx.json`, billOfMaterials());
     Deno.writeTextFileSync(`${stage}/package.json`, JSON.stringify(manifest(), null, 2));
     Deno.mkdirSync(folder, { recursive: true });
     const name = await run("npm", ["pack", "--silent", "--pack-destination", folder, stage]);

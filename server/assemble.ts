@@ -313,7 +313,18 @@ function openArchive({ url, ...rest }: ArchiveSetup, config: ServerConfig): Arch
     const message = `Cannot use archive=${target}: the process may not ${name} there; ${advice}`;
     throw new ConfigError("invalid_config", message);
   }
+  if (path !== undefined) makeConfinedFolder(path);
   return { store, target, ...rest };
+}
+
+/** Makes the folder of an archive if its store could not: that syncs the folder above, and so must read it. */
+function makeConfinedFolder(path: string): void {
+  if (Deno.permissions.querySync({ name: "read", path: `${path}/..` }).state === "granted") return;
+  try {
+    Deno.mkdirSync(path, { recursive: true, mode: 0o700 });
+  } catch {
+    // An archive that is away does not stop a node. Its store tells why.
+  }
 }
 
 function advertisedHost(config: ServerConfig): string {

@@ -42,7 +42,20 @@ export interface OpenedStore {
   readonly target: string;
   /** The past that the URL ends with, without "/". */
   readonly past: string | undefined;
+  /** The `HOST:PORT` at which a bucket is asked. */
+  readonly address?: string;
 }
+
+/** The variables of the environment that a bucket may need. */
+export const bucketVariables: readonly string[] = [
+  "AWS_ACCESS_KEY_ID",
+  "AWS_SECRET_ACCESS_KEY",
+  "AWS_SESSION_TOKEN",
+  "AWS_REGION",
+  "AWS_DEFAULT_REGION",
+  "AWS_ENDPOINT_URL_S3",
+  "AWS_ENDPOINT_URL",
+];
 
 const keyLinePattern = new RegExp(`^[0-9A-Fa-f]{${archiveKeySizeBytes * 2}}$`);
 /** No more than the names that pasts have: `shop-20261223` is the folder of an archive. */
@@ -52,7 +65,7 @@ const forms = "write file:///FOLDER or s3://BUCKET/PREFIX?region=REGION";
 /** Opens a store. Nothing is read or written yet. @throws {ArchiveError} `invalid_archive`, with what to do. */
 export function openStore(url: string, access: StoreAccess): OpenedStore {
   const keys = access.keyFile === undefined ? [] : readKeys(access.keyFile);
-  const { store, target, past } = url.startsWith("s3:")
+  const { store, ...place } = url.startsWith("s3:")
     ? openBucket(url, access)
     : openFolder(url, access);
   const random = {
@@ -60,16 +73,11 @@ export function openStore(url: string, access: StoreAccess): OpenedStore {
   };
   return {
     store: new SealedStore(store, { keys, random, clock: new SystemClock() }),
-    target,
-    past,
+    ...place,
   };
 }
 
-interface Opened {
-  readonly store: ObjectStore;
-  readonly target: string;
-  readonly past: string | undefined;
-}
+type Opened = Omit<OpenedStore, "store"> & { readonly store: ObjectStore };
 
 function openFolder(url: string, { directory = "." }: StoreAccess): Opened {
   const path = /^file:(?:\/\/(?=\/))?([^?#]+)$/.exec(url)?.[1];
@@ -117,13 +125,16 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
   }
   // A standby shows its URL to clients.
   if (endpoint?.username || endpoint?.password) throw refused(url, "an endpoint has no secrets");
+  const { origin, hostname, port, protocol } = endpoint ??
+    new URL(`https://s3.${region}.amazonaws.com`);
+  // A certificate for all buckets of AWS does not fit those with a dot.
+  const isInPath = endpoint !== undefined || bucket.includes(".");
   const store = new S3Store({
-    endpoint: endpoint?.origin ?? `https://s3.${region}.amazonaws.com`,
+    endpoint: origin,
     region,
     bucket,
     prefix: root === "" ? "" : `${root.slice(1)}/`,
-    // A certificate for all buckets of AWS does not fit those with a dot.
-    isInPath: endpoint !== undefined || bucket.includes("."),
+    isInPath,
     credentials: {
       accessKeyId: required(environment, "AWS_ACCESS_KEY_ID"),
       secretAccessKey: required(environment, "AWS_SECRET_ACCESS_KEY"),
@@ -132,7 +143,10 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
     clock: new SystemClock(),
     random: new SeededRandom(Math.floor(Math.random() * Number.MAX_SAFE_INTEGER)),
   });
-  return { store, target: `s3://${bucket}${root}`, past };
+  const address = `${isInPath ? "" : `${bucket}.`}${hostname}:${
+    port || (protocol === "http:" ? 80 : 443)
+  }`;
+  return { store, target: `s3://${bucket}${root}`, past, address };
 }
 
 /** Takes the folder of a past off the end of a path. */

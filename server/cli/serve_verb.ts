@@ -21,6 +21,7 @@ import {
 } from "../config/config.ts";
 import { type ConfigField, environmentNameOf, flagOf } from "../config/field.ts";
 import { configFields } from "../config/fields.ts";
+import { narrowestCommand } from "../config/permissions.ts";
 import { createServer, type HostParts, type Server } from "../mod.ts";
 import { CliError, exitCodes, oneLine } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
@@ -40,16 +41,24 @@ export function addServe(program: Command, io: CliIo): void {
   for (const field of configFields) command.addOption(optionOf(field));
   command.option("--config <FILE.json>", "file with any of these fields (or ANKYLO_CONFIG)");
   command.option("--print-config", "print the values of all fields, and exit");
+  command.option("--print-command", "print the narrowest deno run for these fields, and exit");
   withOutput(command);
   withExamples(command, [
     "serve",
     "serve --data-dir /var/lib/ankylo --listen 127.0.0.1:4512 --retention 1h",
     "serve --config ankylo.json --print-config",
+    "serve --config ankylo.json --print-command",
   ]);
   command.action(async (options: Record<string, unknown>) => {
     const config = readServeConfig(options, io);
     if (options.printConfig === true) {
       return await printConfig(config, io, options.output === "json" ? "json" : "table");
+    }
+    if (options.printCommand === true) {
+      const narrowest = narrowestCommand(config, io.environment, configPathOf(options, io));
+      if (options.output === "json") return await printJson(io, narrowest);
+      for (const note of narrowest.notes) io.writeError(`note: ${note}\n`);
+      return await io.write(`${narrowest.command}\n`);
     }
     const exitCode = await runServer({ config, io });
     if (exitCode !== exitCodes.done) {
@@ -63,11 +72,10 @@ function optionOf(field: ConfigField): Option {
   const byDefault = field.default === undefined
     ? ""
     : ` (default ${formatValue(field, field.default)})`;
-  const later = field.awaits === undefined ? "" : "; not implemented yet";
   const more = field.isList ? "; may be repeated" : "";
   const option = new Option(
     `${flagOf(field)} ${value}`,
-    `${field.description}${byDefault}${more}${later}`,
+    `${field.description}${byDefault}${more}`,
   );
   if (!field.isList) return option;
   return option.argParser((text: string, before?: string) =>
@@ -85,10 +93,13 @@ export function readServeConfig(options: Readonly<Record<string, unknown>>, io: 
   for (const { name } of configFields) {
     if (options[name] !== undefined) flags[name] = options[name];
   }
-  const given = options.config ?? io.environment("ANKYLO_CONFIG");
-  const path = given === undefined ? undefined : String(given);
+  const path = configPathOf(options, io);
   const file = path === undefined ? undefined : { path, text: readFile(path) };
   return readConfig({ flags, environment: io.environment, file });
+}
+
+function configPathOf(options: Readonly<Record<string, unknown>>, io: CliIo): string | undefined {
+  return options.config === undefined ? io.environment("ANKYLO_CONFIG") : String(options.config);
 }
 
 function readFile(path: string): string {
@@ -207,7 +218,7 @@ export async function printConfigHelp(io: CliIo): Promise<void> {
       `${flagOf(field)} (${field.name})`,
       environmentNameOf(field),
       formatValue({ ...field, isSecret: false }, field.default),
-      field.awaits === undefined ? formatBounds(field) : "not implemented yet",
+      formatBounds(field),
       field.description,
     ]),
   );

@@ -26,7 +26,7 @@ import {
 } from "./values.ts";
 
 /** The codes of a {@linkcode ConfigError}. */
-export type ConfigErrorCode = "invalid_config" | "not_implemented";
+export type ConfigErrorCode = "invalid_config";
 
 /** Thrown for a wrong configuration. The message is one line. */
 export class ConfigError extends Error {
@@ -189,12 +189,6 @@ function readField(
     throw new ConfigError(
       "invalid_config",
       `Cannot use ${field.name}=${shown} (${source}): it is ${describe(field)}`,
-    );
-  }
-  if (field.awaits !== undefined && value !== field.default) {
-    throw new ConfigError(
-      "not_implemented",
-      `Cannot use ${field.name}=${value} (${source}): ${field.awaits} are not implemented yet`,
     );
   }
   return { field, value, source };

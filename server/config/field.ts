@@ -29,8 +29,6 @@ export interface ConfigField {
   readonly isList?: true;
   /** Set if the value must never be printed. */
   readonly isSecret?: boolean;
-  /** The missing feature without which only the default is allowed. */
-  readonly awaits?: string;
 }
 
 /** Returns the flag of a field: `--data-dir` for `dataDir`. */

@@ -4,8 +4,7 @@
  * `config.ts` reads values by this table, `serve --help` and `help config` print it, and the flags of
  * `serve` come from it.
  *
- * A field with `awaits` belongs to a feature that does not exist yet. Any value but its default is refused,
- * so that nobody relies on it.
+ * `serve --print-command` lets a node read each field of the shape `FILE`, and also write each `DIR`.
  *
  * @module
  */
@@ -453,13 +452,6 @@ const securityFields: readonly ConfigField[] = [
     kind: "text",
     shape: "FILE",
     description: "private key of the API, PEM; needs tlsCert",
-  },
-  {
-    name: "tlsClientCa",
-    kind: "text",
-    shape: "FILE",
-    description: "authority that signs the certificates of clients",
-    awaits: "client certificates",
   },
   {
     name: "peerTlsCert",

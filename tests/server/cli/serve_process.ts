@@ -82,7 +82,8 @@ export async function spawnFailing(folder: string, brokenPath: string): Promise<
   );
 }
 
-async function untilReady(child: Deno.ChildProcess): Promise<ServeProcess> {
+/** Waits until a process says that it is ready. */
+export async function untilReady(child: Deno.ChildProcess): Promise<ServeProcess> {
   const stderr = new Response(child.stderr).text();
   const reader = child.stdout.getReader();
   let text = "";

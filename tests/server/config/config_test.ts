@@ -42,8 +42,7 @@ function refusal(sources: ConfigSources): ConfigError {
   return found;
 }
 
-const settable = configFields.filter((field) => field.awaits === undefined);
-for (const field of settable) {
+for (const field of configFields) {
   Deno.test(`readConfig() takes ${field.name} from each source, the nearest first`, () => {
     const more = Object.fromEntries(
       togetherWith(field.name).map((name) => [name, "other"]),
@@ -66,7 +65,7 @@ for (const field of settable) {
   });
 }
 
-for (const field of settable.filter(({ bounds }) => bounds !== undefined)) {
+for (const field of configFields.filter(({ bounds }) => bounds !== undefined)) {
   Deno.test(`readConfig() holds ${field.name} to its bounds`, () => {
     const [smallest, largest] = field.bounds ?? [0, 0];
     const unit = field.kind === "duration" ? "ms" : "";
@@ -86,20 +85,8 @@ for (const field of settable.filter(({ bounds }) => bounds !== undefined)) {
   });
 }
 
-const later = [
-  { tlsClientCa: "ca.pem" },
-];
-for (const flags of later) {
-  const [name] = Object.keys(flags);
-  Deno.test(`readConfig() says that ${name} is not implemented yet`, () => {
-    const { code, message } = refusal({ flags });
-    equal(code, "not_implemented");
-    match(message, new RegExp(`^Cannot use ${name}=.*flag --.*not implemented yet$`));
-  });
-}
-
-Deno.test("readConfig() takes the default of what later work brings", () => {
-  readConfig({ flags: { role: "data", shards: "1", replicas: 1 } });
+Deno.test("readConfig() knows no certificates of clients", () => {
+  match(refusal({ flags: { tlsClientCa: "ca.pem" } }).message, /there is no such field$/);
 });
 
 Deno.test("readConfig() refuses a field that nobody knows, by name and file", () => {

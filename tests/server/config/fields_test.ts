@@ -6,7 +6,7 @@ import { configFields } from "../../../server/config/fields.ts";
 Deno.test("configFields holds every option that users were promised, once", () => {
   const promised = "name data-dir listen peer-listen advertise peer-advertise cluster join role " +
     "zone shards replicas access-token access-token-file cluster-secret-file tls-cert tls-key " +
-    "tls-client-ca peer-tls-cert peer-tls-key peer-tls-ca retention archive watches-max " +
+    "peer-tls-cert peer-tls-key peer-tls-ca retention archive watches-max " +
     "watch-lag-max autovacuum vacuum-dead-ratio vacuum-io-max vacuum-interval";
   const flags = configFields.map(flagOf);
   for (const name of promised.split(" ")) ok(flags.includes(`--${name}`), name);

@@ -1,0 +1,167 @@
+/**
+ * The narrowest `deno run` for a configuration, for `serve --print-command`.
+ *
+ * A package that was tampered with can do all that the process may. So the process gets the files, folders and
+ * addresses that its fields name, and no others.
+ *
+ * 1. Files and folders follow from the shapes in the table of fields. The runtime judges a path by its name: a file
+ *    may be a link, and may be replaced.
+ * 2. The command works in any folder: paths are absolute, and variables of the environment become flags.
+ * 3. It has no secret.
+ *
+ * @module
+ */
+import { dirname, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import { bucketVariables, openStore } from "../archive/open_store.ts";
+import { readArchives } from "./archive_settings.ts";
+import { readClusterSetup } from "./cluster_settings.ts";
+import { ConfigError, formatValue, type ServerConfig, type Setting } from "./config.ts";
+import { environmentNameOf, flagOf } from "./field.ts";
+import { isLoopback } from "./values.ts";
+
+/** A command that runs a node. */
+export interface NarrowestCommand {
+  /** One line for a POSIX shell. */
+  readonly command: string;
+  /** Things that the node cannot do with it, and that it needs. */
+  readonly notes: readonly string[];
+}
+
+/**
+ * Returns the command for a configuration. No file with secrets has to be there.
+ *
+ * @param configPath The file from which fields were read.
+ * @throws {ConfigError} @throws {ArchiveError} for a wrong URL.
+ */
+export function narrowestCommand(
+  config: ServerConfig,
+  environment: (name: string) => string | undefined,
+  configPath?: string,
+): NarrowestCommand {
+  const main = fileURLToPath(new URL("../main.ts", import.meta.url));
+  const thread = fileURLToPath(
+    new URL("../../storage/compaction/thread_worker.ts", import.meta.url),
+  );
+  const isPacked = !main.endsWith(".ts");
+  const placeOf = (url: string) =>
+    openStore(url, { environment: (name) => name.includes("_KEY") ? "unused" : environment(name) });
+  const archives = readArchives(config).map(({ url }) => placeOf(url));
+  const followed = config.text("follow");
+  const places = followed === undefined ? archives : [...archives, placeOf(followed)];
+  const foldersOf = (stores: typeof places) =>
+    stores.flatMap(({ target }) => /^file:\/\/(.*)/s.exec(target)?.[1] ?? []);
+  const pathsOf = (shape: string) =>
+    config.settings.filter((setting) => setting.field.shape === shape && isPath(setting))
+      .map(({ value }) => resolve(String(value)));
+
+  const file = configPath === undefined ? [] : [resolve(configPath)];
+  const written = [...pathsOf("DIR"), ...foldersOf(archives)];
+  const read = [
+    ...written,
+    ...foldersOf(places),
+    ...pathsOf("FILE"),
+    ...file,
+    isPacked ? thread : dirname(dirname(thread)),
+  ];
+  const buckets = places.flatMap(({ address }) => address ?? []);
+  const { addresses, note } = peersOf(config);
+  const words = [
+    // The package brings its own Deno, and has no deno.json.
+    ...isPacked
+      ? [Deno.execPath(), "run", "--no-config", "--no-lock", "--unstable-no-legacy-abort"]
+      : ["deno", "run"],
+    "--v8-flags=--max-semi-space-size=8",
+    "--no-prompt",
+    addresses === undefined ? "--allow-net" : allow("net", [...addresses, ...buckets]),
+    allow("read", outermost(read)),
+    allow("write", outermost(written)),
+    // All of ours: a variable that may not be read would be ignored without a word.
+    allow("env", ["ANKYLO_*", ...buckets.length > 0 ? bucketVariables : []]),
+    allow("sys", ["statfs", "osUptime"]),
+    main,
+    "serve",
+    ...file.flatMap((path) => ["--config", path]),
+  ];
+  const secrets = config.settings.filter(({ field, source }) =>
+    field.isSecret && /^(flag|environment)/.test(source)
+  );
+  return {
+    command: [...words.map(quoted), ...config.settings.flatMap(argumentsOf)].join(" "),
+    notes: [
+      note,
+      ...addresses === undefined
+        ? []
+        : ["A link that this cluster adds needs the addresses of its peer in --allow-net."],
+      "A restore from another archive needs its folder in --allow-read, or its host in --allow-net and AWS_* in --allow-env.",
+      `The node cannot sync the folders above its own. Before the first start: mkdir -p -m 700 ${
+        outermost(written).map(quoted).join(" ")
+      } && sync`,
+      ...secrets.map(({ field }) =>
+        `Secrets are not printed: export ${environmentNameOf(field)} before the start.`
+      ),
+    ],
+  };
+}
+
+/** Returns the addresses at which a node listens and finds other members; none if they cannot be known. */
+function peersOf(config: ServerConfig): { addresses?: string[]; note: string } {
+  const { peerListen, founders = [], join } = readClusterSetup(config);
+  const own = [config.word("listen"), peerListen];
+  if (join === undefined) {
+    return {
+      addresses: [...own, ...founders.map(({ address }) => address)],
+      note:
+        "Any other member, also one that has joined already, needs its peer address in --allow-net of all nodes. " +
+        "So does a member that advertises another address than --cluster has.",
+    };
+  }
+  const hosts = [...own, join].map((address) => address.replace(/:\d+$/, ""));
+  const unknown = "--join does not name the other members, so --allow-net allows";
+  return hosts.every((host) => isLoopback(host.replaceAll(/[[\]]/g, "")))
+    ? { addresses: hosts, note: `${unknown} all ports of these hosts.` }
+    : {
+      note:
+        `${unknown} all hosts. Name their peer addresses and this node's two, if you know them.`,
+    };
+}
+
+/** Returns a field as quoted arguments; none if the file or the default says the same in any folder. */
+function argumentsOf(setting: Setting): string[] {
+  const { field, value, source } = setting;
+  if (value === undefined) return [];
+  if (field.isSecret) {
+    // The shell refuses to start a node that would lack it.
+    return source.startsWith("flag") ? [flagOf(field), `"\${${environmentNameOf(field)}:?}"`] : [];
+  }
+  const given = formatValue(field, value);
+  const text = isPath(setting)
+    ? resolve(given)
+    : field.shape === "URL"
+    ? given.replaceAll(/(?<=(?:^|,)file:)(?!\/)/g, () =>
+      `//${encodeURI(resolve()).replaceAll(/[?#]/g, encodeURIComponent)}/`)
+    : given;
+  if (text === given && !/^(flag|environment)/.test(source)) return [];
+  return [flagOf(field), quoted(text)];
+}
+
+function isPath({ field, value }: Setting): boolean {
+  if (field.name === "archiveKeyFile" && value === "none") return false;
+  return value !== undefined && (field.shape === "FILE" || field.shape === "DIR");
+}
+
+function allow(kind: string, items: readonly string[]): string {
+  const wrong = items.find((item) => item.includes(","));
+  if (wrong === undefined) return `--allow-${kind}=${[...new Set(items)].join(",")}`;
+  const message = `Cannot allow ${JSON.stringify(wrong)}: a permission of deno has no comma`;
+  throw new ConfigError("invalid_config", message);
+}
+
+/** Leaves out the paths that lie within another one. */
+function outermost(paths: readonly string[]): string[] {
+  return paths.filter((path) => !paths.some((other) => path.startsWith(`${other}/`)));
+}
+
+function quoted(word: string): string {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}

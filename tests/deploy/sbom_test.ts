@@ -1,0 +1,72 @@
+import { deepEqual, equal, match, notEqual, ok, throws } from "node:assert/strict";
+import project from "../../deno.json" with { type: "json" };
+import { billOfMaterials } from "../../deploy/sbom.ts";
+
+const root = new URL("../../", import.meta.url).pathname;
+const lockText = Deno.readTextFileSync(`${root}deno.lock`);
+const lock = JSON.parse(lockText);
+const bill: {
+  serialNumber: string;
+  components: { "bom-ref": string; name: string; purl: string; scope: string; hashes?: unknown }[];
+  dependencies: { ref: string; dependsOn: string[] }[];
+} = JSON.parse(billOfMaterials());
+const component = (name: string) => bill.components.find((one) => one.name === name);
+
+Deno.test("billOfMaterials() has Deno and each package of the lock, with its hash", () => {
+  deepEqual(bill.components.map((one) => one["bom-ref"]), [
+    `deno@${Deno.version.deno}`,
+    ...Object.keys(lock.npm),
+  ]);
+  const id = "@colors/colors@1.5.0";
+  const content = Uint8Array.fromBase64(lock.npm[id].integrity.slice("sha512-".length)).toHex();
+  deepEqual(component("@colors/colors"), {
+    type: "library",
+    "bom-ref": id,
+    name: "@colors/colors",
+    version: "1.5.0",
+    purl: "pkg:npm/%40colors/colors@1.5.0",
+    scope: "optional",
+    hashes: [{ alg: "SHA-512", content }],
+  });
+  match(component("string_decoder")?.purl ?? "", /^pkg:npm\/string_decoder@[\d.]+$/);
+});
+
+Deno.test("billOfMaterials() has a graph that leads to each package, in the version that is meant", () => {
+  const next = new Map(bill.dependencies.map(({ ref, dependsOn }) => [ref, dependsOn]));
+  const reached = new Set(next.get(`ankylo@${project.version}`));
+  for (const id of reached) for (const other of next.get(id) ?? []) reached.add(other);
+  deepEqual(reached, new Set(bill.components.map((one) => one["bom-ref"])));
+  ok(next.get("s3rver@3.7.1")?.includes("commander@5.1.0"));
+});
+
+Deno.test("billOfMaterials() requires the packages that the source imports, and excludes those of tests", () => {
+  const textsBelow = (path: string): string[] =>
+    [...Deno.readDirSync(path)].flatMap(({ name, isDirectory }) =>
+      isDirectory
+        ? textsBelow(`${path}/${name}`)
+        : name.endsWith(".ts")
+        ? [Deno.readTextFileSync(`${path}/${name}`)]
+        : []
+    );
+  const source = ["server", "sharding", "consensus", "storage", "client"].flatMap((room) =>
+    textsBelow(root + room)
+  ).join("\n");
+  for (const [name, specifier] of Object.entries(project.imports)) {
+    const { scope } = bill.components.find((one) => `npm:${one["bom-ref"]}` === specifier) ?? {};
+    equal(scope === "required", new RegExp(`from "${name}["/]`).test(source), name);
+  }
+  deepEqual(
+    ["string-width", "pure-rand", "playwright-core"].map((name) => component(name)?.scope),
+    ["required", "excluded", "excluded"],
+  );
+});
+
+Deno.test("billOfMaterials() gives the same bytes for the same lock, and refuses what it would leave out", () => {
+  equal(billOfMaterials(), billOfMaterials(lockText));
+  match(bill.serialNumber, /^urn:uuid:[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/);
+  notEqual(
+    JSON.parse(billOfMaterials(lockText.replace("sha512-o", "sha512-p"))).serialNumber,
+    bill.serialNumber,
+  );
+  throws(() => billOfMaterials(JSON.stringify({ ...lock, jsr: {} })), /Cannot list the part jsr/);
+});
