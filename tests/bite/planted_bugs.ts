@@ -21,6 +21,7 @@ import { exchangeBugs } from "./exchange_bugs.ts";
 import { linkReadsBugs } from "./link_reads_bugs.ts";
 import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
+import { rightsBugs } from "./rights_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
@@ -594,6 +595,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...archivedCatalogBugs,
   ...archivedLinkBugs,
   ...accessBugs,
+  ...rightsBugs,
   ...apiBugs,
   ...partitionBugs,
   ...uniqueBugs,
