@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, throws } from "node:assert/strict";
+import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
 import { admitCommand } from "../../../server/access/gate.ts";
 import { Rights } from "../../../server/access/rights.ts";
 import { buildApp } from "../../../server/app.ts";
@@ -6,6 +6,7 @@ import type { Exchange } from "../../../server/middleware/exchange.ts";
 import { RequestServer } from "../../../server/middleware/serve.ts";
 import { itemName, itemType, withTerms } from "../../../server/routes/queue_item.ts";
 import type { RightLevel } from "../../../sharding/mod.ts";
+import { cli, withNode as withServer } from "../cli/harness.ts";
 import { type Harness, harness, idleNode, noArchives, noLinks, problem } from "../harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { west } from "../link_view.ts";
@@ -77,6 +78,8 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["status", "cluster", "shards", "shards/locate", "overview", "series", "hot"]
       .map((view) => `GET /v1/${view}`),
     ...["GET /", "GET /docs", "GET /openapi.json", "GET /metrics"],
+    ...["GET /v1/token", "GET /v1/admin/tokens", "POST /v1/admin/tokens"],
+    ...["POST /v1/admin/tokens/{id}/rotate", "DELETE /v1/admin/tokens/{id}"],
   ],
   admin: ["GET /v1/events", "POST /v1/link"],
 };
@@ -224,7 +227,7 @@ Deno.test("a range delete needs write on the whole range, wherever its keys are"
   deepEqual(await keys(), ["news/1", "secret/1"]);
 });
 
-Deno.test("a conflict is decided by a token that may write its key", async () => {
+Deno.test("a conflict is not decided by a token that may only read its key", async () => {
   const { send } = await tenancy();
   const decide = (key: string) =>
     send("POST", `/v1/conflicts/1-1.${btoa(key).replaceAll("=", "")}`, { take: "lost" });
@@ -358,4 +361,92 @@ Deno.test("GET /v1/overview tells a tenant of trouble, but not the texts of its 
     const codes = JSON.parse(text).problems.map(({ code }: { code: string }) => code);
     deepEqual(codes, ["archive_late", "link_stopped"]);
   }
+});
+
+/** Asks until the answer is 200, and returns its body. */
+async function answered(url: string, init: RequestInit) {
+  for (;;) {
+    const answer = await fetch(url, init);
+    if (answer.ok) return await answer.json();
+    ok([401, 503].includes(answer.status), await answer.text());
+    await new Promise((resolve) => setTimeout(resolve, 5));
+  }
+}
+
+/** Has Deno's own client use two databases. It takes the token from the environment, which tests share. */
+async function usedByDeno(url: string, token: string): Promise<string> {
+  const program = `using kv = await Deno.openKv("${url}/db/shop");
+    await kv.set(["a"], "shop");
+    console.log((await kv.get(["a"])).value);
+    await Deno.openKv("${url}/db/other");`;
+  const args = ["eval", "--no-config", "--unstable-kv", program];
+  const env = { DENO_KV_ACCESS_TOKEN: token };
+  const { stdout, stderr } = await new Deno.Command(Deno.execPath(), { args, env }).output();
+  return new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
+}
+
+Deno.test("a tenant uses the command line and Deno KV through a router, and sees no other's key", async () => {
+  const clusterSecretFile = await Deno.makeTempFile();
+  await using removal = new AsyncDisposableStack();
+  removal.defer(() => Deno.remove(clusterSecretFile));
+  await Deno.writeTextFile(clusterSecretFile, "s".repeat(32));
+  const member = { peerListen: "127.0.0.1:0", accessToken: "root", clusterSecretFile };
+  await withServer(async (run, node, folder) => {
+    const post = (path: string, body: object, method = "POST") => {
+      const headers = { ...root, "content-type": "application/json" };
+      return answered(node.url + path, { method, headers, body: JSON.stringify(body) });
+    };
+    const rights = ["shop/", "lock/shop/", "db/shop/"].map((prefix) => ({ prefix, can: "write" }));
+    const { token } = await post("/v1/admin/tokens", { name: "shop", rights });
+    await post("/v1/kv/secret/1", { mail: "a" }, "PUT");
+    await post("/v1/admin/retention?prefix=secret/", { versions: 3 }, "PUT");
+    equal((await run(["index", "create", "s", "mail", "--unique", "--token", "root"])).stderr, "");
+    const { members: [{ peerAddress: join }] } = await answered(`${node.url}/v1/cluster`, {
+      headers: root,
+    });
+    await withServer(async (_run, { url }) => {
+      const headers = { authorization: `Bearer ${token}` };
+      await answered(`${url}/v1/kv?prefix=shop/`, { headers });
+      const environment = { ANKYLO_URL: url, ANKYLO_TOKEN: token };
+      const stdin = [
+        "put shop/1 tea",
+        "del shop/1",
+        "undelete shop/1",
+        "get shop/1",
+        "history shop/1",
+        `export shop/ --file ${folder}/keys`,
+        "del --prefix shop/ --yes",
+        `import ${folder}/keys`,
+        "list shop/",
+        "lock shop/nightly -- true",
+        "elect shop/leader -- true",
+        "status --all",
+        "members",
+        "shards",
+        "hot",
+      ].join("\n");
+      const done = await cli(["shell"], { stdin, environment });
+      equal(done.exitCode, 0, done.stderr);
+      const refusals = [
+        ["forbidden", "get", "secret/1"],
+        ["forbidden", "del", "--prefix", "s", "--yes"],
+        ["forbidden", "retention"],
+        ["denied", "elect", "leader"],
+        ["not_unique", "put", "shop/2", '{"mail":"a"}', "-t", "application/json"],
+      ];
+      for (const [code, ...args] of refusals) {
+        const { stderr } = await cli(args, { environment });
+        match(stderr, new RegExp(`^ankylo: ${code}: `));
+        equal(stderr.includes("secret"), args.includes("secret/1"), stderr);
+      }
+      for (const path of ["/v1/status", "/v1/cluster", "/v1/shards", "/v1/overview", "/metrics"]) {
+        const text = await (await fetch(node.url + path, { headers })).text();
+        ok(!text.includes("secret/") && !text.includes("mail"), path);
+      }
+      match(
+        await usedByDeno(url, token),
+        /^shop\n.*needs the right read on the prefix "db\/other\/"/s,
+      );
+    }, { ...member, name: "router", role: "router", join });
+  }, member);
 });
