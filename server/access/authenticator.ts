@@ -80,7 +80,7 @@ export class Authenticator {
     this.#given = new Map(tokens.map(({ name: id, token }) => {
       const digest = digestOf(token);
       const known = before.get(digest);
-      return [digest, known?.id === id ? known : holder({ id, tenant: id, rights: Rights.all })];
+      return [digest, known?.id === id ? known : holder({ id, tenant: id, rights: rightsOf(id) })];
     }));
     this.#changed(before, this.#given);
     this.look();
@@ -207,6 +207,14 @@ function haveSameSecrets(left: readonly MadeToken[], right: readonly MadeToken[]
 
 /** Also `db.` alone, as from a script whose variable was empty: it opens nothing. */
 const databaseName = /^db\.(.*)$/;
+
+/** Returns the rights of a token from flag or file. */
+function rightsOf(tokenName: string): Rights {
+  const [, database] = databaseName.exec(tokenName) ?? [];
+  return database === undefined
+    ? Rights.all
+    : new Rights([{ prefix: `db/${database}/`, can: "write" }]);
+}
 
 /** Checks that a token opens a path. @throws {RequestError} `forbidden` */
 export function checkReach(tokenName: string, path: string): void {

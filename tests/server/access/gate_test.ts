@@ -254,6 +254,15 @@ Deno.test("not_unique names the other key only to a token that may read it", asy
   }
 });
 
+Deno.test("not_unique names no key of others to the token of one database", async () => {
+  const h = harness({ tokens: [{ name: "db.shop", token: "shop" }] });
+  h.database.run = () => Promise.resolve({ outcome: "not_unique", key: "secret/1", field: "mail" });
+  const set = message([1, textKey("a")], [2, message([1, "x"], [2, 3])], [3, 1]);
+  const send = sender(h, { authorization: "Bearer shop" });
+  const answer = await send("POST", "/db/shop/v2/atomic_write", message([2, set]));
+  equal(await answer.text(), "Cannot write: another key has the same mail, which is unique");
+});
+
 Deno.test("a queue needs write, also to learn that it is empty", async () => {
   const { send } = await tenancy();
   const id = itemName({ due: 1, serial: "00000000", tryCount: 0 });
