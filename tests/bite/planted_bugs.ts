@@ -29,6 +29,7 @@ import { placementBugs } from "./placement_bugs.ts";
 import { plannerBugs } from "./planner_bugs.ts";
 import { queryBugs } from "./query_bugs.ts";
 import { statisticsBugs } from "./statistics_bugs.ts";
+import { cipherBugs } from "./cipher_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 import { restoreBugs } from "./restore_bugs.ts";
@@ -602,6 +603,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...ruleBugs,
   ...queryBugs,
   ...plannerBugs,
+  ...cipherBugs,
   ...speedBugs,
   ...statisticsBugs,
   ...dropBugs,

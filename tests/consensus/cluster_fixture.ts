@@ -41,6 +41,8 @@ export interface ClusterConfig {
   readonly delayMs?: number;
   readonly seed?: number;
   readonly logger?: Logger;
+  /** Returns the keys of a node that starts. */
+  readonly keys?: () => SimDisk["keys"];
 }
 
 /** A clock whose timers wait while its process is paused. Time goes on meanwhile. */
@@ -149,7 +151,8 @@ export class TestCluster {
     const { options, snapshot, log: logOptions } = this.#config;
     const logger = this.#config.logger ?? silentLogger;
     const clock = new PausableClock(this.scheduler);
-    node.disk = new SimDisk(node.disk.image, { clock, latencyMs: () => node.syncMs });
+    const keys = this.#config.keys?.();
+    node.disk = new SimDisk(node.disk.image, { clock, latencyMs: () => node.syncMs, keys });
     if (!node.disk.exists("/data")) {
       node.disk.createDirectory("/data");
       await node.disk.syncDirectory("/");

@@ -10,7 +10,7 @@
  */
 import { AssertionError, deepEqual, ok } from "node:assert/strict";
 import { SeededRandom } from "../../storage/env/mod.ts";
-import type { Random } from "../../storage/env/mod.ts";
+import type { KeyRing, Random } from "../../storage/env/mod.ts";
 import type { Damage } from "./disk_damage.ts";
 import { crashed, damageName, damages, processKill } from "./disk_damage.ts";
 import type { DiskChange } from "./disk_image.ts";
@@ -45,6 +45,8 @@ const syncMs = 0.2;
 /** A run that went well, and everything needed to crash it anywhere. */
 export interface ReferenceRun {
   readonly seed: number;
+  /** The keys of the starts after a crash. */
+  readonly keysAfter?: KeyRing;
   readonly changes: readonly DiskChange[];
   readonly commits: readonly Commit[];
   /** Results of reads in between. No start may go back behind them. */
@@ -87,11 +89,12 @@ export interface CrashCase {
 
 /** Runs a script on a healthy disk, and checks every answer. */
 export async function referenceRun(
-  options: { seed: number; commandCount: number },
+  options: { seed: number; commandCount: number; keys?: KeyRing; keysAfter?: KeyRing },
 ): Promise<ReferenceRun> {
   const scheduler = new Scheduler();
   const random = new SeededRandom(options.seed);
   const disk = startDisk(scheduler);
+  disk.keys = options.keys;
   const node = await scheduler.until(SimNode.open({ disk, scheduler, random }));
   const history = new History();
   const now = () => disk.image.changeCount;
@@ -120,7 +123,8 @@ export async function referenceRun(
     vacuumCount: tree.vacuumCount,
     expiredCount: expiredCountOf(commits, model),
   };
-  return { seed: options.seed, changes: disk.changes, commits, looks, events };
+  const { seed, keysAfter } = options;
+  return { seed, keysAfter, changes: disk.changes, commits, looks, events };
 }
 
 function expiredCountOf(commits: readonly Commit[], model: Model): number {
@@ -182,11 +186,11 @@ export async function crashEverywhere(
 
 /** Runs `ankylo check` on the folder: a crash is no damage, and the check changes nothing. */
 async function checkOffline(image: DiskImage, crashCase: CrashCase): Promise<void> {
-  const { run: { commits }, point, label } = crashCase;
+  const { run: { commits, keysAfter: keys }, point, label } = crashCase;
   const first = commits.find(({ entry }) => entry.answeredAt <= point);
   if (first === undefined) return;
   const scheduler = new Scheduler();
-  const disk = new SimDisk(image.fork(), { keepChanges: true });
+  const disk = new SimDisk(image.fork(), { keepChanges: true, keys });
   const clock = new SimClock(scheduler);
   const { problems } = await scheduler.until(checkDataFolder({ disk, clock, dataDirectory }));
   deepEqual({ problems, changes: disk.changes }, { problems: [], changes: [] }, label);
@@ -201,7 +205,7 @@ function damaged(image: DiskImage, damage: Damage, random: Random): DiskImage {
 async function crashRecovery(image: DiskImage, crashCase: CrashCase): Promise<number> {
   const { random } = crashCase;
   const scheduler = new Scheduler();
-  const disk = new SimDisk(image.fork(), { keepChanges: true });
+  const disk = new SimDisk(image.fork(), { keepChanges: true, keys: crashCase.run.keysAfter });
   const node = await scheduler.until(SimNode.open({ disk, scheduler, random }));
   const changes = [...disk.changes];
   node.kill();
@@ -224,7 +228,7 @@ async function crashRecovery(image: DiskImage, crashCase: CrashCase): Promise<nu
 async function checkRecovery(image: DiskImage, crashCase: CrashCase): Promise<void> {
   const { random, label } = crashCase;
   try {
-    const first = await reopen(image, random);
+    const first = await reopen(image, crashCase);
     const keys = keysUnderWay(crashCase);
     const found = await first.scheduler.until(first.node.found({ keys, behind: 0 }));
     const model = explainPrefix(found, crashCase);
@@ -232,7 +236,7 @@ async function checkRecovery(image: DiskImage, crashCase: CrashCase): Promise<vo
     if (random.below(settleEvery) === 0) await settleExpiry(first, model);
     // Whatever was read or acknowledged stays, though all that no sync covered is lost.
     const damage: Damage = { bytes: "dropped", names: "dropped" };
-    const second = await reopen(crashed(first.disk.image, { damage, random }), random);
+    const second = await reopen(crashed(first.disk.image, { damage, random }), crashCase);
     sameState(model, await second.scheduler.until(second.node.read()), "second restart");
     await second.scheduler.until(second.node.node.close());
     ok(second.disk.openFileCount === 0, `${second.disk.openFileCount} files are open after close`);
@@ -251,9 +255,9 @@ interface Reopened {
 }
 
 /** Opens a node on an image, with a wall clock that went on or back by up to an hour. */
-async function reopen(image: DiskImage, random: Random): Promise<Reopened> {
+async function reopen(image: DiskImage, { run, random }: CrashCase): Promise<Reopened> {
   const scheduler = new Scheduler();
-  const disk = new SimDisk(image);
+  const disk = new SimDisk(image, { keys: run.keysAfter });
   const clockJumpMs = random.below(7_200_000) - 3_600_000;
   // So long that everything can be told of what the first start finds.
   const retentionMs = 3_600_000;

@@ -1,5 +1,6 @@
 import { ok } from "node:assert/strict";
 import { combinations, numbersTo, withShare } from "../share.ts";
+import { ringOf } from "../storage/key_fixture.ts";
 import { crashEverywhere, type ReferenceRun, referenceRun } from "./crash_points.ts";
 
 /** The changes of the disk are spread over so many parts. A case crashes at those of one part. */
@@ -22,5 +23,19 @@ Deno.test(
     if (!share.isWhole) return;
     ok(counts.caseCount > 4 * 2_800, `${counts.caseCount} crashes`);
     ok(counts.compoundCount > 4 * 300, `${counts.compoundCount} crashes of a recovery`);
+  }),
+);
+
+Deno.test(
+  "a crash with keys loses nothing, also if the next start has a new key",
+  withShare(1, async (share) => {
+    const changes = [[["a"], ["a"]], [["old"], ["new", "old"]], [[], ["new"]]];
+    for (
+      const { part, ids } of share.of(combinations({ part: numbersTo(partCount), ids: changes }))
+    ) {
+      const [keys, keysAfter] = ids.map((some) => some.length === 0 ? undefined : ringOf(...some));
+      const run = await referenceRun({ seed: 3, commandCount: 60, keys, keysAfter });
+      await crashEverywhere(run, { part, partCount });
+    }
   }),
 );

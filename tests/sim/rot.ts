@@ -15,7 +15,7 @@
  * @module
  */
 import { AssertionError } from "node:assert/strict";
-import { InvariantError, type Random, SeededRandom } from "../../storage/env/mod.ts";
+import { InvariantError, type KeyRing, type Random, SeededRandom } from "../../storage/env/mod.ts";
 import { segmentHeaderSizeBytes } from "../../consensus/log/segment.ts";
 import { DiskImage } from "./disk_image.ts";
 import type { Commit } from "./history.ts";
@@ -30,6 +30,7 @@ import { SimNode } from "./single_node.ts";
 /** A data folder, and what it holds. */
 export interface Specimen {
   readonly image: DiskImage;
+  readonly keys?: KeyRing;
   readonly commits: readonly Commit[];
   /** Number of last commits that the log may lose unnoticed. */
   readonly tailCount: number;
@@ -51,12 +52,13 @@ export type RotOutcome = "detected" | "harmless" | "tail_lost" | "segment_lost";
 
 /** Makes a data folder by a script. @param options.isClosed Whether the node was closed or killed. */
 export async function makeSpecimen(
-  options: { seed: number; commandCount: number; isClosed: boolean },
+  options: { seed: number; commandCount: number; isClosed: boolean; keys?: KeyRing },
 ): Promise<Specimen> {
   const scheduler = new Scheduler();
   const random = new SeededRandom(options.seed);
   const clock = new SimClock(scheduler);
-  const disk = new SimDisk(new DiskImage(), { clock, latencyMs: () => 0.2 });
+  const { keys } = options;
+  const disk = new SimDisk(new DiskImage(), { clock, latencyMs: () => 0.2, keys });
   const node = await scheduler.until(SimNode.open({ disk, scheduler, random }));
   const history = new History();
   const now = () => disk.image.changeCount;
@@ -65,7 +67,7 @@ export async function makeSpecimen(
   if (options.isClosed) await scheduler.until(node.node.close());
   const image = disk.image.fork();
   node.kill();
-  return { image, commits, tailCount: options.isClosed ? 0 : 10 };
+  return { image, keys, commits, tailCount: options.isClosed ? 0 : 10 };
 }
 
 /** Does one thing to a copy of the folder, and judges what a start makes of it. */
@@ -73,7 +75,7 @@ export async function judge(specimen: Specimen, rot: Rot): Promise<RotOutcome> {
   const image = specimen.image.fork();
   damage(image, rot);
   const scheduler = new Scheduler();
-  const disk = new SimDisk(image);
+  const disk = new SimDisk(image, { keys: specimen.keys });
   let read: { lines: string[]; version: number };
   let isReported: boolean;
   try {
@@ -85,6 +87,9 @@ export async function judge(specimen: Specimen, rot: Rot): Promise<RotOutcome> {
     await scheduler.until(node.node.close());
   } catch (error) {
     if (error instanceof InvariantError || error instanceof TypeError) throw wrong(rot, error);
+    if (error instanceof Error && /encrypted with the key/.test(error.message)) {
+      throw wrong(rot, error);
+    }
     return "detected";
   }
   const { commits, tailCount } = specimen;

@@ -1,5 +1,6 @@
 import { ok } from "node:assert/strict";
 import { withShare } from "../share.ts";
+import { ringOf } from "../storage/key_fixture.ts";
 import { judge, makeSpecimen, type RotOutcome, rotsOf } from "./rot.ts";
 
 /** Returns the kind of a file, for the counts. */
@@ -39,3 +40,15 @@ for (const isClosed of [true, false]) {
     }),
   );
 }
+
+Deno.test(
+  "rot in an encrypted folder never shows as a wrong value, nor as a missing key",
+  withShare(20, async (share) => {
+    const keys = ringOf("a");
+    const specimen = await makeSpecimen({ seed: 34, commandCount: 90, isClosed: true, keys });
+    for (const rot of share.of(rotsOf(specimen.image, { strideBytes: () => 11 }))) {
+      const outcome = await judge(specimen, rot);
+      ok(outcome === "detected" || outcome === "harmless", `${outcome}: ${JSON.stringify(rot)}`);
+    }
+  }),
+);

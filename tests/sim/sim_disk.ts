@@ -25,6 +25,7 @@ export interface SimDiskOptions {
   /** Returns the duration of an asynchronous call (default 0). */
   readonly latencyMs?: (operation: DiskOperation) => number;
   readonly faults?: FaultPlan;
+  readonly keys?: Disk["keys"];
   /** Called before each operation. May freeze the disk. */
   readonly onOperation?: (operation: DiskOperation) => void;
   /** Keep the changes, so that a second image can follow. */
@@ -58,6 +59,7 @@ export class SimDisk implements Disk {
   #isFrozen = false;
 
   constructor(image: DiskImage = new DiskImage(), options: SimDiskOptions = {}) {
+    this.keys = options.keys;
     this.image = image;
     this.#options = options;
     this.faults = options.faults ?? new FaultPlan();

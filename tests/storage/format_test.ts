@@ -1,7 +1,9 @@
 import { equal } from "node:assert/strict";
 import { EntryKind } from "../../storage/cursor.ts";
 import { treeOptions } from "../../storage/options.ts";
+import { readAll } from "../consensus/log_fixture.ts";
 import { exampleBehind } from "./format_example.ts";
+import { exampleRing } from "./key_fixture.ts";
 import { diskWith, writeTable } from "./lsm/table_fixture.ts";
 
 const document = Deno.readTextFileSync(new URL("../../storage/FORMAT.md", import.meta.url));
@@ -18,4 +20,13 @@ Deno.test("FORMAT.md shows an sstable byte by byte as SstableWriter writes it", 
   file.readSync(bytes, 0);
   file.close();
   equal(exampleBehind(document, "<!-- sstable example"), bytes.toHex());
+});
+
+Deno.test("FORMAT.md shows an encrypted sstable byte by byte", async () => {
+  const disk = diskWith("d");
+  disk.keys = exampleRing();
+  const entry = { key: "kapple", version: 2, kind: EntryKind.value, value: "red" };
+  await writeTable(disk, [entry], { directory: "d", number: 7, options: treeOptions().table });
+  const bytes = readAll(disk, "d/000007.sst");
+  equal(exampleBehind(document, "<!-- encrypted sstable example"), bytes.toHex());
 });

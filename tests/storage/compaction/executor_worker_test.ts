@@ -4,6 +4,9 @@ import { WorkerCompactionExecutor } from "../../../storage/compaction/executor_w
 import { EntryKind } from "../../../storage/cursor.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
 import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
+import { openEngine } from "../engine_fixture.ts";
+import { ringOf } from "../key_fixture.ts";
+import { expectTree, fill } from "../snapshot_fixture.ts";
 import { readTable, writeTable } from "../lsm/table_fixture.ts";
 import { jobOf } from "./job_fixture.ts";
 
@@ -109,5 +112,21 @@ Deno.test("WorkerCompactionExecutor lets an urgent merge through a throttled one
     const urgent = executor.run(job({ tableNumbers: { first: 200, count: 10 } }));
     equal((await slow).throttledMs < 60_000, true);
     equal((await urgent).throttledMs, 0);
+  });
+});
+
+Deno.test("WorkerCompactionExecutor merges with the keys of the tree's disk", async () => {
+  await withJob(async ({ executor, directory }) => {
+    const disk = new DenoDisk(undefined, ringOf("a"));
+    const engine = await openEngine({ disk, executor, directory: `${directory}/tree` });
+    try {
+      const model = await fill(engine, 10, { salt: "a" });
+      await engine.vacuum();
+      const { compactionCount, bytesByKeyId } = engine.statistics();
+      deepEqual([compactionCount > 0, Object.keys(bytesByKeyId)], [true, ["a"]]);
+      expectTree(engine, model);
+    } finally {
+      await engine.close();
+    }
   });
 });

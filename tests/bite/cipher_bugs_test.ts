@@ -1,0 +1,4 @@
+import { testBugs } from "./bite.ts";
+import { cipherBugs } from "./cipher_bugs.ts";
+
+testBugs("encrypted files", cipherBugs);
