@@ -43,7 +43,7 @@ import { ProtectionLog } from "./archive/protection_log.ts";
 import type { ArchiveSetup } from "./config/archive_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
-import { certificateEnds, type Credentials } from "./config/credentials.ts";
+import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
 import { appConfig, type AppContext, type ReadPolicy } from "./context.ts";
 import { allowPages } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
@@ -192,6 +192,9 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   }
   if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
   if (transport !== undefined) warnOfJoiners(options, node, logger);
+  // All members need the same one. A node that stays alone has no cluster secret, but a number of its own.
+  const isLone = whyStaysAlone(options) !== undefined && node.cluster.members().length <= 1;
+  const namingKey = isLone ? node.nonce : credentials.clusterSecret;
   let scratch: Scratch | undefined;
   let certificateEndTime = certificateEnds(credentials);
   const isEncrypted = config.text("archiveKeyFile") !== undefined;
@@ -237,7 +240,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     onFatal,
     config: appConfig({
       nodeName: config.word("name"),
-      tokens: credentials.tokens,
+      tokens: withNames(credentials.tokens, namingKey),
       advertisedHost: advertisedHost(config),
       pageOrigin: config.word("corsOrigin"),
       isMetricsOpen: !config.isOn("metricsAuth"),
@@ -264,7 +267,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     requests,
     handle: allowPages(config.text("corsOrigin"), shortWay(app, requests)),
     renew: (renewed) => {
-      requests.authenticator.renew(renewed.tokens);
+      requests.authenticator.renew(withNames(renewed.tokens, namingKey));
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
       certificateEndTime = certificateEnds(renewed);
     },

@@ -20,6 +20,7 @@ import { readArchives } from "./config/archive_settings.ts";
 import { readClusterSetup } from "./config/cluster_settings.ts";
 import type { ServerConfig } from "./config/config.ts";
 import { type Credentials, readCredentials, renewCredentials } from "./config/credentials.ts";
+import { followTokenFile } from "./config/token_file.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import { problemBody } from "./errors.ts";
 import { splitUrl } from "./wire/url.ts";
@@ -204,7 +205,18 @@ class NodeServer implements Server {
       await listener?.shutdown();
       throw error;
     }
-    const { logger } = this.#assembly;
+    const { clock, logger, renew } = this.#assembly;
+    followTokenFile(config, {
+      clock,
+      logger,
+      closing: this.#closing.signal,
+      onRead: (tokens) => {
+        const before = this.#credentials ?? credentials;
+        if (JSON.stringify(tokens) === JSON.stringify(before.tokens)) return;
+        renew(this.#credentials = { ...before, tokens });
+        logger.log("info", "reloaded", { tokens: true, tls: false, peerTls: false });
+      },
+    });
     logger.log("info", "server_started", { url: listener && this.url, node: config.word("name") });
   }
 

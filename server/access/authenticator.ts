@@ -16,6 +16,7 @@
  */
 import { hash, randomBytes } from "node:crypto";
 import type { AccessState, MadeToken } from "../../sharding/mod.ts";
+import type { Timer } from "../../storage/env/mod.ts";
 import type { AccessToken, AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import { type Caller, everybody } from "./caller.ts";
@@ -26,6 +27,8 @@ const bearer = /^bearer +(\S+) *$/i;
 const headerLengthMax = 4_096;
 /** The time of the cluster is asked this often. In between the monotonic clock stands in. */
 const lookMs = 1_000;
+/** Enough for an election. */
+const waitMsMax = 3_000;
 
 /** Dependencies of an {@linkcode Authenticator}. */
 export type AuthenticatorContext = Pick<AppContext, "cluster" | "clock" | "closing" | "config">;
@@ -44,6 +47,8 @@ export class Authenticator {
   /** Set while the API is open. */
   #anybody: Holder | undefined;
   #isShared = false;
+  #isBehind = false;
+  #waiting: PromiseWithResolvers<void> & { readonly timer: Timer } | undefined;
   /** The state that `#made` comes from. */
   #access: AccessState | undefined;
   /** The earliest end of a secret. */
@@ -57,6 +62,7 @@ export class Authenticator {
     this.uses = new TokenUses(context, () => this.#byHeader.clear());
     this.renew(context.config.tokens);
     context.cluster.onAccess(() => this.look());
+    context.closing.addEventListener("abort", () => this.#endWait(), { once: true });
   }
 
   /** Without tokens the API is open to everybody. */
@@ -67,6 +73,11 @@ export class Authenticator {
   /** True if the tokens have several tenants. */
   get isShared(): boolean {
     return this.#isShared;
+  }
+
+  /** True while the node may not know of all tokens and revocations. */
+  get isBehind(): boolean {
+    return this.#isBehind;
   }
 
   /** True if there is a token from flag or file. */
@@ -97,13 +108,17 @@ export class Authenticator {
     return this.#anybody ?? this.#byHeader.get(authorization ?? "") ?? this.#find(authorization);
   }
 
-  /** Tells whether a header can be judged only once the node has heard from its cluster. */
-  mustWait(authorization: string | null): boolean {
-    const { isAccessBehind, access } = this.#context.cluster;
-    if (!isAccessBehind) return false;
-    if (!this.hasGiven && !access.isClosed) return true;
-    const token = tokenIn(authorization);
-    return token?.startsWith(madePrefix) === true && !this.#given.has(digestOf(token));
+  /** Returns a wait for the node to hear from its cluster, if a header cannot be judged before. It is short. */
+  whenKnown(authorization: string | null): Promise<void> | undefined {
+    const { clock, closing, cluster } = this.#context;
+    if (closing.aborted || cluster.removal !== undefined || !this.#isUnknown(authorization)) {
+      return undefined;
+    }
+    this.#waiting ??= {
+      ...Promise.withResolvers<void>(),
+      timer: clock.setTimer(waitMsMax, () => this.#endWait()),
+    };
+    return this.#waiting.promise;
   }
 
   /** Follows the state of the cluster and its time. */
@@ -115,8 +130,10 @@ export class Authenticator {
       (this.#access === undefined || !haveSameSecrets(access.tokens, this.#access.tokens));
     this.#access = access;
     if (isChanged || nowMicros >= this.#nextEndMicros) this.#renewMade(access.tokens, nowMicros);
+    this.#isBehind = cluster.isAccessBehind;
+    if (!this.#isBehind) this.#endWait();
     const anybody = this.#anybody;
-    if (!this.hasGiven && !access.isClosed && !cluster.isAccessBehind) {
+    if (!this.hasGiven && !access.isClosed && !this.#isBehind) {
       this.#anybody ??= holder(everybody);
     } else if (anybody !== undefined) {
       this.#anybody = undefined;
@@ -128,10 +145,25 @@ export class Authenticator {
     this.#lookAtMs = clock.monotonicMs() + Math.min(lookMs, leftMs);
   }
 
+  #endWait(): void {
+    this.#waiting?.timer.cancel();
+    this.#waiting?.resolve();
+    this.#waiting = undefined;
+  }
+
+  #isUnknown(authorization: string | null): boolean {
+    if (!this.#isBehind) return false;
+    if (!this.hasGiven && this.#access?.isClosed !== true) return true;
+    const token = tokenIn(authorization);
+    return token?.startsWith(madePrefix) === true && !this.#given.has(digestOf(token));
+  }
+
   #find(authorization: string | null): Caller {
-    if (this.mustWait(authorization)) {
-      const found = "the node has not heard from its cluster which access tokens count";
-      throw new RequestError("no_leader", `Cannot answer yet: ${found}`);
+    if (this.#isUnknown(authorization)) {
+      const { removal } = this.#context.cluster;
+      const found = removal ?? "the node has not heard from its cluster which access tokens count";
+      const code = removal === undefined ? "no_leader" : "removed";
+      throw new RequestError(code, `Cannot answer: ${found}`);
     }
     if (authorization === null) {
       throw new RequestError("unauthorized", "Cannot answer without Authorization: Bearer <token>");

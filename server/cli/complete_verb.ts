@@ -2,7 +2,7 @@
  * `ankylo complete LINE`: prints the values that can end a command line. The scripts of `ankylo completions`
  * call it.
  *
- * The name of a value in the help tells its kind: `<member>`, `<key>`, `<file>`. Members, links and keys come from the
+ * The name of a value in the help tells its kind: `<member>`, `<key>`, `<file>`. Members, links, tokens and keys come from the
  * server that the line names.
  *
  * @module
@@ -91,6 +91,9 @@ async function askServer(
   }
   if (kind === "link") {
     return (await ask("/v1/admin/links")).links.flatMap(({ name }) => name ?? []);
+  }
+  if (kind === "made") {
+    return (await ask("/v1/admin/tokens")).tokens.flatMap(({ name }) => name ?? []);
   }
   if (kind !== "key" && kind !== "prefix") return [];
   const query = queryOf({ prefix: start, delimiter: "/", limit: "1000", consistency: "eventual" });

@@ -46,6 +46,7 @@ import { addMove } from "./move_verb.ts";
 import { addSplit } from "./split_verb.ts";
 import { addStatisticsVerbs } from "./statistics_verbs.ts";
 import { addStatus } from "./status_verb.ts";
+import { addToken } from "./token_verb.ts";
 import { addTransaction } from "./transaction_verb.ts";
 import { addUndelete } from "./undelete_verb.ts";
 import { addVacuum } from "./vacuum_verb.ts";
@@ -130,6 +131,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addRestorePoint(program, io);
   addArchive(program, io);
   addLink(program, io);
+  addToken(program, io);
   addGen(program, io);
   addCompletions(program, io);
   addComplete(program, io);

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { createPrivateKey, X509Certificate } from "node:crypto";
+import { createHmac, createPrivateKey, X509Certificate } from "node:crypto";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import type { AccessToken } from "../context.ts";
 
@@ -69,7 +69,8 @@ export function renewCredentials(
   };
 }
 
-function readTokens(config: ServerConfig): AccessToken[] {
+/** Reads the tokens of flag and file. @throws {ConfigError} */
+export function readTokens(config: ServerConfig): AccessToken[] {
   const tokens: AccessToken[] = [];
   const token = config.text("accessToken");
   if (token !== undefined) tokens.push({ name: "token", token });
@@ -152,25 +153,27 @@ function endOf(cert: string): Date {
 }
 
 /**
- * Returns the tokens of a file: one per line, `TOKEN` or `NAME:TOKEN`.
+ * Returns the tokens of a file: one per line, `TOKEN` or `NAME:TOKEN`. The first kind has an empty name.
  *
  * @throws {ConfigError} for a wrong line, a repeated token, or a file without tokens.
  */
 export function parseTokens(text: string, path: string): AccessToken[] {
   const tokens: AccessToken[] = [];
+  const seen = new Set<string>();
   for (const [index, raw] of text.split("\n").entries()) {
     const line = raw.trim();
     if (line === "" || line.startsWith("#")) continue;
     const colon = line.indexOf(":");
-    const name = colon < 0 ? `line${index + 1}` : line.slice(0, colon);
+    const name = colon < 0 ? "" : line.slice(0, colon);
     const token = line.slice(colon + 1);
     const where = `Cannot use line ${index + 1} of ${path} (accessTokenFile)`;
-    if (!namePattern.test(name) || !tokenPattern.test(token)) {
+    if ((colon >= 0 && !namePattern.test(name)) || !tokenPattern.test(token)) {
       throw new ConfigError("invalid_config", `${where}: it is TOKEN or NAME:TOKEN`);
     }
-    if (tokens.some((other) => other.token === token)) {
+    if (seen.has(token)) {
       throw new ConfigError("invalid_config", `${where}: the token is there already`);
     }
+    seen.add(token);
     tokens.push({ name, token });
   }
   if (tokens.length > 0) return tokens;
@@ -178,6 +181,19 @@ export function parseTokens(text: string, path: string): AccessToken[] {
     "invalid_config",
     `Cannot use ${path} (accessTokenFile): there is no token in it`,
   );
+}
+
+/**
+ * Gives each token without a name one that depends on the token alone, and not on its line.
+ *
+ * @param key Unknown to clients, which see names in histories and could try weak tokens against them.
+ */
+export function withNames(tokens: readonly AccessToken[], key: string): readonly AccessToken[] {
+  return tokens.map(({ name, token }) => {
+    if (name !== "") return { name, token };
+    const digest = createHmac("sha256", `token name ${key}`).update(token).digest("hex");
+    return { name: `file-${digest.slice(0, 12)}`, token };
+  });
 }
 
 /** Reads a certificate and its key. Two that do not fit would fail each handshake later. */

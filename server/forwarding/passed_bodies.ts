@@ -90,15 +90,21 @@ export class PassedBodies {
    * Returns a body that another node sends.
    *
    * @param options.endsAtClosing Whether it is broken off when this server stops.
+   * @param options.caller It ends with the secret of this caller, and with `lastText` then.
    * @param options.onEnd Called once, however it ends.
    */
   receive(
     sender: NodeId,
     id: number,
-    options: { readonly endsAtClosing: boolean; onEnd?(): void },
+    options: {
+      readonly endsAtClosing: boolean;
+      readonly caller?: TimeLimited["caller"];
+      readonly lastText?: string;
+      onEnd?(): void;
+    },
   ): Body {
     const { timeouts } = this.#config;
-    const { endsAtClosing, onEnd } = options;
+    const { endsAtClosing, caller, lastText, onEnd } = options;
     let number = 0;
     let hasEnded = false;
     const end = () => {
@@ -110,16 +116,18 @@ export class PassedBodies {
     const limited: TimeLimited = {
       kind: endsAtClosing ? "passed stream" : "passed body",
       endsAtMs: Infinity,
-      onTimeout: () => {
+      onTimeout: (reason) => {
         end();
-        controller.error(new Error("The server is stopping"));
+        if (reason !== "revoked") return controller.error(new Error("The server is stopping"));
+        if (lastText !== undefined) controller.enqueue(new TextEncoder().encode(lastText));
+        controller.close();
       },
     };
     let controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>;
     return new ReadableStream({
       start: (given) => {
         controller = given;
-        timeouts.add(limited);
+        timeouts.add(limited, caller);
       },
       pull: async () => {
         const question = encodeQuestion(id, ++number);

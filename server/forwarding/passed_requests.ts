@@ -17,7 +17,9 @@
  */
 import type { NodeId, PeerChannel } from "../../sharding/mod.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
+import { tokenEnded } from "../access/caller.ts";
 import type { AppContext } from "../context.ts";
+import { problemOf } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
 import { PassedBodies } from "./passed_bodies.ts";
@@ -68,6 +70,7 @@ const connectionHeaders: readonly string[] = [
   "expect",
   "content-length",
 ];
+const revokedLine = `${JSON.stringify(problemOf(tokenEnded()).problem)}\n`;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
@@ -142,7 +145,13 @@ export class PassedRequests {
     const init = { status: status as number, headers };
     if (bodyId !== 0) {
       const endsAtClosing = !headers.has("content-length");
-      const stream = this.#bodies.receive(nodeId, bodyId as number, { endsAtClosing, onEnd });
+      // The other node may still know a token that this one does not. Without a last line a list would look whole.
+      const caller = endsAtClosing ? exchange.caller : undefined;
+      const lastText = headers.get("content-type") === "application/x-ndjson"
+        ? revokedLine
+        : undefined;
+      const options = { endsAtClosing, caller, lastText, onEnd };
+      const stream = this.#bodies.receive(nodeId, bodyId as number, options);
       return new Response(stream, init);
     }
     onEnd?.();

@@ -26,10 +26,12 @@ import {
   ShardError,
   untilReplaced,
 } from "../../sharding/mod.ts";
+import { tokenEnded } from "../access/caller.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { BodyReader } from "../middleware/body.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import type { TimeLimited } from "../middleware/timeouts.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
 import { waitMsIn } from "../wire/parameters.ts";
 import { percentDecode } from "../wire/url.ts";
@@ -193,7 +195,7 @@ export class Proxy {
         return this.#attempt(passed);
       }, { effect, deadlineMs, clock, isClosing });
     try {
-      return await (waitMs > 0 ? exchange.wait(run) : run());
+      return await (waitMs > 0 ? exchange.wait(() => untilRevoked(exchange, run())) : run());
     } catch (error) {
       this.#counts.failedCount++;
       throw problemOf(error, passed);
@@ -257,6 +259,25 @@ export class Proxy {
       throw error;
     }
   }
+}
+
+/** Waits for an answer, but no longer than the secret of its caller counts on this node. */
+function untilRevoked(
+  { timeouts, caller }: Exchange,
+  answering: Promise<Response | undefined>,
+): Promise<Response | undefined> {
+  return new Promise((resolve, reject) => {
+    const waiting: TimeLimited = {
+      kind: "passed body",
+      endsAtMs: Infinity,
+      onTimeout() {
+        answering.then((answer) => answer?.body?.cancel()).catch(() => undefined);
+        reject(tokenEnded());
+      },
+    };
+    timeouts.add(waiting, caller);
+    answering.then(resolve, reject).finally(() => timeouts.remove(waiting));
+  });
 }
 
 /** @throws {RequestError} As the node with data would. */

@@ -97,7 +97,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
       this.#end();
       throw error;
     }
-    this.#parts.timeouts.add(this);
+    this.#parts.timeouts.add(this, this.#exchange.caller);
   }
 
   start(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): void {

@@ -8,6 +8,7 @@
  *
  * @module
  */
+import { type Caller, tokenEnded } from "../access/caller.ts";
 import { RequestError } from "../errors.ts";
 import type { Shares } from "./shares.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
@@ -28,7 +29,7 @@ export interface BodyOwner {
   readonly deadlineMs: number;
   /** Memory reserved for the body: `release` gives it back. */
   reservedSizeBytes: number;
-  readonly caller: { readonly tenant: string };
+  readonly caller: Pick<Caller, "tenant" | "isEnded">;
   header(name: string): string | null;
 }
 
@@ -61,7 +62,7 @@ export class BodyReader {
    * Reads a body. `release` must follow once the request has been answered.
    *
    * @throws {RequestError} `value_too_large` or `request_too_large`, `overloaded`,
-   * `request_timeout`, `unsupported_media_type`; `invalid_request` if the client breaks it off,
+   * `request_timeout`, `unauthorized`, `unsupported_media_type`; `invalid_request` if the client breaks it off,
    * `stopping` if this server does.
    */
   read(owner: BodyOwner, limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
@@ -120,12 +121,13 @@ export class BodyReader {
       const reading: TimeLimited = {
         kind: "body",
         endsAtMs: owner.deadlineMs,
-        onTimeout: () => {
+        onTimeout: (reason) => {
           onTimeout?.();
+          if (reason === "revoked") return reject(tokenEnded());
           reject(new RequestError("request_timeout", "Cannot wait for the body any longer"));
         },
       };
-      this.#timeouts.add(reading);
+      this.#timeouts.add(reading, owner.caller);
       work.then((result) => {
         this.#timeouts.remove(reading);
         resolve(result);

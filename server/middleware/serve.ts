@@ -57,8 +57,8 @@ export class RequestServer implements ExchangeHost {
   constructor(context: AppContext) {
     const { clock, closing, config } = context;
     this.context = context;
-    this.timeouts = new Timeouts(clock, closing);
-    this.authenticator = new Authenticator(context);
+    this.timeouts = new Timeouts(clock, closing, () => this.authenticator.look());
+    this.authenticator = new Authenticator(context, () => this.timeouts.endRevoked());
     const share = (max: number) => new Shares(max, () => this.authenticator.isShared);
     this.#places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
@@ -99,7 +99,11 @@ export class RequestServer implements ExchangeHost {
   }
 
   /** Answers a request by its route: at once where the route does. Never throws, never rejects. */
-  serve(route: Route, request: Request): Response | Promise<Response> {
+  serve(route: Route, request: Request, hasWaited = false): Response | Promise<Response> {
+    if (this.authenticator.isBehind && !hasWaited && this.#needsToken(route)) {
+      const waiting = this.authenticator.whenKnown(request.headers.get("authorization"));
+      if (waiting !== undefined) return waiting.then(() => this.serve(route, request, true));
+    }
     const exchange = new Exchange(this, request);
     this.#inWorkCount++;
     let answer: Response | Promise<Response>;
@@ -184,9 +188,9 @@ export class RequestServer implements ExchangeHost {
       throw new RequestError("invalid_request", "Cannot use a host that has / ? or # in it");
     }
     if (access === "open") return false;
-    const { cluster, config } = this.context;
+    const { cluster } = this.context;
     const { authenticator } = this;
-    const isFree = access === "metrics" && config.isMetricsOpen;
+    const isFree = !this.#needsToken(route);
     if (!isFree || authenticator.isOpen) {
       const authorization = authenticator.isOpen ? null : exchange.header("authorization");
       exchange.caller = authenticator.callerOf(authorization, exchange.startedAtMs);
@@ -212,6 +216,10 @@ export class RequestServer implements ExchangeHost {
     }
     this.#places.take(exchange.caller.tenant);
     return true;
+  }
+
+  #needsToken({ access }: Route): boolean {
+    return access !== "open" && (access !== "metrics" || !this.context.config.isMetricsOpen);
   }
 
   #refuse(route: Route, exchange: Exchange, error: unknown): Response {

@@ -4,11 +4,17 @@
  * One timer checks all of them once a second, and runs only while there are any: a timer for each
  * request would cost more than the request.
  *
+ * Work that is done for a caller also ends with the secret of that caller.
+ *
  * Invariant: `onTimeout` is called at most once, and never after `remove`.
  *
  * @module
  */
 import type { Clock, Timer } from "../../storage/env/mod.ts";
+import type { Caller } from "../access/caller.ts";
+
+/** Reason for which work is ended. `revoked` stands for each end of a secret. */
+export type TimeoutReason = "expired" | "closing" | "revoked";
 
 /** Work with a time limit. */
 export interface TimeLimited {
@@ -28,8 +34,10 @@ export interface TimeLimited {
   endsAtMs: number;
   /** Place among all work. Set by {@linkcode Timeouts} alone. */
   place?: number;
+  /** Set by {@linkcode Timeouts} alone. */
+  caller?: Pick<Caller, "isEnded">;
   /** Must not throw. */
-  onTimeout(reason: "expired" | "closing"): void;
+  onTimeout(reason: TimeoutReason): void;
 }
 
 const tickMs = 1_000;
@@ -37,13 +45,18 @@ const tickMs = 1_000;
 /** Ends work whose time is over. */
 export class Timeouts {
   readonly #clock: Clock;
+  readonly #onTick: () => void;
   /** In no order. Each body stands here for a moment, and a set would take ten times as long. */
   readonly #works: TimeLimited[] = [];
   #timer: Timer | undefined;
   #isClosed = false;
 
-  /** @param closing Aborted when the server begins to stop. */
-  constructor(clock: Clock, closing: AbortSignal) {
+  /**
+   * @param closing Aborted when the server begins to stop.
+   * @param onTick Called each second while there is work.
+   */
+  constructor(clock: Clock, closing: AbortSignal, onTick: () => void = () => {}) {
+    this.#onTick = onTick;
     this.#clock = clock;
     if (closing.aborted) this.#close();
     else closing.addEventListener("abort", () => this.#close(), { once: true });
@@ -59,8 +72,10 @@ export class Timeouts {
     return this.#works.filter((work) => work.kind === kind).length;
   }
 
-  /** Watches over work until it is removed or its time is over. */
-  add(work: TimeLimited): void {
+  /** Watches over work until it is removed, its time is over, or the secret of its caller ends. */
+  add(work: TimeLimited, caller?: TimeLimited["caller"]): void {
+    if (caller?.isEnded === true) return work.onTimeout("revoked");
+    work.caller = caller;
     if (this.#isClosed && endsAtClosing(work)) return work.onTimeout("closing");
     work.place ??= this.#works.push(work) - 1;
     this.#timer ??= this.#clock.setTimer(tickMs, () => this.#tick());
@@ -70,6 +85,13 @@ export class Timeouts {
   remove(work: TimeLimited): void {
     this.#take(work);
     if (this.#isClosed && this.#works.length === 0) this.#stopTimer();
+  }
+
+  /** Ends the work of callers that have ended. */
+  endRevoked(): void {
+    for (const work of this.#works.filter(({ caller }) => caller?.isEnded)) {
+      this.#end(work, "revoked");
+    }
   }
 
   /** Takes work out. Returns false if it was not there. */
@@ -100,6 +122,7 @@ export class Timeouts {
 
   #tick(): void {
     this.#timer = undefined;
+    this.#onTick();
     const now = this.#clock.monotonicMs();
     for (const work of [...this.#works]) {
       if (work.endsAtMs <= now) this.#end(work, "expired");
@@ -107,7 +130,7 @@ export class Timeouts {
     if (this.#works.length > 0) this.#timer = this.#clock.setTimer(tickMs, () => this.#tick());
   }
 
-  #end(work: TimeLimited, reason: "expired" | "closing"): void {
+  #end(work: TimeLimited, reason: TimeoutReason): void {
     if (this.#take(work)) work.onTimeout(reason);
   }
 }

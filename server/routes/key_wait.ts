@@ -18,6 +18,7 @@ import {
   type Watch,
   type WatchBatch,
 } from "../../sharding/mod.ts";
+import { tokenEnded } from "../access/caller.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
@@ -120,10 +121,10 @@ async function hadValue(exchange: Exchange, key: string, at: number): Promise<bo
 /**
  * Resolves with `waited`, or with "over" at the end of the time and once the client has gone.
  *
- * @throws {RequestError} `stopping`.
+ * @throws {RequestError} `stopping`, `unauthorized`.
  */
 export async function inTime<Result>(
-  { timeouts, request: { signal } }: Exchange,
+  { timeouts, caller, request: { signal } }: Exchange,
   endsAtMs: number,
   waited: Promise<Result>,
 ): Promise<Result | "over"> {
@@ -134,11 +135,12 @@ export async function inTime<Result>(
     endsAtMs,
     onTimeout(reason) {
       if (reason === "expired") return end();
+      if (reason === "revoked") return reject(tokenEnded());
       reject(new RequestError("stopping", "Cannot wait for a change: the server is stopping"));
     },
   };
   signal.addEventListener("abort", end);
-  timeouts.add(waiting);
+  timeouts.add(waiting, caller);
   try {
     return await Promise.race([waited, ended]);
   } finally {

@@ -18,10 +18,11 @@ import {
   type StoredEntry,
 } from "../../sharding/mod.ts";
 import { readsOf } from "../access/cut.ts";
+import { tokenEnded } from "../access/caller.ts";
 import type { AppContext } from "../context.ts";
 import { type ProblemBody, problemBody, problemOf } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
+import type { TimeLimited, TimeoutReason, Timeouts } from "../middleware/timeouts.ts";
 import { entryJson } from "../wire/entries.ts";
 import { mediaTypes } from "../wire/forms.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
@@ -102,7 +103,7 @@ export async function openStream(
     throw error;
   }
   stream = new RangeStream(context, timeouts, { pieces, request, onEnd });
-  timeouts.add(stream);
+  timeouts.add(stream, exchange.caller);
   return exchange.answer(200, type, new ReadableStream(stream, { highWaterMark: 1 }));
 }
 
@@ -181,8 +182,9 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     this.endsAtMs = context.clock.monotonicMs() + context.config.streamIdleMs;
   }
 
-  onTimeout(reason: "expired" | "closing"): void {
-    if (reason === "closing") this.fail("stopping", "the server is stopping");
+  onTimeout(reason: TimeoutReason): void {
+    if (reason === "revoked") this.#fail(problemOf(tokenEnded()).problem);
+    else if (reason === "closing") this.fail("stopping", "the server is stopping");
     else this.fail("request_timeout", "the client did not read for too long");
   }
 

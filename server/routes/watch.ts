@@ -82,7 +82,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       const parts = { watch, withPrevious, isExact, pacer, timeouts, oldestVersion, onEnd, state };
       const stream = new WatchStream(context, parts);
       unanswered.move();
-      timeouts.add(stream);
+      timeouts.add(stream, exchange.caller);
       return answer(exchange, new ReadableStream(stream, { highWaterMark: 0 }));
     },
   })];

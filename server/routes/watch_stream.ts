@@ -16,7 +16,7 @@ import type { AppContext } from "../context.ts";
 import { problemOf } from "../errors.ts";
 import { joinBytes } from "../middleware/body.ts";
 import type { PacedStream, StreamPacer } from "../middleware/stream_pacer.ts";
-import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
+import type { TimeLimited, TimeoutReason, Timeouts } from "../middleware/timeouts.ts";
 import { keyJson, storedJson } from "../wire/entries.ts";
 import { prefixDetails } from "../wire/keys.ts";
 import { versionstampText } from "../wire/times.ts";
@@ -53,6 +53,8 @@ const noEvents: readonly WatchEvent[] = [];
 const streamStart = "retry: 1000\n\n";
 /** End of a stream without an error: the client is to come back. */
 const streamStopping = ": stopping\n\n";
+/** The client comes back as well: with a new secret, or to be refused. */
+const streamRevoked = ": unauthorized\n\n";
 
 /** Events of a watch, as the source of a `ReadableStream`. */
 export class WatchStream
@@ -90,7 +92,8 @@ export class WatchStream
     this.#state = parts.state;
   }
 
-  onTimeout(reason: "expired" | "closing"): void {
+  onTimeout(reason: TimeoutReason): void {
+    if (reason === "revoked") return this.#finish(streamRevoked);
     if (reason === "closing") return this.#finish(streamStopping);
     this.#finish(resetText({
       reason: "too_slow",

@@ -148,6 +148,11 @@ export class Node {
     return this.#parts.shards.map(shardProgress);
   }
 
+  /** A random number of the data folder. No client sees it. */
+  get nonce(): string {
+    return this.#parts.identity.nonce;
+  }
+
   /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
   agreedMicros(): number | undefined {
     return this.#parts.time.agreedMicros();

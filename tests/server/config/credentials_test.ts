@@ -1,15 +1,23 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { readConfig } from "../../../server/config/config.ts";
-import { parseTokens, readCredentials } from "../../../server/config/credentials.ts";
+import { parseTokens, readCredentials, withNames } from "../../../server/config/credentials.ts";
 import { certificates, hasOpenssl } from "../../certificates.ts";
 import { withFolder } from "../cli/serve_process.ts";
 
 Deno.test("parseTokens() reads tokens with and without a name", () => {
   deepEqual(parseTokens("# all\nada:s3cret\n\n  plain \nb:c:d", "f"), [
     { name: "ada", token: "s3cret" },
-    { name: "line4", token: "plain" },
+    { name: "", token: "plain" },
     { name: "b", token: "c:d" },
   ]);
+});
+
+Deno.test("withNames() names a token by itself and a key, wherever its line is", () => {
+  const names = (text: string, key = "k") =>
+    withNames(parseTokens(text, "f"), key).map(({ name }) => name);
+  const [one, two] = names("one\ntwo");
+  deepEqual(names("# new\nada:three\ntwo\none"), ["ada", two, one]);
+  equal(new Set([one, two, ...names("one", "other")]).size, 3);
 });
 
 const refused = [

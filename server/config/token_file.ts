@@ -1,0 +1,46 @@
+/**
+ * Looks at the file of access tokens from time to time, so that a change needs no signal.
+ *
+ * @module
+ */
+import type { Clock, Logger, Timer } from "../../storage/env/mod.ts";
+import type { AccessToken } from "../context.ts";
+import type { ServerConfig } from "./config.ts";
+import { readTokens } from "./credentials.ts";
+
+const lookMs = 5_000;
+
+/** Dependencies of {@linkcode followTokenFile}. */
+export interface TokenFileParts {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly closing: AbortSignal;
+  /** Gets all given tokens after each look at a sound file. */
+  onRead(tokens: readonly AccessToken[]): void;
+}
+
+/** Reads the file until the server stops. One that cannot be used changes nothing, and is logged once. */
+export function followTokenFile(config: ServerConfig, parts: TokenFileParts): void {
+  const { clock, logger, closing, onRead } = parts;
+  const path = config.text("accessTokenFile");
+  if (path === undefined || closing.aborted) return;
+  let toldReason: string | undefined;
+  const look = () => {
+    timer = clock.setTimer(lookMs, look);
+    let tokens: readonly AccessToken[];
+    try {
+      // A pipe has been read to its end, and might never answer again.
+      if (!Deno.statSync(path).isFile) return;
+      tokens = readTokens(config);
+    } catch (error) {
+      const reason = error instanceof Error ? error.message : String(error);
+      if (reason !== toldReason) logger.log("warn", "token_file_broken", { reason });
+      toldReason = reason;
+      return;
+    }
+    toldReason = undefined;
+    onRead(tokens);
+  };
+  let timer: Timer = clock.setTimer(lookMs, look);
+  closing.addEventListener("abort", () => timer.cancel(), { once: true });
+}
