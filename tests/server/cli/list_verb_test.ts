@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { withNode, withStub } from "./harness.ts";
+import { type SentRequest, withNode, withStub } from "./harness.ts";
 
 Deno.test("list prints ranges in either direction, counted or whole", async () => {
   await withNode(async (run) => {
@@ -71,5 +71,23 @@ Deno.test("explain shows the answer of a node without a planner", async () => {
   const answer = { plan: "scan", examined: 7, matched: 2, advice: null };
   await withStub(() => Response.json(answer), async (run) => {
     match((await run(["explain"])).stdout, /│ scan │ +│ +│ 7 +│ 2 /);
+  });
+});
+
+Deno.test("list, export, watch and conflicts say once on stderr that an answer was cut", async () => {
+  let headers = {};
+  const answer = ({ path, headers: asked }: SentRequest) => {
+    const event = 'event: delete\nid: 01\ndata: {"key":"a","versionstamp":"01"}\n\n';
+    if (path.startsWith("/v1/watch")) return new Response(event, { headers });
+    if (asked.get("accept") === "application/x-ndjson") return new Response("", { headers });
+    return Response.json({ count: 0, entries: [], conflicts: [], cursor: null }, { headers });
+  };
+  await withStub(answer, async (run) => {
+    equal((await run(["list"])).stderr, "");
+    headers = { "ankylo-cut": "true" };
+    for (const verb of ["list", "list --all", "export", "watch --count 1", "conflicts"]) {
+      const { stderr, exitCode } = await run(verb.split(" "));
+      deepEqual([exitCode, stderr.match(/the answer is cut/g)?.length], [0, 1], verb);
+    }
   });
 });

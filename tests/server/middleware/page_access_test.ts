@@ -18,6 +18,7 @@ Deno.test("allowPages() answers a browser's question, and lets the page see answ
   equal(await answered.text(), "answered");
   equal(answered.headers.get("access-control-allow-origin"), origin);
   match(answered.headers.get("access-control-expose-headers") ?? "", /ankylo-session/);
+  match(answered.headers.get("access-control-expose-headers") ?? "", /ankylo-cut/);
 });
 
 Deno.test("allowPages() permits nothing to other origins, nor to a request without one", async () => {
