@@ -13,6 +13,7 @@ import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { conflictsBugs } from "./conflicts_bugs.ts";
+import { cutBugs } from "./cut_bugs.ts";
 import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { dropBugs } from "./drop_bugs.ts";
@@ -597,6 +598,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...archivedLinkBugs,
   ...accessBugs,
   ...rightsBugs,
+  ...cutBugs,
   ...apiBugs,
   ...partitionBugs,
   ...uniqueBugs,

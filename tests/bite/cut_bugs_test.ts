@@ -1,0 +1,4 @@
+import { testBugs } from "./bite.ts";
+import { cutBugs } from "./cut_bugs.ts";
+
+testBugs("cut", cutBugs);
