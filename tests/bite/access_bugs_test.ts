@@ -1,6 +1,8 @@
 import { accessBugs } from "./access_bugs.ts";
 import { testBugs } from "./bite.ts";
+import { cutBugs } from "./cut_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
 
 testBugs("access", accessBugs);
 testBugs("rights", rightsBugs);
+testBugs("cuts", cutBugs);
