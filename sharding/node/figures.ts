@@ -46,10 +46,8 @@ function summed(name: string, values: readonly unknown[]): unknown {
   }
   if (typeof first !== "object" || first === null) return first;
   const objects = known as Record<string, unknown>[];
-  // Bytes by the id of a key have other names in each tree.
-  const keys = [...new Set(objects.flatMap((object) => Object.keys(object ?? {})))];
   return Object.fromEntries(
-    keys.map((key) => [key, summed(key, objects.map((object) => object[key]))]),
+    Object.keys(first).map((key) => [key, summed(key, objects.map((object) => object[key]))]),
   );
 }
 

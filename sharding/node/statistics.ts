@@ -182,7 +182,9 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
   const isEmpty = shards.length === 0;
   const former = sources.formerShards.counts;
   const indexes = joinedCatalog(shards.map(({ replica }) => replica.catalog))?.indexes ?? [];
-  const treeFigures = shards.map(({ engine }) => engine.statistics());
+  // Bytes by key have a figure of their own, for the whole node.
+  const withoutKeys = { bytesByKeyId: {} };
+  const treeFigures = shards.map(({ engine }) => ({ ...engine.statistics(), ...withoutKeys }));
   return {
     clusterId: identity.clusterId,
     nodeName: identity.nodeName,
@@ -208,7 +210,7 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
       blockCacheBytes: blockCache.sizeBytes,
       blockCacheBytesMax: blockCache.capacityBytes,
     },
-    log: log.statistics(),
+    log: { ...log.statistics(), ...withoutKeys },
     group: plus(
       isEmpty
         ? { ...sources.metaGroup.statistics(), ...noGroupCounts }

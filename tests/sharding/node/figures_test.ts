@@ -27,7 +27,3 @@ Deno.test("SharedProgress tells one tree after the other as one piece of work", 
   deepEqual(progress.at(0, [90, 90]), { doneBytes: 90, totalBytes: 390 });
   deepEqual(progress.at(1, [300, 300]), { doneBytes: 390, totalBytes: 390 });
 });
-
-Deno.test("sumOf() keeps names that only a later one has", () => {
-  deepEqual(sumOf<Record<string, number>>([{ a: 1 }, { a: 2, b: 4 }]), { a: 3, b: 4 });
-});
