@@ -15,14 +15,14 @@
  *
  * @module
  */
-import type { NodeId, PeerChannel } from "../../sharding/mod.ts";
+import type { NodeId } from "../../sharding/mod.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import type { AppContext } from "../context.ts";
 import { problemOf } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
-import { PassedBodies } from "./passed_bodies.ts";
+import { PassedBodies, type PassingPeers } from "./passed_bodies.ts";
 
 /** Names the node that passed a request on. Its receiver answers it, or refuses it. */
 export const forwardedHeader = "ankylo-forwarded";
@@ -31,7 +31,7 @@ export const inDoubtHeader = "ankylo-in-doubt";
 
 /** Dependencies of {@linkcode PassedRequests}. */
 export interface PassedRequestsConfig {
-  readonly context: Pick<AppContext, "peers" | "clock" | "config">;
+  readonly context: Pick<AppContext, "clock" | "config"> & { readonly peers: PassingPeers };
   readonly timeouts: Timeouts;
   /** Answers the requests of other nodes. */
   answer(request: Request): Response | Promise<Response>;
@@ -77,7 +77,7 @@ const decoder = new TextDecoder();
 /** Sends requests to other nodes, and answers theirs. */
 export class PassedRequests {
   readonly #config: PassedRequestsConfig;
-  readonly #peers: PeerChannel;
+  readonly #peers: PassingPeers;
   readonly #bodies: PassedBodies;
 
   constructor(config: PassedRequestsConfig) {

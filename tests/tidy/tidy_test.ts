@@ -41,6 +41,7 @@ const twinReasons: ReadonlyMap<string, string> = new Map([
   ["server/middleware/serve.ts", "tests/server/app_test.ts"],
   ["server/openapi/document.ts", "tests/server/routes/documents_test.ts"],
   ["server/openapi/page.ts", "tests/server/routes/documents_test.ts"],
+  ["server/threads/port_peers.ts", "tests/server/threads/port_test.ts"],
   ["server/wire/schemas.ts", "tests/server/routes/documents_test.ts"],
   ["sharding/links/tree_reads.ts", "tests/sharding/links/reads_test.ts"],
   ["sharding/node/link_data.ts", "tests/sharding/links/holds_test.ts"],

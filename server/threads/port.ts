@@ -1,0 +1,323 @@
+/**
+ * A port: calls and notes between two threads, or within one. All that is sent in one turn travels as one
+ * message of a ring, in order.
+ *
+ * ```
+ * item       u8 code | varint id of the call, 0 for a note | content
+ * content    of a named call: name | data; of a hot call and its answer: as their owner writes it
+ * data       u8 0 | bytes, or u8 1 | plain data as V8 writes it
+ * ```
+ *
+ * A port knows no time: it loses nothing, so a call ends with its answer or with the port. Each thread has its
+ * own monotonic clock, so a deadline travels as the time that is left.
+ *
+ * Invariants:
+ *
+ *  1. A call is handled at most once. If it fails with `stopped` or `overloaded` here, it was not sent.
+ *  2. Memory is bounded: a full port refuses calls, answers are bounded by their calls, and a port that is sent
+ *     too many notes while it is full closes.
+ *
+ * @module
+ */
+import { deserialize, serialize } from "node:v8";
+import { ArchiveError, LinkError, ShardError } from "../../sharding/mod.ts";
+import { ByteReader, ByteWriter, invariant, InvariantError } from "../../storage/env/mod.ts";
+import { RequestError } from "../errors.ts";
+import { closePort, type PortEnd, Ring } from "./ring.ts";
+
+export { closePort, type PortEnd, portEnds } from "./ring.ts";
+
+/** Codes of hot calls begin here. */
+export const hotCodeMin = 3;
+const answerCode = 0;
+const failureCode = 1;
+const namedCode = 2;
+
+const fullSizeBytes = 64 * 1_048_576;
+/** Bytes of this size go from their owner into the ring, without a copy in between. */
+const lentSizeBytesMin = 16_384;
+const keptSizeBytesMax = 262_144;
+
+interface OpenCall {
+  resolve(answer: unknown): void;
+  reject(error: unknown): void;
+  read(answer: ByteReader): unknown;
+}
+
+/**
+ * One end of a port. It reads from the next turn on: set the handlers at once. Until it is opened, messages wait.
+ *
+ * Data is a `Uint8Array`, which must not change once it is sent, or what `structuredClone` takes, without shared
+ * memory.
+ */
+export class Port {
+  readonly #end: PortEnd;
+  readonly #ring: Ring;
+  readonly #onFatal: (error: unknown) => void;
+  readonly #named = new Map<string, (data: never) => unknown>();
+  readonly #served: ((question: ByteReader, id: number) => void)[] = [];
+  readonly #open = new Map<number, OpenCall>();
+  readonly #onClose: (() => void)[] = [];
+  #drained: PromiseWithResolvers<void> | undefined;
+  #out = new MessageWriter();
+  #lastId = 0;
+  /** Bytes of the notes that were sent while the port was full. */
+  #excessBytes = 0;
+  #isClosed = false;
+
+  /** @param onFatal Hears of a broken invariant in a handler, and of any failure in that of a note. */
+  constructor(end: PortEnd, onFatal: (error: unknown) => void) {
+    this.#end = end;
+    this.#onFatal = onFatal;
+    this.#ring = new Ring(end, {
+      onMessage: (message) => this.#receive(new ByteReader(message)),
+      onDrained: () => this.#tellDrained(),
+      onClosed: () => this.close(),
+    });
+    this.serve(namedCode, (question, id) => {
+      const name = question.latin1Prefixed();
+      const data = readData(question);
+      const handler = this.#named.get(name);
+      invariant(handler !== undefined, () => `A port has a handler for ${name}`);
+      const answer = handler(data as never);
+      if (answer instanceof Promise) this.answerLater(id, writeData, answer);
+      else this.answer(id, writeData, answer);
+    });
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** True while the other side is far behind. A sender of many notes waits for `drained` then. */
+  get isFull(): boolean {
+    return this.#ring.queuedSizeBytes + this.#out.sizeBytes >= fullSizeBytes;
+  }
+
+  /** Sets the handler of the calls and notes of a name. They reach it in the order of their sending. */
+  handle<Data>(name: string, handler: (data: Data) => unknown): void {
+    this.#named.set(name, handler);
+  }
+
+  /**
+   * Calls a handler of the other side, and rejects with its error.
+   *
+   * @throws {ShardError} `stopped`, `overloaded`; `outcome_unknown` if the port closes before the answer.
+   */
+  call<Answer>(name: string, data?: unknown): Promise<Answer> {
+    return this.ask(namedCode, (out) => writeNamed(out, name, data), readData) as Promise<Answer>;
+  }
+
+  /** Calls a handler of the other side, and wants no answer. Does nothing on a closed port. */
+  note(name: string, data?: unknown): void {
+    const { isFull } = this;
+    const before = this.#out.sizeBytes;
+    this.#add(namedCode, 0, (out) => writeNamed(out, name, data), undefined);
+    if (isFull) this.#excessBytes += this.#out.sizeBytes - before;
+    if (this.#excessBytes >= fullSizeBytes) this.close();
+  }
+
+  /** Makes a hot call, which is bytes in both directions. It fails as `call` does. */
+  ask<Answer>(
+    code: number,
+    write: (out: ByteWriter) => void,
+    read: (answer: ByteReader) => Answer,
+  ): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      if (this.#isClosed) throw new ShardError("stopped", "Cannot ask a thread that has ended");
+      if (this.isFull) throw new ShardError("overloaded", "Cannot ask a thread that is far behind");
+      const id = this.#lastId = this.#lastId % 0x3fffffff + 1;
+      this.#add(code, id, write, undefined);
+      this.#open.set(id, { resolve, reject, read });
+    });
+  }
+
+  /** Sets the handler of a hot call. It reads the whole question first; then it answers, fails or throws. */
+  serve(code: number, handler: (question: ByteReader, id: number) => void): void {
+    this.#served[code] = handler;
+  }
+
+  /** Answers a hot call. */
+  answer<Answer>(id: number, write: (out: ByteWriter, answer: Answer) => void, answer: Answer) {
+    if (id === 0) return;
+    try {
+      this.#add(answerCode, id, write, answer);
+    } catch (error) {
+      this.#fail(id, error);
+    }
+  }
+
+  /** Answers a hot call with the outcome of a promise. */
+  answerLater<Answer>(
+    id: number,
+    write: (out: ByteWriter, answer: Answer) => void,
+    answer: Promise<Answer>,
+  ): void {
+    answer.then((known) => this.answer(id, write, known), (error) => this.#fail(id, error));
+  }
+
+  /** Resolves once all that was sent has left this thread, or the port is closed. */
+  drained(): Promise<void> {
+    if (this.#isClosed || this.#isDrained) return Promise.resolve();
+    return (this.#drained ??= Promise.withResolvers()).promise;
+  }
+
+  /** Adds a listener that is called once, whichever side closes the port. */
+  onClose(listener: () => void): void {
+    if (this.#isClosed) listener();
+    else this.#onClose.push(listener);
+  }
+
+  /** Closes both ends. Of what was sent, all arrives that fits into the ring: see `drained`. */
+  close(): void {
+    if (this.#isClosed) return;
+    this.#flush();
+    this.#isClosed = true;
+    closePort(this.#end);
+    const message = "Cannot tell whether it was done: a thread ended while it was under way";
+    for (const call of this.#open.values()) call.reject(new ShardError("outcome_unknown", message));
+    this.#open.clear();
+    this.#drained?.resolve();
+    for (const listener of this.#onClose.splice(0)) listener();
+  }
+
+  get #isDrained(): boolean {
+    return this.#out.isEmpty && this.#ring.queuedSizeBytes === 0;
+  }
+
+  #tellDrained(): void {
+    this.#excessBytes = 0;
+    if (!this.#isDrained) return;
+    this.#drained?.resolve();
+    this.#drained = undefined;
+  }
+
+  #fail(id: number, error: unknown): void {
+    if (id === 0 || error instanceof InvariantError) this.#onFatal(error);
+    if (id !== 0) this.#add(failureCode, id, writeData, plainError(error));
+  }
+
+  /** Adds an item to the message of this turn. A hot path: the content comes without a closure. */
+  #add<T>(code: number, id: number, write: (out: ByteWriter, content: T) => void, content: T) {
+    if (this.#isClosed) return;
+    const out = this.#out;
+    const start = out.length;
+    if (out.isEmpty) setImmediate(this.#flush);
+    try {
+      out.u8(code);
+      out.varint(id);
+      write(out, content);
+    } catch (error) {
+      out.truncate(start);
+      throw error;
+    }
+  }
+
+  readonly #flush = (): void => {
+    const out = this.#out;
+    if (out.isEmpty) return;
+    this.#ring.send(out.take());
+    const isSpent = this.#ring.queuedSizeBytes > 0 || out.buffer.length > keptSizeBytesMax;
+    if (isSpent) this.#out = new MessageWriter();
+  };
+
+  #receive(message: ByteReader): void {
+    while (message.remaining > 0 && !this.#isClosed) {
+      const code = message.u8();
+      const id = message.varint();
+      if (code === answerCode || code === failureCode) {
+        const call = this.#open.get(id);
+        invariant(call !== undefined, "A call has one answer");
+        this.#open.delete(id);
+        if (code === answerCode) call.resolve(call.read(message));
+        else call.reject(errorOf(readData(message) as PlainError));
+        continue;
+      }
+      try {
+        this.#served[code](message, id);
+      } catch (error) {
+        this.#fail(id, error);
+      }
+    }
+  }
+}
+
+/** A message behind four bytes for its length. Large bytes are only noted, with their place. */
+class MessageWriter extends ByteWriter {
+  #lent: { readonly at: number; readonly bytes: Uint8Array }[] = [];
+  #lentSizeBytes = 0;
+
+  constructor() {
+    super();
+    this.reserve(4);
+  }
+
+  get isEmpty(): boolean {
+    return this.length === 4;
+  }
+
+  get sizeBytes(): number {
+    return this.length - 4 + this.#lentSizeBytes;
+  }
+
+  override bytes(bytes: Uint8Array): void {
+    if (bytes.length < lentSizeBytesMin) return super.bytes(bytes);
+    this.#lent.push({ at: this.length, bytes });
+    this.#lentSizeBytes += bytes.length;
+  }
+
+  override truncate(length: number): void {
+    super.truncate(length);
+    this.#lent = this.#lent.filter(({ at }) => at <= length);
+    this.#lentSizeBytes = this.#lent.reduce((sum, { bytes }) => sum + bytes.length, 0);
+  }
+
+  /** Returns the pieces, valid until the next write, and begins the next message. */
+  take(): Uint8Array[] {
+    this.u32At(0, this.sizeBytes);
+    const pieces = [];
+    let start = 0;
+    for (const { at, bytes } of this.#lent) {
+      pieces.push(this.buffer.subarray(start, at), bytes);
+      start = at;
+    }
+    if (start < this.length) pieces.push(this.buffer.subarray(start, this.length));
+    this.truncate(4);
+    return pieces;
+  }
+}
+
+function writeNamed(out: ByteWriter, name: string, data: unknown): void {
+  out.latin1Prefixed(name);
+  writeData(out, data);
+}
+
+/** Writes bytes or plain data. */
+export function writeData(out: ByteWriter, data: unknown): void {
+  out.u8(data instanceof Uint8Array ? 0 : 1);
+  out.bytesPrefixed(data instanceof Uint8Array ? data : serialize(data));
+}
+
+/** Reads bytes or plain data. Bytes share the memory of their message. */
+export function readData(reader: ByteReader): unknown {
+  return reader.u8() === 0 ? reader.bytesPrefixed() : deserialize(reader.bytesPrefixed());
+}
+
+/** An error as plain data. */
+export type PlainError = Pick<Error, "name" | "message" | "stack">;
+
+const errorClasses = [ShardError, RequestError, ArchiveError, LinkError, InvariantError];
+
+/** Returns an error as plain data, for one that stands within an answer. Its cause stays behind. */
+export function plainError(thrown: unknown): PlainError {
+  const error = thrown instanceof Error ? thrown : new Error(String(thrown));
+  const isKnown = errorClasses.some((known) => error instanceof known);
+  const { name, message, stack } = error;
+  return { ...(isKnown ? error : {}), name, message, stack };
+}
+
+/** Returns the error again. It has its class and fields if a client can tell it from others. */
+export function errorOf({ message, ...fields }: PlainError): Error {
+  const known = errorClasses.find(({ name }) => name === fields.name) ?? Error;
+  return Object.assign(Reflect.construct(Error, [message], known), fields);
+}

@@ -1,0 +1,91 @@
+import { deepStrictEqual, equal, ok, rejects } from "node:assert/strict";
+import { RequestError } from "../../../server/errors.ts";
+import { closePort, Port, portEnds } from "../../../server/threads/port.ts";
+import { PortPeers } from "../../../server/threads/port_peers.ts";
+import { LinkError, ShardError } from "../../../sharding/mod.ts";
+import { InvariantError } from "../../../storage/env/mod.ts";
+
+function pair() {
+  const fatal: unknown[] = [];
+  const ends = portEnds();
+  const [near, far] = ends.map((end) => new Port(end, (error) => fatal.push(error)));
+  far.handle("echo", (data) => data);
+  return { near, far, ends, fatal, [Symbol.dispose]: () => near.close() };
+}
+
+Deno.test("Port.call() carries plain data and bytes of any size", async () => {
+  using ports = pair();
+  const large = new Uint8Array(600_000).map((_, index) => index % 251);
+  const all = [undefined, { a: new Map([[1n, "\ud800"]]), large }, large, Uint8Array.of(), large];
+  deepStrictEqual(await Promise.all(all.map((data) => ports.near.call("echo", data))), all);
+});
+
+Deno.test("Port keeps the order of notes and calls, and a turn is one message", async () => {
+  using ports = pair();
+  const heard: unknown[] = [];
+  ports.far.handle("hear", (data) => {
+    heard.push(data);
+    queueMicrotask(() => heard.push("later"));
+  });
+  ports.near.note("hear", 1);
+  await rejects(ports.near.call("hear", () => {}));
+  await ports.near.call("hear", 2);
+  deepStrictEqual(heard, [1, 2, "later", "later"]);
+});
+
+Deno.test("Port.call() rejects with the handler's error, and a broken invariant is fatal", async () => {
+  using ports = pair();
+  const broken = new InvariantError("Broken");
+  for (
+    const error of [
+      new ShardError("version_vacuumed", "Gone", { oldestVersion: 7 }),
+      new RequestError("forbidden", "No", { key: "a" }),
+      new LinkError("invalid", "No", "url"),
+      new Error("Other"),
+      broken,
+    ]
+  ) {
+    ports.far.handle("fail", () => Promise.reject(error));
+    const found = await ports.near.call<Error>("fail").catch((error) => error);
+    equal(found.constructor, error.constructor);
+    deepStrictEqual({ ...found, name: found.name }, { ...error, name: error.name });
+    equal(found.message, error.message);
+  }
+  deepStrictEqual(ports.fatal, [broken]);
+});
+
+Deno.test("closePort() fails open calls as unknown and later ones as not sent", async () => {
+  using ports = pair();
+  const heard = Promise.withResolvers<void>();
+  ports.far.onClose(heard.resolve);
+  ports.far.handle("end", () => new Promise(() => closePort(ports.ends[1])));
+  await rejects(ports.near.call("end"), { code: "outcome_unknown" });
+  await rejects(ports.near.call("echo"), { code: "stopped" });
+  await heard.promise;
+});
+
+Deno.test("Port refuses calls while the other side is far behind, and closes at too many notes", async () => {
+  const port = new Port(portEnds()[0], () => {});
+  const bytes = new Uint8Array(1_048_576);
+  for (let count = 0; count < 65; count++) port.note("bytes", bytes);
+  ok(port.isFull && !port.isClosed);
+  await rejects(port.call("echo"), { code: "overloaded" });
+  const drained = port.drained();
+  for (let count = 0; count < 64; count++) port.note("bytes", bytes);
+  ok(port.isClosed);
+  await drained;
+});
+
+Deno.test("PortPeers names the caller, and tells when its port has closed", async () => {
+  using ports = pair();
+  const [front, main] = [new PortPeers(), new PortPeers()];
+  front.add(0, ports.near);
+  main.handle("who", (source, body) => Promise.resolve(Uint8Array.of(source, ...body)));
+  main.add(7, ports.far);
+  deepStrictEqual(await front.call(0, "who", Uint8Array.of(1)), Uint8Array.of(7, 1));
+  const down = new Promise((down) => main.onPeer({ down }));
+  ports.near.close();
+  equal(await down, 7);
+  equal(main.isConnected(7), false);
+  await rejects(front.call(0, "who", Uint8Array.of()), { code: "stopped" });
+});
