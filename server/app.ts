@@ -33,6 +33,7 @@ import { linkRoutes } from "./routes/links.ts";
 import { overviewRoutes } from "./routes/overview.ts";
 import { partitionRoutes } from "./routes/partitions.ts";
 import { queueRoutes } from "./routes/queue.ts";
+import { quotaRoutes } from "./routes/quotas.ts";
 import { rangeRoutes } from "./routes/range.ts";
 import { retentionRoutes } from "./routes/retention.ts";
 import { shardRoutes } from "./routes/shards.ts";
@@ -64,7 +65,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
   const archivers = new Archivers(proxy);
   const built = [
     ...keyRoutes,
-    ...rangeRoutes(context, timeouts),
+    ...rangeRoutes(context, timeouts, server.cursors),
     ...transactionRoutes,
     ...batchRoutes,
     ...historyRoutes,
@@ -72,6 +73,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...watchRoutes(context, timeouts),
     ...queueRoutes(context),
     ...retentionRoutes,
+    ...quotaRoutes(server.quotas),
     ...indexRoutes(context, jobs),
     ...partitionRoutes,
     ...statisticsRoutes(context, jobs),

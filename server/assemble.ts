@@ -228,6 +228,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       check: (onProgress) => node.check(onProgress),
       checkIndexes: () => node.checkIndexes(),
       indexFigures: (versions) => node.indexFigures(versions),
+      prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),

@@ -46,6 +46,8 @@ export interface NodeView {
   readonly checkIndexes: Node["checkIndexes"];
   /** Returns sizes and last uses of indexes in the shards of the node. */
   readonly indexFigures: Node["indexFigures"];
+  /** Returns the bytes of prefixes in the shards that the node leads. */
+  readonly prefixBytes: Node["prefixBytes"];
   /** Checks that the node has something to vacuum. @throws {ShardError} `no_shard`. */
   checkVacuum(): void;
   /** Drops versions that nobody can read any more. */

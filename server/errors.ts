@@ -58,6 +58,7 @@ export const problemKinds = {
   deadline_exceeded: { status: 504, title: "The request took too long", isRetryable: true },
   outcome_unknown: { status: 504, title: "The write may or may not have happened" },
   disk_full: { status: 507, title: "The disk is full", isRetryable: true },
+  quota_exceeded: { status: 507, title: "The prefix takes more than its quota", isRetryable: true },
 } as const satisfies Record<string, ProblemKind>;
 
 /** One of the stable codes. */

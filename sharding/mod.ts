@@ -41,6 +41,7 @@ export {
   type AuditSeal,
   type MadeToken,
   type Quota,
+  ratesOf,
   type Right,
   type RightLevel,
   rightLevels,
@@ -76,6 +77,8 @@ export { type AbandonedSpan, isAbandoned } from "./shard/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "./shard/commands/kv_number.ts";
 export { hasNumber, type Mutation } from "./shard/commands/mutation.ts";
 export type { Check } from "./shard/commands/transaction.ts";
+export { hashCount } from "./shard/shard_map.ts";
+export type { ShardBytes } from "./node/prefix_bytes.ts";
 export { footprint } from "./shard/command.ts";
 export { commandOfOperation } from "./shard/database_batch.ts";
 export type {

@@ -59,7 +59,13 @@ import {
 } from "./mvcc/snapshot.ts";
 import { VisibleCursor, type VisibleRange } from "./mvcc/visible_cursor.ts";
 import { checkGiver, type ContentEntry, type ContentRequest, readPiece } from "./range_content.ts";
-import { type Bounds, passedCountMax, type RangeSize, rangeSize } from "./range_size.ts";
+import {
+  type Bounds,
+  bytesInTable,
+  passedCountMax,
+  type RangeSize,
+  rangeSize,
+} from "./range_size.ts";
 import { bordersIn, type SampleRequest, sampleTree } from "./sampling.ts";
 import { type EngineSnapshotSink, SnapshotReceiver } from "./snapshot_receiver.ts";
 import { type ContentSource, repairTables, type TableRepairOutcome } from "./table_repair.ts";
@@ -351,6 +357,21 @@ export class Engine {
         runsInside(this.#files.current, range)
           .map(({ tables }) => tables.filter(({ meta }) => !hidesAll(drops, meta, versionMax))),
     });
+  }
+
+  /**
+   * Returns the bytes that a range takes in tables and memtables, with all that VACUUM has not dropped yet.
+   *
+   * @throws {StorageError} `corruption`, `io`, `closed`.
+   */
+  bytesOf(range: Bounds): number {
+    this.#lifecycle.check();
+    let sizeBytes = 0;
+    for (const one of this.#memtables.all) sizeBytes += one.bytesBetween(range.start, range.end);
+    for (const { tables } of runsInside(this.#files.current, range)) {
+      for (const table of tables) sizeBytes += bytesInTable(table, range);
+    }
+    return Math.round(sizeBytes);
   }
 
   /**

@@ -42,6 +42,9 @@ export const passedCountMax = 256;
 const probedBlockCount = 2;
 /** The sizes of cached blocks that lay wholly in a range. A planner asks for the same ones again and again. */
 const wholeSizes = new WeakMap<Block, BlockSize>();
+/** Places of keys in tables. Quotas ask for the same ones again and again. */
+const offsets = new WeakMap<SstableReader, Map<string, number>>();
+const offsetCountMax = 1_024;
 
 /**
  * Returns the size of a range.
@@ -71,6 +74,32 @@ export function rangeSize(range: Bounds, parts: {
     ...runs().map((tables) => sizeInRun(tables, range)),
   ]);
   return { count: Math.max(first.count, Math.round(count)), sizeBytes: Math.round(sizeBytes) };
+}
+
+/**
+ * Returns the bytes that a range takes in a table, dead entries too. The index tells them, but for the blocks at both
+ * ends: a small range must not pay for its neighbours. Those are read once.
+ *
+ * @throws {StorageError} `corruption`, `io`.
+ */
+export function bytesInTable(table: SstableReader, { start, end }: Bounds): number {
+  return offsetOf(table, end) - offsetOf(table, start);
+}
+
+/** Returns the bytes of a table before a key. */
+function offsetOf(table: SstableReader, key: string): number {
+  const { meta, index } = table;
+  if (key <= meta.smallestKey) return 0;
+  if (key > meta.largestKey) return index.dataEnd;
+  let known = offsets.get(table);
+  if (known === undefined || known.size > offsetCountMax) offsets.set(table, known = new Map());
+  let offset = known.get(key);
+  if (offset === undefined) {
+    const block = index.find(key, versionMax);
+    const before = sizeInBlock(table, block, { start: "", end: key });
+    known.set(key, offset = index.handleOf(block).offset + before.sizeBytes);
+  }
+  return offset;
 }
 
 /** Returns the sum of sizes. */

@@ -22,19 +22,22 @@ export interface SubmitOptions {
   readonly deadlineMs?: number;
   readonly request?: RequestIdentity;
   readonly label?: string;
-  /** Set if a queue renames an item, whose value was checked when it was put. */
+  /** Set if an earlier attempt may have been applied. No quota refuses it then. */
+  readonly isInDoubt?: boolean;
+  /** Set if a queue renames an item, whose value was checked when it was put. No quota refuses that. */
   readonly isMove?: boolean;
 }
 
-/** Runs a command for a request. @throws {RequestError} as `admitCommand`. @throws {ShardError} */
+/** Runs a command for a request. @throws {RequestError} as `admitCommand`; `quota_exceeded`. @throws {ShardError} */
 export function submit(
   exchange: Exchange,
   command: Command,
-  { deadlineMs = exchange.deadlineMs, request, label, isMove }: SubmitOptions = {},
+  { deadlineMs = exchange.deadlineMs, request, label, isInDoubt, isMove }: SubmitOptions = {},
 ): Promise<CommandResult> {
   const { context: { database }, caller: { id: writer, rights } } = exchange;
   admitCommand(exchange, command, isMove);
-  const running = database.run(command, { deadlineMs, writer, label, request });
+  const refusalOf = isInDoubt || isMove ? undefined : exchange.quotas.refusalOf;
+  const running = database.run(command, { deadlineMs, writer, label, request, refusalOf });
   return rights.isAll ? running : running.then((result) => shownResult(rights, result));
 }
 

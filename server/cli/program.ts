@@ -37,6 +37,7 @@ import { addRecoverQuorum } from "./recover_quorum_verb.ts";
 import { addReserve } from "./reserve_verb.ts";
 import { addRestorePoint } from "./restore_point_verb.ts";
 import { addRestore } from "./restore_verb.ts";
+import { addQuota } from "./quota_verb.ts";
 import { addRetention } from "./retention_verb.ts";
 import { addServe, printConfigHelp } from "./serve_verb.ts";
 import { addShell } from "./shell_verb.ts";
@@ -122,6 +123,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addRestore(program, io);
   addIndex(program, io);
   addRetention(program, io);
+  addQuota(program, io);
   addPartition(program, io);
   addStatisticsVerbs(program, io);
   addVacuum(program, io);

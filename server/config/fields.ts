@@ -510,7 +510,8 @@ const serviceFields: readonly ConfigField[] = [
     name: "cursorsMax",
     kind: "integer",
     shape: "N",
-    description: "cursors that hold a version of their own; more share one",
+    description:
+      "cursors that hold a version of their own; more share one, or are refused to one of several tenants",
     default: 1_024,
     bounds: [1, 1_000_000],
   },

@@ -27,6 +27,7 @@ import {
   untilReplaced,
 } from "../../sharding/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
+import { operationCountOf } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { BodyReader } from "../middleware/body.ts";
@@ -179,6 +180,10 @@ export class Proxy {
     const { bodies, context: { clock, closing } } = this.#config;
     const isRead = request.method === "GET" || exchange.isHead;
     const body = isRead || request.body === null ? null : await bodies.read(exchange, limits);
+    if (body !== null && exchange.hasRate) {
+      const parsed = () => exchange.messageOf(body).value;
+      exchange.countOperations(operationCountOf(operation, body, parsed));
+    }
     // The protocol of `writeKv` does not name requests, and its clients repeat what may have happened.
     const name = exchange.header("idempotency-key") ??
       (operation === "writeKv" ? crypto.randomUUID() : undefined);

@@ -82,16 +82,20 @@ export const writeCall: Call = async (exchange) => {
     exchange,
     () => ({ scope: [exchange.path], content: [], body: write.body }),
   );
+  const counted = (command: Transaction, request: RequestIdentity) => () => {
+    exchange.countOperations(write.mutations.length + write.enqueues.length);
+    return commit(exchange, command, request);
+  };
   if (named === undefined) {
     const id = crypto.getRandomValues(new Uint8Array(identitySizeBytes));
-    return () => commit(exchange, command, { id, fingerprint: noFingerprint });
+    return counted(command, { id, fingerprint: noFingerprint });
   }
   // The client, or the node that has passed it on, may send it again.
   const mutations = [
     ...anchorOf(write, kv, { ...named, rights: exchange.caller.rights }),
     ...command.mutations,
   ];
-  return () => commit(exchange, { ...command, mutations }, named);
+  return counted({ ...command, mutations }, named);
 };
 
 /**
@@ -124,7 +128,11 @@ async function commit(
   let isInDoubt = false;
   for (;;) {
     try {
-      const result = await submit(exchange, command, { deadlineMs, request });
+      const result = await submit(exchange, command, {
+        deadlineMs,
+        request,
+        isInDoubt,
+      });
       if (result.outcome === "committed") exchange.sawVersion(result.version, command);
       return answerOf(result, config.valueSizeBytesMax);
     } catch (error) {

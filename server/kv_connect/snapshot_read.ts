@@ -35,6 +35,7 @@ export const readCall: Call = async (exchange) => {
   }
   exchange.isPostedRead = true;
   return async () => {
+    exchange.countOperations(ranges.length);
     exchange.admitAnswer();
     const found = await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges);
     return rangesAnswer(found);

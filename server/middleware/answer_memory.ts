@@ -12,7 +12,7 @@
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { GzipPieces } from "./compression.ts";
-import type { Shares } from "./shares.ts";
+import { Shares } from "./shares.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
 
 /**
@@ -29,6 +29,8 @@ export class AnswerMemory {
   readonly #context: Pick<AppContext, "clock" | "config">;
   readonly #timeouts: Timeouts;
   readonly #memory: Shares;
+  /** Answers beyond a share that could not be refused. They stop their own client, and no other. */
+  readonly #overdrawn = new Shares(Infinity, () => false);
 
   /** @param memory Bytes for all large answers together. */
   constructor(
@@ -43,7 +45,7 @@ export class AnswerMemory {
 
   /** Size of the large answers that clients have not read yet. */
   get sizeBytesInFlight(): number {
-    return this.#memory.used;
+    return this.#memory.used + this.#overdrawn.used;
   }
 
   /**
@@ -52,7 +54,7 @@ export class AnswerMemory {
    * @throws {RequestError} `overloaded`.
    */
   admit(client: string, sizeBytes = 0): void {
-    if (this.#memory.hasRoom(client, sizeBytes)) return;
+    if (this.#memory.hasRoom(client, sizeBytes) && this.#overdrawn.usedBy(client) === 0) return;
     throw new RequestError("overloaded", "Cannot answer: too many answers wait to be read");
   }
 
@@ -64,13 +66,14 @@ export class AnswerMemory {
   ): ReadableStream<Uint8Array<ArrayBuffer>> {
     const { clock, config } = this.#context;
     const timeouts = this.#timeouts;
+    const memory = this.#memory.hasRoom(client, bytes.length) ? this.#memory : this.#overdrawn;
     let position = 0;
     let isEnded = false;
     const end = () => {
       if (isEnded) return;
       isEnded = true;
       timeouts.remove(reading);
-      this.#memory.give(client, bytes.length);
+      memory.give(client, bytes.length);
     };
     const nextEndMs = () => clock.monotonicMs() + config.streamIdleMs;
     let controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>> | undefined;
@@ -83,7 +86,7 @@ export class AnswerMemory {
         controller?.error(new Error("The client did not read for too long"));
       },
     };
-    this.#memory.take(client, bytes.length);
+    memory.take(client, bytes.length);
     timeouts.add(reading);
     return new ReadableStream({
       start: (started) => {

@@ -14,6 +14,8 @@ import {
   type KeyRange,
 } from "../../sharding/mod.ts";
 import { type Caller, stranger } from "../access/caller.ts";
+import type { Quotas } from "../access/quotas.ts";
+import type { Rates } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
 import {
   type ProblemBody,
@@ -33,6 +35,7 @@ import {
 import type { HotKeys } from "../telemetry/hot_keys.ts";
 import { type BodyForm, formOfBody, mediaTypes } from "../wire/forms.ts";
 import {
+  batchOperationCountMax,
   orderSizeBytesMax,
   stalenessMsDefault,
   timeoutMsDefault,
@@ -58,6 +61,8 @@ export interface ExchangeHost {
   readonly watches: Shares;
   /** Bytes for the results of queries under way. */
   readonly queries: Shares;
+  readonly rates: Rates;
+  readonly quotas: Quotas;
   readonly hotKeys: HotKeys;
   /** Reads and writes that were answered, each operation of a batch for itself. */
   readonly dataCounts: { readCount: number; writeCount: number };
@@ -108,6 +113,8 @@ export class Exchange {
   reservedSizeBytes = 0;
   /** Set if the request has taken a place among those in work. */
   hasPlace = false;
+  /** Set if the token has a rate, and the client has called this node. */
+  hasRate = false;
   /** Set for a `POST` that changes nothing. */
   isPostedRead = false;
   /** Set if the answer leaves out keys of its range, which the token may not read. */
@@ -125,6 +132,8 @@ export class Exchange {
   #shards: Set<number> | undefined;
   #consistency: Freshness["kind"] = "linearizable";
   #requestId: string | undefined;
+  /** Operations that were taken from the buckets of the token. */
+  #takenCount = 0;
 
   constructor(host: ExchangeHost, request: Request) {
     const { path, query } = splitUrl(request.url);
@@ -250,8 +259,31 @@ export class Exchange {
   ): Promise<Message> {
     const bytes = await this.readBody({ sizeBytesMax, code: "request_too_large" });
     if (isOptional && bytes.length === 0) return { form: "json", bytes, value: {} };
+    return this.messageOf(bytes);
+  }
+
+  /** Parses the body. @throws {RequestError} `invalid_request`, `unsupported_media_type`. */
+  messageOf(bytes: Uint8Array): Message {
     const form = formOfBody(this.header("content-type"));
     return { form, bytes, value: form === "json" ? parseJson(bytes) : unpackMessage(bytes) };
+  }
+
+  /**
+   * Counts the request as so many operations against the rate of its token, those counted before included.
+   *
+   * @throws {RequestError} `overloaded`.
+   */
+  countOperations(givenCount: number): void {
+    const { made } = this.caller;
+    const count = Math.min(givenCount, batchOperationCountMax);
+    if (!this.hasRate || made === undefined || count <= this.#takenCount) return;
+    this.#host.rates.take(made, { count, takenCount: this.#takenCount });
+    this.#takenCount = count;
+  }
+
+  /** The quotas of all requests. */
+  get quotas(): Quotas {
+    return this.#host.quotas;
   }
 
   /**
@@ -404,7 +436,9 @@ export class Exchange {
   answerProblem(problem: ProblemBody): Response {
     const { status } = problem;
     const response = this.answer(status, "application/problem+json", JSON.stringify(problem));
-    if (status === 429 || status === 503) response.headers.append("retry-after", "1");
+    if (status === 429 || status === 503) {
+      response.headers.append("retry-after", String(problem.retryAfter ?? 1));
+    }
     // Somebody has to make room, or VACUUM.
     if (status === 507) response.headers.append("retry-after", "10");
     if (status === 401) response.headers.append("www-authenticate", "Bearer");

@@ -76,6 +76,7 @@ export const keyWriteProblems: readonly ProblemCode[] = [
   ...writeProblems,
   "not_home",
   "conflicts_open",
+  "quota_exceeded",
 ];
 
 /** Returns the route. Lets the compiler derive the types of its query. */

@@ -9,6 +9,8 @@
  */
 import { durationBoundsMs, InvariantError } from "../../storage/env/mod.ts";
 import { Authenticator, checkReach } from "../access/authenticator.ts";
+import { Quotas } from "../access/quotas.ts";
+import { Rates } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
 import { problemOf, RequestError } from "../errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
@@ -37,6 +39,9 @@ export class RequestServer implements ExchangeHost {
   readonly streams: Shares;
   readonly watches: Shares;
   readonly queries: Shares;
+  readonly cursors: Shares;
+  readonly rates: Rates;
+  readonly quotas: Quotas;
   readonly hotKeys = new HotKeys();
   readonly dataCounts = { readCount: 0, writeCount: 0 };
   /** Places for requests in work. */
@@ -64,6 +69,9 @@ export class RequestServer implements ExchangeHost {
     this.streams = share(config.streamCountMax);
     this.watches = share(config.watchCountMax);
     this.queries = share(config.querySizeBytesInFlightMax);
+    this.cursors = share(config.cursorCountMax);
+    this.rates = new Rates(clock);
+    this.quotas = new Quotas(context);
     this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax));
     const answerMemory = share(config.answerSizeBytesInFlightMax);
     this.answers = new AnswerMemory(context, this.timeouts, answerMemory);
@@ -174,6 +182,7 @@ export class RequestServer implements ExchangeHost {
       cursorsHeld: timeouts.countOf("cursor"),
       streamsOpen: timeouts.countOf("stream"),
       watchesOpen: timeouts.countOf("watch"),
+      rateRefusedCount: this.rates.refusedCount,
     };
   }
 
@@ -213,6 +222,11 @@ export class RequestServer implements ExchangeHost {
     }
     if (cluster.removal !== undefined && isAboutNode !== true) {
       throw new RequestError("removed", `Cannot answer: ${cluster.removal}; ask another node`);
+    }
+    const { made } = exchange.caller;
+    if ((made?.requestsPerSecond ?? made?.makerRates) !== undefined) {
+      exchange.hasRate = !(exchange.request instanceof PassedRequest);
+      exchange.countOperations(1);
     }
     this.#places.take(exchange.caller.tenant);
     return true;

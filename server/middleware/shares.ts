@@ -5,7 +5,7 @@
  * one that takes what it can get leaves half, two leave a third, and a newcomer always finds room.
  * Nobody has to know how many clients there are.
  *
- * A client is the name of an access token. Where there is one name or none, the whole is its share:
+ * A client is the tenant of an access token. Where there is one or none, the whole is its share:
  * a node without tokens has clients on its own machine only, and their addresses are the same.
  *
  * Invariant: `used` is the sum of what the clients have.
@@ -14,12 +14,15 @@
  */
 import { invariant } from "../../storage/env/mod.ts";
 
+const sweepCountMin = 1_024;
+
 /** One supply, shared among clients. */
 export class Shares {
   readonly #max: number;
   readonly #isShared: () => boolean;
   readonly #usedBy = new Map<string, number>();
   #used = 0;
+  #sweepCount = sweepCountMin;
 
   /** @param isShared Tells whether there are several clients. */
   constructor(max: number, isShared: () => boolean) {
@@ -32,6 +35,16 @@ export class Shares {
     return this.#used;
   }
 
+  /** Number of clients that have an entry. */
+  get clientCount(): number {
+    return this.#usedBy.size;
+  }
+
+  /** Returns the amount that a client has. */
+  usedBy(client: string): number {
+    return this.#usedBy.get(client) ?? 0;
+  }
+
   /** Tells whether an amount is within the share of a client. */
   hasRoom(client: string, amount = 1): boolean {
     const own = this.#isShared() ? this.#usedBy.get(client) ?? 0 : 0;
@@ -42,13 +55,17 @@ export class Shares {
   take(client: string, amount = 1): void {
     this.#usedBy.set(client, (this.#usedBy.get(client) ?? 0) + amount);
     this.#used += amount;
+    if (this.#usedBy.size < this.#sweepCount) return;
+    for (const [other, used] of this.#usedBy) if (used === 0) this.#usedBy.delete(other);
+    this.#sweepCount = Math.max(sweepCountMin, 2 * this.#usedBy.size);
   }
 
   /** Gives back what a client has taken. */
   give(client: string, amount = 1): void {
+    if (amount === 0) return;
     const left = (this.#usedBy.get(client) ?? 0) - amount;
     invariant(left >= 0, () => `A client gives back ${-left} more than it has`);
-    // The entry stays: there are no more of them than tokens.
+    // An empty entry stays until there are many: to delete it each time would cost more than all the rest.
     this.#usedBy.set(client, left);
     this.#used -= amount;
   }

@@ -97,6 +97,7 @@ export const batchRoutes: readonly Route[] = [route({
     const { deadlineMs, caller, context: { database } } = exchange;
     const { form, bytes, value } = await exchange.readMessage({ sizeBytesMax: batchSizeBytesMax });
     const asked = readBatch(exchange, value);
+    exchange.countOperations(asked.length);
     const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
     const request = identityOf(exchange, () => ({
       scope: ["POST", "/v1/batch", operations[0]?.key ?? ""],
@@ -117,6 +118,7 @@ export const batchRoutes: readonly Route[] = [route({
       writer: caller.id,
       request,
       freshness,
+      refusalOf: exchange.quotas.refusalOf,
     });
     // Then nothing has run.
     if (results.length > 0 && results.every(isMismatch)) {

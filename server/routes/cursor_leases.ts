@@ -7,11 +7,14 @@
  * lease, for example after a restart, gets a new one while its version is still readable, unless an
  * operator has ended the lease.
  *
+ * Where there are several tenants, each has a share of the leases. Beyond it a new list takes the place of one of its
+ * own that nobody has read on for a while, or is refused.
+ *
  * Invariants:
  *
  *  1. Every snapshot held here is released exactly once, at the latest when the server stops.
  *  2. Until a list's time is over, a snapshot at or below its version that covers its range is held,
- *     unless an operator ends it: then the list is over.
+ *     unless its tenant needs the place, or an operator ends it: then the list is over.
  *  3. A lease that is not shared is extended and ended only by the caller who has opened it.
  *
  * @module
@@ -20,6 +23,7 @@ import { type KeyRange, ShardError, type SnapshotHold } from "../../sharding/mod
 import { invariant } from "../../storage/env/mod.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
+import type { Shares } from "../middleware/shares.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import type { CursorToken } from "../wire/cursor_token.ts";
 import { cursorLeaseMs } from "../wire/limits.ts";
@@ -38,6 +42,7 @@ export interface WantedCursor {
   readonly owner: string;
   /** Id of the access token. */
   readonly callerId?: string;
+  readonly tenant: string;
   readonly version: number;
   /** Range of all its pages. */
   readonly range: KeyRange;
@@ -46,6 +51,7 @@ export interface WantedCursor {
 /** A snapshot for one or more lists. It keeps its version and all later ones readable. */
 interface Lease extends TimeLimited {
   readonly id: number;
+  readonly tenant: string;
   readonly callerId: string | undefined;
   readonly hold: SnapshotHold;
   readonly range: KeyRange;
@@ -54,18 +60,22 @@ interface Lease extends TimeLimited {
 }
 
 const allKeys: KeyRange = {};
+/** Time without a page after which a lease may give way. Most lists are never read to their end. */
+const idleMsMin = 5_000;
 
 /** Leases of one node. */
 export class CursorLeases {
   readonly #context: AppContext;
   readonly #timeouts: Timeouts;
+  readonly #shares: Shares;
   readonly #leases = new Map<number, Lease>();
   /** The youngest lease of all keys. */
   #widest: Lease | undefined;
   /** Leases that an operator has ended, the last ones: their tokens get no new lease. */
   readonly #endedIds = new Set<number>();
 
-  constructor(context: AppContext, timeouts: Timeouts) {
+  constructor(context: AppContext, timeouts: Timeouts, shares: Shares) {
+    this.#shares = shares;
     this.#context = context;
     this.#timeouts = timeouts;
   }
@@ -87,7 +97,7 @@ export class CursorLeases {
    */
   async resume(
     token: CursorToken,
-    { owner, callerId, deadlineMs }: Pick<WantedCursor, "owner" | "callerId"> & {
+    { owner, callerId, tenant, deadlineMs }: Omit<WantedCursor, "version" | "range"> & {
       readonly deadlineMs: number;
     },
   ): Promise<HeldCursor> {
@@ -101,7 +111,7 @@ export class CursorLeases {
     if (kept !== undefined) return this.#extended(kept, version);
     try {
       const id = this.#leases.has(leaseId) ? freshId() : leaseId;
-      return this.#open(id, { owner, callerId, version, range });
+      return this.#open(id, { owner, callerId, tenant, version, range });
     } catch (error) {
       if (error instanceof ShardError && error.code === "version_vacuumed") throw expired();
       throw error;
@@ -122,11 +132,14 @@ export class CursorLeases {
   #open(id: number, wanted: WantedCursor): HeldCursor {
     const { cursorCountMax } = this.#context.config;
     if (this.#leases.size >= cursorCountMax) return this.#share(wanted);
+    const { tenant } = wanted;
+    if (!this.#shares.hasRoom(tenant)) this.#end(this.#idleLeaseOf(tenant));
     const isLast = this.#leases.size === cursorCountMax - 1;
     const { hold, range } = isLast ? this.#holdWidely(id, wanted) : this.#hold(id, wanted);
     const lease: Lease = {
       kind: "cursor",
       id,
+      tenant,
       callerId: wanted.callerId,
       hold,
       range,
@@ -136,10 +149,20 @@ export class CursorLeases {
     };
     invariant(!this.#leases.has(id), () => `Lease ${id} is new`);
     this.#leases.set(id, lease);
+    this.#shares.take(tenant);
     if (range === allKeys) this.#widest = lease;
     const held = this.#extended(lease, hold.version);
     this.#timeouts.add(lease);
     return held;
+  }
+
+  /** Returns a lease of a tenant that may give way. @throws {RequestError} `overloaded`. */
+  #idleLeaseOf(tenant: string): Lease {
+    const endMs = this.#context.clock.monotonicMs() + cursorLeaseMs - idleMsMin;
+    for (const lease of this.#leases.values()) {
+      if (lease.tenant === tenant && !lease.isShared && lease.endsAtMs <= endMs) return lease;
+    }
+    throw new RequestError("overloaded", "Cannot begin the list: too many cursors are open");
   }
 
   /** Holds all keys; the wanted ones alone if others have lost the version. */
@@ -216,6 +239,7 @@ export class CursorLeases {
 
   #end(lease: Lease): void {
     if (!this.#leases.delete(lease.id)) return;
+    this.#shares.give(lease.tenant);
     if (lease === this.#widest) this.#widest = undefined;
     this.#timeouts.remove(lease);
     lease.hold.release();

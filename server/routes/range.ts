@@ -26,6 +26,7 @@ import {
   type Route,
   route,
 } from "../middleware/route.ts";
+import type { Shares } from "../middleware/shares.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
 import {
   type CursorToken,
@@ -123,8 +124,12 @@ const folders = objectSchema("Folders", {
 const count = objectSchema("Count", { count: "integer", versionstamp });
 
 /** Routes of ranges. */
-export function rangeRoutes(context: AppContext, timeouts: Timeouts): readonly Route[] {
-  const leases = new CursorLeases(context, timeouts);
+export function rangeRoutes(
+  context: AppContext,
+  timeouts: Timeouts,
+  cursors: Shares,
+): readonly Route[] {
+  const leases = new CursorLeases(context, timeouts, cursors);
   return [
     route({
       method: "GET",
@@ -375,21 +380,22 @@ async function answerPage(
     readonly range: KeyRange;
   },
 ): Promise<Response> {
-  const { owner, deadlineMs, caller: { id: callerId } } = exchange;
+  const { owner, deadlineMs, caller: { id: callerId, tenant } } = exchange;
+  const holder = { owner, callerId, tenant };
   const { token } = asked;
   const request = token === undefined ? asked.request : nextPage(asked.request, token);
   const range = token === undefined ? request.range : cutCursor(exchange, token, request);
-  let lease = token && await leases.resume({ ...token, range }, { owner, callerId, deadlineMs });
+  let lease = token && await leases.resume({ ...token, range }, { ...holder, deadlineMs });
   let page = await scan(exchange, request, lease?.snapshot);
   if (page.hasMore && lease === undefined) {
     try {
-      lease = leases.open({ owner, callerId, version: page.version, range });
+      lease = leases.open({ ...holder, version: page.version, range });
     } catch (error) {
       if (request.at !== undefined || !isVacuumed(error)) throw error;
       // The version was vacuumed since the page was read: hold a new one, and read the page again.
       const { freshness } = request;
       const version = await exchange.context.database.fresh({ deadlineMs, freshness });
-      lease = leases.open({ owner, callerId, version, range });
+      lease = leases.open({ ...holder, version, range });
       page = await scan(exchange, request, lease.snapshot);
     }
   }

@@ -93,6 +93,7 @@ export const transactionRoutes: readonly Route[] = [route({
     });
     const fields = readFields(transactionFields, value);
     const command = readTransaction(fields, exchange.context.config.valueSizeBytesMax);
+    exchange.countOperations(command.mutations.length + command.reads.length);
     if (command.reads.length > 0) exchange.admitAnswer();
     const request = identityOf(exchange, () => ({
       scope: ["POST", "/v1/txn", firstKey(command)],

@@ -32,6 +32,11 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   http_cursors_held: ["gauge", "List cursors that keep a version readable"],
   http_streams_open: ["gauge", "Open NDJSON streams"],
   http_watches_open: ["gauge", "Open watches over HTTP"],
+  http_rate_refused: ["counter", "Requests refused because of the rate of their token"],
+
+  quotas: ["gauge", "Prefixes that have a quota; 0 on a node without data"],
+  quotas_exceeded: ["gauge", "Prefixes whose writes are refused because of their quota"],
+  quota_used_ratio_max: ["gauge", "Used part of the fullest quota; above 1 it is exceeded"],
 
   process_cpu_seconds: ["counter", "CPU time of the process"],
   process_event_loop_delay_seconds: ["histogram", "Delay of a timer that is due every 0.5 s"],

@@ -45,6 +45,8 @@ export interface MadeToken {
   /** Absent if it never expires. */
   readonly expiresAtMicros?: number;
   readonly requestsPerSecond?: number;
+  /** The rates of its makers up to its tenant, by their ids. They bind it also once those are gone. */
+  readonly makerRates?: readonly (readonly [id: string, perSecond: number])[];
   /** The beginning of the last hour in which it was used. */
   readonly usedAtMicros?: number;
 }
@@ -211,7 +213,15 @@ function withToken(
   if (made.length >= accessLimits.madeCount) {
     return { code: "too_many_made", reason: `Its maker has made ${made.length} tokens already` };
   }
-  return [...tokens, token];
+  const maker = tenant === token.id ? undefined : tokens.find(({ id }) => id === makers[0]);
+  const makerRates = maker === undefined ? [] : ratesOf(maker);
+  return [...tokens, makerRates.length === 0 ? token : { ...token, makerRates }];
+}
+
+/** Returns all rates that bind a token, with the id of the token that has each. */
+export function ratesOf(token: MadeToken): NonNullable<MadeToken["makerRates"]> {
+  const { id, requestsPerSecond, makerRates = [] } = token;
+  return requestsPerSecond === undefined ? makerRates : [[id, requestsPerSecond], ...makerRates];
 }
 
 function withQuota(

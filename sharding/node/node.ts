@@ -32,6 +32,7 @@ import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
 import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
+import { prefixBytes, type ShardBytes } from "./prefix_bytes.ts";
 import {
   type NodeStatistics,
   nodeStatistics,
@@ -174,6 +175,12 @@ export class Node {
   /** Returns the figures of the indexes of some versions, in each shard of this node. */
   indexFigures(versions: readonly number[]): Promise<readonly ReplicaIndexFigures[]> {
     return indexFigures(this.#parts.shards, { versions, clock: this.#config.clock });
+  }
+
+  /** Returns the bytes that prefixes take in each shard that this node leads. */
+  prefixBytes(prefixes: readonly string[]): Promise<readonly ShardBytes[]> {
+    const shards = this.cluster.holdsData ? this.#parts.shards : [];
+    return prefixBytes(shards, { prefixes, clock: this.#config.clock });
   }
 
   /** Compares indexes and keys in each shard of this node, and reports faults as data. @throws {ShardError} */

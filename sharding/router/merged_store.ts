@@ -11,6 +11,7 @@ import {
   linkedKeyOf,
   linkSpace,
   type RangeSize,
+  requestSpace,
   sumOfSizes,
   userSpace,
 } from "../../storage/mod.ts";
@@ -24,6 +25,7 @@ import type {
   StoreRange,
   StoreValue,
 } from "../shard/replica_store.ts";
+import { firstKeyOfRequest } from "../shard/request_memory.ts";
 
 /** Several trees as one. */
 export class MergedStore implements ReadStore {
@@ -67,6 +69,9 @@ export class MergedStore implements ReadStore {
   #storeOf(treeKey: string): ReadStore {
     if (this.#stores.length === 1) return this.#stores[0];
     if (treeKey[0] === linkSpace) return this.#stores[this.#map.shardOf(linkedKeyOf(treeKey))];
+    if (treeKey[0] === requestSpace) {
+      return this.#stores[this.#map.shardOf(firstKeyOfRequest(treeKey))];
+    }
     invariant(treeKey[0] === userSpace, "Only keys of users belong to one of the shards");
     return this.#stores[this.#map.shardOf(userKeyOf(treeKey))];
   }

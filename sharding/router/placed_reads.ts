@@ -64,6 +64,11 @@ const historyKind: HolderKind<Asked<HistoryOptions> & { readonly key: string }, 
     shard.reads.history(key, { ...options, deadlineMs }),
 };
 
+const remembersKind: HolderKind<{ readonly key: string; readonly id: Uint8Array }, boolean> = {
+  name: "remembers",
+  answer: ({ key, id }, { shard, deadlineMs }) => shard.reads.remembers(key, { id, deadlineMs }),
+};
+
 const scanKind: HolderKind<Asked<ScanOptions> & { readonly range: KeyRange }, ScanResult> = {
   name: "scan",
   answer: ({ range, ...options }, { shard, deadlineMs }) =>
@@ -128,6 +133,7 @@ const valuesKind: HolderKind<ValuesQuestion, readonly (StoreValue | undefined)[]
 export const readKinds: readonly HolderKind<never, unknown>[] = [
   getKind,
   historyKind,
+  remembersKind,
   scanKind,
   countKind,
   valuesKind,
@@ -190,6 +196,14 @@ export class PlacedReads implements DistantReads {
       options,
       () => this.#config.shardOf(key).ask(historyKind, question, options),
     );
+  }
+
+  remembers(
+    key: string,
+    { id, deadlineMs }: { readonly id: Uint8Array; readonly deadlineMs: number },
+  ): Promise<boolean> {
+    const ask = () => this.#config.shardOf(key).ask(remembersKind, { key, id }, { deadlineMs });
+    return this.#retry({ deadlineMs }, ask);
   }
 
   values(

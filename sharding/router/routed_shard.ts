@@ -32,6 +32,7 @@ export interface RoutedShard extends TransactionShard {
     | "count"
     | "queryStep"
     | "history"
+    | "remembers"
     | "reach"
     | "mending"
     | "conflicts"

@@ -117,6 +117,11 @@ export interface WriteOptions {
   readonly writer?: string;
   /** One line that the history shows beside the writer. */
   readonly label?: string;
+  /**
+   * Returns the error for a command that must not be applied now; the same one each time. It fails with that, unless
+   * it is the repeat of a request whose answer is remembered.
+   */
+  readonly refusalOf?: (command: Command) => Error | undefined;
 }
 
 /** Options of a batch. */

@@ -125,7 +125,9 @@ async function runRemembered(
   const timer = clock.setTimer(waitMs, () => late.resolve(undefined));
   const first = await Promise.race([running, late.promise]);
   timer.cancel();
-  const isRefused = first?.kind === "failed" ||
+  // A refusal by the caller is about that operation alone.
+  const ownRefusal = options.refusalOf?.(commandOfOperation(operations[0]));
+  const isRefused = (first?.kind === "failed" && first.error !== ownRefusal) ||
     (first?.kind === "write" && first.result.outcome === "request_mismatch");
   if (isRefused) return operations.map(() => first);
   const results: Results = new Array(operations.length);

@@ -60,6 +60,7 @@ import { walkRange } from "./range_walk.ts";
 import type { GateOptions, ReadGate } from "./read_gate.ts";
 import type { StoreValue } from "./replica_store.ts";
 import type { ReplicaView } from "./replica_view.ts";
+import { requestMemoryMicros, requestTreeKey } from "./request_memory.ts";
 import {
   decodeValue,
   expiresAtOf,
@@ -88,6 +89,7 @@ export interface ValuesQuestion {
 
 /** Reads of shards that need not be on this node. */
 export interface DistantReads extends Pick<Database, "get" | "getNow" | "history"> {
+  remembers: LocalDatabase["remembers"];
   values(
     question: ValuesQuestion,
     options: { readonly deadlineMs: number },
@@ -323,13 +325,31 @@ export class LocalDatabase implements Database {
     const isReadOnly = command.kind === "transaction" && command.mutations.length === 0;
     return isReadOnly && options.request === undefined
       ? this.#attempt(options, () => this.#readTransaction(command, options))
-      : this.#propose(command, options);
+      : this.#unlessRefused(command, options, () => this.#propose(command, options));
+  }
+
+  /** Tells whether the answer to a request is remembered. @param key The first one of its command. */
+  remembers(
+    key: string,
+    options: { readonly id: Uint8Array; readonly deadlineMs: number },
+  ): Promise<boolean> {
+    const { gate, distant } = this.#config;
+    return this.#attempt(options, async () => {
+      const version = distant?.() === undefined ? await gate.version(options, key) : 0;
+      const found = distant?.()?.remembers(key, options);
+      if (found !== undefined) return await found;
+      const record = this.#replica.store.get(requestTreeKey(key, options), version);
+      return record !== undefined && this.versionNow - record.version <= requestMemoryMicros;
+    });
   }
 
   batch(
     operations: readonly BatchOperation[],
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]> {
+    const propose = inOrderOfKeys((command, writeOptions, order) =>
+      this.#propose(command, writeOptions, order)
+    );
     return runBatch(operations, options, {
       clock: this.#clock,
       get: (key, readOptions) => this.get(key, readOptions),
@@ -337,9 +357,8 @@ export class LocalDatabase implements Database {
         const fresh = () => this.#config.gate.version({ ...options, keys });
         return this.hold(holder, { version: await this.#attempt(options, fresh), keys });
       },
-      propose: inOrderOfKeys((command, writeOptions, order) =>
-        this.#propose(command, writeOptions, order)
-      ),
+      propose: (command, writeOptions) =>
+        this.#unlessRefused(command, writeOptions, () => propose(command, writeOptions)),
     });
   }
 
@@ -409,6 +428,19 @@ export class LocalDatabase implements Database {
     return reason === undefined
       ? undefined
       : new ShardError("standby", `Cannot ${what}: ${reason}`);
+  }
+
+  /** Proposes a command unless its caller refuses it. The repeat of a request gets its answer from the log. */
+  #unlessRefused(
+    command: Command,
+    { refusalOf, request, deadlineMs }: WriteOptions,
+    propose: () => Promise<CommandResult>,
+  ): Promise<CommandResult> {
+    const refusal = refusalOf?.(command);
+    if (refusal === undefined) return propose();
+    if (request === undefined) return Promise.reject(refusal);
+    return this.remembers(firstKey(footprint(command)), { id: request.id, deadlineMs })
+      .then((isRepeat) => isRepeat ? propose() : Promise.reject(refusal));
   }
 
   #propose(command: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {

@@ -154,6 +154,22 @@ export class Memtable {
     return size;
   }
 
+  /** Returns the bytes of keys and values of all entries in a range, old versions too. Looks at each of them. */
+  bytesBetween(start: string, end: string): number {
+    const { older, sizes } = this.#rows;
+    let sizeBytes = 0;
+    for (const { keys, heads } of this.#tree.leavesBetween(start, end)) {
+      for (let slot = 0; slot < keys.length; slot++) {
+        const key = keys[slot];
+        if (key < start || key >= end) continue;
+        for (let row = heads[slot]; row !== none; row = older[row]) {
+          sizeBytes += key.length + sizes[row];
+        }
+      }
+    }
+    return sizeBytes;
+  }
+
   /** Returns a copy without some of the entries. */
   without(isDropped: (key: string, version: number) => boolean): Memtable {
     const copy = new Memtable();

@@ -114,6 +114,7 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     checkIndexes: () =>
       Promise.resolve({ shardCount: 1, keyCount: 0, entryCount: 0, faultCount: 0, faults: [] }),
     indexFigures: () => Promise.resolve([]),
+    prefixBytes: () => Promise.resolve([]),
     checkVacuum() {},
     vacuum: nothing,
     vacuumReport: () => Promise.resolve(emptyReport()),

@@ -326,6 +326,8 @@ export class MemoryDatabase implements Database {
   }
 
   #remember(command: Command, options: WriteOptions): CommandResult {
+    const refusal = options.refusalOf?.(command);
+    if (refusal && !this.#remembered.has(options.request?.id.toHex() ?? "")) throw refusal;
     if (options.request === undefined) return this.#apply(command, options);
     const id = options.request.id.toHex();
     const fingerprint = options.request.fingerprint.toHex();

@@ -35,3 +35,20 @@ Deno.test("Engine.sizeOf() counts tables and memtables, takes deletes back, and 
   equal(sizeOf(1_002, 1_003).count, 1);
   await engine.close();
 });
+
+Deno.test("Engine.bytesOf() counts old versions and deleted values, and nothing of its neighbours", async () => {
+  const engine = await openEngine({ disk: memoryDisk(), options });
+  const bytesOf = (letter: string) => engine.bytesOf({ start: `k${letter}`, end: `k${letter}~` });
+  for (const value of ["x".repeat(5_000), "y".repeat(5_000), undefined]) {
+    applyEntry(engine, [{ key: "ka", value: "z".repeat(20_000) }, { key: "kc", value }]);
+  }
+  applyEntry(engine, [{ key: "kd", value: "small" }, { key: "ke", value: "z".repeat(20_000) }]);
+  deepEqual([..."bcd"].map(bytesOf), [0, 10_006, 7]);
+  await engine.flush();
+  for (let look = 0; look < 2; look++) {
+    const [a, b, c, d] = [..."abcd"].map(bytesOf);
+    deepEqual([a, b, c].map((bytes) => Math.round(bytes / 1_000)), [60, 0, 10]);
+    ok(b === 0 && d > 0 && d < 100, `${b} and ${d}`);
+  }
+  await engine.close();
+});

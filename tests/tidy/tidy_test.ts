@@ -41,9 +41,11 @@ const twinReasons: ReadonlyMap<string, string> = new Map([
   ["server/middleware/serve.ts", "tests/server/app_test.ts"],
   ["server/openapi/document.ts", "tests/server/routes/documents_test.ts"],
   ["server/openapi/page.ts", "tests/server/routes/documents_test.ts"],
+  ["server/routes/quotas.ts", "tests/server/access/quotas_test.ts"],
   ["server/wire/schemas.ts", "tests/server/routes/documents_test.ts"],
   ["sharding/links/tree_reads.ts", "tests/sharding/links/reads_test.ts"],
   ["sharding/node/link_data.ts", "tests/sharding/links/holds_test.ts"],
+  ["sharding/node/prefix_bytes.ts", "tests/server/access/quotas_test.ts"],
 ]);
 
 /** Facts that the rules share. Read once, inside a test, because the parser runs only there. */

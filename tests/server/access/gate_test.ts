@@ -71,6 +71,7 @@ const classes: Readonly<Record<string, readonly string[]>> = {
     ...["GET /v1/conflicts", "POST /v1/conflicts/{id}"],
     ...["POST", "PUT", "DELETE"].map((method) => `${method} /v1/queue/{queue}`),
     "POST /v1/queue/{queue}/take",
+    "GET /v1/admin/quotas",
     ...["POST /", "POST /db/{name}"],
     ...["snapshot_read", "atomic_write", "watch"].flatMap((call) =>
       ["", "/db/{name}"].map((base) => `POST ${base}/v2/${call}`)

@@ -3,9 +3,14 @@
  *
  * @module
  */
-import { equal, throws } from "node:assert/strict";
+import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { Shares } from "../../../server/middleware/shares.ts";
+import { until } from "../../cluster/cluster_life.ts";
+import { withShare } from "../../share.ts";
+import { grant } from "../access/made_tokens.ts";
+import { withNode } from "../cli/harness.ts";
 import { type Harness, harness, problem } from "../harness.ts";
+import { UnfinishedBodies } from "./unfinished_bodies.ts";
 
 const tokens = [{ name: "alice", token: "a" }, { name: "bob", token: "b" }];
 const alice = { authorization: "Bearer a" };
@@ -92,3 +97,90 @@ for (
     for (const { body } of [held[1], other, next]) await body?.cancel();
   });
 }
+
+Deno.test("Shares forgets clients that have nothing, and no others", () => {
+  const shares = new Shares(10, () => true);
+  shares.take("alice", 3);
+  for (let count = 0; count < 5_000; count++) {
+    shares.take(`gone${count}`);
+    shares.give(`gone${count}`);
+  }
+  ok(shares.clientCount <= 1_024, String(shares.clientCount));
+  equal(shares.usedBy("alice"), 3);
+});
+
+Deno.test("the tokens of a tenant have one share, also of the reads and workers that wait", async () => {
+  const h = harness({ tokens, watchCountMax: 4 });
+  const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
+  const made = { name: "till", tenant: "shop", makers: ["shop", "root"] };
+  const till = await grant(h.cluster, made, { "": "write" });
+  const waiting = [
+    h.send("GET", "/v1/kv/a?wait=1m", { headers: shop }),
+    h.send("POST", "/v1/queue/q/take?wait=1m", { headers: shop }),
+  ];
+  while (h.server.watches.used < 2) await new Promise((resolve) => setTimeout(resolve));
+  await problem(await h.send("GET", "/v1/watch", { headers: till }), 429, "overloaded");
+  const other = await h.send("GET", "/v1/watch", { headers: bob });
+  equal(other.status, 200);
+  h.closing.abort();
+  await Promise.all([...waiting, other.body?.cancel()]);
+});
+
+Deno.test("open cursors of one token leave room for another's, and its idle ones give way", async () => {
+  const h = harness({ tokens, cursorCountMax: 4 });
+  for (const key of "ab") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
+  const list = (headers: Record<string, string>, query = "limit=1") =>
+    h.send("GET", `/v1/kv?${query}`, { headers });
+  const { cursor } = await (await list(alice)).json();
+  equal((await list(alice)).status, 200);
+  await problem(await list(alice), 429, "overloaded");
+  equal((await list(alice, `cursor=${cursor}`)).status, 200);
+  equal((await list(alice)).status, 200);
+  equal((await list(bob)).status, 200);
+  h.clock.advance(5_000);
+  const statuses = [];
+  for (let count = 0; count < 3; count++) statuses.push((await list(alice)).status);
+  deepEqual(statuses, [200, 200, 429]);
+  deepEqual(["alice", "bob"].map((name) => h.server.cursors.usedBy(name)), [2, 1]);
+});
+
+Deno.test("unread answers to the writes of one token stop no reads of another", async () => {
+  const h = harness({ tokens, answerSizeBytesInFlightMax: 2_000_000 });
+  await h.send("PUT", "/v1/kv/large", { body: new Uint8Array(600_000), headers: bob });
+  const body = { mutations: [{ op: "delete", key: "other" }], reads: ["large"] };
+  const unread = await Promise.all([1, 2, 3, 4].map(() => h.post("/v1/txn", body, alice)));
+  deepEqual(unread.map(({ status }) => status), [200, 200, 200, 200]);
+  await unread[0].body?.cancel();
+  await problem(await h.send("GET", "/v1/kv/large", { headers: alice }), 429, "overloaded");
+  const other = await h.send("GET", "/v1/kv/large", { headers: bob });
+  equal(other.status, 200);
+  for (const { body } of [...unread, other]) await body?.cancel();
+  equal(h.server.answers.sizeBytesInFlight, 0);
+});
+
+Deno.test(
+  "of 4,200 unfinished bodies of one token a node takes half, and answers another token",
+  withShare(0, async (share) => {
+    for (const count of share.of([4_200])) {
+      await withNode(async (_run, { url }) => {
+        const body = JSON.stringify({ name: "other", rights: [{ prefix: "", can: "write" }] });
+        const headers = { ...alice, "content-type": "application/json" };
+        const made = await fetch(`${url}/v1/admin/tokens`, { method: "POST", body, headers });
+        const other = { authorization: `Bearer ${(await made.json()).token}` };
+        await using bodies = new UnfinishedBodies(url, { count, ...alice });
+        await until(
+          "the refusals",
+          () => Promise.resolve(bodies.statuses.length >= count - 4_096 / 2),
+        );
+        deepEqual(new Set(bodies.statuses), new Set([429]));
+        const statuses = [];
+        for (const [method, headers] of [["PUT", other], ["GET", other], ["GET", alice]] as const) {
+          const answer = await fetch(`${url}/v1/kv/a`, { method, headers });
+          statuses.push(answer.status);
+          await answer.body?.cancel();
+        }
+        deepEqual(statuses, [200, 200, 429]);
+      }, { accessToken: "a" });
+    }
+  }),
+);

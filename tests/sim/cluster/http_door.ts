@@ -53,6 +53,7 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
       vacuum: (request) => node.vacuum(request),
       vacuumReport: (request) => node.vacuumReport(request),
       analyze: (prefix) => node.analyze(prefix),
+      prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
     },
     config: appConfig({ nodeName, readPolicy, slowRequestMs: Infinity }),

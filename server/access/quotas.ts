@@ -1,0 +1,149 @@
+/**
+ * Quotas: the bytes that their prefixes take, and the refusal of writes beyond them.
+ *
+ * Each node with data asks all nodes every 10 s, and at once when the quotas change. The leader of a shard answers for
+ * it. A shard without an answer keeps its last figures. Without quotas nothing runs.
+ *
+ * @module
+ */
+import { type Command, hashCount, type Quota, type ShardBytes } from "../../sharding/mod.ts";
+import type { Timer } from "../../storage/env/mod.ts";
+import { formatSize } from "../config/values.ts";
+import type { AppContext } from "../context.ts";
+import { RequestError } from "../errors.ts";
+import { NodeQuestion } from "../forwarding/node_question.ts";
+import { keyShown, prefixDetails } from "../wire/keys.ts";
+
+/** A quota, and the bytes that its prefix took at the last look. */
+export interface QuotaUse extends Quota {
+  readonly usedBytes: number;
+  readonly isExceeded: boolean;
+}
+
+/** The last answer for one shard. */
+interface Figures extends Pick<ShardBytes, "start" | "end"> {
+  readonly byPrefix: ReadonlyMap<string, number>;
+}
+
+const everyMs = 10_000;
+/** Time between two looks while some shard has not answered for a quota yet, as after a start. */
+const soonMs = 1_000;
+const askMsMax = 2_000;
+
+/** The quotas, as one node knows them. */
+export class Quotas {
+  /** Returns the error for a command that adds to a full prefix. Undefined while none is full. */
+  refusalOf: ((command: Command) => RequestError | undefined) | undefined;
+  /** In the order of their prefixes. */
+  uses: readonly QuotaUse[] = [];
+  /** Resolves once the look that has begun last is over. */
+  looked: Promise<void> = Promise.resolve();
+  readonly #context: AppContext;
+  readonly #question: NodeQuestion<readonly string[], readonly ShardBytes[]>;
+  #quotas: readonly Quota[] = [];
+  #shards: readonly Figures[] = [];
+  #timer: Timer | undefined;
+  #isLooking = false;
+
+  constructor(context: AppContext) {
+    const { cluster, node, closing } = context;
+    this.#context = context;
+    this.#question = new NodeQuestion(context, {
+      kind: "prefix_bytes",
+      answer: (prefixes) => node.prefixBytes(prefixes),
+    });
+    // The others pass all writes on.
+    if (!cluster.holdsData) return;
+    closing.addEventListener("abort", () => this.#timer?.cancel(), { once: true });
+    cluster.onAccess(() => this.#follow());
+    this.#follow();
+  }
+
+  /** Returns the figures for `/metrics`. Everybody may see those, so they name no prefix. */
+  statistics(): object {
+    const ratios = this.uses.map((use) => use.usedBytes / Math.max(1, use.sizeBytesMax));
+    return {
+      quotas: this.uses.length,
+      quotasExceeded: this.uses.filter(({ isExceeded }) => isExceeded).length,
+      quotaUsedRatioMax: Math.max(0, ...ratios),
+    };
+  }
+
+  #follow(): void {
+    const { quotas } = this.#context.cluster.access;
+    if (quotas === this.#quotas || quotas.length + this.#quotas.length === 0) return;
+    this.#quotas = quotas;
+    this.#judge();
+    this.#look();
+  }
+
+  #look(): void {
+    this.#timer?.cancel();
+    if (this.#isLooking) return;
+    this.#isLooking = true;
+    this.looked = this.#measure().catch(this.#context.onFatal);
+  }
+
+  async #measure(): Promise<void> {
+    const { clock, closing } = this.#context;
+    // The caller may be inside the apply loop.
+    await Promise.resolve();
+    const startMs = clock.monotonicMs();
+    let asked: readonly Quota[] | undefined;
+    while (asked !== this.#quotas && this.#quotas.length > 0 && !closing.aborted) {
+      asked = this.#quotas;
+      const prefixes = asked.map(({ prefix }) => prefix);
+      const told = await this.#question.ask(prefixes, clock.monotonicMs() + askMsMax);
+      for (const { start, end, sizesBytes } of [...told.values()].flat()) {
+        const byPrefix = new Map(prefixes.map((prefix, place) => [prefix, sizesBytes[place]]));
+        // After a split or a merge it takes the place of others.
+        const others = this.#shards.filter((other) => other.end <= start || end <= other.start);
+        this.#shards = [...others, { start, end, byPrefix }];
+      }
+      this.#judge();
+    }
+    this.#isLooking = false;
+    if (this.#quotas.length === 0) this.#shards = [];
+    if (this.#quotas.length === 0 || closing.aborted) return;
+    const knownCount = this.#shards
+      .filter(({ byPrefix }) => this.#quotas.every(({ prefix }) => byPrefix.has(prefix)))
+      .reduce((sum, { start, end }) => sum + end - start, 0);
+    const leftMs = knownCount < hashCount ? 0 : startMs + everyMs - clock.monotonicMs();
+    this.#timer = clock.setTimer(Math.max(soonMs, leftMs), () => this.#look());
+  }
+
+  #judge(): void {
+    this.uses = this.#quotas.map((quota) => {
+      const usedBytes = this.#shards
+        .reduce((sum, { byPrefix }) => sum + (byPrefix.get(quota.prefix) ?? 0), 0);
+      return { ...quota, usedBytes, isExceeded: usedBytes > quota.sizeBytesMax };
+    });
+    const full = this.uses.filter(({ isExceeded }) => isExceeded)
+      .map((use) => ({ prefix: use.prefix, error: exceeded(use) }));
+    this.refusalOf = full.length === 0 ? undefined : (command) => {
+      const keys = keysAddedTo(command);
+      return full.find(({ prefix }) => keys.some((key) => key.startsWith(prefix)))?.error;
+    };
+  }
+}
+
+/** Returns the keys to which a command adds a value. A `touch` writes the value again. */
+function keysAddedTo(command: Command): readonly string[] {
+  switch (command.kind) {
+    case "put":
+    case "revert":
+      return [command.key];
+    case "resolve":
+      return command.take === "lost" ? [command.key] : [];
+    case "transaction":
+      return command.mutations.filter(({ op }) => op !== "delete").map(({ key }) => key);
+    default:
+      return [];
+  }
+}
+
+function exceeded({ prefix, sizeBytesMax: limit }: Quota): RequestError {
+  const message = `Cannot write: the prefix ${keyShown(prefix)} takes more than its quota of ` +
+    `${formatSize(limit)}; deletes free room only after the retention, once VACUUM has run`;
+  return new RequestError("quota_exceeded", message, { ...prefixDetails(prefix), limit });
+}

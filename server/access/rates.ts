@@ -1,0 +1,101 @@
+/**
+ * `requestsPerSecond`: a bucket for each token that has a rate, on each node.
+ *
+ * A bucket holds the operations of one second. A request with more than that needs a full bucket, and leaves a debt.
+ * A token also takes from the buckets of its makers up to its tenant.
+ *
+ * A bucket is one number: the time at which it is full again. So a full one needs no entry.
+ *
+ * Source: the generic cell rate algorithm (ITU-T I.371).
+ *
+ * @module
+ */
+import { type MadeToken, ratesOf } from "../../sharding/mod.ts";
+import type { Clock } from "../../storage/env/mod.ts";
+import { RequestError } from "../errors.ts";
+import { readRanges, readWrite } from "../kv_connect/messages.ts";
+
+const burstMs = 1_000;
+/** Sums of fractions are not exact. */
+const roundingMs = 0.001;
+const sweepCountMin = 1_024;
+
+/** The buckets of one node. */
+export class Rates {
+  /** Requests that were refused. */
+  refusedCount = 0;
+  readonly #clock: Pick<Clock, "monotonicMs">;
+  /** By the ids of tokens. */
+  readonly #fullAtMs = new Map<string, number>();
+  #sweepCount = sweepCountMin;
+
+  constructor(clock: Pick<Clock, "monotonicMs">) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Takes the operations of a request from all buckets of a token, or from none.
+   *
+   * @param options.takenCount Those of them that were taken before.
+   * @throws {RequestError} `overloaded` with `limit` and `retryAfter`.
+   */
+  take(token: MadeToken, { count = 1, takenCount = 0 } = {}): void {
+    const rates = ratesOf(token);
+    const nowMs = this.#clock.monotonicMs();
+    let waitMs = roundingMs;
+    let limit: number | undefined;
+    for (const [id, perSecond] of rates) {
+      const fillMs = this.#fillMs(id, nowMs);
+      const lackMs = fillMs + (Math.min(count, perSecond) - takenCount) * burstMs / perSecond -
+        burstMs;
+      if (lackMs <= roundingMs) continue;
+      // A repeat pays for all its operations.
+      const againMs = lackMs + takenCount * burstMs / perSecond;
+      if (againMs > waitMs) [waitMs, limit] = [againMs, perSecond];
+    }
+    if (limit !== undefined) {
+      this.refusedCount++;
+      const message = `Cannot take the request: the token may do ${limit} operations a second`;
+      throw new RequestError("overloaded", message, {
+        limit,
+        retryAfter: Math.ceil(waitMs / 1_000),
+      });
+    }
+    for (const [id, perSecond] of rates) {
+      const takenMs = (count - takenCount) * burstMs / perSecond;
+      this.#fullAtMs.set(id, nowMs + this.#fillMs(id, nowMs) + takenMs);
+    }
+    if (this.#fullAtMs.size < this.#sweepCount) return;
+    for (const [id, atMs] of this.#fullAtMs) if (atMs <= nowMs) this.#fullAtMs.delete(id);
+    this.#sweepCount = Math.max(sweepCountMin, 2 * this.#fullAtMs.size);
+  }
+
+  /** Returns the time until a bucket is full. */
+  #fillMs(id: string, nowMs: number): number {
+    return Math.max(0, (this.#fullAtMs.get(id) ?? 0) - nowMs);
+  }
+}
+
+/**
+ * Returns the operations in a body that this node passes on, as the routes count them.
+ *
+ * @param parsed Returns the value of a body in JSON or MessagePack.
+ */
+export function operationCountOf(
+  operation: string,
+  body: Uint8Array,
+  parsed: () => unknown,
+): number {
+  const lengthOf = (value: unknown, ...names: string[]) =>
+    names.map((name) => (value as Record<string, unknown>)[name])
+      .reduce((sum: number, list) => sum + (Array.isArray(list) ? list.length : 0), 0);
+  try {
+    if (operation === "runBatch") return lengthOf(parsed(), "operations");
+    if (operation === "runTransaction") return lengthOf(parsed(), "mutations", "reads");
+    if (operation === "writeKv") return lengthOf(readWrite(body), "mutations", "enqueues");
+    if (operation === "readKv") return readRanges(body).length;
+  } catch {
+    // The node that gets it says what is wrong with it.
+  }
+  return 1;
+}
