@@ -33,7 +33,7 @@ export interface ApiListenerOptions {
   readonly reserve: DescriptorReserve;
   /** Folder that the reserve opens. It may not exist yet. */
   readonly directory: string;
-  handle(request: Request): Response | Promise<Response>;
+  handle(request: Request, info: Deno.ServeHandlerInfo<Deno.NetAddr>): Response | Promise<Response>;
   /** Returns the log, once there is one. */
   logger(): Logger | undefined;
 }
@@ -121,7 +121,7 @@ export class ApiListener {
         logger()?.log("error", "handler_failed", { error: String(error) });
         return new Response(null, { status: 500 });
       },
-    }, (request) => handle(request));
+    }, (request, info) => handle(request, info));
     this.#connections = connections;
     const again = () => {
       if (this.#server !== server || this.#isRenewing || this.#isStopping) return;

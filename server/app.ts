@@ -11,12 +11,13 @@ import { Hono } from "hono";
 import { RegExpRouter } from "hono/router/reg-exp-router";
 import type { AppContext } from "./context.ts";
 import { RequestError } from "./errors.ts";
-import type { Exchange } from "./middleware/exchange.ts";
+import type { Connection, Exchange } from "./middleware/exchange.ts";
 import { patternFinder, type Route } from "./middleware/route.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { Archivers } from "./forwarding/archivers.ts";
 import { kvConnectRoutes } from "./kv_connect/routes.ts";
 import { archiveRoutes } from "./routes/archive.ts";
+import { auditRoutes } from "./routes/audit.ts";
 import { backupRoutes } from "./routes/backups.ts";
 import { batchRoutes } from "./routes/batch.ts";
 import { clusterRoutes } from "./routes/cluster.ts";
@@ -79,6 +80,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...statisticsRoutes(context, jobs),
     ...vacuumRoutes(jobs),
     ...jobRoutes(jobs, proxy),
+    ...auditRoutes(jobs),
     ...standbyRoutes(jobs),
     ...backupRoutes(jobs, archivers),
     ...archiveRoutes(archivers),
@@ -102,7 +104,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     getPath: (request) => patternOf(splitUrl(request.url).path),
   });
   for (const route of routes) {
-    app.on(route.method, route.path, (c) => server.serve(route, c.req.raw));
+    app.on(route.method, route.path, (c) => server.serve(route, c.req.raw, c.env as Connection));
   }
   const unknown: Route = {
     ...plain,
@@ -114,7 +116,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
       return answerUnknown(exchange, routes.filter(({ path }) => path === pattern));
     },
   };
-  app.notFound((c) => server.serve(unknown, c.req.raw));
+  app.notFound((c) => server.serve(unknown, c.req.raw, c.env as Connection));
   server.answer = (request) => app.fetch(request);
   return app;
 }

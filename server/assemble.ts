@@ -14,10 +14,12 @@ import { statfsSync } from "node:fs";
 import { TcpTransport } from "../consensus/mod.ts";
 import {
   type ArchiveTarget,
+  auditDirectory,
   type FollowedArchive,
   Node,
   type NodeClusterConfig,
   openScratch,
+  readIdentity,
   type Scratch,
 } from "../sharding/mod.ts";
 import {
@@ -44,8 +46,8 @@ import type { ArchiveSetup } from "./config/archive_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
-import { appConfig, type AppContext, type ReadPolicy } from "./context.ts";
-import { allowPages } from "./middleware/page_access.ts";
+import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./context.ts";
+import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { shortWay } from "./short_way.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
@@ -125,7 +127,7 @@ export interface Assembly {
   /** Counts the requests in work. */
   readonly requests: Pick<RequestServer, "inWorkCount" | "idle" | "bodies">;
   /** Answers a request. Every request enters here, before the router. Never rejects. */
-  handle(request: Request): Response | Promise<Response>;
+  readonly handle: Handler;
   /** Uses other tokens and certificates from now on. */
   renew(credentials: Credentials): void;
   /** Closes the node. Called once, when no request is in work any more. */
@@ -239,6 +241,12 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     logger,
     closing,
     onFatal,
+    trailPlace: {
+      disk,
+      directory: auditDirectory(dataDirectory),
+      nodeName: config.word("name"),
+      nodeId: readIdentity(disk, dataDirectory)?.nodeId ?? 0,
+    },
     config: appConfig({
       nodeName: config.word("name"),
       tokens: withNames(credentials.tokens, namingKey),
@@ -255,6 +263,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       cursorCountMax: config.number("cursorsMax"),
       slowRequestMs: config.number("slowRequest"),
       isAccessLogged: config.isOn("accessLog"),
+      auditLevel: config.word("audit") as AppConfig["auditLevel"],
+      auditSizeBytesMax: config.number("auditSizeMax"),
       readPolicy: config.word("readPolicy") as ReadPolicy,
       zone: setup.zone,
       archiveTerms: Object.fromEntries(archives.map(({ target, schedule }) => [target, schedule])),
@@ -274,6 +284,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     },
     close: async () => {
       protection?.close();
+      await requests.audit.close();
       await node.close();
       caller.close();
       executor.close();

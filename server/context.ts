@@ -16,6 +16,10 @@ import type {
   VacuumRequest,
 } from "../sharding/mod.ts";
 import { type Clock, invariant, type Logger } from "../storage/env/mod.ts";
+import type { TrailPlace } from "./access/audit_seals.ts";
+
+/** Levels of the audit. Each includes those before it. */
+export const auditLevels = ["off", "admin", "writes", "all"] as const;
 
 /** An access token. */
 export interface AccessToken {
@@ -85,6 +89,8 @@ export interface AppContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly config: AppConfig;
+  /** Without it there is no audit. */
+  readonly trailPlace?: TrailPlace;
   /** Aborted when the server begins to stop. Streams, watches and cursors end then. */
   readonly closing: AbortSignal;
   /** Called when an invariant does not hold. The process must end. */
@@ -128,6 +134,9 @@ const configDefault = {
   slowRequestMs: 1_000,
   /** True if every request is logged, at level debug. */
   isAccessLogged: false,
+  auditLevel: "admin" as typeof auditLevels[number],
+  /** Size of the audit's files, beyond which the oldest go. */
+  auditSizeBytesMax: 256 * mebibyte,
   readPolicy: "local" as ReadPolicy,
   /** Failure domain of the node; empty for none. */
   zone: "",

@@ -23,6 +23,7 @@ import { type Credentials, readCredentials, renewCredentials } from "./config/cr
 import { followTokenFile } from "./config/token_file.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import { problemBody } from "./errors.ts";
+import type { Connection } from "./middleware/exchange.ts";
 import { splitUrl } from "./wire/url.ts";
 
 export { ConfigError, type ConfigErrorCode, readConfig } from "./config/config.ts";
@@ -232,7 +233,7 @@ class NodeServer implements Server {
         tls,
         reserve: this.#reserve,
         directory: config.word("dataDir"),
-        handle: (request) => this.#answer(request),
+        handle: (request, info) => this.#answer(request, info),
         logger: () => this.#assembly?.logger,
       });
     } catch (error) {
@@ -242,8 +243,8 @@ class NodeServer implements Server {
     }
   }
 
-  #answer(request: Request): Response | Promise<Response> {
-    return this.#assembly?.handle(request) ?? answerStarting(request, this.#waiting);
+  #answer(request: Request, connection?: Connection): Response | Promise<Response> {
+    return this.#assembly?.handle(request, connection) ?? answerStarting(request, this.#waiting);
   }
 
   async #stop(): Promise<void> {

@@ -12,6 +12,7 @@
  * @module
  */
 import type { Hono } from "hono";
+import type { Handler } from "./middleware/page_access.ts";
 import type { RequestServer } from "./middleware/serve.ts";
 import { keyPathPrefix, keyRoutes } from "./routes/key.ts";
 import { splitUrl } from "./wire/url.ts";
@@ -24,11 +25,13 @@ const routes = new Map<string, typeof keyRoutes[number]>(
 export function shortWay(
   app: Hono,
   server: RequestServer,
-): (request: Request) => Response | Promise<Response> {
-  return (request) => {
+): Handler {
+  return (request, connection) => {
     const route = splitUrl(request.url).path.startsWith(keyPathPrefix)
       ? routes.get(request.method)
       : undefined;
-    return route === undefined ? app.fetch(request) : server.serve(route, request);
+    return route === undefined
+      ? app.fetch(request, connection)
+      : server.serve(route, request, connection);
   };
 }

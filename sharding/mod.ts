@@ -23,7 +23,9 @@ export {
 } from "./backup/restored_folder.ts";
 export { pausedText } from "./backup/restored_catalog.ts";
 export type { NodeId, PeerChannel } from "../consensus/mod.ts";
-export { groupTitle } from "./cluster/data_folder.ts";
+export { auditDirectory, groupTitle } from "./cluster/data_folder.ts";
+export { readIdentity } from "./cluster/identity.ts";
+export { readSeals } from "./cluster/meta_machine.ts";
 export type {
   ArchiveAdmin,
   ArchiveGap,

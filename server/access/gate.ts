@@ -35,6 +35,7 @@ export function submit(
   { deadlineMs = exchange.deadlineMs, request, label, isInDoubt, isMove }: SubmitOptions = {},
 ): Promise<CommandResult> {
   const { context: { database }, caller: { id: writer, rights } } = exchange;
+  exchange.touched = command;
   admitCommand(exchange, command, isMove);
   const refusalOf = isInDoubt || isMove ? undefined : exchange.quotas.refusalOf;
   const running = database.run(command, { deadlineMs, writer, label, request, refusalOf });

@@ -10,6 +10,7 @@ import { Command, CommanderError } from "commander";
 import { ConfigError } from "../config/config.ts";
 import { productVersion } from "../version.ts";
 import { addArchive } from "./archive_verb.ts";
+import { addAudit } from "./audit_verb.ts";
 import { addBackup } from "./backup_verb.ts";
 import { addBench } from "./bench_verb.ts";
 import { addCheck } from "./check_verb.ts";
@@ -128,6 +129,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addStatisticsVerbs(program, io);
   addVacuum(program, io);
   addCheck(program, io);
+  addAudit(program, io);
   addReserve(program, io);
   addBackup(program, io);
   addRestorePoint(program, io);

@@ -563,6 +563,23 @@ const serviceFields: readonly ConfigField[] = [
     default: false,
   },
   {
+    name: "audit",
+    kind: "choice",
+    shape: "LEVEL",
+    description:
+      "requests that get a line in audit/ of the data folder: none, orders and refusals, writes too, or all",
+    default: "admin",
+    choices: ["off", "admin", "writes", "all"],
+  },
+  {
+    name: "auditSizeMax",
+    kind: "size",
+    shape: "SIZE",
+    description: "size of the audit, beyond which its oldest lines go",
+    default: 256 * mebibyte,
+    bounds: [mebibyte / 64, 16 * gibibyte],
+  },
+  {
     name: "corsOrigin",
     kind: "text",
     shape: "ORIGIN",

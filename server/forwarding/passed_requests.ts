@@ -4,7 +4,8 @@
  * ```
  * http      varint length, head as JSON | body
  *   answer  varint length, head as JSON | body
- * head      [method, path and query, headers, id of the body] or [status, headers, id of the body]
+ * head      [method, path and query, headers, id of the body, rank of the audit]
+ *   answer  [status, headers, id of the body, subject for the audit]
  * ```
  *
  * A small body follows its head. A large one, and one without an end, has an id by which the other
@@ -17,6 +18,7 @@
  */
 import type { NodeId, PeerChannel } from "../../sharding/mod.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
+import type { Subject } from "../access/audit_notes.ts";
 import { tokenEnded } from "../access/caller.ts";
 import type { AppContext } from "../context.ts";
 import { problemOf } from "../errors.ts";
@@ -41,6 +43,10 @@ export interface PassedRequestsConfig {
 export class PassedRequest extends Request {
   /** The bytes that the client sent: a parsed URL would fold `..` and escape what the client did not. */
   override readonly url: string;
+  /** The rank of that node's audit. An older one sends none. */
+  auditRank = 0;
+  /** Set once it is answered, if that node may write a line. */
+  subject: Subject | undefined;
 
   constructor(target: string, init: RequestInit) {
     super("http://peer/", init);
@@ -120,7 +126,8 @@ export class PassedRequests {
     const isWhole = body === null || body.length <= wholeSizeBytesMax;
     const bodyId = isWhole ? 0 : this.#bodies.send(nodeId, ReadableStream.from(piecesOf(body)));
     const target = query === "" ? path : `${path}?${query}`;
-    const message = encode([request.method, target, [...headers], bodyId], isWhole ? body : null);
+    const head = [request.method, target, [...headers], bodyId, exchange.auditRank] as const;
+    const message = encode(head, isWhole ? body : null);
     try {
       const deadlineMs = clock.monotonicMs() + leftMs + graceMs;
       const answer = await this.#peers.call(nodeId, kind, message, { deadlineMs });
@@ -137,7 +144,11 @@ export class PassedRequests {
   ): Response {
     const { requestId } = exchange;
     const isNamed = exchange.header("x-request-id") !== null;
-    const { head: [status, given, bodyId], body } = decode(answer);
+    const { head: [status, given, bodyId, told], body } = decode(answer);
+    // An attempt that was refused at the door knows less than one before it.
+    const subject = (told ?? undefined) as Subject | undefined;
+    if (exchange.subject === undefined || status as number < 429) exchange.subject = subject;
+    exchange.isPartlyRefused = subject?.refusal !== undefined;
     const headers = new Headers(given as [string, string][]);
     // The other node was sent a name, and names the request in each answer.
     if (isNamed || status as number >= 400) headers.set("x-request-id", requestId);
@@ -159,7 +170,7 @@ export class PassedRequests {
   }
 
   async #answer(source: NodeId, message: Uint8Array): Promise<Uint8Array> {
-    const { head: [method, target, given, bodyId], body } = decode(message);
+    const { head: [method, target, given, bodyId, auditRank = 0], body } = decode(message);
     const headers = new Headers(given as [string, string][]);
     const request = new PassedRequest(target as string, {
       method: method as string,
@@ -168,6 +179,7 @@ export class PassedRequests {
         ? body.length === 0 ? null : body
         : this.#bodies.receive(source, bodyId as number, { endsAtClosing: false }),
     });
+    request.auditRank = auditRank as number;
     const response = await this.#config.answer(request);
     const { status } = response;
     const answerHeaders = passedHeaders(response.headers);
@@ -177,10 +189,10 @@ export class PassedRequests {
       response.headers.has("x-accel-buffering");
     const isWhole = !isEndless && Number(sizeBytes ?? 0) <= wholeSizeBytesMax;
     if (isWhole || response.body === null) {
-      return encode([status, [...answerHeaders], 0], await response.bytes());
+      return encode([status, [...answerHeaders], 0, request.subject], await response.bytes());
     }
     const id = this.#bodies.send(source, response.body);
-    return encode([status, [...answerHeaders], id], null);
+    return encode([status, [...answerHeaders], id, request.subject], null);
   }
 }
 

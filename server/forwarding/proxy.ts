@@ -65,6 +65,8 @@ const ownOperations: ReadonlySet<string> = new Set([
   "getSeries",
   "getEvents",
   "listJobs",
+  "getAuditSeals",
+  "startAuditCheck",
   "runClusterVerb",
   "getToken",
   "listTokens",

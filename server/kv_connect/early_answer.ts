@@ -65,12 +65,18 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
   async start(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
     const { context: { logger, onFatal }, requestId } = this.#exchange;
     const giveBack = this.#exchange.keepPlace();
+    const { promise, resolve: tellStatus } = Promise.withResolvers<number>();
+    this.#exchange.lateStatus = promise;
+    this.#exchange.isPartlyRefused = true;
     try {
       await this.#answer(controller);
+      tellStatus(200);
     } catch (error) {
       if (error instanceof InvariantError) onFatal(error);
-      if (this.#isGone) return;
       const { problem } = problemOf(error);
+      this.#exchange.answered = problem;
+      tellStatus(problem.status);
+      if (this.#isGone) return;
       logger.log("warn", "call_refused", { requestId, reason: problem.detail });
       if (isTrouble(problem)) return controller.error(error);
       // The client takes an empty message for a refusal.

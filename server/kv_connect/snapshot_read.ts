@@ -29,9 +29,12 @@ export const readCall: Call = async (exchange) => {
   const ranges = await readMessage(exchange, readRanges, orderSizeBytesMax);
   checkRanges(ranges);
   const { rights } = exchange.caller;
-  for (const { start, end } of ranges) {
-    if (end === `${start}\0`) rights.checkKey("read", kv.storedKey(start));
-    else rights.checkRange("read", kv.storedRange(start, end));
+  const touched = exchange.touched = ranges.map(({ start, end }) =>
+    end === `${start}\0` ? kv.storedKey(start) : kv.storedRange(start, end)
+  );
+  for (const read of touched) {
+    if (typeof read === "string") rights.checkKey("read", read);
+    else rights.checkRange("read", read);
   }
   exchange.isPostedRead = true;
   return async () => {

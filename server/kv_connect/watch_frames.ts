@@ -45,7 +45,8 @@ export async function answerWatch(
     if (key.length <= kv.keySizeBytesMax) continue;
     refuse(`Key too large for write (max ${kv.keySizeBytesMax} bytes)`);
   }
-  for (const key of keys) exchange.caller.rights.checkKey("read", kv.storedKey(key));
+  const touched = exchange.touched = keys.map((key) => kv.storedKey(key));
+  for (const key of touched) exchange.caller.rights.checkKey("read", key);
   // Each key takes a watch of the database.
   exchange.admitStream("watches", keys.length);
   const stream = new WatchFrames(exchange, { ...parts, kv, keys });

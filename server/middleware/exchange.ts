@@ -13,6 +13,7 @@ import {
   isAbandoned,
   type KeyRange,
 } from "../../sharding/mod.ts";
+import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
 import type { Quotas } from "../access/quotas.ts";
 import type { Rates } from "../access/rates.ts";
@@ -73,6 +74,11 @@ export interface ExchangeHost {
   nextRequestId(): string;
 }
 
+/** The runtime's word on the client of a request. Each look at the address is a call into it. */
+export interface Connection {
+  readonly remoteAddr: { readonly hostname: string };
+}
+
 /** A body in JSON or MessagePack. */
 export interface Message {
   readonly form: "json" | "msgpack";
@@ -122,6 +128,20 @@ export class Exchange {
   /** Time that it has only waited for a change. */
   waitedMs = 0;
 
+  readonly connection: Connection | undefined;
+  /** The rank of the audit on the node that the client has called. What follows is noted for it. */
+  auditRank = 0;
+  touched: Touched | undefined;
+  /** The bodies of request and answer, where they are objects. */
+  asked: unknown;
+  answered: unknown;
+  /** Set if a part of the request may be refused, though its status is 200. */
+  isPartlyRefused = false;
+  /** The true status of a request whose answer begins before its work. Never rejects. */
+  lateStatus: Promise<number> | undefined;
+  /** From the node that the request was passed on to. */
+  subject: Subject | undefined;
+
   readonly #host: ExchangeHost;
   readonly #headers: Headers;
   readonly #isExplained: boolean;
@@ -135,10 +155,11 @@ export class Exchange {
   /** Operations that were taken from the buckets of the token. */
   #takenCount = 0;
 
-  constructor(host: ExchangeHost, request: Request) {
+  constructor(host: ExchangeHost, request: Request, connection?: Connection) {
     const { path, query } = splitUrl(request.url);
     this.context = host.context;
     this.request = request;
+    this.connection = connection;
     this.path = path;
     this.query = query;
     this.isHead = request.method === "HEAD";
@@ -231,7 +252,7 @@ export class Exchange {
     if (version > this.#sessionVersion) this.#sessionVersion = version;
     if (typeof subject === "string" || "kind" in subject) {
       this.#host.hotKeys.saw(subject, this.startedAtMs);
-    }
+    } else this.touched ??= subject;
     if (!this.#isExplained) return;
     const touched = typeof subject === "string"
       ? { writes: [subject] }
@@ -265,7 +286,8 @@ export class Exchange {
   /** Parses the body. @throws {RequestError} `invalid_request`, `unsupported_media_type`. */
   messageOf(bytes: Uint8Array): Message {
     const form = formOfBody(this.header("content-type"));
-    return { form, bytes, value: form === "json" ? parseJson(bytes) : unpackMessage(bytes) };
+    this.asked = form === "json" ? parseJson(bytes) : unpackMessage(bytes);
+    return { form, bytes, value: this.asked };
   }
 
   /**
@@ -422,6 +444,7 @@ export class Exchange {
 
   /** Returns an answer in the form that the client prefers. */
   answerObject(body: object, status = 200): Response {
+    this.answered = body;
     return this.form === "msgpack"
       ? this.answer(status, mediaTypes.msgpack[0], packMessage(body))
       : this.answer(status, mediaTypes.json[0], JSON.stringify(body));
@@ -435,6 +458,7 @@ export class Exchange {
   /** Returns a problem as the answer. */
   answerProblem(problem: ProblemBody): Response {
     const { status } = problem;
+    this.answered = problem;
     const response = this.answer(status, "application/problem+json", JSON.stringify(problem));
     if (status === 429 || status === 503) {
       response.headers.append("retry-after", String(problem.retryAfter ?? 1));

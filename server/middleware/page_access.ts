@@ -6,8 +6,10 @@
  *
  * @module
  */
+import type { Connection } from "./exchange.ts";
 
-type Handler = (request: Request) => Response | Promise<Response>;
+/** Answers the requests of clients. */
+export type Handler = (request: Request, connection?: Connection) => Response | Promise<Response>;
 
 const allowed = {
   "access-control-allow-methods": "GET, HEAD, PUT, POST, DELETE",
@@ -43,13 +45,13 @@ const shown = [
 /** Returns a handler that also serves pages of an origin; without one, the same handler. */
 export function allowPages(origin: string | undefined, handle: Handler): Handler {
   if (origin === undefined) return handle;
-  return async (request) => {
+  return async (request, connection) => {
     const isAllowed = request.headers.get("origin") === origin;
     const isQuestion = request.method === "OPTIONS" &&
       request.headers.has("access-control-request-method");
     const response = isAllowed && isQuestion
       ? new Response(null, { status: 204, headers: allowed })
-      : await handle(request);
+      : await handle(request, connection);
     response.headers.append("vary", "origin");
     if (isAllowed) {
       response.headers.append("access-control-allow-origin", origin);

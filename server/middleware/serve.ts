@@ -8,6 +8,7 @@
  * @module
  */
 import { durationBoundsMs, InvariantError } from "../../storage/env/mod.ts";
+import { Audit, rankOf } from "../access/audit.ts";
 import { Authenticator, checkReach } from "../access/authenticator.ts";
 import { Quotas } from "../access/quotas.ts";
 import { Rates } from "../access/rates.ts";
@@ -24,7 +25,7 @@ import { AnswerMemory } from "./answer_memory.ts";
 import { BodyReader } from "./body.ts";
 import { PageGuard } from "./page_guard.ts";
 import { Shares } from "./shares.ts";
-import { Exchange, type ExchangeHost } from "./exchange.ts";
+import { type Connection, Exchange, type ExchangeHost } from "./exchange.ts";
 import type { Route } from "./route.ts";
 import { Timeouts } from "./timeouts.ts";
 
@@ -51,6 +52,7 @@ export class RequestServer implements ExchangeHost {
   /** Set if requests have to be passed on because of what they ask for. */
   readonly #forwarder: Proxy | undefined;
   readonly authenticator: Authenticator;
+  readonly audit: Audit;
   readonly #guard: PageGuard;
   readonly #meters = new Map<string, RouteMeter>();
   /** Start of request ids, different in each run of the node. */
@@ -64,6 +66,7 @@ export class RequestServer implements ExchangeHost {
     this.context = context;
     this.timeouts = new Timeouts(clock, closing, () => this.authenticator.look());
     this.authenticator = new Authenticator(context, () => this.timeouts.endRevoked());
+    this.audit = new Audit(context);
     const share = (max: number) => new Shares(max, () => this.authenticator.isShared);
     this.#places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
@@ -107,12 +110,20 @@ export class RequestServer implements ExchangeHost {
   }
 
   /** Answers a request by its route: at once where the route does. Never throws, never rejects. */
-  serve(route: Route, request: Request, hasWaited = false): Response | Promise<Response> {
+  serve(
+    route: Route,
+    request: Request,
+    connection?: Connection,
+    hasWaited = false,
+  ): Response | Promise<Response> {
     if (this.authenticator.isBehind && !hasWaited && this.#needsToken(route)) {
       const waiting = this.authenticator.whenKnown(request.headers.get("authorization"));
-      if (waiting !== undefined) return waiting.then(() => this.serve(route, request, true));
+      if (waiting !== undefined) {
+        return waiting.then(() => this.serve(route, request, connection, true));
+      }
     }
-    const exchange = new Exchange(this, request);
+    const exchange = new Exchange(this, request, connection);
+    exchange.auditRank = request instanceof PassedRequest ? request.auditRank : this.audit.rank;
     this.#inWorkCount++;
     let answer: Response | Promise<Response>;
     try {
@@ -140,10 +151,16 @@ export class RequestServer implements ExchangeHost {
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
     const durationMs = clock.monotonicMs() - exchange.startedAtMs - exchange.waitedMs;
     let meter = this.#meters.get(route.operation);
-    if (meter === undefined) this.#meters.set(route.operation, meter = new RouteMeter());
-    meter.observe(response.status, durationMs);
+    if (meter === undefined) {
+      this.#meters.set(route.operation, meter = new RouteMeter(rankOf(route)));
+    }
+    const { status } = response;
+    meter.observe(status, durationMs);
+    if (meter.auditRank <= exchange.auditRank || status > 400 || exchange.isPartlyRefused) {
+      this.audit.saw({ route, exchange, rank: meter.auditRank, status });
+    }
     if (durationMs >= config.slowRequestMs || config.isAccessLogged) {
-      this.#log(exchange, { operation: route.operation, status: response.status, durationMs });
+      this.#log(exchange, { operation: route.operation, status, durationMs });
     }
     return response;
   }
@@ -248,6 +265,7 @@ export class RequestServer implements ExchangeHost {
       });
       if (error instanceof InvariantError) onFatal(error);
     }
+    exchange.answered = problem;
     return route.answerProblem?.(exchange, problem) ?? exchange.answerProblem(problem);
   }
 

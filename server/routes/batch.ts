@@ -13,6 +13,7 @@ import {
   type Condition,
 } from "../../sharding/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
+import { refusals } from "../access/audit_notes.ts";
 import { admitCommand, shownResult } from "../access/gate.ts";
 import { problemBody, problemOf, RequestError } from "../errors.ts";
 import { inDoubtHeader } from "../forwarding/passed_requests.ts";
@@ -97,6 +98,7 @@ export const batchRoutes: readonly Route[] = [route({
     const { deadlineMs, caller, context: { database } } = exchange;
     const { form, bytes, value } = await exchange.readMessage({ sizeBytesMax: batchSizeBytesMax });
     const asked = readBatch(exchange, value);
+    exchange.touched = { asked };
     exchange.countOperations(asked.length);
     const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
     const request = identityOf(exchange, () => ({
@@ -214,6 +216,10 @@ function answerResults(
       ? { status: 200, ...entryObject(key, value) }
       : `{"status":200,${keyJson(key)},${storedJson(value)}}`;
   });
+  exchange.touched = { asked, shown };
+  exchange.isPartlyRefused = shown.some((one) =>
+    typeof one !== "string" && "status" in one && refusals.has(one.status)
+  );
   if (exchange.form === "msgpack") return exchange.answerObject({ results: shown });
   const texts = shown.map((result) => typeof result === "string" ? result : JSON.stringify(result));
   return exchange.answerJson(`{"results":[${texts.join(",")}]}`);

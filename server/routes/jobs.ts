@@ -33,6 +33,7 @@ const jobKinds = [
   "analyze",
   "indexCheck",
   "linkCheck",
+  "auditCheck",
 ] as const;
 type JobKind = typeof jobKinds[number];
 

@@ -138,6 +138,7 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     valueSizeBytesMax: config.valueSizeBytesMax,
     standby: { lagMs: standbyLag(node)?.lagMs },
     http: server.statistics(),
+    audit: server.audit.counts,
     ...server.quotas.statistics(),
     forwarding: server.proxy.counts,
     archive: archiveStatistics(node.archives),

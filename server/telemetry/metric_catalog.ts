@@ -38,6 +38,13 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   quotas_exceeded: ["gauge", "Prefixes whose writes are refused because of their quota"],
   quota_used_ratio_max: ["gauge", "Used part of the fullest quota; above 1 it is exceeded"],
 
+  audit_lines: ["counter", "Lines that the audit has taken, without its seals"],
+  audit_losts: [
+    "counter",
+    "Lines that the audit has lost to a full, failing or slow disk",
+    "audit_lost_lines",
+  ],
+
   process_cpu_seconds: ["counter", "CPU time of the process"],
   process_event_loop_delay_seconds: ["histogram", "Delay of a timer that is due every 0.5 s"],
   process_event_loop_delay_seconds_max: ["gauge", "Longest such delay since the last scrape"],

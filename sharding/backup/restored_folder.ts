@@ -37,6 +37,7 @@ import {
   versionName,
 } from "../../storage/mod.ts";
 import {
+  auditName,
   dataGroupIds,
   groupDirectory,
   groupsDirectory,
@@ -202,8 +203,8 @@ function isRestoring(disk: Disk, directory: string): boolean {
   const names = disk.list(directory).map(({ name }) => name);
   if (names.includes(identityName)) throw occupied(directory, "the data of a node is in it");
   if (names.includes(restoreMarkName)) return true;
-  // A crash may come before the mark.
-  const own = [lockName, `${restoreMarkName}.new`];
+  // A crash may come before the mark. Nobody should have to delete an audit for a restore.
+  const own = [lockName, `${restoreMarkName}.new`, auditName];
   const other = names.find((name) => !own.includes(name));
   if (other !== undefined) throw occupied(directory, `${other} is in it`);
   return false;

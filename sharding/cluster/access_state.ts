@@ -57,12 +57,19 @@ export interface Quota {
   readonly sizeBytesMax: number;
 }
 
-/** The last seal of the audit of one node that the cluster knows. */
+/** A seal of the audit of one member: its last one, or one that its trail has lost. */
 export interface AuditSeal {
   readonly node: string;
+  readonly nodeId: number;
+  /** The random name of the trail. */
+  readonly trail: string;
   /** The number of the line that has it. */
   readonly line: number;
   readonly digest: string;
+  /** Set if the member did not find it in its trail. */
+  readonly isBroken?: boolean;
+  /** The time since which it is broken, or its member is known to be gone. */
+  readonly endedAtMicros?: number;
 }
 
 /** Plain data, stored and sent as JSON. */
@@ -94,7 +101,14 @@ export type AccessChange =
   | { readonly step: "use"; readonly ids: readonly string[]; readonly atMicros: number }
   /** Without a size it removes the quota. */
   | { readonly step: "quota"; readonly prefix: string; readonly sizeBytesMax?: number }
-  | { readonly step: "seal"; readonly seal: AuditSeal };
+  | {
+    readonly step: "seal";
+    readonly seal: AuditSeal;
+    /** The digest that it replaces. */
+    readonly after?: string;
+    /** Set if that one is not in the trail. */
+    readonly isBroken: boolean;
+  };
 
 /** The reason for which a change did nothing. */
 export interface AccessRefusal {
@@ -120,19 +134,18 @@ export function isOfSecrets({ step }: AccessChange): boolean {
   return step === "create" || step === "rotate" || step === "revoke";
 }
 
-/** Applies a change. @param atMicros The time of its log entry. */
+/** Applies a change. @param atMicros The time of its log entry. @param memberIds Those of the cluster. */
 export function withAccess(
   state: AccessState,
   change: AccessChange,
   atMicros: number,
+  memberIds: readonly number[] = [],
 ): AccessState | AccessRefusal {
   switch (change.step) {
     case "quota":
       return withQuota(state, change);
-    case "seal": {
-      const others = state.seals.filter(({ node }) => node !== change.seal.node);
-      return { ...state, seals: [...others, change.seal] };
-    }
+    case "seal":
+      return withSeal(state, change, { atMicros, memberIds });
     default: {
       const { revokedIds = [] } = state;
       if (change.step === "create" && revokedIds.includes(change.token.id)) return state;
@@ -222,6 +235,30 @@ function withToken(
 export function ratesOf(token: MadeToken): NonNullable<MadeToken["makerRates"]> {
   const { id, requestsPerSecond, makerRates = [] } = token;
   return requestsPerSecond === undefined ? makerRates : [[id, requestsPerSecond], ...makerRates];
+}
+
+/** Seals that are broken, or of members that are gone, stay for 30 days. */
+const endedSealMicros = 30 * 86_400_000_000;
+const goneSealCountMax = 256;
+
+function withSeal(
+  state: AccessState,
+  { seal, after, isBroken }: Extract<AccessChange, { step: "seal" }>,
+  { atMicros, memberIds }: { readonly atMicros: number; readonly memberIds: readonly number[] },
+): AccessState | AccessRefusal {
+  const own = state.seals.filter(({ nodeId }) => nodeId === seal.nodeId);
+  const last = own.find((kept) => kept.isBroken !== true);
+  if (last?.digest !== after) return { code: "changing", reason: "The cluster has another seal" };
+  // Only the first break of a member is kept: later ones must not push it out.
+  const broken = isBroken && last !== undefined && own.length === 1
+    ? [{ ...last, isBroken, endedAtMicros: atMicros }]
+    : [];
+  const isGone = ({ nodeId }: AuditSeal) => nodeId !== seal.nodeId && !memberIds.includes(nodeId);
+  const seals = [...state.seals.filter((kept) => kept !== last), ...broken, seal]
+    .map((kept) => isGone(kept) ? { endedAtMicros: atMicros, ...kept } : kept)
+    .filter(({ endedAtMicros = atMicros }) => atMicros - endedAtMicros < endedSealMicros);
+  const tooMany = seals.filter(isGone).slice(0, -goneSealCountMax);
+  return { ...state, seals: seals.filter((kept) => !tooMany.includes(kept)) };
 }
 
 function withQuota(

@@ -6,6 +6,7 @@
  * NODE                     the identity (identity.ts)
  * log/                     the node's log, shared by all groups (consensus)
  * groups/<16 hex digits>/  the tree of one group's replica (storage)
+ * audit/                   the trail of the audit (server); it outlasts damage and a restore
  * DAMAGED                  a note that the log lacks acknowledged entries (damaged_data.ts)
  * *.damaged-<number>       damaged data, put aside (damaged_data.ts)
  * ```
@@ -48,6 +49,13 @@ export function groupIdsIn(disk: Disk, dataDirectory: string): readonly number[]
 
 export function logDirectory(dataDirectory: string): string {
   return `${dataDirectory}/log`;
+}
+
+export const auditName = "audit";
+
+/** Returns the folder of the audit. */
+export function auditDirectory(dataDirectory: string): string {
+  return `${dataDirectory}/${auditName}`;
 }
 
 export function groupsDirectory(dataDirectory: string): string {

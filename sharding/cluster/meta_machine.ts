@@ -22,6 +22,8 @@ import type {
 import type { Clock, Disk } from "../../storage/env/mod.ts";
 import { ByteReader, ByteWriter, DiskError, invariant } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
+import type { AuditSeal } from "./access_state.ts";
+import { groupDirectory, metaGroupId } from "./data_folder.ts";
 import type { AdminOutcome } from "./member.ts";
 import { applyMeta, emptyMetaState, type MetaCommand, type MetaState } from "./meta_state.ts";
 
@@ -227,6 +229,11 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
 export function readMetaFile(disk: Disk, directory: string): MetaFile | undefined {
   const path = `${directory}/${fileName}`;
   return disk.exists(path) ? parse(readText(disk, path), path) : undefined;
+}
+
+/** Returns the seals of the audit that a data folder has stored. @throws {StorageError} */
+export function readSeals(disk: Disk, dataDirectory: string): readonly AuditSeal[] {
+  return readMetaFile(disk, groupDirectory(dataDirectory, metaGroupId))?.state.access?.seals ?? [];
 }
 
 const decoder = new TextDecoder();

@@ -225,7 +225,8 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     case "links":
       return done({ ...state, links: command.positions });
     case "access": {
-      const access = withAccess(state.access ?? emptyAccess, command.change, atMicros);
+      const memberIds = state.members.map(({ nodeId }) => nodeId);
+      const access = withAccess(state.access ?? emptyAccess, command.change, atMicros, memberIds);
       if ("code" in access) refused(access.code, access.reason);
       return done({ ...state, access });
     }

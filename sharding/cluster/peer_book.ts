@@ -43,6 +43,7 @@ const askMsMax = 1_000;
 export class PeerBook {
   readonly #parts: ClusterParts;
   #members: readonly Member[] = [];
+  #seals: unknown;
   /** Members learned from other nodes, by id. */
   readonly #learnt = new Map<number, Member>();
   readonly #moved = new MovedMembers();
@@ -64,6 +65,7 @@ export class PeerBook {
     channel.onAsk("members", (body) => Promise.resolve(this.#answer(unpackBody(body))));
     machine.observe(() => this.#changed());
     this.#members = machine.state.members;
+    this.#seals = machine.state.access?.seals;
     this.#tellChannel();
     this.#arm();
   }
@@ -129,9 +131,14 @@ export class PeerBook {
   #changed(): void {
     const { machine } = this.#parts;
     // The group applies entries until it closes, which is later. Then no flush would be waited for.
-    if (this.#isStopped || machine.state.members === this.#members) return;
-    this.#members = machine.state.members;
-    this.#tellChannel();
+    if (this.#isStopped) return;
+    const { members, access } = machine.state;
+    const isOther = members !== this.#members;
+    // The audit of a closed folder is checked against the seals in the file.
+    const isSealed = access?.seals !== this.#seals && access?.seals.length !== 0;
+    if (!isOther && !isSealed) return;
+    [this.#members, this.#seals] = [members, access?.seals];
+    if (isOther) this.#tellChannel();
     this.#flushing ??= this.#flush().finally(() => this.#flushing = undefined);
   }
 

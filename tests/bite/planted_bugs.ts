@@ -8,6 +8,7 @@ import { apiBugs } from "./api_bugs.ts";
 import { archiveBugs } from "./archive_bugs.ts";
 import { archivedCatalogBugs } from "./archived_catalog_bugs.ts";
 import { archivedLinkBugs } from "./archived_link_bugs.ts";
+import { auditBugs } from "./audit_bugs.ts";
 import { backupBugs } from "./backup_bugs.ts";
 import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
@@ -599,6 +600,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...accessBugs,
   ...rightsBugs,
   ...cutBugs,
+  ...auditBugs,
   ...apiBugs,
   ...partitionBugs,
   ...uniqueBugs,

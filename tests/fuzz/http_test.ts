@@ -76,6 +76,8 @@ const targets: readonly [string, string][] = [
   ["GET", "/v1/status"],
   ["GET", "/v1/admin/jobs/1"],
   ["GET", "/v1/token"],
+  ["GET", "/v1/admin/audit"],
+  ["POST", "/v1/admin/audit/verify"],
   ["GET", "/v1/admin/tokens"],
   ["POST", "/v1/admin/tokens"],
   ["POST", "/v1/admin/tokens/0123456789abcdef/rotate"],

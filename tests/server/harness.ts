@@ -6,7 +6,7 @@
 import { equal } from "node:assert/strict";
 import type { Hono } from "hono";
 import { buildApp } from "../../server/app.ts";
-import { type AppConfig, appConfig, type NodeView } from "../../server/context.ts";
+import { type AppConfig, appConfig, type AppContext, type NodeView } from "../../server/context.ts";
 import { RequestServer } from "../../server/middleware/serve.ts";
 import { shortWay } from "../../server/short_way.ts";
 import {
@@ -26,6 +26,8 @@ import { MemoryDatabase } from "./memory_database.ts";
 
 /** The ways that requests take: all of them through the router where `isShort` is not set. */
 export const ways = { isShort: true };
+
+const connection = { remoteAddr: { hostname: "10.0.0.7" } };
 
 /** One line that the application logged. */
 export interface LoggedLine {
@@ -142,6 +144,7 @@ export function harness(
   config: Partial<AppConfig> = {},
   node: NodeView = idleNode(),
   cluster: MemoryCluster = new MemoryCluster(),
+  trailPlace?: AppContext["trailPlace"],
 ): Harness {
   const clock = new ManualClock();
   const database = new MemoryDatabase(clock, config.valueSizeBytesMax);
@@ -160,13 +163,14 @@ export function harness(
     clock,
     logger,
     config: appConfig(config),
+    trailPlace,
     closing: closing.signal,
     onFatal: (error) => void fatal.push(error),
   });
   const app = buildApp(server.context, server);
   const answer = ways.isShort ? shortWay(app, server) : app.fetch;
   const send = async (method: string, path: string, init: RequestInit = {}) =>
-    await answer(new Request(`http://127.0.0.1${path}`, { ...init, method }));
+    await answer(new Request(`http://127.0.0.1${path}`, { ...init, method }), connection);
   const post = (path: string, body: unknown, headers: Record<string, string> = {}) =>
     send("POST", path, {
       body: JSON.stringify(body),

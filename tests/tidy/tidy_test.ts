@@ -36,11 +36,16 @@ const tree = readTree(new URL("../../", import.meta.url));
  * and are tested through it as a client meets them.
  */
 const twinReasons: ReadonlyMap<string, string> = new Map([
+  ["server/access/audit_keeper.ts", "tests/server/access/audit_test.ts"],
+  ["server/access/audit_seals.ts", "tests/server/access/audit_test.ts"],
+  ["server/access/audit_subject.ts", "tests/server/access/audit_test.ts"],
+  ["server/access/audit_trail.ts", "tests/server/access/audit_test.ts"],
   ["server/kv_connect/message_body.ts", "tests/server/kv_connect/routes_test.ts"],
   ["server/middleware/exchange.ts", "tests/server/app_test.ts"],
   ["server/middleware/serve.ts", "tests/server/app_test.ts"],
   ["server/openapi/document.ts", "tests/server/routes/documents_test.ts"],
   ["server/openapi/page.ts", "tests/server/routes/documents_test.ts"],
+  ["server/routes/audit.ts", "tests/server/cli/audit_verb_test.ts"],
   ["server/routes/quotas.ts", "tests/server/access/quotas_test.ts"],
   ["server/wire/schemas.ts", "tests/server/routes/documents_test.ts"],
   ["sharding/links/tree_reads.ts", "tests/sharding/links/reads_test.ts"],

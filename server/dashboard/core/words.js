@@ -104,6 +104,7 @@ const jobTitles = {
   check: "Check of every byte",
   index: "Build of an index",
   indexCheck: "Check of the indexes",
+  auditCheck: "Check of the audit",
   linkCheck: "Comparison with a linked cluster",
   vacuum: "VACUUM",
   vacuumReport: "Count of all keys",

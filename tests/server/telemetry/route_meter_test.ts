@@ -5,7 +5,7 @@ import { deepEqual } from "node:assert/strict";
 import { RouteMeter } from "../../../server/telemetry/route_meter.ts";
 
 Deno.test("RouteMeter counts answers by class, and their durations", () => {
-  const meter = new RouteMeter();
+  const meter = new RouteMeter(0);
   meter.observe(200, 0.1);
   meter.observe(404, 0.2);
   meter.observe(503, 1_000);

@@ -1,0 +1,194 @@
+/**
+ * The audit: decides which requests get a line, and makes it.
+ *
+ * The line belongs to the node that the client has called. One that passes a request on sends its rank along, and gets
+ * the subject back with the answer: only the other node reads the body.
+ *
+ * Nobody but a holder of all rights may push the trail out. Refusals, and the orders of tenants, take their bytes from
+ * an allowance for each tenant and status. Beyond it they are counted, in one line every ten seconds.
+ *
+ * @module
+ */
+import type { Timer } from "../../storage/env/mod.ts";
+import { type AppContext, auditLevels } from "../context.ts";
+import { PassedRequest } from "../forwarding/passed_requests.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import type { Route } from "../middleware/route.ts";
+import { SealKeeper } from "./audit_keeper.ts";
+import { refusals } from "./audit_notes.ts";
+import { json, subjectOf } from "./audit_subject.ts";
+import { AuditTrail } from "./audit_trail.ts";
+
+/** Places in `auditLevels`. A request gets a line if the rank of its route is not above that of the node. */
+const ranks = { admin: 1, writes: 2, all: 3, never: 4 } as const;
+const writes = new Set(
+  ("putKey deleteKey deleteRange runBatch runTransaction revertKey decideConflict " +
+    "putItem takeItem keepItem endItem writeKv").split(" "),
+);
+const postedReads = new Set(["openKv", "readKv", "watchKv", "answerLink"]);
+const floodMs = 10_000;
+const hourMs = 3_600_000;
+const addressCountMax = 8;
+
+/** Returns the lowest rank at which all requests of a route get a line. A route that changes anything is an order. */
+export function rankOf({ method, operation, access }: Route): number {
+  if (access === "open" || access === "metrics") return ranks.never;
+  if (writes.has(operation)) return ranks.writes;
+  const isRead = method === "GET" ? operation !== "listTokens" : postedReads.has(operation);
+  return isRead ? ranks.all : ranks.admin;
+}
+
+interface Allowance {
+  readonly tenant: string | null;
+  readonly status: number;
+  leftBytes: number;
+  atMs: number;
+  /** Requests beyond it that no line tells of yet. */
+  count: number;
+  readonly addresses: Set<string>;
+}
+
+/** A request that has ended. */
+interface Ended {
+  readonly route: Route;
+  readonly exchange: Exchange;
+  /** That of its route. */
+  readonly rank: number;
+  readonly status: number;
+  readonly address?: string;
+}
+
+/** The audit of one node. */
+export class Audit {
+  /** The place of the node's level in `auditLevels`. */
+  readonly rank: number = 0;
+  readonly #context: AppContext;
+  readonly #trail: AuditTrail | undefined;
+  readonly #keeper: SealKeeper | undefined;
+  readonly #allowances = new Map<string, Allowance>();
+  /** An allowance at its fullest, and what it gains in an hour. */
+  readonly #allowanceBytes: number;
+  #floodTimer: Timer | undefined;
+  #time = { ms: 0, text: "" };
+
+  constructor(context: AppContext) {
+    const { trailPlace: place, clock, logger, config } = context;
+    const { auditLevel, auditSizeBytesMax: sizeBytesMax } = config;
+    this.#context = context;
+    this.#allowanceBytes = sizeBytesMax / 256;
+    if (place === undefined || auditLevel === "off") return;
+    this.rank = auditLevels.indexOf(auditLevel);
+    const onSeal = (isFirstOfFile: boolean) => this.#keeper?.sealed(isFirstOfFile);
+    this.#trail = new AuditTrail({ ...place, clock, logger, sizeBytesMax, onSeal });
+    this.#keeper = new SealKeeper(context, { place, trail: this.#trail });
+  }
+
+  get counts(): AuditTrail["counts"] {
+    return this.#trail?.counts ?? { lineCount: 0, lostCount: 0 };
+  }
+
+  /** Looks at a request that may need a line, before its answer leaves. */
+  saw(ended: Ended): void {
+    const { route, exchange, rank, status } = ended;
+    const { request, auditRank, lateStatus } = exchange;
+    if (auditRank === 0) return;
+    if (lateStatus !== undefined) {
+      exchange.lateStatus = undefined;
+      const address = addressOf(exchange);
+      return void lateStatus.then((status) => this.saw({ ...ended, status, address }));
+    }
+    const isRefused = refusals.has(status);
+    if (rank > auditRank && !isRefused && !exchange.isPartlyRefused) return;
+    const isOrder = rank === ranks.admin;
+    // A flood must cost little.
+    let allowance = isRefused || (isOrder && !exchange.caller.rights.isAll)
+      ? this.#allowanceOf(exchange, status)
+      : undefined;
+    const isPassed = request instanceof PassedRequest;
+    if (!isPassed && this.#isFlood(allowance, ended)) return;
+    const subject = exchange.subject ?? subjectOf(route, exchange, { status, isOrder });
+    if (isPassed) return void (request.subject = subject);
+    const needed = subject.isRead === true ? ranks.all : rank;
+    if (needed > auditRank && !isRefused) {
+      if (subject.refusal === undefined) return;
+      allowance = this.#allowanceOf(exchange, subject.refusal);
+      if (this.#isFlood(allowance, ended)) return;
+    }
+    // The last room on a disk is for deletes and VACUUM.
+    const isShort = needed === ranks.all && this.#context.node.shortage !== undefined;
+    if (isShort && allowance === undefined) return this.#trail?.lose();
+    const line = this.#lineOf(ended, subject.fields);
+    if (allowance !== undefined) allowance.leftBytes -= line.length;
+    this.#trail?.add(line);
+  }
+
+  /** Seals the trail, and gives the seal to the cluster. Never rejects. */
+  async close(): Promise<void> {
+    this.#tellFloods();
+    await this.#trail?.close();
+    await this.#keeper?.close();
+  }
+
+  #lineOf(
+    { route, exchange, status, address = addressOf(exchange) }: Ended,
+    fields: string,
+  ): string {
+    const ms = Math.floor(this.#context.clock.wallMicros() / 1_000);
+    if (ms !== this.#time.ms) this.#time = { ms, text: new Date(ms).toISOString() };
+    const { caller: { id }, requestId } = exchange;
+    return `{"time":"${this.#time.text}","token":${id === "" ? null : json(id)},` +
+      `"address":${address === "" ? null : `"${address}"`},"operation":"${route.operation}"` +
+      `${fields},"status":${status},"requestId":${json(requestId)}}\n`;
+  }
+
+  #allowanceOf({ caller: { tenant } }: Exchange, status: number): Allowance {
+    const atMs = this.#context.clock.monotonicMs();
+    const name = `${status} ${tenant}`;
+    let found = this.#allowances.get(name);
+    if (found === undefined) {
+      // Tenants come and go.
+      for (const [other, { atMs: usedAtMs }] of this.#allowances) {
+        if (atMs - usedAtMs > hourMs) this.#allowances.delete(other);
+      }
+      const rest = { leftBytes: this.#allowanceBytes, count: 0, addresses: new Set<string>() };
+      this.#allowances.set(name, found = { tenant: tenant || null, status, atMs, ...rest });
+    }
+    const gainedBytes = (atMs - found.atMs) / hourMs * this.#allowanceBytes;
+    found.leftBytes = Math.min(this.#allowanceBytes, found.leftBytes + gainedBytes);
+    found.atMs = atMs;
+    return found;
+  }
+
+  /** Counts a request if its allowance is used up. */
+  #isFlood(allowance: Allowance | undefined, { exchange, address }: Ended): boolean {
+    if (allowance === undefined || allowance.leftBytes > 0) return false;
+    const { addresses } = allowance;
+    allowance.count++;
+    if (addresses.size < addressCountMax) addresses.add(address ?? addressOf(exchange));
+    this.#floodTimer ??= this.#context.clock.setTimer(floodMs, () => this.#tellFloods());
+    return true;
+  }
+
+  #tellFloods(): void {
+    this.#floodTimer?.cancel();
+    this.#floodTimer = undefined;
+    for (const allowance of this.#allowances.values()) {
+      const { tenant, status, count, addresses } = allowance;
+      if (count === 0) continue;
+      const told = { tenant, status, count, addresses: [...addresses] };
+      this.#trail?.add(this.#trail.event("flood", told));
+      allowance.count = 0;
+      addresses.clear();
+    }
+  }
+}
+
+/** Returns the address of the client; empty without one. */
+function addressOf({ connection }: Exchange): string {
+  try {
+    return connection?.remoteAddr.hostname ?? "";
+  } catch {
+    // The runtime has let go of a request that its client has left.
+    return "";
+  }
+}

@@ -1,0 +1,61 @@
+/**
+ * `/v1/admin/audit`: the seals that the cluster keeps, and the check of this node's trail.
+ *
+ * @module
+ */
+import { verifyTrail } from "../access/audit_seals.ts";
+import { RequestError } from "../errors.ts";
+import { type Route, route } from "../middleware/route.ts";
+import { described, listSchema, objectSchema } from "../wire/schemas.ts";
+import { type Jobs, jobSchema } from "./jobs.ts";
+
+/** Routes of the audit. */
+export function auditRoutes(jobs: Jobs): readonly Route[] {
+  return [
+    route({
+      method: "GET",
+      path: "/v1/admin/audit",
+      operation: "getAuditSeals",
+      summary: "Shows the seals of the audit that the cluster keeps",
+      forms: ["json"],
+      answer: objectSchema("AuditSeals", {
+        clusterId: "string",
+        seals: listSchema(objectSchema("AuditSeal", {
+          node: "string",
+          nodeId: "integer",
+          trail: described("string", "Random name of the trail"),
+          line: described("integer", "Number of the seal's line in the trail"),
+          digest: "string",
+          broken: described("boolean", "True if the node did not find it in its trail"),
+        })),
+      }),
+      async handle(exchange) {
+        const { deadlineMs, context: { cluster } } = exchange;
+        const { clusterId } = await cluster.view({ deadlineMs });
+        const seals = cluster.access.seals.map((
+          { isBroken: broken = false, endedAtMicros: _, ...seal },
+        ) => ({ ...seal, broken }));
+        return exchange.answerObject({ clusterId, seals });
+      },
+    }),
+    route({
+      method: "POST",
+      path: "/v1/admin/audit/verify",
+      operation: "startAuditCheck",
+      summary: "Starts to check the audit of this node against its seals and those of the cluster",
+      isAboutNode: true,
+      forms: ["json"],
+      status: 202,
+      answer: jobSchema,
+      problems: ["not_found"],
+      handle(exchange) {
+        const { trailPlace, cluster, clock } = exchange.context;
+        if (trailPlace === undefined) {
+          throw new RequestError("not_found", "Cannot check the audit: this node has no folder");
+        }
+        const run = () => verifyTrail(trailPlace, { seals: cluster.access.seals, clock });
+        return jobs.start(exchange, { kind: "auditCheck", parameters: {}, run });
+      },
+    }),
+  ];
+}

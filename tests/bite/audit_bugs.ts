@@ -1,0 +1,61 @@
+/**
+ * Planted bugs that let the audit tell too much, too little, or a lie.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const tests = ["tests/server/access/audit_test.ts"];
+
+/** Every one of them. */
+export const auditBugs: readonly PlantedBug[] = [
+  {
+    name: "audit: each field of an order is written down",
+    file: "server/access/audit_subject.ts",
+    find: "if (termNames.has(term)) about[term] = value;",
+    replace: "about[term] = value;",
+    tests,
+  },
+  {
+    name: "audit: refusals cost no allowance",
+    file: "server/access/audit.ts",
+    find: "allowance.leftBytes -= line.length;",
+    replace: "allowance.leftBytes -= 0;",
+    tests,
+  },
+  {
+    name: "audit: lines are not written again after a failed sync",
+    file: "server/access/audit_trail.ts",
+    find: "      this.#writtenBytes = 0;",
+    replace: "",
+    tests,
+  },
+  {
+    name: "audit: a torn line stays behind the next seal",
+    file: "server/access/audit_trail.ts",
+    find: ".padEnd(tornBytes)",
+    replace: "",
+    tests,
+  },
+  {
+    name: "audit: a seal need not follow the one before",
+    file: "server/access/audit_seals.ts",
+    find: " || seal.after !== (last?.seal ?? seal.after)",
+    replace: "",
+    tests,
+  },
+  {
+    name: "audit: a new seal covers up a trail that was written anew",
+    file: "server/access/audit_keeper.ts",
+    find: "!this.#trail.has(kept)",
+    replace: "false",
+    tests,
+  },
+  {
+    name: "audit: a router does not learn the keys of a transaction",
+    file: "server/access/audit.ts",
+    find: "exchange.subject ?? subjectOf(",
+    replace: "subjectOf(",
+    tests: ["tests/server/cli/audit_verb_test.ts"],
+  },
+];
