@@ -1,8 +1,8 @@
 /**
  * `deno task sim --seed N --minutes M [--trace | --lone]`: seed after seed from N on, until the time is
  * up or one fails: of a cluster, on all cores, or of a lone node. `--trace` prints all that happens in the
- * cluster of one seed. `--dense KIND` makes dense runs of a kind (`cluster/dense/`), on one core, and `--links`
- * runs of linked clusters (`links/`).
+ * cluster of one seed. `--dense KIND` makes dense runs of a kind (`cluster/dense/`), on one core, `--links`
+ * runs of linked clusters (`links/`), and `--tokens` runs of access tokens (`cluster/tokens/`).
  *
  * @module
  */
@@ -12,6 +12,7 @@ import { type DenseKind, denseKinds } from "./cluster/dense/dense_kinds.ts";
 import { simulateDense } from "./cluster/dense/simulate_dense.ts";
 import { coveredSeedCount, rareFaults, runSeeds } from "./cluster/seed_pool.ts";
 import { simulateCluster } from "./cluster/simulate_cluster.ts";
+import { simulateTokens } from "./cluster/tokens/simulate_tokens.ts";
 import { addCounts, noCounts } from "./judge.ts";
 import { simulateLinks } from "./links/simulate_links.ts";
 import { faultNames } from "./nemesis.ts";
@@ -22,6 +23,7 @@ const { values } = parseArgs({
   options: {
     lone: { type: "boolean", default: false },
     links: { type: "boolean", default: false },
+    tokens: { type: "boolean", default: false },
     dense: { type: "string" },
     trace: { type: "boolean", default: false },
     seed: { type: "string", default: "1" },
@@ -95,6 +97,13 @@ async function runDense(name: string): Promise<void> {
     print(`Seed ${seed}`);
     const report = await simulateDense(seed, { kind, tell: values.trace ? print : undefined });
     printCounts([...report.outcomes, ["splits and merges", report.reshardedCount]]);
+  }
+}
+
+async function runTokens(): Promise<void> {
+  for (const seed of seedsFrom(Number(values.seed))) {
+    print(`Seed ${seed}`);
+    printCounts(await simulateTokens(seed, values.trace ? print : undefined));
   }
 }
 

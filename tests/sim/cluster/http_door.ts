@@ -7,7 +7,7 @@
  * @module
  */
 import { buildApp } from "../../../server/app.ts";
-import { appConfig, type ReadPolicy } from "../../../server/context.ts";
+import { type AccessToken, appConfig, type ReadPolicy } from "../../../server/context.ts";
 import type { Node } from "../../../sharding/mod.ts";
 import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
 import { openScratch } from "../../../storage/mod.ts";
@@ -21,6 +21,7 @@ export interface DoorParts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly readPolicy: ReadPolicy;
+  readonly tokens?: readonly AccessToken[];
   /** Lets go what the application has of the real process. */
   readonly closing: AbortSignal;
   onFatal(error: unknown): void;
@@ -30,7 +31,9 @@ export interface DoorParts {
 export type HttpDoor = (request: Request) => Response | Promise<Response>;
 
 /** Builds the application over an open node. */
-export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): HttpDoor {
+export function openDoor(
+  { node, nodeName, readPolicy, tokens = [], ...parts }: DoorParts,
+): HttpDoor {
   const app = buildApp({
     ...parts,
     database: node.database,
@@ -56,7 +59,7 @@ export function openDoor({ node, nodeName, readPolicy, ...parts }: DoorParts): H
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
     },
-    config: appConfig({ nodeName, readPolicy, slowRequestMs: Infinity }),
+    config: appConfig({ nodeName, readPolicy, tokens, slowRequestMs: Infinity }),
   });
   return (request) => app.fetch(request);
 }

@@ -5,6 +5,7 @@
  */
 import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/message_codec.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
+import type { AccessToken } from "../../../server/context.ts";
 import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
 import { type LinksConfig, type MemberRole, Node } from "../../../sharding/mod.ts";
 import type { Logger, Random } from "../../../storage/env/mod.ts";
@@ -35,6 +36,8 @@ export interface MemberWorld {
   readonly isUpgraded?: boolean;
   /** The archive that all members know. */
   readonly archive?: { target(): ArchiveTarget };
+  /** Returns the tokens in the file of a member that starts. Left out, the API is open. */
+  tokensOf?(name: string): readonly AccessToken[];
   /** Gives a process its way to other clusters. */
   links?(member: SimMember, clock: MemberClock): LinksConfig;
   readonly founders: readonly { readonly name: string; readonly address: string }[];
@@ -296,7 +299,8 @@ export class SimMember {
     const { node } = process;
     const readPolicy = readPolicies[this.#random.below(readPolicies.length)];
     const { over: closing } = this.world;
-    const door = openDoor({ node, nodeName: name, readPolicy, clock, logger, closing, onFatal });
+    const settings = { nodeName: name, readPolicy, tokens: this.world.tokensOf?.(name) };
+    const door = openDoor({ node, ...settings, clock, logger, closing, onFatal });
     const whenRunning = () => new Promise<void>((resolve) => clock.whenRunning(resolve));
     process.door = async (request) => {
       await whenRunning();
