@@ -3,7 +3,7 @@
  * [--before FOLDER]`.
  *
  * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, backup and links, separated by commas.
+ * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, access, backup and links, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `tests/bench/results/`. Peers that are not installed are left out.
@@ -12,6 +12,7 @@
  */
 import os from "node:os";
 import { parseArgs } from "node:util";
+import { runAccessPart } from "./access_part.ts";
 import { runAnalyzePart } from "./analyze_part.ts";
 import { runBackupPart } from "./backup_part.ts";
 import { runBuildPart } from "./build_part.ts";
@@ -66,6 +67,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     groups: runGroupsPart,
     backup: runBackupPart,
     links: runLinksPart,
+    access: runAccessPart,
   };
 
 const root = new URL("../../", import.meta.url);

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import { type Logger, silentLogger } from "../../storage/env/mod.ts";
+import { type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
 import { type Certificates, certificates, hasOpenssl } from "../certificates.ts";
 import { until } from "../cluster/cluster_life.ts";
@@ -249,6 +249,51 @@ Deno.test("a first member that waits for others is live and not ready, and names
       deepEqual([put.status, (await put.json()).code], [503, "no_leader"]);
     } finally {
       await Promise.all([server.stop(), rejects(starting)]);
+    }
+  });
+});
+
+Deno.test("a server follows its token file by itself, and warns once of a broken one", async () => {
+  await withFolder(async (folder) => {
+    const path = `${folder}/tokens`;
+    Deno.writeTextFileSync(path, "one\ntwo\n");
+    const lines: string[] = [];
+    const logger: Logger = {
+      log(level, event) {
+        if (/^(reload|token)/.test(event)) lines.push(`${level} ${event}`);
+      },
+    };
+    // Timers of 5 s fire when the test says so.
+    const due = new Set<() => void>();
+    const clock = new class extends SystemClock {
+      override setTimer(delayMs: number, fire: () => void) {
+        if (delayMs !== 5_000) return super.setTimer(delayMs, fire);
+        due.add(fire);
+        return { cancel: () => void due.delete(fire) };
+      }
+    }();
+    const flags = { dataDir: `${folder}/data`, accessTokenFile: path, ...smallNode };
+    const config = readConfig({ flags });
+    const server = createServer({ config, parts: { logger, clock }, isAlone: true });
+    const idsWith = (text: string) => {
+      Deno.writeTextFileSync(path, text);
+      for (const fire of [...due]) if (due.delete(fire)) fire();
+      return Promise.all(["one", "two"].map(async (token) => {
+        const headers = { authorization: `Bearer ${token}` };
+        const answer = await server.fetch(new Request("http://localhost/v1/token", { headers }));
+        return (await answer.json()).id;
+      }));
+    };
+    await server.start();
+    try {
+      const [one, two] = await idsWith("one\ntwo\n");
+      match(`${one} ${two}`, /^file-\w{12} file-\w{12}$/);
+      for (const text of ["two words", "two words"]) deepEqual(await idsWith(text), [one, two]);
+      deepEqual(await idsWith("two\n"), [undefined, two]);
+      deepEqual(await idsWith("two words"), [undefined, two]);
+      deepEqual(lines, ["warn token_file_broken", "info reloaded", "warn token_file_broken"]);
+    } finally {
+      await server.stop();
     }
   });
 });

@@ -125,6 +125,7 @@ async function runLinks(): Promise<void> {
 
 async function main(): Promise<void> {
   if (values.dense !== undefined) return await runDense(values.dense);
+  if (values.tokens) return await runTokens();
   if (values.links) return await runLinks();
   if (values.lone) return await runNode();
   if (!values.trace) return await runCluster();

@@ -1,10 +1,11 @@
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { buildApp } from "../../../server/app.ts";
 import { appConfig } from "../../../server/context.ts";
 import type { PeerChannel } from "../../../sharding/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { grant } from "../access/made_tokens.ts";
 import { idleNode, problem } from "../harness.ts";
 import { memberView, MemoryCluster } from "../memory_cluster.ts";
 import { MemoryDatabase } from "../memory_database.ts";
@@ -38,7 +39,7 @@ async function openPair() {
         throw error;
       },
     });
-    return { app, peers };
+    return { app, peers, cluster };
   };
   const router = await open(1, false);
   const data = await open(2, true);
@@ -46,6 +47,7 @@ async function openPair() {
   return {
     router: router.app,
     data: data.app,
+    clusters: { router: router.cluster, data: data.cluster },
     database,
     clock,
     async [Symbol.asyncDispose]() {
@@ -195,3 +197,26 @@ Deno.test("a stream without an end is broken off when the server stops, a long v
   await rejects(reading, { message: "The server is stopping" });
   equal((await long.bytes()).length, value.length);
 });
+
+for (const knowing of ["router", "data"] as const) {
+  Deno.test(`what a router has passed on ends when only the ${knowing} node knows of a revocation`, async () => {
+    await using pair = await openPair();
+    const { clusters, router, clock } = pair;
+    const value = { bytes: new Uint8Array(100_000).fill(97), contentType: "text/plain" };
+    for (const key of Array(8).keys()) {
+      await pair.database.run({ kind: "put", key: `k${key}`, value }, { deadlineMs: Infinity });
+    }
+    await grant(clusters.data, { name: "a" }, { "": "read" });
+    const headers = await grant(clusters.router, { name: "a" }, { "": "read" });
+    const watch = await router.fetch(raw("/v1/watch", { headers }));
+    const accept = "application/x-ndjson";
+    const list = await router.fetch(raw("/v1/kv", { headers: { ...headers, accept } }));
+    const waiting = router.fetch(raw("/v1/kv/none?wait=1m", { headers }));
+    await clock.sleep(50);
+    const change = { step: "revoke", id: "a", withMade: false } as const;
+    await clusters[knowing].run({ kind: "access", change });
+    await problem(await waiting, 401, "unauthorized");
+    await watch.text();
+    match(await list.text(), /"code":"unauthorized".*\n$/);
+  });
+}

@@ -209,7 +209,10 @@ Deno.test("a token of a database opens that one, and nothing else", async () => 
       const headers = { authorization: "Bearer none" };
       const refused = await fetch(url, { method: "POST", headers });
       deepEqual([refused.status, refused.headers.get("content-type")], [401, "text/plain"]);
-      equal(await refused.text(), "Cannot answer: the access token is unknown");
+      equal(
+        await refused.text(),
+        "Cannot answer: the access token is unknown, has expired or was revoked",
+      );
     }, { accessTokenFile });
   } finally {
     await Deno.remove(folder, { recursive: true });

@@ -6,7 +6,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { recoverQuorum } from "../../../sharding/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
-import { fewOf, numbersTo, withShare } from "../../share.ts";
+import { fewOf, isLongRun, numbersTo, withShare } from "../../share.ts";
 import { simulateTokens } from "../../sim/cluster/tokens/simulate_tokens.ts";
 import { root, TokenCluster, tokensPath } from "../../sim/cluster/tokens/token_cluster.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
@@ -116,7 +116,7 @@ for (const row of fewOf(1, rarer)) test(...row);
 
 Deno.test(
   "revocation and rotation hold over failovers",
-  withShare(1, async (share) => {
+  withShare(isLongRun ? 1 : 0, async (share) => {
     for (const seed of share.of(numbersTo(100))) await simulateTokens(seed);
   }),
 );

@@ -207,6 +207,25 @@ Deno.test("MetaMachine refuses a file of another format", async () => {
   await rejects(open(disk), { code: "unsupported_format" });
 });
 
+Deno.test("MetaMachine writes a format that older programs refuse once there was a token", async () => {
+  const disk = await emptyDisk();
+  const machine = await open(disk);
+  const formatAfter = async (command: MetaCommand) => {
+    apply(machine, command);
+    await machine.flush();
+    const head = new Uint8Array(11);
+    const file = disk.open(path, "read");
+    file.readSync(head, 0);
+    file.close();
+    return new TextDecoder().decode(head);
+  };
+  equal(await formatAfter(create), '{"format":1');
+  const token = { id: "a", name: "a", rights: [], digest: "", makers: [], tenant: "a" };
+  const change = { step: "create", token: { ...token, createdAtMicros: 0 } } as const;
+  equal(await formatAfter({ kind: "access", change }), '{"format":2');
+  equal((await open(disk)).state.access?.isClosed, true);
+});
+
 Deno.test("MetaMachine.receive() puts a member's durable state in the place of its own", async () => {
   const source = await open(await emptyDisk());
   apply(source, create);

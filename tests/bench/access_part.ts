@@ -1,0 +1,64 @@
+/**
+ * The cost of letting a request in: host, token, right and share, with one token and with 1,000.
+ *
+ * A route that checks a key and does nothing else is served in this process. The same route without any check is
+ * taken off. Each request has a header of its own, as from a socket, so its text is hashed anew.
+ *
+ * @module
+ */
+import type { Route } from "../../server/middleware/route.ts";
+import { grant } from "../server/access/made_tokens.ts";
+import { harness } from "../server/harness.ts";
+import type { RunSettings, Samples } from "./samples.ts";
+
+const requestCount = 20_000;
+const roundCount = 15;
+const answer = new Response();
+const route = { method: "GET", path: "", operation: "get", summary: "", forms: [] } as const;
+const unchecked: Route = { ...route, access: "open", handle: () => answer };
+const checked: Route = {
+  ...route,
+  access: "token",
+  handle({ caller }) {
+    caller.rights.checkKey("read", "shop/orders/1");
+    return answer;
+  },
+};
+
+/** Measures the checks of a request. */
+export async function runAccessPart(settings: RunSettings, samples: Samples): Promise<void> {
+  for (const tokenCount of [1, 1_000]) {
+    const { server, cluster, closing } = harness({ tokens: [{ name: "root", token: "root" }] });
+    const headers: string[] = [];
+    for (let count = 0; count < tokenCount; count++) {
+      // As long as a real token.
+      const given = { name: `${count}`.padStart(74, "0"), makers: [`maker${count}`] };
+      headers.push(
+        (await grant(cluster, given, { "news/": "read", "shop/": "write" })).authorization,
+      );
+    }
+    const microsOf = (served: Route) => {
+      const requests = Array.from({ length: requestCount }, (_, place) => {
+        const text = new TextEncoder().encode(headers[place % tokenCount]);
+        const authorization = new TextDecoder().decode(text);
+        return new Request("http://127.0.0.1/v1/kv/a", { headers: { authorization } });
+      });
+      const startMs = performance.now();
+      for (const request of requests) {
+        if (server.serve(served, request) !== answer) throw new Error("A request was refused");
+      }
+      return (performance.now() - startMs) * 1_000 / requestCount;
+    };
+    for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
+      const rounds = Array.from({ length: roundCount }, () => [checked, unchecked].map(microsOf));
+      const [withChecks, without] = [0, 1].map((side) =>
+        Math.min(...rounds.map((one) => one[side]))
+      );
+      const metric = `checks of a request, ${tokenCount.toLocaleString("en")} made`;
+      const value = withChecks - without;
+      samples.add({ metric, system: "ankylo", value, unit: "µs" });
+      settings.onStep(`${metric}: ${value.toFixed(2)} µs`);
+    }
+    closing.abort();
+  }
+}
