@@ -2,7 +2,8 @@
  * The cost of letting a request in: host, token, right and share, with one token and with 1,000.
  *
  * A route that checks a key and does nothing else is served in this process. The same route without any check is
- * taken off. Each request has a header of its own, as from a socket, so its text is hashed anew.
+ * taken off. Each request has a header of its own, as from a socket, so its text is hashed anew. Requests are
+ * stand-ins: the time that the runtime takes to hand headers over is not counted.
  *
  * @module
  */
@@ -11,8 +12,9 @@ import { grant } from "../server/access/made_tokens.ts";
 import { harness } from "../server/harness.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 
-const requestCount = 20_000;
-const roundCount = 15;
+const requestCount = 2_000;
+const roundCount = 100;
+const decoder = new TextDecoder();
 const answer = new Response();
 const route = { method: "GET", path: "", operation: "get", summary: "", forms: [] } as const;
 const unchecked: Route = { ...route, access: "open", handle: () => answer };
@@ -29,19 +31,16 @@ const checked: Route = {
 export async function runAccessPart(settings: RunSettings, samples: Samples): Promise<void> {
   for (const tokenCount of [1, 1_000]) {
     const { server, cluster, closing } = harness({ tokens: [{ name: "root", token: "root" }] });
-    const headers: string[] = [];
+    const headers: Uint8Array[] = [];
     for (let count = 0; count < tokenCount; count++) {
       // As long as a real token.
       const given = { name: `${count}`.padStart(74, "0"), makers: [`maker${count}`] };
-      headers.push(
-        (await grant(cluster, given, { "news/": "read", "shop/": "write" })).authorization,
-      );
+      const { authorization } = await grant(cluster, given, { "news/": "read", "shop/": "write" });
+      headers.push(new TextEncoder().encode(authorization));
     }
     const microsOf = (served: Route) => {
       const requests = Array.from({ length: requestCount }, (_, place) => {
-        const text = new TextEncoder().encode(headers[place % tokenCount]);
-        const authorization = new TextDecoder().decode(text);
-        return new Request("http://127.0.0.1/v1/kv/a", { headers: { authorization } });
+        return requestWith(decoder.decode(headers[place % tokenCount]));
       });
       const startMs = performance.now();
       for (const request of requests) {
@@ -61,4 +60,10 @@ export async function runAccessPart(settings: RunSettings, samples: Samples): Pr
     }
     closing.abort();
   }
+}
+
+function requestWith(authorization: string): Request {
+  const get = (name: string) => name === "authorization" ? authorization : null;
+  const headers = { get, has: () => false };
+  return { method: "GET", url: "http://127.0.0.1/v1/kv/a", headers } as unknown as Request;
 }
