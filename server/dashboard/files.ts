@@ -17,6 +17,7 @@ import changes from "./core/changes.js" with { type: "text" };
 import live from "./core/live.js" with { type: "text" };
 import past from "./core/past.js" with { type: "text" };
 import place from "./core/place.js" with { type: "text" };
+import rights from "./core/rights.js" with { type: "text" };
 import shortcuts from "./core/shortcuts.js" with { type: "text" };
 import verdict from "./core/verdict.js" with { type: "text" };
 import words from "./core/words.js" with { type: "text" };
@@ -64,6 +65,7 @@ const modules: Readonly<Record<string, string>> = {
   "core/live.js": live,
   "core/past.js": past,
   "core/place.js": place,
+  "core/rights.js": rights,
   "core/shortcuts.js": shortcuts,
   "core/verdict.js": verdict,
   "core/words.js": words,

@@ -21,10 +21,12 @@ export class AskError extends Error {
 export const token = {
   read: () => sessionStorage.getItem(tokenName),
   write: (text) => sessionStorage.setItem(tokenName, text),
+  forget: () => sessionStorage.removeItem(tokenName),
 };
 
 /**
- * Asks the node. Returns the JSON of the answer, or throws a `AskError`.
+ * Asks the node. Returns the JSON of the answer, or throws a `AskError`. A list has `isCut` if the
+ * token may read only a part of it.
  *
  * `onlyIf` is the versionstamp that the key must still have; null if it must have no value.
  */
@@ -43,7 +45,7 @@ export async function ask(path, { method = "GET", body, contentType, onlyIf } = 
     throw new AskError({ code: "no_answer", detail: "The node does not answer" });
   }
   if (!response.ok) throw new AskError(value);
-  return value;
+  return response.headers.has("ankylo-cut") ? { ...value, isCut: true } : value;
 }
 
 /** Reads JSON. A number that JavaScript would round keeps its digits, so that an edit does not change it. */

@@ -47,7 +47,9 @@ export function useAnswer(path, everyMs = 0) {
         if (!isOver) {
           setState((before) => ({ ...(before.path === path ? before : { path }), problem }));
         }
-        plan(everyMs || (mayPass(problem) ? retryMs : 0));
+        // A token gets no other rights, and each refusal is a line in the audit.
+        const isRefused = problem.status === 401 || problem.status === 403;
+        plan(isRefused ? 0 : everyMs || (mayPass(problem) ? retryMs : 0));
       });
     };
     refresh.current = turn;

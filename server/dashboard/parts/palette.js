@@ -6,7 +6,8 @@
 import { queryOf } from "../core/ask.js";
 import { html, useState } from "../core/view.js";
 import { useAnswer } from "../core/live.js";
-import { go, placeNames } from "../core/place.js";
+import { go } from "../core/place.js";
+import { maySome } from "../core/rights.js";
 import { settings, titleOf } from "../core/words.js";
 import { Dialog } from "./dialog.js";
 import { Icon } from "./icons.js";
@@ -20,12 +21,12 @@ function changeZone() {
 }
 
 /** Returns all that the text may mean: `{ icon, title, kind, run }`. */
-function findActions({ text, nodes, keys, changeTheme }) {
+function findActions({ text, names, nodes, keys, changeTheme }) {
   const zone = `Show times in ${settings.isUtc ? "local time" : "UTC"}`;
   const toPlace = (name) => ({ icon: name, title: titleOf(name), kind: "place", run: () => go(name) });
   const to = (place, kind) => (name) => ({ icon: place, title: name, kind, run: () => go(place, name) });
   const fixed = [
-    ...placeNames.map(toPlace),
+    ...names.map(toPlace),
     ...nodes.map(({ name }) => name).map(to("cluster", "node")),
     { icon: "overview", title: "Light or dark", kind: "setting", run: changeTheme },
     { icon: "activity", title: zone, kind: "setting", run: changeZone },
@@ -34,12 +35,12 @@ function findActions({ text, nodes, keys, changeTheme }) {
   return [...fixed.slice(0, shownMax - found.length), ...found];
 }
 
-export function Palette({ nodes, close, changeTheme }) {
+export function Palette({ who, names, nodes, close, changeTheme }) {
   const [text, setText] = useState("");
   const [index, setIndex] = useState(0);
   const query = queryOf({ prefix: text, keys_only: "true", limit: keyCountMax });
-  const { value } = useAnswer(text.length > 1 ? `/v1/kv?${query}` : null);
-  const actions = findActions({ text, nodes, keys: value?.entries ?? [], changeTheme });
+  const { value } = useAnswer(text.length > 1 && who && maySome(who, "read", text) ? `/v1/kv?${query}` : null);
+  const actions = findActions({ text, names, nodes, keys: value?.entries ?? [], changeTheme });
   const run = (action) => {
     close();
     action?.run();

@@ -58,7 +58,7 @@ const shardColumns = [
 ];
 
 /** Changes to one node. The answer of the cluster is shown as it comes. */
-function NodeDeeds({ node, say }) {
+function NodeDeeds({ node, isAdmin, say }) {
   const change = async (verb, body, text) => {
     try {
       await ask(`/v1/admin/cluster/${verb}`, { method: "POST", body: JSON.stringify(body) });
@@ -71,17 +71,18 @@ function NodeDeeds({ node, say }) {
   const drain = () =>
     change("drain", { name: node.name }, `${node.name} leads nothing any more and can be stopped`);
   const undrain = () => change("undrain", { name: node.name }, `${node.name} may lead again`);
+  const isOff = !node.alive || !isAdmin;
   return html`<div class="notice plain">
     <b>${node.name}</b><a href=${node.url}>${node.url}</a>
-    <button disabled=${!node.alive || node.draining} onClick=${lead}>Let it lead</button>
+    <button disabled=${isOff || node.draining} onClick=${lead}>Let it lead</button>
     ${node.draining
-      ? html`<button disabled=${!node.alive} onClick=${undrain}>Let it lead again</button>`
-      : html`<button disabled=${!node.alive} onClick=${drain}>Prepare to stop</button>`}
+      ? html`<button disabled=${isOff} onClick=${undrain}>Let it lead again</button>`
+      : html`<button disabled=${isOff} onClick=${drain}>Prepare to stop</button>`}
     <a class="end" href="#/cluster">Close</a>
   </div>`;
 }
 
-export function Cluster({ place, overview, say }) {
+export function Cluster({ place, overview, isAdmin, say }) {
   const { nodes, shards, metaLeader } = overview;
   const isSmall = nodes.length <= nodeCountMax;
   const { value: map } = useAnswer(`/v1/shards?${isSmall ? "limit=64" : "bins=120"}`, 5000);
@@ -94,7 +95,7 @@ export function Cluster({ place, overview, say }) {
       ${many(nodes.length, "node")} ${nodes.length === 1 ? "keeps" : "keep"}
       ${" "}${many(shards.count, "shard")}, ${copies} each; ${metaLeader ?? "nobody"} leads the cluster.
     </${Headline}>
-    ${chosen && html`<${NodeDeeds} node=${chosen} say=${say} />`}
+    ${chosen && html`<${NodeDeeds} node=${chosen} isAdmin=${isAdmin} say=${say} />`}
     <div class="columns">
       <div>
         ${isSmall

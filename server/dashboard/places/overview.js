@@ -96,11 +96,11 @@ function FirstSteps({ overview }) {
   </${Section}>`;
 }
 
-export function Overview({ overview }) {
+export function Overview({ overview, isAdmin }) {
   const { nodes, problems, shards } = overview;
   const shape = nodes.length <= nodeCountMax ? "limit=64" : "bins=120";
   const { value: map } = useAnswer(`/v1/shards?${shape}`, 5000);
-  const { value: happened } = useAnswer("/v1/events?limit=100", 5000);
+  const { value: happened } = useAnswer(isAdmin ? "/v1/events?limit=100" : null, 5000);
   const events = happened?.events ?? [];
   const isEmpty = !overview.standby && map?.shards?.every(({ sizeBytes }) => sizeBytes === 0);
   return html`
@@ -111,8 +111,8 @@ export function Overview({ overview }) {
       ${isEmpty ? html`<${FirstSteps} overview=${overview} />` : html`<${Load} events=${events} />`}
       <div>${map && html`<${Ring} map=${map} nodes=${nodes} copies=${shards.copies} />`}</div>
       <${Section} title="Nodes"><${NodeTable} nodes=${nodes} most=${5} /></${Section}>
-      <${Section} title="What happened" end=${html`<a href="#/activity">All</a>`}>
+      ${isAdmin && html`<${Section} title="What happened" end=${html`<a href="#/activity">All</a>`}>
         <${Events} events=${events} most=${5} />
-      </${Section}>
+      </${Section}>`}
     </div>`;
 }

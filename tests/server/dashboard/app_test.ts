@@ -5,10 +5,11 @@
  *
  * @module
  */
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, ok } from "node:assert/strict";
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../../server/dashboard/core/place.js";
 import { hasChromium, launchChromium } from "../../chromium.ts";
+import { isLongRun } from "../../share.ts";
 import { spawnServe, withFolder } from "../cli/serve_process.ts";
 
 const reason = hasChromium ? "" : " (left out: there is no Chromium)";
@@ -51,6 +52,11 @@ Deno.test({
       await test.step("a key that ends with a slash is shown", () => showFolderKey(visit));
       await test.step("the keys . and .. are shown", () => showDotKeys(visit));
       await test.step("bytes can be downloaded", () => downloadBytes(visit));
+      await test.step({
+        name: "a token with few rights meets no refusal, until it is revoked",
+        ignore: !isLongRun,
+        fn: () => visitWithRights(visit),
+      });
     }),
 });
 
@@ -240,6 +246,76 @@ async function downloadBytes({ page, put }: Visit): Promise<void> {
     page.getByRole("button", { name: "Download" }).click(),
   ]);
   deepEqual(await Deno.readFile(await download.path()), value);
+}
+
+async function visitWithRights({ page: first, put }: Visit): Promise<void> {
+  const order = async (path: string, method: string, body?: object) => {
+    const headers = {
+      authorization: `Bearer ${token}`,
+      "content-type": "application/json",
+      ...patience,
+    };
+    const url = new URL(`/v1/admin/tokens${path}`, first.url());
+    return await (await fetch(url, { method, headers, body: body && JSON.stringify(body) })).json();
+  };
+  const news = { prefix: "news/", can: "read" };
+  const shop = await order("", "POST", {
+    name: "shop",
+    rights: [{ prefix: "shop/", can: "write" }, news],
+  });
+  const reader = await order("", "POST", { name: "reader", rights: [news] });
+  for (const key of ["shop/a", "news/a", "other/a"]) await put(key, `of ${key}`);
+
+  const page = await first.context().browser()?.newPage({ reducedMotion: "reduce" });
+  ok(page !== undefined);
+  page.setDefaultTimeout(answerMsMax);
+  await page.addInitScript(patientPage);
+  await page.setExtraHTTPHeaders(patience);
+  const errors: string[] = [];
+  page.on("pageerror", (error) => void errors.push(String(error)));
+  page.on("response", (answer) => void (answer.status() === 403 && errors.push(answer.url())));
+  const logIn = async ({ token }: { token: string }, name: string) => {
+    await page.fill("input[name=token]", token);
+    await page.keyboard.press("Enter");
+    await page.locator(".who", { hasText: name }).waitFor();
+  };
+  const mayDelete = async (key: string) => {
+    await openKey(page, key);
+    return await page.getByRole("button", { name: "Delete", exact: true }).isEnabled();
+  };
+  equal((await page.goto(new URL("/", first.url()).href))?.status(), 401);
+  await logIn(shop, "shop");
+  await page.getByText("Requests a second").or(page.getByText("First steps")).first().waitFor();
+  await page.evaluate('location.hash = "#/cluster/node1"');
+  equal(await page.getByRole("button", { name: "Prepare to stop" }).isEnabled(), false);
+  await page.keyboard.type("gk");
+  await page.getByText("Only what this token may read").waitFor();
+  deepEqual(await page.locator(".tree .name").allTextContents(), ["news/", "shop/"]);
+  deepEqual(await page.locator(".rail nav a").count(), 3);
+  deepEqual([await mayDelete("shop/a"), await mayDelete("news/a")], [true, false]);
+  equal(await page.locator(".read-only").count(), 0);
+  await page.evaluate('location.hash = "#/keys/other/a"');
+  await page.getByText("The token may not read other/a").waitFor();
+  await page.evaluate('location.hash = "#/storage"');
+  await page.getByText("This place needs admin on all keys").waitFor();
+  await page.keyboard.press("Control+k");
+  await page.fill(".palette input", "oth");
+  await page.getByText("Nothing is called that").waitFor();
+  await page.fill(".palette input", "sh");
+  await page.locator("#found .mono", { hasText: "shop/a" }).click();
+
+  await order(`/${shop.id}`, "DELETE");
+  await page.getByText("or it has ended").waitFor();
+  equal(await page.locator(".tree, .value, .who").count(), 0);
+  await logIn(reader, "reader");
+  await page.getByText("read only").waitFor();
+  await page.getByRole("button", { name: "Log out" }).click();
+  await page.getByText("A token, please").waitFor();
+  deepEqual([await page.evaluate("sessionStorage.length"), await page.context().cookies()], [
+    0,
+    [],
+  ]);
+  deepEqual(errors, []);
 }
 
 async function openKey(page: Page, key: string): Promise<void> {
