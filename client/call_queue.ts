@@ -221,7 +221,8 @@ function settle(
     if (overtaken.has(at)) return reject(new AnkyloError("unknown", "Cannot write in order"));
     if (result.status === 200 || result.code === "key_not_found") return resolve(result);
     const error = errorOf(result, isWrite);
-    if (isFinal(error)) return reject(error);
+    // An earlier try may have come before the quota was reached.
+    if (isFinal(error)) return reject(error.code === "quota_exceeded" && doubt || error);
     // All get the same error, so it must not say that nothing was applied.
     if (failure?.code !== "unknown") failure = error;
     return true;

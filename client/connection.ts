@@ -6,7 +6,7 @@
  * @module
  */
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
-import { alarm, millisecondsOf, now, pauseBefore } from "./time.ts";
+import { alarm, millisecondsOf, now, pauseBefore, sleep } from "./time.ts";
 import type { Call, ConnectOptions } from "./types.ts";
 
 /** Options with the time at which a call ends. */
@@ -123,7 +123,9 @@ export class Connection {
     );
     const { token, fetch = globalThis.fetch } = this.#options;
     const headers: Record<string, string> = { ...request.headers ?? jsonHeaders };
-    if (token) headers.authorization = `Bearer ${token}`;
+    // One for all tries: the cluster knows a write again by its key and its token.
+    const secret = typeof token === "function" ? token() : token;
+    if (secret) headers.authorization = `Bearer ${secret}`;
     if (isWrite) headers["idempotency-key"] ??= `${this.#name}-${this.#writeCount++}`;
     if (!isStale && now() > this.#searchAt) {
       this.#searchAt = now() + 10_000;
@@ -141,6 +143,7 @@ export class Connection {
         // The node gives up first, and can tell that nothing was applied.
         headers["ankylo-timeout"] = `${Math.ceil(tryMs * 0.9)}ms`;
       }
+      let pauseMsMin = 0;
       try {
         const answer = await fetch(url + path, {
           method,
@@ -149,7 +152,13 @@ export class Connection {
           signal: late.signal,
         });
         this.saw(answer.headers.get("ankylo-session"));
+        // An error in it is the program's, and no reason for another try.
+        if (options.onCut && answer.headers.has("ankylo-cut")) queueMicrotask(options.onCut);
         if (answer.ok) return await (read ? read(answer, doubt) : answer.json());
+        // Each node has limits of its own, so all are asked before the wait.
+        if (answer.status === 429 && !isLast && (tryCount + 1) % this.#urls.length === 0) {
+          pauseMsMin = 1_000 * Number(answer.headers.get("retry-after")) || 0;
+        }
         const problem = await answer.json().catch(() => {});
         // The cluster was restored to before what this client has seen. The program hears of it once.
         if (answer.status === 410 && problem?.header) this.session = noSession;
@@ -162,8 +171,8 @@ export class Connection {
           undefined,
           cause,
         );
-        // A node that checks the token, or a proxy, refuses without a look at earlier tries.
-        const isBlind = error.code === "denied" ||
+        // A node that checks the token or a quota, or a proxy, refuses without a look at earlier tries.
+        const isBlind = error.code === "denied" || error.code === "quota_exceeded" ||
           (error.code === "invalid" && !error.problem?.code);
         if (isFinal(error)) throw isBlind && doubt || error;
         if (error.code === "unknown") doubt ??= error;
@@ -174,6 +183,7 @@ export class Connection {
         request.failed?.(error);
         // The holder of a lock must hear of the failure when its lease ends, not later.
         await pauseBefore(tryCount, endsAt - now());
+        if (pauseMsMin > 0) await sleep(Math.min(pauseMsMin, endsAt - now() + 1), signal);
         if (now() >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
       } finally {
         late.clear();

@@ -16,8 +16,10 @@ export type ErrorCode =
   | "conflicts_open"
   /** The call can never work as it is. A schema's issues are in `problem`. */
   | "invalid"
-  /** The token is missing, or may not do this. */
+  /** The token is missing or has ended; or it lacks the right `problem.needs` on `problem.key`. */
   | "denied"
+  /** The keys under `problem.prefix` take all the room that they may. Delete some first. */
+  | "quota_exceeded"
   /** That version is not kept any more. */
   | "gone"
   /** Nothing was applied, and every try until `timeout` failed. */
@@ -59,8 +61,8 @@ export interface ShownProblem {
   readonly retryable?: boolean;
 }
 
-/** They are 409 too, but to read again and retry does not help. */
-const ownCodes = ["not_unique", "not_home", "conflicts_open"];
+/** Their statuses would ask for another try, which does not help. */
+const ownCodes = ["not_unique", "not_home", "conflicts_open", "quota_exceeded"];
 
 /** Returns the error that a problem of the server stands for. */
 export function errorOf(problem: ShownProblem, isWrite?: boolean): AnkyloError {

@@ -16,10 +16,14 @@ export async function holdLock<T>(
   db: Client,
   name: string,
   run: (lock: HeldLock) => T | Promise<T>,
-  options: Call & { readonly lease?: Duration; readonly wait?: Duration } = {},
+  options: Call & {
+    readonly lease?: Duration;
+    readonly wait?: Duration;
+    readonly prefix?: string;
+  } = {},
 ): Promise<T> {
-  const { lease = "30s", wait, signal, timeout } = options;
-  const key = `lock/${name}`;
+  const { lease = "30s", wait, prefix = "lock/", signal, timeout } = options;
+  const key = prefix + name;
   const leaseMs = millisecondsOf(lease);
   const waitsUntil = now() + (wait ? millisecondsOf(wait) : Infinity);
   const take = (ifVersion: string | null, call: Timed) =>

@@ -24,6 +24,14 @@ export function pauseBefore(tryCount: number, pauseMsMax = Infinity): Promise<vo
   });
 }
 
+/** Waits for a time. @throws the reason of the signal. */
+export async function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
+  const late = alarm(delayMs, signal);
+  if (!late.signal.aborted) await new Promise((resolve) => late.signal.onabort = resolve);
+  late.clear();
+  signal?.throwIfAborted();
+}
+
 /** A controller that aborts by itself after a time, or with other signals. `clear` lets go of them. */
 type Alarm = AbortController & { clear(): void };
 

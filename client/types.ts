@@ -62,6 +62,8 @@ export interface Call {
   readonly signal?: AbortSignal;
   /** Time for the call with all its tries. */
   readonly timeout?: Duration;
+  /** Called before each answer about a range of which the token may read only a part. */
+  readonly onCut?: () => void;
 }
 
 /** Options of a read. */
@@ -172,6 +174,8 @@ export interface Entries<Stored> extends AsyncIterable<Entry<Stored>> {
 export interface Mirror<Stored> extends ReadonlyMap<string, Stored>, AsyncDisposable {
   /** Time at which a node was heard last: some seconds ago at most, unless none can be reached. */
   readonly heardAt: Date;
+  /** Set once it follows no more, because its token has ended. The values stay as they were. */
+  readonly error?: Error;
 }
 
 /** Writes that happen together or not at all. */
@@ -264,11 +268,15 @@ export interface Client extends AsyncDisposable {
   atomic(): Atomic;
   /** Runs until nobody else has changed what it read. */
   transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: Call): Promise<T>;
-  /** Runs while it holds a lock. Without `wait` it waits for the lock as long as it takes. */
+  /** Runs while it holds a lock. Without `wait` it waits as long as it takes. Its key is `prefix` or "lock/", and its name. */
   lock<T>(
     name: string,
     run: (lock: HeldLock) => T | Promise<T>,
-    options?: Call & { readonly lease?: Duration; readonly wait?: Duration },
+    options?: Call & {
+      readonly lease?: Duration;
+      readonly wait?: Duration;
+      readonly prefix?: string;
+    },
   ): Promise<T>;
   /** Highest version that this client has seen, for `connect` in another place. */
   readonly session: string;
@@ -276,8 +284,8 @@ export interface Client extends AsyncDisposable {
 
 /** Options of {@linkcode connect}. */
 export interface ConnectOptions {
-  /** Access token. */
-  readonly token?: string;
+  /** Access token, or a function that returns the one for the next request. */
+  readonly token?: string | (() => string);
   /** Time for each call with all its tries; "10s" if left out. */
   readonly timeout?: Duration;
   /** Session of another client: reads see at least what that one saw. */

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Connection } from "./connection.ts";
-import { errorOf, isFinal } from "./errors.ts";
+import { type AnkyloError, errorOf, isFinal } from "./errors.ts";
 import { alarm, pauseBefore } from "./time.ts";
 import type { Call, Mirror, Range, Value } from "./types.ts";
 import { entryOf, pathOf, refuseWhere, type Shown } from "./wire.ts";
@@ -63,7 +63,9 @@ export async function* follow(
       } catch (error) {
         options.signal?.throwIfAborted();
         if (signal.aborted) return;
-        if (!isOpen || (isFinal(error) && from !== null)) throw error;
+        // A mirror may begin anew, but not without a token.
+        const isDenied = (error as AnkyloError).code === "denied";
+        if (!isOpen || isDenied || (isFinal(error) && from !== null)) throw error;
         if (isFinal(error)) version = null;
       }
       if (!signal.aborted) await pauseBefore(4);
@@ -159,6 +161,7 @@ export async function mirrorOf<R extends Range>(
   };
   const mirror = Object.assign(values, {
     heardAt: new Date(),
+    error: undefined as Error | undefined,
     async [Symbol.asyncDispose]() {
       ending.abort();
       ending.clear();
@@ -169,6 +172,8 @@ export async function mirrorOf<R extends Range>(
   const run = async () => {
     while (await next());
   };
-  const running = run().catch(() => {});
+  const running = run().catch((error) => {
+    if (!ending.signal.aborted) mirror.error = error;
+  });
   return mirror;
 }

@@ -30,6 +30,7 @@ import {
 interface LockOptions extends ServerVerbOptions {
   readonly lease: Duration;
   readonly wait?: Duration;
+  readonly prefix: string;
 }
 
 /** Time that a command has to end by itself. */
@@ -45,7 +46,7 @@ export function addLockVerbs(program: Command, io: CliIo): void {
       "time after which the lock is free if its holder is gone",
       duration,
       "30s",
-    );
+    ).option("--prefix <prefix>", "beginning of the key of the lock, before its name", "lock/");
   const lock = program
     .command("lock")
     .description("run a command while holding a lock, and end with its exit code")
@@ -81,7 +82,7 @@ interface LockRequest {
 }
 
 async function runLock(io: CliIo, { name, command, options }: LockRequest): Promise<void> {
-  const { lease, wait } = options;
+  const { lease, wait, prefix } = options;
   const exitCode = await withClient(io, options, async (db, signal) => {
     try {
       return await db.lock(name, async (lock) => {
@@ -89,7 +90,7 @@ async function runLock(io: CliIo, { name, command, options }: LockRequest): Prom
         if (!lock.signal.aborted || signal.aborted) return code;
         const message = `Cannot go on with ${command[0]}: the lock ${name} was lost`;
         throw new CliError("lock_lost", message);
-      }, { lease, wait, signal });
+      }, { lease, wait, prefix, signal });
     } catch (error) {
       if (!(error instanceof AnkyloError) || error.code !== "conflict") throw error;
       throw new CliError("locked", `Cannot run ${command[0]}: another one holds the lock ${name}`);
@@ -99,7 +100,7 @@ async function runLock(io: CliIo, { name, command, options }: LockRequest): Prom
 }
 
 async function runElect(io: CliIo, { name, command, options }: LockRequest): Promise<void> {
-  const { lease, output } = options;
+  const { lease, output, prefix } = options;
   let told: string | null | undefined;
   /** Tells of a change; null while another one leads. A command has the output for itself. */
   const tell = async (token: string | null) => {
@@ -116,7 +117,7 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
           await tell(lock.token);
           const code = await (command.length > 0 ? runCommand(command, lock) : lossOf(lock));
           return lock.signal.aborted ? undefined : code;
-        }, { lease, signal });
+        }, { lease, prefix, signal });
         if (code !== undefined) return code;
       } catch (error) {
         if (signal.aborted) break;

@@ -42,4 +42,26 @@ export const clientBugs: readonly PlantedBug[] = [
     replace: "if (data) yield { id: id ?? JSON.parse(data).versionstamp, events",
     tests: ["tests/client/watch_test.ts"],
   },
+  {
+    name: "the client's mirror asks for ever with a token that has ended",
+    file: "client/watch.ts",
+    find: "!isOpen || isDenied ||",
+    replace: "!isOpen ||",
+    tests: ["tests/client/watch_test.ts"],
+  },
+  {
+    name: "the client's write takes another token for its next try",
+    file: "client/connection.ts",
+    find: "let pauseMsMin = 0;",
+    replace:
+      'let pauseMsMin = 0; if (typeof token === "function" && tryCount) headers.authorization = `Bearer ${token()}`;',
+    tests: ["tests/client/connection_test.ts"],
+  },
+  {
+    name: "the client's write that may have happened is called refused by a quota",
+    file: "client/call_queue.ts",
+    find: 'error.code === "quota_exceeded" && doubt || error',
+    replace: "error",
+    tests: ["tests/client/connection_test.ts"],
+  },
 ];

@@ -67,6 +67,7 @@ Deno.test("a write is not tried again once the cluster may have forgotten it", a
 Deno.test("a write stays unknown if its next try is refused before the cluster sees it", async () => {
   const refusals = [
     [Response.json({ code: "unauthorized" }, { status: 401 }), "unknown"],
+    [Response.json({ code: "quota_exceeded" }, { status: 507 }), "unknown"],
     [new Response("The page of a proxy", { status: 404 }), "unknown"],
     [Response.json({ code: "check_failed" }, { status: 409 }), "conflict"],
   ] as const;
@@ -77,6 +78,59 @@ Deno.test("a write stays unknown if its next try is refused before the cluster s
     await using db = connect("http://test", { fetch, ...patient });
     await rejects(db.atomic().add("n").commit(), { code });
   }
+});
+
+Deno.test("a write of a batch that meets a quota is not tried again, and stays unknown after a lost answer", async () => {
+  for (const [lostCount, code] of [[0, "quota_exceeded"], [1, "unknown"]] as const) {
+    const results = [{ status: 507, code: "quota_exceeded", retryable: true }];
+    const { asked, fetch } = recorded(() =>
+      asked.length <= lostCount
+        ? Promise.reject(new TypeError("lost"))
+        : Promise.resolve(Response.json({ results }))
+    );
+    await using db = connect("http://test", { fetch, ...patient });
+    await rejects(db.set("a", 1), { code });
+    equal(asked.length, lostCount + 1);
+  }
+});
+
+Deno.test("after 429 each URL is asked, and then the client waits as it is told, or until its signal", async () => {
+  const { setTimeout: set } = globalThis;
+  const ending = new AbortController();
+  const { asked, fetch } = recorded(() => {
+    if (asked.length > 2) ending.abort(new Error("asked again"));
+    return Promise.resolve(
+      Response.json({ code: "overloaded" }, { status: 429, headers: { "retry-after": "77" } }),
+    );
+  });
+  globalThis.setTimeout = ((run: () => void, delayMs: number) => {
+    if (delayMs === 77_000) queueMicrotask(() => ending.abort(new Error("waits")));
+    return set(run, delayMs);
+  }) as typeof set;
+  try {
+    await using db = connect(["http://a", "http://b"], { fetch, timeout: "1h" });
+    await rejects(db.count({}, { signal: ending.signal }), { message: "waits" });
+    deepEqual(asked.map(({ url }) => url.slice(0, 8)), ["http://a", "http://b"]);
+  } finally {
+    globalThis.setTimeout = set;
+  }
+});
+
+Deno.test("each call asks for the token once, and keeps it over its tries", async () => {
+  const inner = memory();
+  const { asked, fetch } = recorded((input, init) =>
+    asked.length === 1 ? Promise.reject(new TypeError("lost")) : inner(input, init)
+  );
+  using _ = steppedTime();
+  let count = 0;
+  await using db = connect("http://test", { fetch, token: () => `t${++count}`, ...patient });
+  await db.add("n");
+  await db.add("n");
+  deepEqual(asked.map(({ headers }) => headers.get("authorization")), [
+    "Bearer t1",
+    "Bearer t1",
+    "Bearer t2",
+  ]);
 });
 
 Deno.test("the next URL is asked with the same key and bytes", async () => {

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
+import { keyvStore } from "../../client/keyv.ts";
 import { memory } from "../../client/memory.ts";
-import { type Client, connect } from "../../client/mod.ts";
+import { type Client, connect, Connection } from "../../client/mod.ts";
 import { cli, withNode } from "../server/cli/harness.ts";
 import { BrokenWay, faults } from "./broken_way.ts";
 import { examples } from "./examples.ts";
@@ -145,3 +146,75 @@ Deno.test("a URL without a scheme, and a text in place of a range, are refused a
   await db.set("a", 1);
   equal((await Array.fromAsync(db.list({ start: "" }, { after: null as never }))).length, 1);
 });
+
+Deno.test("a token on one prefix does all ordinary work, hears of cuts, and can be renewed", () =>
+  withNode(async (run, { url }) => {
+    const orders = new Connection([url], { token: "root" });
+    const path = "/v1/admin/tokens";
+    const create = (can: string) =>
+      orders.send<{ id: string; token: string }>({
+        path,
+        body: JSON.stringify({ name: can, rights: [{ prefix: "shop/", can }] }),
+        options: {},
+        isLast: () => true,
+      });
+    const revoke = (id: string) =>
+      orders.send({ path: `${path}/${id}`, method: "DELETE", options: {}, isLast: () => true });
+    let made = await create("write");
+    const refused: string[] = [];
+    const fetch: typeof globalThis.fetch = async (input, init) => {
+      const answer = await globalThis.fetch(input, init);
+      if (answer.status === 403) refused.push(String(input));
+      return answer;
+    };
+    await using root = connect(url, { token: "root", ...patient });
+    await using db = connect(url, { token: () => made.token, fetch, ...patient });
+    await root.set("other", 1);
+    const [outside, inside] = await Promise.allSettled([db.set("other", 2), db.set("shop/a", 1)]);
+    ok(outside.status === "rejected" && inside.status === "fulfilled");
+    const { code, problem } = outside.reason;
+    deepEqual([code, problem.code, problem.key, problem.needs], [
+      "denied",
+      "forbidden",
+      "other",
+      "write",
+    ]);
+
+    await db.transaction(async (tx) => tx.set("shop/b", await tx.get("shop/a")));
+    await db.lock("x", async () => {
+      equal(await db.get("shop/lock/x"), "held");
+      await rejects(db.lock("x", () => {}, { prefix: "shop/lock/", wait: "20ms" }), {
+        code: "conflict",
+      });
+    }, { prefix: "shop/lock/" });
+    const locked = await run(["lock", "x", "true", "--prefix", "shop/", "--token", made.token]);
+    equal(locked.stderr, "");
+    const cache = keyvStore(db, "shop/cache/");
+    await cache.set("a", "1");
+    await cache.clear();
+    // The search for the leader asks this.
+    await new Connection([url], { token: made.token, fetch }).send({
+      path: "/v1/cluster",
+      options: patient,
+    });
+
+    let cutCount = 0;
+    const told = { onCut: () => cutCount++ };
+    deepEqual([await db.count({ prefix: "shop/" }, told), cutCount], [2, 0]);
+    deepEqual([await db.count({}, told), cutCount], [2, 1]);
+    deepEqual([(await db.list({}, told).toArray()).length, cutCount], [2, 2]);
+    const changes = db.watch({}, { ...told, from: db.session })[Symbol.asyncIterator]();
+    const next = async (key: string) => {
+      await root.atomic().set("other", 3).set(key, 1).commit();
+      return (await changes.next()).value.key;
+    };
+    deepEqual([await next("shop/c"), cutCount], ["shop/c", 3]);
+
+    const { id } = made;
+    made = await create("read");
+    await revoke(id);
+    equal(await next("shop/d"), "shop/d");
+    await revoke(made.id);
+    await rejects(changes.next(), { code: "denied" });
+    deepEqual(refused, []);
+  }, { accessToken: "root" }));

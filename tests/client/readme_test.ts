@@ -14,7 +14,8 @@ Deno.test("the examples of the README run, and their types fit", async () => {
   ok(blocks.length >= 5, `${blocks.length} examples`);
   const program = blocks.join("\n")
     .replace('import { connect, keys } from "./client/mod.ts";', "")
-    .replace('connect("http://127.0.0.1:4512")', 'connect("http://test", { fetch: memory() })');
+    .replace('connect("http://127.0.0.1:4512")', 'connect("http://test", { fetch: memory() })')
+    .replace('connect("http://127.0.0.1:4512", {', 'connect("http://test", { fetch: memory(),');
   const folder = await Deno.makeTempDir();
   try {
     const path = `${folder}/examples.ts`;

@@ -1,5 +1,5 @@
-import { deepEqual, equal } from "node:assert/strict";
-import { commitsOf, connect } from "../../client/mod.ts";
+import { deepEqual, equal, rejects } from "node:assert/strict";
+import { type AnkyloError, commitsOf, connect } from "../../client/mod.ts";
 import { createServer, readConfig, type Server } from "../../server/mod.ts";
 import { silentLogger } from "../../storage/env/mod.ts";
 import { smallNode } from "../server/cli/harness.ts";
@@ -74,4 +74,23 @@ Deno.test("commitsOf() gives whole commits, however the bytes are cut", async ()
       { id: "07", events: [{ type: "set", id: undefined, data: '{"key":"ä"}' }] },
     ]);
   }
+});
+
+Deno.test("a watch and a mirror end when their token has, and ask no more", async () => {
+  const ending = new AbortController();
+  const { asked, fetch } = recorded(() => {
+    if (asked.length > 4) ending.abort();
+    return Promise.resolve(
+      asked.length % 2 === 1
+        ? new Response(`event: progress\nid: ${"1".repeat(20)}\ndata: {}\n\n`)
+        : Response.json({ code: "unauthorized" }, { status: 401 }),
+    );
+  });
+  await using db = connect("http://test", { fetch });
+  await rejects(Array.fromAsync(db.watch({})), { code: "denied" });
+  await using mirror = await db.mirror({}, { signal: ending.signal });
+  while (!mirror.error && !ending.signal.aborted) {
+    await new Promise((resolve) => setTimeout(resolve, 5));
+  }
+  deepEqual([(mirror.error as AnkyloError | undefined)?.code, asked.length], ["denied", 4]);
 });
