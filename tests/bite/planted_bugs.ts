@@ -26,6 +26,7 @@ import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
+import { permissionBugs } from "./permission_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { plannerBugs } from "./planner_bugs.ts";
@@ -613,6 +614,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...dropBugs,
   ...conflictsBugs,
   ...clientBugs,
+  ...permissionBugs,
   ...indexBugs,
   ...indexAdminBugs,
   ...kvConnectBugs,
