@@ -49,9 +49,13 @@ export function readsOf({ caller: { rights }, context: { database } }: Exchange)
     query(range, { ...plainWalk, ...options });
   return {
     query,
-    scan(range, options) {
+    async scan(range, options) {
       const parts = rights.cut(range);
-      return parts.length === 1 ? database.scan(parts[0], options) : walk(range, options);
+      if (parts.length === 1) return await database.scan(parts[0], options);
+      // Most pieces of a long list lie in one part, and a query would read from all.
+      const next = options.snapshot && parts.at(options.reverse === true ? -1 : 0);
+      const page = next && await database.scan(next, options);
+      return page?.hasMore === true ? page : await walk(range, options);
     },
     async count(range, options) {
       const parts = rights.cut(range);

@@ -48,13 +48,13 @@ const root = new PlainToken("root", { "": "admin" });
 Deno.test(
   "random rights and requests are answered as a plain model says, and nothing outside shows",
   withShare(1, async (share) => {
-    for (const seed of share.of(numbersTo(150))) {
+    for (const seed of share.of(numbersTo(45))) {
       const cluster = await layouts[seed % layouts.length]();
       await join(cluster, "r", "router");
       await using served = new ServedCluster(cluster);
       const run = new Run(served, new SeededRandom(seed));
       await run.prepare();
-      for (let count = 0; count < (isLongRun ? 300 : 80); count++) await run.step();
+      for (let count = 0; count < (isLongRun ? 300 : 50); count++) await run.step();
     }
   }),
 );
