@@ -11,12 +11,13 @@ import { Hono } from "hono";
 import { RegExpRouter } from "hono/router/reg-exp-router";
 import type { AppContext } from "./context.ts";
 import { RequestError } from "./errors.ts";
-import type { Exchange } from "./middleware/exchange.ts";
+import type { Connection, Exchange } from "./middleware/exchange.ts";
 import { patternFinder, type Route } from "./middleware/route.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { Archivers } from "./forwarding/archivers.ts";
 import { kvConnectRoutes } from "./kv_connect/routes.ts";
 import { archiveRoutes } from "./routes/archive.ts";
+import { auditRoutes } from "./routes/audit.ts";
 import { backupRoutes } from "./routes/backups.ts";
 import { batchRoutes } from "./routes/batch.ts";
 import { clusterRoutes } from "./routes/cluster.ts";
@@ -33,6 +34,7 @@ import { linkRoutes } from "./routes/links.ts";
 import { overviewRoutes } from "./routes/overview.ts";
 import { partitionRoutes } from "./routes/partitions.ts";
 import { queueRoutes } from "./routes/queue.ts";
+import { quotaRoutes } from "./routes/quotas.ts";
 import { rangeRoutes } from "./routes/range.ts";
 import { retentionRoutes } from "./routes/retention.ts";
 import { shardRoutes } from "./routes/shards.ts";
@@ -64,7 +66,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
   const archivers = new Archivers(proxy);
   const built = [
     ...keyRoutes,
-    ...rangeRoutes(context, timeouts),
+    ...rangeRoutes(context, timeouts, server.cursors),
     ...transactionRoutes,
     ...batchRoutes,
     ...historyRoutes,
@@ -72,11 +74,13 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...watchRoutes(context, timeouts),
     ...queueRoutes(context),
     ...retentionRoutes,
+    ...quotaRoutes(server.quotas),
     ...indexRoutes(context, jobs),
     ...partitionRoutes,
     ...statisticsRoutes(context, jobs),
     ...vacuumRoutes(jobs),
     ...jobRoutes(jobs, proxy),
+    ...auditRoutes(jobs),
     ...standbyRoutes(jobs),
     ...backupRoutes(jobs, archivers),
     ...archiveRoutes(archivers),
@@ -100,7 +104,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     getPath: (request) => patternOf(splitUrl(request.url).path),
   });
   for (const route of routes) {
-    app.on(route.method, route.path, (c) => server.serve(route, c.req.raw));
+    app.on(route.method, route.path, (c) => server.serve(route, c.req.raw, c.env as Connection));
   }
   const unknown: Route = {
     ...plain,
@@ -112,7 +116,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
       return answerUnknown(exchange, routes.filter(({ path }) => path === pattern));
     },
   };
-  app.notFound((c) => server.serve(unknown, c.req.raw));
+  app.notFound((c) => server.serve(unknown, c.req.raw, c.env as Connection));
   server.answer = (request) => app.fetch(request);
   return app;
 }

@@ -16,6 +16,10 @@ import type {
   VacuumRequest,
 } from "../sharding/mod.ts";
 import { type Clock, invariant, type Logger } from "../storage/env/mod.ts";
+import type { TrailPlace } from "./access/audit_seals.ts";
+
+/** Levels of the audit. Each includes those before it. */
+export const auditLevels = ["off", "admin", "writes", "all"] as const;
 
 /** An access token. */
 export interface AccessToken {
@@ -46,6 +50,8 @@ export interface NodeView {
   readonly checkIndexes: Node["checkIndexes"];
   /** Returns sizes and last uses of indexes in the shards of the node. */
   readonly indexFigures: Node["indexFigures"];
+  /** Returns the bytes of prefixes in the shards that the node leads. */
+  readonly prefixBytes: Node["prefixBytes"];
   /** Checks that the node has something to vacuum. @throws {ShardError} `no_shard`. */
   checkVacuum(): void;
   /** Drops versions that nobody can read any more. */
@@ -83,6 +89,8 @@ export interface AppContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly config: AppConfig;
+  /** Without it there is no audit. */
+  readonly trailPlace?: TrailPlace;
   /** Aborted when the server begins to stop. Streams, watches and cursors end then. */
   readonly closing: AbortSignal;
   /** Called when an invariant does not hold. The process must end. */
@@ -126,6 +134,9 @@ const configDefault = {
   slowRequestMs: 1_000,
   /** True if every request is logged, at level debug. */
   isAccessLogged: false,
+  auditLevel: "admin" as typeof auditLevels[number],
+  /** Size of the audit's files, beyond which the oldest go. */
+  auditSizeBytesMax: 256 * mebibyte,
   readPolicy: "local" as ReadPolicy,
   /** Failure domain of the node; empty for none. */
   zone: "",

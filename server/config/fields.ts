@@ -510,7 +510,8 @@ const serviceFields: readonly ConfigField[] = [
     name: "cursorsMax",
     kind: "integer",
     shape: "N",
-    description: "cursors that hold a version of their own; more share one",
+    description:
+      "cursors that hold a version of their own; more share one, or are refused to one of several tenants",
     default: 1_024,
     bounds: [1, 1_000_000],
   },
@@ -560,6 +561,23 @@ const serviceFields: readonly ConfigField[] = [
     shape: "true|false",
     description: "log each request, at level debug",
     default: false,
+  },
+  {
+    name: "audit",
+    kind: "choice",
+    shape: "LEVEL",
+    description:
+      "requests that get a line in audit/ of the data folder: none, orders and refusals, writes too, or all",
+    default: "admin",
+    choices: ["off", "admin", "writes", "all"],
+  },
+  {
+    name: "auditSizeMax",
+    kind: "size",
+    shape: "SIZE",
+    description: "size of the audit, beyond which its oldest lines go",
+    default: 256 * mebibyte,
+    bounds: [mebibyte / 64, 16 * gibibyte],
   },
   {
     name: "corsOrigin",

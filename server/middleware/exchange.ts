@@ -13,7 +13,10 @@ import {
   isAbandoned,
   type KeyRange,
 } from "../../sharding/mod.ts";
+import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger } from "../access/caller.ts";
+import type { Quotas } from "../access/quotas.ts";
+import type { Rates } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
 import {
   type ProblemBody,
@@ -33,6 +36,7 @@ import {
 import type { HotKeys } from "../telemetry/hot_keys.ts";
 import { type BodyForm, formOfBody, mediaTypes } from "../wire/forms.ts";
 import {
+  batchOperationCountMax,
   orderSizeBytesMax,
   stalenessMsDefault,
   timeoutMsDefault,
@@ -58,6 +62,8 @@ export interface ExchangeHost {
   readonly watches: Shares;
   /** Bytes for the results of queries under way. */
   readonly queries: Shares;
+  readonly rates: Rates;
+  readonly quotas: Quotas;
   readonly hotKeys: HotKeys;
   /** Reads and writes that were answered, each operation of a batch for itself. */
   readonly dataCounts: { readCount: number; writeCount: number };
@@ -66,6 +72,11 @@ export interface ExchangeHost {
   giveBack(exchange: Exchange): void;
   /** Returns a name for a request that has none. */
   nextRequestId(): string;
+}
+
+/** The runtime's word on the client of a request. Each look at the address is a call into it. */
+export interface Connection {
+  readonly remoteAddr: { readonly hostname: string };
 }
 
 /** A body in JSON or MessagePack. */
@@ -108,12 +119,28 @@ export class Exchange {
   reservedSizeBytes = 0;
   /** Set if the request has taken a place among those in work. */
   hasPlace = false;
+  /** Set if the token has a rate, and the client has called this node. */
+  hasRate = false;
   /** Set for a `POST` that changes nothing. */
   isPostedRead = false;
   /** Set if the answer leaves out keys of its range, which the token may not read. */
   isCut = false;
   /** Time that it has only waited for a change. */
   waitedMs = 0;
+
+  readonly connection: Connection | undefined;
+  /** The rank of the audit on the node that the client has called. What follows is noted for it. */
+  auditRank = 0;
+  touched: Touched | undefined;
+  /** The bodies of request and answer, where they are objects. */
+  asked: unknown;
+  answered: unknown;
+  /** Set if a part of the request may be refused, though its status is 200. */
+  isPartlyRefused = false;
+  /** The true status of a request whose answer begins before its work. Never rejects. */
+  lateStatus: Promise<number> | undefined;
+  /** From the node that the request was passed on to. */
+  subject: Subject | undefined;
 
   readonly #host: ExchangeHost;
   readonly #headers: Headers;
@@ -125,11 +152,14 @@ export class Exchange {
   #shards: Set<number> | undefined;
   #consistency: Freshness["kind"] = "linearizable";
   #requestId: string | undefined;
+  /** Operations that were taken from the buckets of the token. */
+  #takenCount = 0;
 
-  constructor(host: ExchangeHost, request: Request) {
+  constructor(host: ExchangeHost, request: Request, connection?: Connection) {
     const { path, query } = splitUrl(request.url);
     this.context = host.context;
     this.request = request;
+    this.connection = connection;
     this.path = path;
     this.query = query;
     this.isHead = request.method === "HEAD";
@@ -222,7 +252,7 @@ export class Exchange {
     if (version > this.#sessionVersion) this.#sessionVersion = version;
     if (typeof subject === "string" || "kind" in subject) {
       this.#host.hotKeys.saw(subject, this.startedAtMs);
-    }
+    } else this.touched ??= subject;
     if (!this.#isExplained) return;
     const touched = typeof subject === "string"
       ? { writes: [subject] }
@@ -250,8 +280,32 @@ export class Exchange {
   ): Promise<Message> {
     const bytes = await this.readBody({ sizeBytesMax, code: "request_too_large" });
     if (isOptional && bytes.length === 0) return { form: "json", bytes, value: {} };
+    return this.messageOf(bytes);
+  }
+
+  /** Parses the body. @throws {RequestError} `invalid_request`, `unsupported_media_type`. */
+  messageOf(bytes: Uint8Array): Message {
     const form = formOfBody(this.header("content-type"));
-    return { form, bytes, value: form === "json" ? parseJson(bytes) : unpackMessage(bytes) };
+    this.asked = form === "json" ? parseJson(bytes) : unpackMessage(bytes);
+    return { form, bytes, value: this.asked };
+  }
+
+  /**
+   * Counts the request as so many operations against the rate of its token, those counted before included.
+   *
+   * @throws {RequestError} `overloaded`.
+   */
+  countOperations(givenCount: number): void {
+    const { made } = this.caller;
+    const count = Math.min(givenCount, batchOperationCountMax);
+    if (!this.hasRate || made === undefined || count <= this.#takenCount) return;
+    this.#host.rates.take(made, { count, takenCount: this.#takenCount });
+    this.#takenCount = count;
+  }
+
+  /** The quotas of all requests. */
+  get quotas(): Quotas {
+    return this.#host.quotas;
   }
 
   /**
@@ -390,6 +444,7 @@ export class Exchange {
 
   /** Returns an answer in the form that the client prefers. */
   answerObject(body: object, status = 200): Response {
+    this.answered = body;
     return this.form === "msgpack"
       ? this.answer(status, mediaTypes.msgpack[0], packMessage(body))
       : this.answer(status, mediaTypes.json[0], JSON.stringify(body));
@@ -403,8 +458,11 @@ export class Exchange {
   /** Returns a problem as the answer. */
   answerProblem(problem: ProblemBody): Response {
     const { status } = problem;
+    this.answered = problem;
     const response = this.answer(status, "application/problem+json", JSON.stringify(problem));
-    if (status === 429 || status === 503) response.headers.append("retry-after", "1");
+    if (status === 429 || status === 503) {
+      response.headers.append("retry-after", String(problem.retryAfter ?? 1));
+    }
     // Somebody has to make room, or VACUUM.
     if (status === 507) response.headers.append("retry-after", "10");
     if (status === 401) response.headers.append("www-authenticate", "Bearer");

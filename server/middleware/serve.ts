@@ -8,7 +8,10 @@
  * @module
  */
 import { durationBoundsMs, InvariantError } from "../../storage/env/mod.ts";
+import { Audit, rankOf } from "../access/audit.ts";
 import { Authenticator, checkReach } from "../access/authenticator.ts";
+import { Quotas } from "../access/quotas.ts";
+import { Rates } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
 import { problemOf, RequestError } from "../errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
@@ -22,7 +25,7 @@ import { AnswerMemory } from "./answer_memory.ts";
 import { BodyReader } from "./body.ts";
 import { PageGuard } from "./page_guard.ts";
 import { Shares } from "./shares.ts";
-import { Exchange, type ExchangeHost } from "./exchange.ts";
+import { type Connection, Exchange, type ExchangeHost } from "./exchange.ts";
 import type { Route } from "./route.ts";
 import { Timeouts } from "./timeouts.ts";
 
@@ -37,6 +40,9 @@ export class RequestServer implements ExchangeHost {
   readonly streams: Shares;
   readonly watches: Shares;
   readonly queries: Shares;
+  readonly cursors: Shares;
+  readonly rates: Rates;
+  readonly quotas: Quotas;
   readonly hotKeys = new HotKeys();
   readonly dataCounts = { readCount: 0, writeCount: 0 };
   /** Places for requests in work. */
@@ -46,6 +52,7 @@ export class RequestServer implements ExchangeHost {
   /** Set if requests have to be passed on because of what they ask for. */
   readonly #forwarder: Proxy | undefined;
   readonly authenticator: Authenticator;
+  readonly audit: Audit;
   readonly #guard: PageGuard;
   readonly #meters = new Map<string, RouteMeter>();
   /** Start of request ids, different in each run of the node. */
@@ -59,11 +66,15 @@ export class RequestServer implements ExchangeHost {
     this.context = context;
     this.timeouts = new Timeouts(clock, closing, () => this.authenticator.look());
     this.authenticator = new Authenticator(context, () => this.timeouts.endRevoked());
+    this.audit = new Audit(context);
     const share = (max: number) => new Shares(max, () => this.authenticator.isShared);
     this.#places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
     this.watches = share(config.watchCountMax);
     this.queries = share(config.querySizeBytesInFlightMax);
+    this.cursors = share(config.cursorCountMax);
+    this.rates = new Rates(clock);
+    this.quotas = new Quotas(context);
     this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax));
     const answerMemory = share(config.answerSizeBytesInFlightMax);
     this.answers = new AnswerMemory(context, this.timeouts, answerMemory);
@@ -99,12 +110,20 @@ export class RequestServer implements ExchangeHost {
   }
 
   /** Answers a request by its route: at once where the route does. Never throws, never rejects. */
-  serve(route: Route, request: Request, hasWaited = false): Response | Promise<Response> {
+  serve(
+    route: Route,
+    request: Request,
+    connection?: Connection,
+    hasWaited = false,
+  ): Response | Promise<Response> {
     if (this.authenticator.isBehind && !hasWaited && this.#needsToken(route)) {
       const waiting = this.authenticator.whenKnown(request.headers.get("authorization"));
-      if (waiting !== undefined) return waiting.then(() => this.serve(route, request, true));
+      if (waiting !== undefined) {
+        return waiting.then(() => this.serve(route, request, connection, true));
+      }
     }
-    const exchange = new Exchange(this, request);
+    const exchange = new Exchange(this, request, connection);
+    exchange.auditRank = request instanceof PassedRequest ? request.auditRank : this.audit.rank;
     this.#inWorkCount++;
     let answer: Response | Promise<Response>;
     try {
@@ -132,10 +151,16 @@ export class RequestServer implements ExchangeHost {
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
     const durationMs = clock.monotonicMs() - exchange.startedAtMs - exchange.waitedMs;
     let meter = this.#meters.get(route.operation);
-    if (meter === undefined) this.#meters.set(route.operation, meter = new RouteMeter());
-    meter.observe(response.status, durationMs);
+    if (meter === undefined) {
+      this.#meters.set(route.operation, meter = new RouteMeter(rankOf(route)));
+    }
+    const { status } = response;
+    meter.observe(status, durationMs);
+    if (meter.auditRank <= exchange.auditRank || status > 400 || exchange.isPartlyRefused) {
+      this.audit.saw({ route, exchange, rank: meter.auditRank, status });
+    }
     if (durationMs >= config.slowRequestMs || config.isAccessLogged) {
-      this.#log(exchange, { operation: route.operation, status: response.status, durationMs });
+      this.#log(exchange, { operation: route.operation, status, durationMs });
     }
     return response;
   }
@@ -174,6 +199,7 @@ export class RequestServer implements ExchangeHost {
       cursorsHeld: timeouts.countOf("cursor"),
       streamsOpen: timeouts.countOf("stream"),
       watchesOpen: timeouts.countOf("watch"),
+      rateRefusedCount: this.rates.refusedCount,
     };
   }
 
@@ -214,6 +240,11 @@ export class RequestServer implements ExchangeHost {
     if (cluster.removal !== undefined && isAboutNode !== true) {
       throw new RequestError("removed", `Cannot answer: ${cluster.removal}; ask another node`);
     }
+    const { made } = exchange.caller;
+    if ((made?.requestsPerSecond ?? made?.makerRates) !== undefined) {
+      exchange.hasRate = !(exchange.request instanceof PassedRequest);
+      exchange.countOperations(1);
+    }
     this.#places.take(exchange.caller.tenant);
     return true;
   }
@@ -234,6 +265,7 @@ export class RequestServer implements ExchangeHost {
       });
       if (error instanceof InvariantError) onFatal(error);
     }
+    exchange.answered = problem;
     return route.answerProblem?.(exchange, problem) ?? exchange.answerProblem(problem);
   }
 

@@ -8,6 +8,7 @@ import { apiBugs } from "./api_bugs.ts";
 import { archiveBugs } from "./archive_bugs.ts";
 import { archivedCatalogBugs } from "./archived_catalog_bugs.ts";
 import { archivedLinkBugs } from "./archived_link_bugs.ts";
+import { auditBugs } from "./audit_bugs.ts";
 import { backupBugs } from "./backup_bugs.ts";
 import type { PlantedBug } from "./bite.ts";
 import { clientBugs } from "./client_bugs.ts";
@@ -25,6 +26,7 @@ import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
+import { permissionBugs } from "./permission_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { plannerBugs } from "./planner_bugs.ts";
@@ -599,6 +601,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...accessBugs,
   ...rightsBugs,
   ...cutBugs,
+  ...auditBugs,
   ...apiBugs,
   ...partitionBugs,
   ...uniqueBugs,
@@ -611,6 +614,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...dropBugs,
   ...conflictsBugs,
   ...clientBugs,
+  ...permissionBugs,
   ...indexBugs,
   ...indexAdminBugs,
   ...kvConnectBugs,
