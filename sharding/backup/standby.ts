@@ -221,6 +221,7 @@ export class Standby {
         "Shards were split, merged or moved: only a new cluster can follow",
       );
     }
+    if (shards.length === 0) return refused("unsupported", "A further thread has no shard yet");
     // It may lack the newest writes.
     await catchUp(this.#config, options);
     if (shards.some(({ replica: { following } }) => following === undefined)) {

@@ -22,7 +22,7 @@ import type { AdminOutcome, ShardView } from "./member.ts";
 import { memberOfName, type MetaState } from "./meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "./parts.ts";
 import { beginMoves, placementSince, planMoves, whyUnknown } from "./placement_orders.ts";
-import { dataMembers } from "./placement_state.ts";
+import { dataMembers, firstHolders } from "./placement_state.ts";
 import { layoutFrom } from "./shard_layout.ts";
 import { dataGroupId, shardCountMax } from "./shards_state.ts";
 import { isStandby } from "./standby_state.ts";
@@ -96,7 +96,7 @@ export class Balancer {
     const { state } = this.#parts.machine;
     const { replicaCount = Infinity, members, standby } = state;
     const { current, job, replicaCount: placedCount } = shardsOf(this.#parts);
-    return placedCount === undefined && dataMembers(members).length > replicaCount &&
+    return placedCount === undefined && firstHolders(members).length > replicaCount &&
       current.length > 1 && job === undefined && !isStandby(standby) &&
       whyUnknown(this.#parts, placementSince) === undefined &&
       (await this.#shards(options)).some(({ sizeBytes = 0 }) => sizeBytes > 0);

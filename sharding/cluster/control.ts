@@ -34,6 +34,7 @@ import { serveClaims } from "./founding.ts";
 import { checkIntroduction, type JoinQuestion, type MembershipGrant } from "./introduction.ts";
 import { ClusterJournal, whyLeaderless } from "./journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
+import { isThread, machineCount, threadsSince } from "./machines.ts";
 import type {
   AdminCommand,
   AdminOutcome,
@@ -62,6 +63,7 @@ import {
   shardsOf,
 } from "./parts.ts";
 import { goneFrom, PeerBook } from "./peer_book.ts";
+import { whyUnknown } from "./placement_orders.ts";
 import { layoutFrom } from "./shard_layout.ts";
 import { serveRecovery } from "./shard_recovery.ts";
 import { mapOf, recoveredShards, shardIdOf, type ShardsState } from "./shards_state.ts";
@@ -73,6 +75,8 @@ import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./vi
 const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
 const proposeKind = jsonKind<MetaCommand, AdminOutcome>("propose");
 const joinKind = jsonKind<MemberIntroduction, MembershipGrant>("join");
+/** An older leader would take a further thread for a node. */
+const threadKind = jsonKind<MemberIntroduction, MembershipGrant>("join_thread");
 
 const backgroundMsMax = 15_000;
 const reasonLengthMax = 1_000;
@@ -382,7 +386,9 @@ export class ClusterControl implements ClusterAdmin {
       metaGroup,
       (command, { deadlineMs }) => this.#propose(command, deadlineMs),
     );
-    calls.handle(joinKind, metaGroup, (who, { deadlineMs }) => this.#take(who, deadlineMs));
+    for (const kind of [joinKind, threadKind]) {
+      calls.handle(kind, metaGroup, (who, { deadlineMs }) => this.#take(who, deadlineMs));
+    }
     serveRoom(parts);
     serveAdmission(parts);
     serveRecovery(parts);
@@ -396,7 +402,9 @@ export class ClusterControl implements ClusterAdmin {
       throw new PeerCallError("refused", `${this.removal} itself: join through another one`);
     }
     const { calls, metaGroup: group, clock, machine, whyStaysAlone } = this.#parts;
-    const isAlone = machine.state.members.filter(({ isExpected }) => !isExpected).length <= 1;
+    const { members } = machine.state;
+    const isAlone = machineCount(members.filter(({ isExpected }) => !isExpected)) <= 1 &&
+      !isThread(who);
     if (isAlone && whyStaysAlone !== undefined) throw new PeerCallError("refused", whyStaysAlone);
     // It would become a voter, and then serve nothing or stop at an entry that it does not know.
     if (machine.state.shards !== undefined && (asked.protocolVersion ?? 0) < reshardSince) {
@@ -417,8 +425,12 @@ export class ClusterControl implements ClusterAdmin {
       const message = `${who.name} runs an older version, which knows no rights: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
+    if (members.some(isThread) && (asked.protocolVersion ?? 0) < threadsSince) {
+      const message = `${who.name} runs an older version, which knows no threads: upgrade it first`;
+      throw new PeerCallError("refused", message);
+    }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;
-    const call = { kind: joinKind, group, question: who };
+    const call = { kind: isThread(who) ? threadKind : joinKind, group, question: who };
     // The same nonce gets the same place.
     return packBody(await calls.atLeader(call, { deadlineMs, effect: "idempotent" }));
   }
@@ -440,6 +452,11 @@ export class ClusterControl implements ClusterAdmin {
     this.#checkTable();
     const { machine, identity, channel } = this.#parts;
     checkIntroduction(who);
+    const isFirstThread = isThread(who) && !machine.state.members.some(isThread);
+    const unknown = isFirstThread ? whyUnknown(this.#parts, threadsSince) : undefined;
+    if (unknown !== undefined) {
+      throw new PeerCallError("refused", `${unknown}, and all members must know data threads`);
+    }
     const known = memberOfName(machine.state, who.name);
     const isAlive = known !== undefined && (known.nodeId === identity.nodeId ||
       channel.isConnected(known.nodeId));
@@ -456,7 +473,8 @@ export class ClusterControl implements ClusterAdmin {
     // A promoted member may still be configured as a learner.
     const isPromoted = replacedId !== undefined && known?.role === "data" && who.role === "learner";
     const role = isPromoted ? known.role : who.role;
-    const command: MetaCommand = { kind: "join", who: { ...who, role }, goneIds, replacedId };
+    const kind = isThread(who) ? "thread" : "join";
+    const command: MetaCommand = { kind, who: { ...who, role }, goneIds, replacedId };
     const outcome = await proposeMeta(this.#parts, command, { deadlineMs });
     if (!outcome.isDone) throw new PeerCallError("refused", outcome.reason);
     const member = memberOfId(machine.state, outcome.nodeId ?? 0);

@@ -89,6 +89,11 @@ export function heldShards(identity: ShardLayout & Pick<NodeIdentity, "shards">)
   return identity.shards ?? { epoch: 0, serving: firstShards(identity).current, coming: [] };
 }
 
+/** Returns the machine if a folder is that of a further thread. */
+export function machineIn({ founders, nodeId }: NodeIdentity): string | undefined {
+  return founders.find((member) => member.nodeId === nodeId)?.machine;
+}
+
 /** Dependencies of an identity, and the name for a new one. */
 export interface IdentityConfig {
   readonly disk: Disk;

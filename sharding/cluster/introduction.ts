@@ -5,8 +5,10 @@
  */
 import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import type { NodeIdentity } from "./identity.ts";
+import { isThread } from "./machines.ts";
 import { type Member, type MemberIntroduction, type MemberRole, memberRoles } from "./member.ts";
 import { layoutFrom, type ShardLayout } from "./shard_layout.ts";
+import { firstShards } from "./shards_state.ts";
 
 /** The answer to `who`. */
 export interface WhoAnswer {
@@ -51,13 +53,14 @@ export interface ClaimAnswer {
 
 /** Checks the fields of a node that wants to join. @throws {PeerCallError} `invalid`. */
 export function checkIntroduction(who: MemberIntroduction): MemberIntroduction {
-  const { name, role, zone, peerAddress, apiUrl, nonce } = who;
+  const { name, role, zone, peerAddress, apiUrl, nonce, machine } = who;
   const isRight = typeof name === "string" && /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name) &&
     (memberRoles as readonly string[]).includes(role) &&
     [zone, peerAddress, apiUrl].every((text) => typeof text === "string" && text.length <= 1_024) &&
+    (machine === undefined || (typeof machine === "string" && machine !== name)) &&
     typeof nonce === "string" && /^[0-9a-f]{32}$/.test(nonce);
   if (!isRight) throw new PeerCallError("invalid", "Cannot take the node: a field is not right");
-  return { name, role, zone, peerAddress, apiUrl, nonce };
+  return { name, role, zone, peerAddress, apiUrl, nonce, ...machine !== undefined && { machine } };
 }
 
 /** Returns the identity of a new member. */
@@ -73,5 +76,9 @@ export function identityOf(grant: MembershipGrant, who: MemberIntroduction): Nod
     isFounder,
     lastSegment: 0,
     ...layoutFrom(grant),
+    // It has no shard until one is placed on it.
+    ...isThread(who) && {
+      shards: { epoch: 0, serving: [], coming: [], placed: firstShards(layoutFrom(grant)).current },
+    },
   };
 }

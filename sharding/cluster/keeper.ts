@@ -351,10 +351,15 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
     (membership.voters.includes(nodeId) ? voters : learners).add(nodeId);
   }
   const witnesses = new Set(membership.witnesses.filter((nodeId) => voters.has(nodeId)));
-  for (const { nodeId, role, isExpected } of members) {
+  for (const { nodeId, role, isExpected, machine } of members) {
     if (isExpected || (role === "router" && !isMeta)) continue;
     const isMember = membership.voters.includes(nodeId) || membership.learners.includes(nodeId);
     if (!isMember && input.admitted?.includes(nodeId) === false) continue;
+    if (machine !== undefined && input.placed === undefined) {
+      // If a shard has it all the same, the list here is old.
+      if (isMeta || isMember) (membership.voters.includes(nodeId) ? voters : learners).add(nodeId);
+      continue;
+    }
     if (role === "data" && input.placed?.nodes.includes(nodeId) === false) {
       if (membership.voters.includes(nodeId) && isStillNeeded(nodeId, input)) voters.add(nodeId);
       continue;

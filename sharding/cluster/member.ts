@@ -29,6 +29,8 @@ export interface MemberIntroduction {
   readonly apiUrl: string;
   /** A random number of its data folder. A node with another nonce has lost its data. */
   readonly nonce: string;
+  /** Set on a further data thread: the name of the member that is the first thread. See `machines.ts`. */
+  readonly machine?: string;
 }
 
 /** A member in the state of the meta group. */
@@ -149,6 +151,8 @@ export interface RecoveryView {
 export interface CopyView {
   /** The name of its node. */
   readonly node: string;
+  /** Set if that is a further thread. */
+  readonly machine?: string;
   readonly zone: string;
   /** Set while the answering node hears from it. */
   readonly isAlive: boolean;

@@ -22,6 +22,7 @@ import type {
 import type { Clock, Disk } from "../../storage/env/mod.ts";
 import { ByteReader, ByteWriter, DiskError, invariant } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
+import { isThread } from "./machines.ts";
 import type { AdminOutcome } from "./member.ts";
 import { applyMeta, emptyMetaState, type MetaCommand, type MetaState } from "./meta_state.ts";
 
@@ -36,7 +37,8 @@ export interface MetaMachineConfig {
 
 const fileName = "STATE";
 const fileFormat = 1;
-/** The same, of a cluster that has made tokens. A program that knows no rights would let everybody in. */
+/** The same, of a cluster that has made tokens. A program that knows no rights would let everybody in.
+ * Also of one with further threads, which that program would let vote. */
 const closedFormat = 2;
 const headerSizeBytes = 8;
 
@@ -238,7 +240,8 @@ export function encodeMetaCommand(out: ByteWriter, command: MetaCommand): void {
 function encode({ index, term, state }: MetaFile): Uint8Array {
   const text = JSON.stringify(state);
   const checksum = crc32(`${index} ${term} ${text}`);
-  const format = state.access?.isClosed === true ? closedFormat : fileFormat;
+  const isNew = state.access?.isClosed === true || state.members.some(isThread);
+  const format = isNew ? closedFormat : fileFormat;
   const head = JSON.stringify({ format, index, term, checksum });
   return new TextEncoder().encode(`${head.slice(0, -1)},"state":${text}}\n`);
 }

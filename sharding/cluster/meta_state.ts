@@ -14,6 +14,7 @@ import type { NodeId } from "../../consensus/mod.ts";
 import { UnknownFormatError } from "../../storage/env/mod.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
 import { type ArchiveChange, type ArchiveState, withArchive } from "./archive_state.ts";
+import { isThread } from "./machines.ts";
 import type {
   AdminOutcome,
   ClusterEvent,
@@ -97,7 +98,8 @@ export type MetaCommand =
     readonly members: readonly Member[];
     readonly replicaCount?: number;
   }
-  | Arrival & { readonly kind: "join"; readonly replacedId?: NodeId }
+  /** `thread` is the same for a further thread. Known since version 13. */
+  | Arrival & { readonly kind: "join" | "thread"; readonly replacedId?: NodeId }
   | Arrival & { readonly kind: "announce"; readonly nodeId: NodeId; readonly logEnd?: number }
   | Arrival & { readonly kind: "expect" }
   | {
@@ -204,6 +206,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     case "create":
       return create(state, command, atMicros);
     case "join":
+    case "thread":
       return join(state, command, atMicros);
     case "announce":
       return announce(state, command);
@@ -330,9 +333,10 @@ function create(
 
 function join(
   state: MetaState,
-  { who, goneIds, replacedId }: Extract<MetaCommand, { kind: "join" }>,
+  { who, goneIds, replacedId }: Extract<MetaCommand, { kind: "join" | "thread" }>,
   atMicros: number,
 ): MetaApplied {
+  const first = who.machine === undefined ? undefined : firstThreadOf(state, who);
   const known = memberOfName(state, who.name);
   if (known !== undefined && !known.isExpected) {
     if (isPlaceOf(known, who)) return done(state, known.nodeId);
@@ -353,7 +357,8 @@ function join(
     zone: who.zone === "" && isExpected ? known.zone : who.zone,
     nodeId,
     isExpected: false,
-    isDraining: false,
+    isDraining: first?.isDraining ?? false,
+    ...first?.isEmptying && { isEmptying: true },
   };
   const joined: MetaState = {
     ...state,
@@ -365,6 +370,22 @@ function join(
     ? `as ${member.role}, node ${nodeId}`
     : `as ${member.role}, node ${nodeId}: its data was lost, node ${known.nodeId} is removed`;
   return done(withEvent(joined, text("join", who.name, reason), atMicros), nodeId);
+}
+
+/** Returns the member beside which a further thread joins. */
+function firstThreadOf(state: MetaState, { name, role, machine = "" }: MemberIntroduction): Member {
+  const first = memberOfName(state, machine);
+  if (first === undefined || first.isExpected || isThread(first)) {
+    refused("unknown_member", `${name} is a thread of ${machine}, and no such node is a member`);
+  }
+  if (first.role !== "data" || role !== "data") {
+    refused("invalid", `${machine} is ${first.role}: only the role data has further threads`);
+  }
+  const known = memberOfName(state, name);
+  if (known !== undefined && known.machine !== machine) {
+    refused("already_there", `A member of the name ${name} is there already`);
+  }
+  return first;
 }
 
 function announce(

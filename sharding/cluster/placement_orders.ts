@@ -11,7 +11,12 @@ import type { AdminCommand, AdminOutcome, MoveView } from "./member.ts";
 import { applyMeta, memberOfId, memberOfName } from "./meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "./parts.ts";
 import { place } from "./placement.ts";
-import { dataMembers, type PlacementChange, type ShardNodes } from "./placement_state.ts";
+import {
+  dataMembers,
+  firstHolders,
+  type PlacementChange,
+  type ShardNodes,
+} from "./placement_state.ts";
 import { layoutFrom } from "./shard_layout.ts";
 import {
   dataGroupId,
@@ -226,7 +231,7 @@ const notPlaced: ShardsRefusal = {
 
 /** Returns the nodes that are to have a shard now. */
 function nodesOf({ machine }: ClusterParts, { placement }: ShardRecord): readonly NodeId[] {
-  return placement?.nodes ?? dataMembers(machine.state.members).map(({ nodeId }) => nodeId);
+  return placement?.nodes ?? firstHolders(machine.state.members);
 }
 
 function viewOf(parts: ClusterParts, { groupId, nodes }: ShardNodes): MoveView {

@@ -20,6 +20,7 @@
  * @module
  */
 import type { EntryId, NodeId } from "../../consensus/mod.ts";
+import { isThread } from "./machines.ts";
 import type { Member } from "./member.ts";
 import type { ShardLayout } from "./shard_layout.ts";
 import {
@@ -89,9 +90,10 @@ const changing = { code: "changing", reason: "The shards have changed meanwhile:
 /** Tells whether a member that has data at all keeps a replica of a shard. */
 export function keeps(
   { placement }: ShardRecord,
-  { nodeId, role }: Pick<Member, "nodeId" | "role">,
+  { nodeId, role, machine }: Pick<Member, "nodeId" | "role" | "machine">,
 ): boolean {
-  return placement === undefined || role !== "data" || placement.holders.includes(nodeId);
+  if (placement === undefined) return machine === undefined;
+  return role !== "data" || placement.holders.includes(nodeId);
 }
 
 /**
@@ -123,6 +125,11 @@ export function dataMembers(members: readonly Member[]): readonly Member[] {
   return members.filter(({ role, isExpected }) => role === "data" && !isExpected);
 }
 
+/** Returns those of them that hold the shards which are not placed: all but further threads. */
+export function firstHolders(members: readonly Member[]): readonly NodeId[] {
+  return dataMembers(members).filter((member) => !isThread(member)).map(({ nodeId }) => nodeId);
+}
+
 /** Applies a change. */
 export function withPlacementChange(
   { members, shards: known }: PlacedState,
@@ -132,7 +139,7 @@ export function withPlacementChange(
   if (before === undefined) return changing;
   if (change.step === "move") {
     if (change.after !== stepOf(before)) return changing;
-    return withMoves(before, change, dataMembers(members).map(({ nodeId }) => nodeId));
+    return withMoves(before, change, members);
   }
   const { groupId } = change;
   const record = recordsOf(before).find((other) => other.groupId === groupId);
@@ -212,8 +219,10 @@ export function withSourcesTogether(state: ShardsState): ShardsState {
 function withMoves(
   state: ShardsState,
   { shards: moves, replicaCount, pins, reason }: Extract<PlacementChange, { step: "move" }>,
-  dataIds: readonly NodeId[],
+  members: readonly Member[],
 ): PlacementChanged | ShardsRefusal {
+  const dataIds = dataMembers(members).map(({ nodeId }) => nodeId);
+  const firstIds = firstHolders(members);
   const { job } = state;
   const isCopied = ({ groupId }: ShardNodes) =>
     job !== undefined && job.targets.length > 0 && job.sources.includes(groupId);
@@ -223,10 +232,10 @@ function withMoves(
   if (moves.some(({ nodes }) => nodes.length === 0 || nodes.some((id) => !dataIds.includes(id)))) {
     return changing;
   }
-  const first = state.replicaCountBefore ?? state.replicaCount ?? dataIds.length;
+  const first = state.replicaCountBefore ?? state.replicaCount ?? firstIds.length;
   const replicaCountBefore = first === replicaCount ? undefined : first;
   const shards = revised({ ...state, replicaCount, replicaCountBefore }, (record, revision) => {
-    const before = record.placement ?? { nodes: dataIds, holders: dataIds, revision };
+    const before = record.placement ?? { nodes: firstIds, holders: firstIds, revision };
     const nodes = moves.find(({ groupId }) => groupId === record.groupId)?.nodes;
     const placement = nodes === undefined ? before : moving(before, nodes, revision);
     if (pins === "none") {

@@ -8,6 +8,7 @@
  */
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { jsonKind } from "../shard/group_calls.ts";
+import { isThread, machineCount } from "./machines.ts";
 import type { CopyView, Member, ShardState, ShardView } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
 import { type ClusterParts, shardsOf } from "./parts.ts";
@@ -29,7 +30,7 @@ export interface CopyReport {
 }
 
 /** A node with data, and its copies; none if it has not told. */
-interface DataNode extends Pick<Member, "nodeId" | "name" | "role" | "zone"> {
+interface DataNode extends Pick<Member, "nodeId" | "name" | "role" | "zone" | "machine"> {
   readonly isAlive: boolean;
   readonly copies: readonly CopyReport[];
 }
@@ -72,7 +73,8 @@ export async function shardsView(
   const members = state.members.filter(({ role, isExpected }) =>
     !isExpected && (role === "data" || role === "learner")
   );
-  const nodes = await Promise.all(members.map(async ({ nodeId, name, role, zone }) => ({
+  const nodes = await Promise.all(members.map(async ({ nodeId, name, role, zone, machine }) => ({
+    machine,
     nodeId,
     name,
     role,
@@ -113,13 +115,14 @@ function shardView(
   const leader = newest?.leaderId === undefined ? undefined : nameOf(newest.leaderId);
   const replicas = nodes.map((node): CopyView => ({
     node: node.name,
+    ...isThread(node) && { machine: node.machine },
     zone: node.zone,
     isAlive: node.isAlive,
     lagMs: copyOf(node, groupId)?.lagMs,
     ...moveOf(record, node),
   }));
   const voterCount = (some: readonly DataNode[]) =>
-    some.filter(({ role }) => role === "data").length;
+    machineCount(some.filter(({ role }) => role === "data"));
   const there = nodes.filter((node) => moveOf(record, node).move !== "coming");
   const isFew = voterCount(there) < Math.min(replicaCount, voterCount(all));
   // The leader's copy has everything.

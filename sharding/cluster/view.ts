@@ -132,7 +132,7 @@ function memberView(
   lags: ReadonlyMap<NodeId, number>,
 ): MemberView {
   const { identity, channel } = parts;
-  const { nodeId, name, role, zone, peerAddress, apiUrl, isDraining } = member;
+  const { nodeId, name, role, zone, peerAddress, apiUrl, isDraining, machine } = member;
   const isAlive = nodeId === identity.nodeId || channel.isConnected(nodeId);
   const state = stateOf(parts, member);
   const lagEntries = lags.get(nodeId);
@@ -140,6 +140,7 @@ function memberView(
     nodeId,
     name,
     role,
+    ...machine !== undefined && { machine },
     zone,
     peerAddress,
     apiUrl,
@@ -154,14 +155,14 @@ function memberView(
 /** Counts the shards of a member. One that moves counts for its old nodes until the move is over. */
 function countsOf(
   parts: ClusterParts,
-  { nodeId, role, isExpected }: Member,
+  { nodeId, role, isExpected, machine }: Member,
   state: MemberState,
 ): Pick<MemberView, "shardCount" | "comingCount"> {
   const counts = { shardCount: 0, comingCount: 0 };
   if (isExpected || (role !== "data" && role !== "learner")) return counts;
   for (const { placement } of shardsOf(parts).current) {
     if (placement === undefined || role === "learner") {
-      counts[state === "joining" ? "comingCount" : "shardCount"]++;
+      if (machine === undefined) counts[state === "joining" ? "comingCount" : "shardCount"]++;
     } else if ((placement.before ?? placement.nodes).includes(nodeId)) counts.shardCount++;
     else if (placement.nodes.includes(nodeId)) counts.comingCount++;
   }
@@ -170,10 +171,14 @@ function countsOf(
 
 function stateOf(
   parts: ClusterParts,
-  { nodeId, role, isExpected }: Member,
+  { nodeId, role, isExpected, machine }: Member,
 ): MemberState {
   if (isExpected) return "expected";
   if (role === "router") return "router";
+  // It votes in the shards that it has.
+  if (machine !== undefined) {
+    return parts.metaGroup.membership.learners.includes(nodeId) ? "voter" : "joining";
+  }
   const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
   const { membership } = isPlaced ? parts.metaGroup : parts.dataGroups.at(0) ?? parts.metaGroup;
   if (membership.voters.includes(nodeId)) return role === "witness" ? "witness" : "voter";

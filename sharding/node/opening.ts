@@ -23,6 +23,7 @@ import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "../cluster/control.ts";
 import { whyUnknown } from "../cluster/placement_orders.ts";
 import { type Founder, foundOrJoin, hintsOf } from "../cluster/founding.ts";
+import { isThread } from "../cluster/machines.ts";
 import type { MemberIntroduction } from "../cluster/member.ts";
 import {
   addressesToReturnTo,
@@ -44,7 +45,13 @@ import { proposeMeta } from "../cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
 import type { LinksConfig } from "../links/links.ts";
 import { Router } from "../router/router.ts";
-import { heldShards, IdentityFile, type NodeIdentity, writeRemoval } from "../cluster/identity.ts";
+import {
+  heldShards,
+  IdentityFile,
+  machineIn,
+  type NodeIdentity,
+  writeRemoval,
+} from "../cluster/identity.ts";
 import { LogEnds } from "../cluster/log_ends.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { checkReturn } from "../cluster/returning_node.ts";
@@ -201,6 +208,11 @@ export async function openParts(
     commitWindow: (end, committing) => proposeMeta(groups, { kind: "window", end }, committing),
   });
   router.start(shards.serving);
+  const serveThreads = () => {
+    if (holdsData && machine.state.members.some(isThread)) router.placed.beginToTell();
+  };
+  machine.observe(serveThreads);
+  serveThreads();
   // Before the control: a recovered cluster keeps the shards that serve.
   if (identity.role !== "router") shards.start();
   control.start();
@@ -321,7 +333,10 @@ function openShards(
     const { state } = machine;
     // Its vote may be needed for the change that removes it.
     if (state.removedIds.includes(nodeId)) return shardOf(record.groupId) !== undefined;
-    return keeps(record, memberOfId(state, nodeId) ?? identity);
+    return keeps(
+      record,
+      memberOfId(state, nodeId) ?? { ...identity, machine: machineIn(identity) },
+    );
   };
   const shards: ShardSet = new ShardSet({
     ...config,
@@ -330,6 +345,7 @@ function openShards(
     held,
     placing: !holdsData ? undefined : {
       clusterId,
+      isAlways: machineIn(identity) !== undefined,
       keeps: isKept,
       route: (all, here) => router.place(mapOf(all, identity), all, here),
     },

@@ -57,6 +57,8 @@ export interface ShardSetConfig {
   readonly placing?: {
     /** The cluster of the folder. A list of another one is that of before a recovery, and places nothing. */
     readonly clusterId: string;
+    /** Set on a further thread: it reaches even shards that are not placed through their holders. */
+    readonly isAlways?: boolean;
     /** Tells whether this node is to keep a replica of a shard. */
     keeps(record: ShardRecord): boolean;
     /** Has all requests go to placed shards, of which some are here. */
@@ -150,7 +152,8 @@ export class ShardSet {
   }
 
   #isPlaced({ replicaCount }: ShardsState): boolean {
-    return replicaCount !== undefined && this.#config.placing !== undefined;
+    const { placing } = this.#config;
+    return placing !== undefined && (replicaCount !== undefined || placing.isAlways === true);
   }
 
   /** Returns the shards of a list that this node is to have. */

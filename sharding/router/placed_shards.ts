@@ -65,6 +65,7 @@ export class PlacedShards {
   readonly #config: PlacedShardsConfig;
   readonly #shardConfig: PlacedShardConfig;
   #map: ShardMap | undefined;
+  #isTelling = false;
   #shards: readonly PlacedShard[] = [];
   /** The shards that serve on this node, placed or not. */
   #locals: readonly RoutedShard[] = [];
@@ -121,7 +122,7 @@ export class PlacedShards {
   hold(locals: readonly RoutedShard[]): void {
     this.#locals = locals;
     for (const shard of this.#shards) this.#use(shard, shard.record);
-    if (this.#map === undefined) return;
+    if (!this.#isTelling) return;
     for (const { replica } of locals) this.neighbours.applied(replica.lastVersion, false);
   }
 
@@ -146,12 +147,22 @@ export class PlacedShards {
       return shard;
     });
     for (const shard of known) if (!this.#shards.includes(shard)) shard.end();
-    if (this.#map === undefined) this.neighbours.start();
+    if (!this.#isTelling) this.neighbours.start();
+    this.#isTelling = true;
     this.#map = map;
+  }
+
+  /** Tells the other nodes of the shards here from now on, placed or not: further threads have no other way to them. */
+  beginToTell(): void {
+    if (this.#isTelling) return;
+    this.#isTelling = true;
+    this.neighbours.start();
+    this.hold(this.#locals);
   }
 
   /** Takes note of an entry that a shard on this node has applied. */
   applied(replica: Replica): void {
+    if (!this.#isTelling) return;
     const { isLeading, lastVersion, counts: { retention } } = replica;
     this.neighbours.applied(lastVersion, isLeading);
     if (retention === (this.#ruleCounts.get(replica) ?? 0)) return;

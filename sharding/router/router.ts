@@ -130,7 +130,8 @@ export class Router {
       },
       applied: (entry: HubEntry) => {
         if (!replica.isServing) return;
-        if (this.#isPlaced) return this.placed.applied(replica);
+        this.placed.applied(replica);
+        if (this.#isPlaced) return;
         if (!replica.isShared) return watches.applied(entry);
         const shard = this.#replicas.indexOf(replica);
         feed.applied(entry, { shard, lastVersion: replica.lastVersion });

@@ -6,7 +6,7 @@
 import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
 import type { Founder } from "../../../sharding/cluster/founding.ts";
 import { readIdentity } from "../../../sharding/cluster/identity.ts";
-import type { AdminCommand, AdminOutcome } from "../../../sharding/cluster/member.ts";
+import type { AdminCommand, AdminOutcome, MemberRole } from "../../../sharding/cluster/member.ts";
 import { Node, type NodeClusterConfig, type NodeConfig } from "../../../sharding/node/node.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
@@ -82,6 +82,10 @@ export class SimMember {
       readonly segmentSizeBytes?: number;
       readonly indexWork?: { readonly buildKeyCount?: number; readonly sweepEveryMs?: number };
       readonly shardCount?: number;
+      readonly replicaCount?: number;
+      /** Set for a further thread. */
+      readonly machine?: string;
+      readonly role?: MemberRole;
       readonly archives?: readonly ArchiveTarget[];
       /** The newest version of the peers' protocol that it speaks. */
       readonly protocolVersion?: number;
@@ -97,6 +101,9 @@ export class SimMember {
       memtableSizeBytesMax = 33_554_432,
       segmentSizeBytes = 16_384,
       shardCount,
+      replicaCount,
+      machine,
+      role = "data",
       archives,
       protocolVersion,
       standby,
@@ -140,10 +147,11 @@ export class SimMember {
       nodeName: name,
       archives,
       layout: { shardCount },
+      replicaCount,
       cluster: {
         ...way,
         transport,
-        introduction: () => ({ role: "data", zone: "", peerAddress: advertised, apiUrl: "" }),
+        introduction: () => ({ role, zone: "", peerAddress: advertised, apiUrl: "", machine }),
       },
       onFatal: (error) => fatal.push(error),
     });

@@ -1,0 +1,52 @@
+/**
+ * Machines with further data threads, in virtual time.
+ *
+ * @module
+ */
+import type { DiskImage } from "../../sim/disk_image.ts";
+import { ArchivedCluster } from "../backup/archive_fixture.ts";
+import { foundersOf, SimMember } from "./sim_members.ts";
+
+type Given = NonNullable<Parameters<typeof SimMember.open>[3]>;
+
+/** Opens founders with three replicas a shard, and then their threads. @param counts Threads by machine. */
+export async function threadedCluster(
+  counts: Readonly<Record<string, number>>,
+  given: Given = {},
+): Promise<ArchivedCluster> {
+  const names = Object.keys(counts);
+  const cluster = ArchivedCluster.closed(names);
+  const founding = { founders: foundersOf(names), replicaCount: 3, ...given };
+  await start(cluster, names.map((name) => [name, undefined]), founding);
+  await start(
+    cluster,
+    names.flatMap((name) => threadNames(name, counts[name])).map((one) => [one]),
+  );
+  return cluster;
+}
+
+/** Returns the names of the further threads of a machine. */
+export function threadNames(machine: string, count: number): string[] {
+  return Array.from({ length: count - 1 }, (_, at) => `${machine}.${at + 2}`);
+}
+
+/** Starts members at once. One with a dot in its name is a further thread. */
+export async function start(
+  cluster: ArchivedCluster,
+  images: readonly (readonly [name: string, image?: DiskImage])[],
+  given: Given = {},
+): Promise<void> {
+  const opening = images.map(([name, image]) => {
+    const [machine] = name.split(".");
+    const way = machine === name ? given : { ...given, machine, join: machine };
+    return SimMember.open(cluster.world, name, image, way);
+  });
+  const opened = await cluster.world.scheduler.until(Promise.all(opening));
+  for (const member of opened) cluster.members.set(member.name, member);
+}
+
+/** Takes the power of a machine away. @returns The disks of its threads. */
+export function kill(cluster: ArchivedCluster, machine: string): [string, DiskImage][] {
+  return [...cluster.members.keys()].filter((name) => name.split(".")[0] === machine)
+    .map((name) => [name, cluster.kill(name)]);
+}
