@@ -58,6 +58,7 @@ export {
   type RecoveryView,
   shardStates,
   type ShardView,
+  type Standings,
 } from "./cluster/member.ts";
 export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "./backup/standby.ts";
 export type { ShardLayout } from "./cluster/shard_layout.ts";
@@ -146,6 +147,7 @@ export {
 } from "./shard/statistics/summary.ts";
 export { rulePrefixSizeBytesMax } from "./shard/retention_rules.ts";
 export { type CallEffect, retry } from "./shard/retry.ts";
+export { ShardMap } from "./shard/shard_map.ts";
 export {
   ArchiveError,
   archiveKeySizeBytes,

@@ -4,8 +4,7 @@
  *
  * ```
  * item       u8 code | varint id of the call, 0 for a note | content
- * content    of a named call: name | data; of a hot call and its answer: as their owner writes it
- * data       u8 0 | bytes, or u8 1 | plain data as V8 writes it
+ * content    of a named call: name | data (`data_codec.ts`); of a hot call and its answer: as their owner writes it
  * ```
  *
  * A port knows no time: it loses nothing, so a call ends with its answer or with the port. Each thread has its
@@ -13,17 +12,17 @@
  *
  * Invariants:
  *
- *  1. A call is handled at most once. If it fails with `stopped` or `overloaded` here, it was not sent.
+ *  1. A call is handled at most once. If the port fails it with `stopped` or `overloaded`, it had no effect.
  *  2. Memory is bounded: a full port refuses calls, answers are bounded by their calls, and a port that is sent
  *     too many notes while it is full closes.
  *
  * @module
  */
-import { deserialize, serialize } from "node:v8";
 import { ArchiveError, LinkError, ShardError } from "../../sharding/mod.ts";
 import { ByteReader, ByteWriter, invariant, InvariantError } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
-import { closePort, type PortEnd, Ring } from "./ring.ts";
+import { readData, writeData } from "./data_codec.ts";
+import { closePort, type Defer, type PortEnd, Ring } from "./ring.ts";
 
 export { closePort, type PortEnd, portEnds } from "./ring.ts";
 
@@ -42,18 +41,19 @@ interface OpenCall {
   resolve(answer: unknown): void;
   reject(error: unknown): void;
   read(answer: ByteReader): unknown;
+  readonly isRead: boolean;
 }
 
 /**
  * One end of a port. It reads from the next turn on: set the handlers at once. Until it is opened, messages wait.
  *
- * Data is a `Uint8Array`, which must not change once it is sent, or what `structuredClone` takes, without shared
- * memory.
+ * Data is what `structuredClone` takes, without shared memory. Its bytes must not change once they are sent.
  */
 export class Port {
   readonly #end: PortEnd;
   readonly #ring: Ring;
   readonly #onFatal: (error: unknown) => void;
+  readonly #defer: Defer;
   readonly #named = new Map<string, (data: never) => unknown>();
   readonly #served: ((question: ByteReader, id: number) => void)[] = [];
   readonly #open = new Map<number, OpenCall>();
@@ -65,17 +65,21 @@ export class Port {
   #excessBytes = 0;
   #isClosed = false;
 
-  /** @param onFatal Hears of a broken invariant in a handler, and of any failure in that of a note. */
-  constructor(end: PortEnd, onFatal: (error: unknown) => void) {
+  /**
+   * @param onFatal Hears of a broken invariant in a handler, and of any failure in that of a note.
+   * @param defer With that of a simulation, two ends in one thread run in virtual time.
+   */
+  constructor(end: PortEnd, onFatal: (error: unknown) => void, defer: Defer = setImmediate) {
+    this.#defer = defer;
     this.#end = end;
     this.#onFatal = onFatal;
     this.#ring = new Ring(end, {
       onMessage: (message) => this.#receive(new ByteReader(message)),
       onDrained: () => this.#tellDrained(),
       onClosed: () => this.close(),
-    });
+    }, defer);
     this.serve(namedCode, (question, id) => {
-      const name = question.latin1Prefixed();
+      const name = readData<string>(question);
       const data = readData(question);
       const handler = this.#named.get(name);
       invariant(handler !== undefined, () => `A port has a handler for ${name}`);
@@ -102,10 +106,12 @@ export class Port {
   /**
    * Calls a handler of the other side, and rejects with its error.
    *
+   * @param options.isRead Set if the call has no effect: it fails with `stopped` however the port closes.
    * @throws {ShardError} `stopped`, `overloaded`; `outcome_unknown` if the port closes before the answer.
    */
-  call<Answer>(name: string, data?: unknown): Promise<Answer> {
-    return this.ask(namedCode, (out) => writeNamed(out, name, data), readData) as Promise<Answer>;
+  call<Answer>(name: string, data?: unknown, options?: { isRead?: boolean }): Promise<Answer> {
+    const write = (out: ByteWriter) => writeNamed(out, name, data);
+    return this.ask(namedCode, write, readData<Answer>, options?.isRead);
   }
 
   /** Calls a handler of the other side, and wants no answer. Does nothing on a closed port. */
@@ -122,13 +128,14 @@ export class Port {
     code: number,
     write: (out: ByteWriter) => void,
     read: (answer: ByteReader) => Answer,
+    isRead = false,
   ): Promise<Answer> {
     return new Promise((resolve, reject) => {
-      if (this.#isClosed) throw new ShardError("stopped", "Cannot ask a thread that has ended");
+      if (this.#isClosed) throw threadEnded();
       if (this.isFull) throw new ShardError("overloaded", "Cannot ask a thread that is far behind");
       const id = this.#lastId = this.#lastId % 0x3fffffff + 1;
       this.#add(code, id, write, undefined);
-      this.#open.set(id, { resolve, reject, read });
+      this.#open.set(id, { resolve, reject, read, isRead });
     });
   }
 
@@ -175,7 +182,9 @@ export class Port {
     this.#isClosed = true;
     closePort(this.#end);
     const message = "Cannot tell whether it was done: a thread ended while it was under way";
-    for (const call of this.#open.values()) call.reject(new ShardError("outcome_unknown", message));
+    for (const { reject, isRead } of this.#open.values()) {
+      reject(isRead ? threadEnded() : new ShardError("outcome_unknown", message));
+    }
     this.#open.clear();
     this.#drained?.resolve();
     for (const listener of this.#onClose.splice(0)) listener();
@@ -202,7 +211,7 @@ export class Port {
     if (this.#isClosed) return;
     const out = this.#out;
     const start = out.length;
-    if (out.isEmpty) setImmediate(this.#flush);
+    if (out.isEmpty) this.#defer(this.#flush);
     try {
       out.u8(code);
       out.varint(id);
@@ -230,7 +239,7 @@ export class Port {
         invariant(call !== undefined, "A call has one answer");
         this.#open.delete(id);
         if (code === answerCode) call.resolve(call.read(message));
-        else call.reject(errorOf(readData(message) as PlainError));
+        else call.reject(errorOf(readData(message)));
         continue;
       }
       try {
@@ -287,20 +296,14 @@ class MessageWriter extends ByteWriter {
   }
 }
 
+/** Returns the failure of a call that has had no effect, since its port is closed. */
+export function threadEnded(): ShardError {
+  return new ShardError("stopped", "Cannot ask a thread that has ended");
+}
+
 function writeNamed(out: ByteWriter, name: string, data: unknown): void {
-  out.latin1Prefixed(name);
+  writeData(out, name);
   writeData(out, data);
-}
-
-/** Writes bytes or plain data. */
-export function writeData(out: ByteWriter, data: unknown): void {
-  out.u8(data instanceof Uint8Array ? 0 : 1);
-  out.bytesPrefixed(data instanceof Uint8Array ? data : serialize(data));
-}
-
-/** Reads bytes or plain data. Bytes share the memory of their message. */
-export function readData(reader: ByteReader): unknown {
-  return reader.u8() === 0 ? reader.bytesPrefixed() : deserialize(reader.bytesPrefixed());
 }
 
 /** An error as plain data. */

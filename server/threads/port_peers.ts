@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { type NodeId, type PeerChannel, ShardError } from "../../sharding/mod.ts";
+import type { NodeId, PeerChannel } from "../../sharding/mod.ts";
 import type { PassingPeers } from "../forwarding/passed_bodies.ts";
-import type { Port } from "./port.ts";
+import { type Port, threadEnded } from "./port.ts";
 
 type Handler = Parameters<PeerChannel["handle"]>[1];
 
@@ -34,7 +34,7 @@ export class PortPeers implements PassingPeers {
 
   call(id: NodeId, kind: string, body: Uint8Array): Promise<Uint8Array> {
     return this.#ports.get(id)?.call(kind, body) ??
-      Promise.reject(new ShardError("stopped", "Cannot ask a thread that has ended"));
+      Promise.reject(threadEnded());
   }
 
   onPeer(observer: Parameters<PeerChannel["onPeer"]>[0]): void {

@@ -56,6 +56,9 @@ export function closePort({ memory, id }: PortEnd): void {
   for (const side of [0, 1]) openHere.get(id + side)?.lookSoon();
 }
 
+/** Runs a function in the next turn. */
+export type Defer = (run: () => void) => void;
+
 /** Hears what a ring brings. Must not throw. */
 export interface RingListener {
   /** The listener owns the bytes. */
@@ -71,6 +74,7 @@ export class Ring {
   /** Bytes that wait for room. */
   queuedSizeBytes = 0;
   readonly #listener: RingListener;
+  readonly #defer: Defer;
   readonly #own: Int32Array;
   readonly #other: Int32Array;
   readonly #target: Uint8Array;
@@ -85,10 +89,11 @@ export class Ring {
   #isDue = false;
   #isWaiting = false;
 
-  constructor({ memory, side, id }: PortEnd, listener: RingListener) {
+  constructor({ memory, side, id }: PortEnd, listener: RingListener, defer: Defer = setImmediate) {
     const ringOf = (side: number) =>
       new Uint8Array(memory, 2 * wordsSizeBytes + side * ringSizeBytes, ringSizeBytes);
     this.#listener = listener;
+    this.#defer = defer;
     this.#own = wordsOf(memory, side);
     this.#other = wordsOf(memory, 1 - side);
     this.#target = ringOf(side);
@@ -103,7 +108,7 @@ export class Ring {
   lookSoon(): void {
     if (this.#isDue) return;
     this.#isDue = true;
-    setImmediate(() => {
+    this.#defer(() => {
       this.#isDue = false;
       this.#look();
     });

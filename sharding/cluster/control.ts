@@ -44,6 +44,7 @@ import type {
   Member,
   MemberIntroduction,
   ShardView,
+  Standings,
 } from "./member.ts";
 import {
   type EventText,
@@ -180,6 +181,24 @@ export class ClusterControl implements ClusterAdmin {
       this.#map = { of: shards, map: mapOf(shardsOf(this.#parts).current, identity) };
     }
     return this.#map.map;
+  }
+
+  /** Returns the part of this node in each shard. It asks nobody. */
+  standings(): Standings {
+    const { dataGroups, holdsData, identity: { nodeId } } = this.#parts;
+    const map = this.shardMap;
+    const held = dataGroups.filter(({ membership: { voters, learners } }) =>
+      holdsData && (voters.includes(nodeId) || learners.includes(nodeId))
+    );
+    return {
+      shards: Array.from(
+        { length: map.count },
+        (_, shard) => ({ id: map.idOf(shard), start: map.hashesOf(shard).start }),
+      ),
+      rule: map.rule,
+      led: held.filter(({ isLeader }) => isLeader).map(({ groupId }) => shardIdOf(groupId)),
+      held: held.map(({ groupId }) => shardIdOf(groupId)),
+    };
   }
 
   get leader(): LeaderView {

@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import type { LeaderView } from "../shard/group_calls.ts";
-import type { HashRange, ShardMap } from "../shard/shard_map.ts";
+import type { HashRange, MappedShard, PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
 import type { AccessChange, AccessState } from "./access_state.ts";
 
 /**
@@ -100,6 +100,15 @@ export interface ShardLeadership {
   /** Its name, if known. */
   readonly leader: string | undefined;
   readonly term: number;
+}
+
+/** The shards as plain data, and the part that one node has in them. */
+export interface Standings {
+  readonly shards: readonly MappedShard[];
+  readonly rule: PartitionKeyRule;
+  /** The numbers of the shards that it leads, and of those that it has a replica of. */
+  readonly led: readonly number[];
+  readonly held: readonly number[];
 }
 
 /** States of a shard, the worst first. `short`: a copy is away, or missing. `lagging`: a copy is late. */

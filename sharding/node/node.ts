@@ -16,7 +16,7 @@ import { type CheckProgress, StorageError, type VacuumReport } from "../../stora
 import type { PeerChannel } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
-import type { ClusterAdmin } from "../cluster/member.ts";
+import type { ClusterAdmin, Standings } from "../cluster/member.ts";
 import type { LinkAdmin } from "../links/link_admin.ts";
 import type { Database } from "../shard/database.ts";
 import type { Standby } from "../backup/standby.ts";
@@ -50,7 +50,7 @@ export class Node {
   /** Client operations. Must not be used if `cluster.holdsData` is false. */
   readonly database: Database;
   /** The node's cluster. A lone node is a cluster of one. */
-  readonly cluster: ClusterAdmin;
+  readonly cluster: ClusterAdmin & { standings(): Standings };
   /** The archives of the cluster, and the work of this node for them. */
   readonly archives: ArchiveAdmin;
   /** The links of the cluster to others. */

@@ -46,6 +46,8 @@ export interface Database {
    * may stand still while nobody writes.
    */
   readonly versionNow: number;
+  /** True on a standby, where `versionNow` does not run by itself. */
+  readonly isStill?: boolean;
   /** Reads one key. */
   get(key: string, options: ReadOptions): Promise<GetResult>;
   /**

@@ -161,6 +161,10 @@ export class LocalDatabase implements Database {
     return replica.isFollowing ? replica.closedVersion : replica.versionNow;
   }
 
+  get isStill(): boolean {
+    return this.#replica.isFollowing;
+  }
+
   get(key: string, options: ReadOptions): Promise<GetResult> {
     const read = (version: number) => {
       const distant = this.#getDistant(key, options);

@@ -1,0 +1,299 @@
+/**
+ * The `Database` of a front: each call goes over a port to a data thread (`served_database.ts`).
+ *
+ * | call                             | data thread                                                        |
+ * | -------------------------------- | ------------------------------------------------------------------ |
+ * | with a hold                      | that of the hold                                                   |
+ * | on keys of one shard             | the one that leads it; else one that holds it; else the front's own |
+ * | `fresh`, `reach`, and all others | the front's own                                                    |
+ *
+ * Each data thread is a whole node, and answers anything. So an old choice is only slower.
+ *
+ * Invariant: the front's own thread has closed each version that a route may go on to hold without `reach`.
+ *
+ * @module
+ */
+import {
+  type AbandonedSpan,
+  type BatchOperation,
+  type BatchOperationResult,
+  type Command,
+  type CommandResult,
+  type Database,
+  footprint,
+  type GetResult,
+  type KeyRange,
+  type QueryOptions,
+  type QueryResult,
+  type RetentionView,
+  type ScanResult,
+  ShardError,
+  ShardMap,
+  type SnapshotHold,
+  type Standings,
+} from "../../sharding/mod.ts";
+import { type Clock, invariant, InvariantError } from "../../storage/env/mod.ts";
+import { readData, writeData } from "./data_codec.ts";
+import { errorOf, type PlainError, type Port } from "./port.ts";
+import {
+  type DatabaseState,
+  type DatabaseTime,
+  getCode,
+  type PlainMethod,
+  readFound,
+  runCode,
+} from "./served_database.ts";
+
+/** Dependencies of a {@linkcode FrontDatabase}. */
+export interface FrontDatabaseConfig {
+  /** One for each data thread. */
+  readonly ports: readonly Port[];
+  /** Place of the front's own thread among them; the first by default. */
+  readonly ownIndex?: number;
+  readonly clock: Clock;
+}
+
+/** A hold that a data thread keeps for a front, under a number in `ServedDatabase.holds`. */
+export interface PortHold extends SnapshotHold {
+  readonly port: Port;
+  readonly number: number;
+}
+
+type Options<Method extends PlainMethod | "run"> = Required<Parameters<Database[Method]>> extends
+  [...unknown[], infer Last] ? Last
+  : never;
+type Answer<Method extends PlainMethod> = Awaited<ReturnType<Database[Method]>>;
+
+/** A {@linkcode Database} over ports. */
+export class FrontDatabase implements Database {
+  /** Resolves once the own thread has told its state, or has gone. Nothing may be asked before. */
+  readonly ready: Promise<void>;
+  readonly #ports: readonly Port[];
+  readonly #own: Port;
+  readonly #clock: Clock;
+  #time: DatabaseTime = { versionNow: 0, isStill: true, abandoned: undefined };
+  #toldAtMs = 0;
+  #versionNow = 0;
+  #retention: RetentionView | undefined;
+  readonly #standings = new Map<Port, Standings>();
+  /** The port for each shard of a map; undefined with one data thread. */
+  #routes: { readonly map: ShardMap; readonly ports: readonly Port[] } | undefined;
+  readonly #steps = new Map<number, (sizeBytes: number) => void>();
+  #queryCount = 0;
+
+  constructor({ ports, ownIndex = 0, clock }: FrontDatabaseConfig) {
+    const ready = Promise.withResolvers<void>();
+    this.ready = ready.promise;
+    this.#ports = [...ports.slice(ownIndex), ...ports.slice(0, ownIndex)];
+    this.#own = ports[ownIndex];
+    this.#own.onClose(ready.resolve);
+    this.#clock = clock;
+    for (const port of ports) {
+      port.handle("query_step", ([number, sizeBytes]: number[]) => {
+        this.#steps.get(number)?.(sizeBytes);
+      });
+      port.handle("database_state", (state: DatabaseTime & Partial<DatabaseState>) => {
+        if (state.standings !== undefined && ports.length > 1) this.#route(port, state.standings);
+        if (port !== this.#own) return;
+        this.#time = state;
+        this.#toldAtMs = clock.monotonicMs();
+        this.#retention = state.retention ?? this.#retention;
+        ready.resolve();
+      });
+    }
+  }
+
+  get abandoned(): AbandonedSpan | undefined {
+    return this.#time.abandoned;
+  }
+
+  /** Runs on from what the own thread has told. It is behind by the time that the note took, and never falls. */
+  get versionNow(): number {
+    const { versionNow, isStill } = this.#time;
+    if (isStill === true) return versionNow;
+    const sinceMicros = Math.floor((this.#clock.monotonicMs() - this.#toldAtMs) * 1_000);
+    return this.#versionNow = Math.max(this.#versionNow, versionNow + sinceMicros);
+  }
+
+  get(key: string, options: Options<"get">): Promise<GetResult> {
+    const port = this.#portOfKey(key);
+    const { deadlineMs, freshness, snapshot, at } = options;
+    if (freshness !== undefined || snapshot !== undefined || at !== undefined) {
+      return this.#call(port, "get", [key], options);
+    }
+    return port.ask(
+      getCode,
+      (out) => {
+        out.latin1Prefixed(key);
+        writeData(out, this.#leftMs(deadlineMs));
+      },
+      readFound,
+      true,
+    );
+  }
+
+  getNow(): undefined {
+    return undefined;
+  }
+
+  getMany(keys: readonly string[], options: Options<"getMany">): Promise<Answer<"getMany">> {
+    return this.#call(this.#portOf({ reads: keys }), "getMany", [keys], options);
+  }
+
+  scan(range: KeyRange, options: Options<"scan">): Promise<ScanResult> {
+    return this.#page("scan", range, options);
+  }
+
+  count(range: KeyRange, options: Options<"count">): Promise<Answer<"count">> {
+    return this.#call(this.#portOf({ range }), "count", [range], options);
+  }
+
+  /** `onStep` hears of a step a little later, so the query may take another before it ends. */
+  async query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
+    const number = ++this.#queryCount;
+    const failures: unknown[] = [];
+    this.#steps.set(number, (sizeBytes) => {
+      try {
+        options.onStep?.(sizeBytes);
+      } catch (error) {
+        failures.push(error);
+        this.#steps.delete(number);
+        for (const port of this.#ports) port.note("query_end", number);
+      }
+    });
+    const asked = { ...options, onStep: number };
+    const found = await this.#page("query", range, asked).catch((error) => {
+      failures.push(error);
+    });
+    this.#steps.delete(number);
+    if (found === undefined || failures.length > 0) throw failures[0];
+    return found;
+  }
+
+  catalog(options: Options<"catalog">): Promise<Answer<"catalog">> {
+    return this.#call(this.#own, "catalog", [], options);
+  }
+
+  conflicts(...[question, options]: Parameters<Database["conflicts"]>) {
+    return this.#call(this.#own, "conflicts", [question], options);
+  }
+
+  run(command: Command, options: Options<"run">): Promise<CommandResult> {
+    const port = command.kind === "put" || command.kind === "delete"
+      ? this.#portOfKey(command.key)
+      : this.#portOf(this.#routes === undefined ? {} : footprint(command));
+    return port.ask(runCode, (out) => {
+      writeData(out, command);
+      writeData(out, this.#leftMs(options.deadlineMs));
+      writeData(out, options.writer);
+      writeData(out, options.label);
+      writeData(out, options.request);
+    }, readData<CommandResult>);
+  }
+
+  async batch(
+    operations: readonly BatchOperation[],
+    options: Options<"batch">,
+  ): Promise<readonly BatchOperationResult[]> {
+    const port = this.#portOf({ reads: this.#routes && operations.map(({ key }) => key) });
+    return (await this.#call(port, "batch", [operations], options)).map((result) =>
+      result.kind === "failed" ? { ...result, error: errorOf(result.error as PlainError) } : result
+    );
+  }
+
+  fresh(options: Options<"fresh">): Promise<number> {
+    return this.#call(this.#own, "fresh", [], options);
+  }
+
+  reach(version: number, options: Options<"reach">): Promise<void> {
+    return this.#call(this.#own, "reach", [version], options);
+  }
+
+  history(key: string, options: Options<"history">): Promise<Answer<"history">> {
+    return this.#call(this.#portOfKey(key), "history", [key], options);
+  }
+
+  /** As of the last `reach`, or of a quarter of a second ago. */
+  retention(): RetentionView {
+    invariant(this.#retention !== undefined, "A front waits until its database is ready");
+    return this.#retention;
+  }
+
+  hold(): PortHold {
+    throw new InvariantError("A front passes on the requests that hold a version");
+  }
+
+  watch(): never {
+    throw new InvariantError("A front passes on watches");
+  }
+
+  holders(): never {
+    throw new InvariantError("A front passes on the requests about holders");
+  }
+
+  releaseHolder(): never {
+    return this.holders();
+  }
+
+  /** Reads a page. If there is more, a cursor may hold its version. */
+  async #page<Method extends "scan" | "query">(
+    method: Method,
+    range: KeyRange,
+    options: Pick<QueryOptions, "deadlineMs" | "snapshot">,
+  ): Promise<Answer<Method>> {
+    const port = this.#portOf({ range });
+    const page = await this.#call(port, method, [range], options);
+    const { hasMore, version } = page as ScanResult;
+    if (hasMore && port !== this.#own && options.snapshot === undefined) {
+      await this.reach(version, { deadlineMs: options.deadlineMs, range });
+    }
+    return page;
+  }
+
+  #call<Method extends PlainMethod>(
+    port: Port,
+    method: Method,
+    args: readonly unknown[],
+    options: Pick<QueryOptions, "deadlineMs" | "snapshot">,
+  ): Promise<Answer<Method>> {
+    const hold = options.snapshot as PortHold | undefined;
+    if (hold?.isEnded === true) {
+      const message = "Cannot read: the snapshot was ended, by an operator or with its rule";
+      const { oldestVersion } = this.retention();
+      return Promise.reject(new ShardError("version_vacuumed", message, { oldestVersion }));
+    }
+    const asked = {
+      ...options,
+      deadlineMs: this.#leftMs(options.deadlineMs),
+      snapshot: hold?.number,
+    };
+    const isRead = method !== "batch";
+    return (hold?.port ?? port).call("database", [method, args, asked], { isRead });
+  }
+
+  #leftMs(deadlineMs: number): number {
+    return Math.floor(deadlineMs - this.#clock.monotonicMs());
+  }
+
+  #portOfKey(key: string): Port {
+    return this.#routes?.ports[this.#routes.map.shardOf(key)] ?? this.#own;
+  }
+
+  #portOf(touched: Parameters<ShardMap["shardsOf"]>[0]): Port {
+    if (this.#routes === undefined) return this.#own;
+    const [shard, other] = this.#routes.map.shardsOf(touched);
+    return other === undefined ? this.#routes.ports[shard] : this.#own;
+  }
+
+  /** Chooses the port of each shard anew, by the map that was told last. Among equals the own thread wins. */
+  #route(teller: Port, standings: Standings): void {
+    this.#standings.set(teller, standings);
+    const { shards, rule } = standings;
+    const first = (part: "led" | "held", id: number) =>
+      this.#ports.find((port) => this.#standings.get(port)?.[part].includes(id));
+    this.#routes = {
+      map: new ShardMap(shards, rule),
+      ports: shards.map(({ id }) => first("led", id) ?? first("held", id) ?? this.#own),
+    };
+  }
+}

@@ -1,0 +1,198 @@
+/**
+ * The data thread's side of a front's `Database` (`front_database.ts`).
+ *
+ * ```
+ * get     key | time left                                          ─▶ value, as `writeFound` has it
+ * run     command | time left | writer | label | request           ─▶ result
+ * others  [method, arguments, options], with the time left as `deadlineMs`, and a hold by its number
+ * ◀─ notes: the time, the state, the steps of a query
+ * ```
+ *
+ * The front keeps no data and repeats nothing. So its calls are as linearizable as those of this thread, and a
+ * command of a front that ends is applied once or not at all.
+ *
+ * @module
+ */
+import {
+  type AbandonedSpan,
+  type BatchOperationResult,
+  type Command,
+  type Database,
+  type GetResult,
+  type RetentionView,
+  ShardError,
+  type SnapshotHold,
+  type Standings,
+} from "../../sharding/mod.ts";
+import type { ByteReader, ByteWriter, Clock, Timer } from "../../storage/env/mod.ts";
+import { readData, writeData } from "./data_codec.ts";
+import { hotCodeMin, plainError, type Port } from "./port.ts";
+
+/** Codes of the hot calls. */
+export const getCode = hotCodeMin;
+export const runCode = hotCodeMin + 1;
+
+/** Methods that take their options last, and travel as plain data. */
+export type PlainMethod = keyof Pick<
+  Database,
+  | "get"
+  | "getMany"
+  | "scan"
+  | "count"
+  | "query"
+  | "catalog"
+  | "conflicts"
+  | "batch"
+  | "fresh"
+  | "reach"
+  | "history"
+>;
+
+/** Options on their way. */
+export interface PortOptions {
+  /** The time that is left. */
+  readonly deadlineMs: number;
+  /** The number of a hold. */
+  readonly snapshot?: number;
+  /** The number by which the front wants to hear of the steps of a query. */
+  readonly onStep?: number;
+}
+
+/** The part of a database that a front reads without a call. */
+export interface DatabaseTime {
+  readonly versionNow: number;
+  readonly isStill: boolean | undefined;
+  readonly abandoned: AbandonedSpan | undefined;
+}
+
+/** The same, with all that costs more to tell. */
+export interface DatabaseState extends DatabaseTime {
+  readonly retention: RetentionView;
+  readonly standings: Standings | undefined;
+}
+
+/** Dependencies of {@linkcode serveDatabase}. */
+export interface ServedConfig {
+  readonly database: Database;
+  readonly clock: Clock;
+  /** Returns the part that this thread has in each shard. Only needed among several data threads. */
+  standings?(): Standings;
+}
+
+/** A database that is served until its port closes. */
+export interface ServedDatabase {
+  /** The holds of the front by their numbers, for its reads. Whoever adds one releases it. */
+  readonly holds: Map<number, SnapshotHold>;
+  /** Tells the front the state now. It arrives before any later answer. */
+  tell(): void;
+}
+
+const tellEveryMs = 250;
+
+/** Answers the calls of one front. */
+export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase {
+  const { database, clock } = config;
+  const holds = new Map<number, SnapshotHold>();
+  const queries = new Set<number>();
+  const time = (): DatabaseTime => {
+    const { versionNow, isStill, abandoned } = database;
+    return { versionNow, isStill, abandoned };
+  };
+  const tell = () => {
+    const state = { ...time(), retention: database.retention(), standings: config.standings?.() };
+    port.note("database_state", state satisfies DatabaseState);
+  };
+  let timer: Timer;
+  const tellOften = () => {
+    if (!port.isFull) tell();
+    timer = clock.setTimer(tellEveryMs, tellOften);
+  };
+  tellOften();
+  port.onClose(() => timer.cancel());
+
+  port.serve(getCode, (question, id) => {
+    const key = question.latin1Prefixed();
+    const leftMs = readData<number>(question);
+    const found = leftMs >= 0 ? database.getNow(key) : undefined;
+    if (found !== undefined) return port.answer(id, writeFound, found);
+    const deadlineMs = clock.monotonicMs() + leftMs;
+    port.answerLater(id, writeFound, database.get(key, { deadlineMs }));
+  });
+
+  port.serve(runCode, (question, id) => {
+    const command = readData<Command>(question);
+    const running = database.run(command, {
+      deadlineMs: clock.monotonicMs() + readData<number>(question),
+      writer: readData(question),
+      label: readData(question),
+      request: readData(question),
+    });
+    port.answerLater(id, writeData, running);
+  });
+
+  const holdOf = (number: number): SnapshotHold => {
+    const hold = holds.get(number);
+    if (hold !== undefined) return hold;
+    const { oldestVersion } = database.retention();
+    throw new ShardError("version_vacuumed", "Cannot read: the snapshot has ended", {
+      oldestVersion,
+    });
+  };
+  const stepsOf = (number: number) => {
+    queries.add(number);
+    return (sizeBytes: number) => {
+      if (port.isClosed || !queries.has(number)) {
+        throw new ShardError("stopped", "Cannot go on with the query: its front has given it up");
+      }
+      port.note("query_step", [number, sizeBytes]);
+    };
+  };
+  port.handle("query_end", (number: number) => queries.delete(number));
+
+  port.handle("database", async ([method, args, given]: [PlainMethod, unknown[], PortOptions]) => {
+    const { deadlineMs: leftMs, snapshot, onStep } = given;
+    try {
+      const answer = await Reflect.apply(database[method], database, [...args, {
+        ...given,
+        deadlineMs: clock.monotonicMs() + leftMs,
+        snapshot: snapshot === undefined ? undefined : holdOf(snapshot),
+        onStep: onStep === undefined ? undefined : stepsOf(onStep),
+      }]);
+      return method === "batch" ? answer.map(plainResult) : answer;
+    } finally {
+      if (onStep !== undefined) queries.delete(onStep);
+      // Routes look at the time behind a read, and a watch at the retention once it has reached its start.
+      if (method === "reach") tell();
+      else if (method !== "batch") port.note("database_state", time());
+    }
+  });
+  return { holds, tell };
+}
+
+function plainResult(result: BatchOperationResult): BatchOperationResult {
+  return result.kind === "failed" ? { kind: "failed", error: plainError(result.error) } : result;
+}
+
+function writeFound(out: ByteWriter, { value, version, hasConflicts }: GetResult): void {
+  out.u64(version);
+  writeData(out, hasConflicts);
+  writeData(out, value?.bytes);
+  if (value === undefined) return;
+  writeData(out, value.contentType);
+  out.u64(value.version);
+  writeData(out, value.expiresAt);
+}
+
+/** Reads the answer to a hot get. */
+export function readFound(reader: ByteReader): GetResult {
+  const version = reader.u64();
+  const hasConflicts = readData<boolean | undefined>(reader);
+  const bytes = readData<Uint8Array | undefined>(reader);
+  const value = bytes && {
+    bytes,
+    contentType: readData<string>(reader),
+    version: reader.u64(),
+    expiresAt: readData<number | undefined>(reader),
+  };
+  return hasConflicts === undefined ? { value, version } : { value, version, hasConflicts };
+}
