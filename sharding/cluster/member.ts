@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import type { LeaderView } from "../shard/group_calls.ts";
-import type { HashRange, ShardMap } from "../shard/shard_map.ts";
+import type { HashRange, MappedShard, PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
 import type { AccessChange, AccessState } from "./access_state.ts";
 
 /**
@@ -29,6 +29,8 @@ export interface MemberIntroduction {
   readonly apiUrl: string;
   /** A random number of its data folder. A node with another nonce has lost its data. */
   readonly nonce: string;
+  /** Set on a further data thread: the name of the member that is the first thread. See `machines.ts`. */
+  readonly machine?: string;
 }
 
 /** A member in the state of the meta group. */
@@ -100,6 +102,15 @@ export interface ShardLeadership {
   readonly term: number;
 }
 
+/** The shards as plain data, and the part that one node has in them. */
+export interface Standings {
+  readonly shards: readonly MappedShard[];
+  readonly rule: PartitionKeyRule;
+  /** The numbers of the shards that it leads, and of those that it has a replica of. */
+  readonly led: readonly number[];
+  readonly held: readonly number[];
+}
+
 /** States of a shard, the worst first. `short`: a copy is away, or missing. `lagging`: a copy is late. */
 export const shardStates = ["leaderless", "lagging", "short", "ok"] as const;
 
@@ -149,6 +160,8 @@ export interface RecoveryView {
 export interface CopyView {
   /** The name of its node. */
   readonly node: string;
+  /** Set if that is a further thread. */
+  readonly machine?: string;
   readonly zone: string;
   /** Set while the answering node hears from it. */
   readonly isAlive: boolean;
