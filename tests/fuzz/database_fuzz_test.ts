@@ -1,7 +1,7 @@
 /**
  * Any sequence of calls on a node, against a sorted map of versions: keys of awkward bytes, values
  * that expire, every way a table can be built, snapshots held and versions read across flushes,
- * compactions, VACUUM and, for the data, restarts.
+ * compactions, VACUUM and, for the data, restarts. With every other seed the calls come from a front, over a port.
  *
  * @module
  */
@@ -12,12 +12,14 @@ import type {
   BatchOperation,
   BatchOperationResult,
   Command,
+  Database,
   RequestIdentity,
   SnapshotHold,
   StoredValue,
 } from "../../sharding/shard/database.ts";
 import type { TableOptions } from "../../storage/options.ts";
 import { ShardError } from "../../sharding/errors.ts";
+import { type SimFront, simFront } from "../server/threads/sim_front.ts";
 import { crashed } from "../sim/disk_damage.ts";
 import { DiskImage } from "../sim/disk_image.ts";
 import { bytesOf, lineOf, Model, modelValue, resultLine } from "../sim/model.ts";
@@ -47,9 +49,16 @@ class Pair {
   #lastBatch: SentBatch | undefined;
   #held: SnapshotHold[] = [];
   #node: SimNode | undefined;
+  readonly #hasFront: boolean;
+  #front: SimFront | undefined;
 
-  constructor(table: TableOptions) {
+  constructor(table: TableOptions, hasFront: boolean) {
     this.#table = table;
+    this.#hasFront = hasFront;
+  }
+
+  #databaseOf(node: SimNode): Database {
+    return this.#front?.database ?? node.database;
   }
 
   async take(step: Step): Promise<void> {
@@ -89,7 +98,9 @@ class Pair {
 
   async #run(node: SimNode, command: Command): Promise<void> {
     const from = this.#versionOf(node);
-    const result = await this.#scheduler.until(node.run(command));
+    const result = await this.#scheduler.until(
+      this.#databaseOf(node).run(command, node.deadline()),
+    );
     if (result.outcome === "version_vacuumed") {
       ok(command.kind === "revert" && result.oldestVersion > command.toVersion);
       return;
@@ -115,7 +126,7 @@ class Pair {
   }
 
   async #readPast(node: SimNode, { key, back }: { key: string; back: number }): Promise<void> {
-    const { database } = node;
+    const database = this.#databaseOf(node);
     const at = this.#past.at(back);
     if (at === undefined) return;
     const options = { ...node.deadline(), limit: 100 };
@@ -147,7 +158,7 @@ class Pair {
   async #batch(node: SimNode, operations: readonly BatchOperation[]): Promise<void> {
     const request = { id: this.#random.bytes(16), fingerprint: this.#random.bytes(16) };
     const results = await this.#scheduler.until(
-      node.database.batch(operations, { ...node.deadline(), request }),
+      this.#databaseOf(node).batch(operations, { ...node.deadline(), request }),
     );
     for (const [index, operation] of operations.entries()) {
       const { key } = operation;
@@ -173,7 +184,7 @@ class Pair {
     if (this.#lastBatch === undefined) return;
     const { operations, request, lines } = this.#lastBatch;
     const results = await this.#scheduler.until(
-      node.database.batch(operations, { ...node.deadline(), request }),
+      this.#databaseOf(node).batch(operations, { ...node.deadline(), request }),
     );
     // The repetition has versions of its own, which push the watermark on.
     this.#past = [];
@@ -183,6 +194,7 @@ class Pair {
   /** Power is lost: everything was acknowledged, so everything stays. */
   #crash(node: SimNode): void {
     const damage = { bytes: "dropped", names: "dropped" } as const;
+    this.#front?.close();
     node.kill();
     this.#held = [];
     this.#image = crashed(this.#image, { damage, random: this.#random });
@@ -209,6 +221,7 @@ class Pair {
     deepEqual(lines, this.#model.lines(version));
     ok(version >= this.#model.version);
     for (const snapshot of this.#held.splice(0)) snapshot.release();
+    this.#front?.close();
     await this.#scheduler.until(node.node.close());
     equal(node.fatal, undefined);
     equal(node.disk.openFileCount, 0);
@@ -222,15 +235,19 @@ class Pair {
       tree: { table: this.#table },
     });
     this.#node = await this.#scheduler.until(opening);
+    if (this.#hasFront) this.#front = simFront([this.#node], this.#node.clock);
     return this.#node;
   }
 
   async #scan(node: SimNode, scan: ScanStep): Promise<void> {
     const { start, end, limit, reverse, keysOnly } = scan;
     const snapshot = this.#held.at(scan.snapshot);
-    const options = { ...node.deadline(), snapshot };
+    const options = {
+      ...node.deadline(),
+      snapshot: (snapshot && this.#front?.lend(snapshot)) ?? snapshot,
+    };
     const { entries, hasMore, version } = await this.#scheduler.until(
-      node.database.scan({ start, end }, { ...options, limit, reverse, keysOnly }),
+      this.#databaseOf(node).scan({ start, end }, { ...options, limit, reverse, keysOnly }),
     );
     equal(version, snapshot?.version ?? version);
     const keys = this.#model.keys(start, end, version);
@@ -243,9 +260,11 @@ class Pair {
       }),
     );
     equal(hasMore, keys.length > limit);
-    const counted = await this.#scheduler.until(node.database.count({ start, end }, options));
+    const counted = await this.#scheduler.until(
+      this.#databaseOf(node).count({ start, end }, options),
+    );
     equal(counted.count, this.#model.keys(start, end, counted.version).length);
-    const single = await this.#scheduler.until(node.database.get(start, options));
+    const single = await this.#scheduler.until(this.#databaseOf(node).get(start, options));
     const text = this.#model.get(start, single.version)?.text;
     deepEqual(single.value?.bytes, text === undefined ? undefined : bytesOf(text));
   }
@@ -270,11 +289,14 @@ Deno.test(
   "a node equals a map of versions under any calls, flushes, VACUUM and restarts",
   withShare(6, async (share) => {
     const steps = fc.array(step, { maxLength: 250, size: "max" });
-    const property = fc.asyncProperty(tableOptions, steps, async (table, list) => {
-      const pair = new Pair(table);
-      for (const one of list) await pair.take(one);
-      await pair.close();
-    });
-    for (const seed of share.of(numbersTo(1_000))) await fc.assert(property, { seed, numRuns: 1 });
+    const property = (seed: number) =>
+      fc.asyncProperty(tableOptions, steps, async (table, list) => {
+        const pair = new Pair(table, seed % 2 === 1);
+        for (const one of list) await pair.take(one);
+        await pair.close();
+      });
+    for (const seed of share.of(numbersTo(1_000))) {
+      await fc.assert(property(seed), { seed, numRuns: 1 });
+    }
   }),
 );

@@ -16,7 +16,11 @@ function pair() {
 Deno.test("Port.call() carries plain data and bytes of any size", async () => {
   using ports = pair();
   const large = new Uint8Array(600_000).map((_, index) => index % 251);
-  const all = [undefined, { a: new Map([[1n, "\ud800"]]), large }, large, Uint8Array.of(), large];
+  const all = [
+    ...[undefined, null, true, "", "key", "\0\xff", "\u0100\ud800", new Map([[1n, 2]])],
+    ...[0, -0, -1, 0.5, 2 ** 30 - 1, 2 ** 30, 2 ** 53, NaN, Infinity, Uint8Array.of(), large],
+    { "": [large, [], large], key: undefined, ["__proto__"]: { op: false }, "\u4e00": {} },
+  ];
   deepStrictEqual(await Promise.all(all.map((data) => ports.near.call("echo", data))), all);
 });
 
@@ -28,7 +32,7 @@ Deno.test("Port keeps the order of notes and calls, and a turn is one message", 
     queueMicrotask(() => heard.push("later"));
   });
   ports.near.note("hear", 1);
-  await rejects(ports.near.call("hear", () => {}));
+  await rejects(ports.near.call("hear", [new Uint8Array(20_000), () => {}]));
   await ports.near.call("hear", 2);
   deepStrictEqual(heard, [1, 2, "later", "later"]);
 });
@@ -59,7 +63,10 @@ Deno.test("closePort() fails open calls as unknown and later ones as not sent", 
   const heard = Promise.withResolvers<void>();
   ports.far.onClose(heard.resolve);
   ports.far.handle("end", () => new Promise(() => closePort(ports.ends[1])));
-  await rejects(ports.near.call("end"), { code: "outcome_unknown" });
+  await Promise.all([
+    rejects(ports.near.call("end"), { code: "outcome_unknown" }),
+    rejects(ports.near.call("end", 0, { isRead: true }), { code: "stopped" }),
+  ]);
   await rejects(ports.near.call("echo"), { code: "stopped" });
   await heard.promise;
 });
@@ -88,4 +95,27 @@ Deno.test("PortPeers names the caller, and tells when its port has closed", asyn
   equal(await down, 7);
   equal(main.isConnected(7), false);
   await rejects(front.call(0, "who", Uint8Array.of()), { code: "stopped" });
+});
+
+Deno.test("Port reaches a Worker, with messages that are larger than its ring", async () => {
+  const [near, far] = portEnds();
+  const module = new URL("../../../server/threads/ring.ts", import.meta.url);
+  // Only the ring, which loads quickly. It sends each message back: so this side answers its own calls.
+  const source = `import { Ring } from "${module}";
+    onmessage = ({ data }) => {
+      const onMessage = (message) => ring.send([new Uint8Array(Uint32Array.of(message.length).buffer), message]);
+      const ring = new Ring(data, { onMessage, onDrained() {}, onClosed() {} });
+    };`;
+  const worker = new Worker(URL.createObjectURL(new Blob([source])), { type: "module" });
+  worker.postMessage(far);
+  const port = new Port(near, () => {});
+  port.handle("echo", (data) => data);
+  await Promise.all([0, 1, 2].map(async (lane) => {
+    for (let count = 0; count < 20; count++) {
+      const bytes = new Uint8Array(count * 20_000 * lane).fill(count);
+      deepStrictEqual(await port.call("echo", bytes), bytes);
+    }
+  }));
+  worker.terminate();
+  port.close();
 });

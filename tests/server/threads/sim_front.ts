@@ -1,0 +1,37 @@
+/**
+ * A front's database over ports to data threads, all in one thread and in virtual time.
+ *
+ * @module
+ */
+import { FrontDatabase, type PortHold } from "../../../server/threads/front_database.ts";
+import { Port, portEnds } from "../../../server/threads/port.ts";
+import { serveDatabase, type ServedConfig } from "../../../server/threads/served_database.ts";
+import type { SnapshotHold } from "../../../sharding/mod.ts";
+import type { Clock } from "../../../storage/env/mod.ts";
+
+/** A front. Its own data thread is the first. */
+export type SimFront = ReturnType<typeof simFront>;
+
+/** Connects a front. Its database is `ready` once time has passed. */
+export function simFront(threads: readonly ServedConfig[], clock: Clock) {
+  const open = (end: ConstructorParameters<typeof Port>[0]) =>
+    new Port(end, (error) => {
+      throw error;
+    }, (run) => clock.defer(run));
+  const pairs = threads.map(() => portEnds().map(open));
+  const ports = pairs.map(([near]) => near);
+  const served = threads.map((thread, index) => serveDatabase(pairs[index][1], thread));
+  const close = () => pairs.flat().forEach((port) => port.close());
+  return {
+    database: new FrontDatabase({ ports, clock }),
+    ports,
+    /** Returns a hold of a data thread as the front has it. */
+    lend(hold: SnapshotHold, thread = 0): PortHold {
+      const { id, version } = hold;
+      served[thread].holds.set(Number(id), hold);
+      return { id, version, isEnded: false, release() {}, port: ports[thread], number: Number(id) };
+    },
+    close,
+    [Symbol.dispose]: close,
+  };
+}
