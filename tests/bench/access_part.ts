@@ -10,6 +10,7 @@
 import type { Route } from "../../server/middleware/route.ts";
 import { grant } from "../server/access/made_tokens.ts";
 import { harness } from "../server/harness.ts";
+import { measureBesideBodies } from "./beside_bodies.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 
 const requestCount = 2_000;
@@ -60,6 +61,7 @@ export async function runAccessPart(settings: RunSettings, samples: Samples): Pr
     }
     closing.abort();
   }
+  await measureBesideBodies(settings, samples);
 }
 
 function requestWith(authorization: string): Request {

@@ -219,4 +219,10 @@ export const goals: readonly Goal[] = [
   atLeast("link: catching up", "link, catching up", couchDb, 5),
   atLeast("puts/s with no link", "puts with no link: rate", "before", 0.99),
   atLeast("gets/s beside conflicts", "gets beside conflicts: rate", undisturbed, 0.9),
+  atMost(
+    "p99 of gets beside 4,200 unfinished bodies, ms",
+    "p99 of gets beside 4,200 unfinished bodies of another token",
+    undefined,
+    50,
+  ),
 ];
