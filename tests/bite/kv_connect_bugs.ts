@@ -20,9 +20,9 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   {
     name: "a commit of Deno KV has another name each time a node tries it",
     file,
-    find: "submit(exchange, command, { deadlineMs, request, isInDoubt })",
+    find: "        request,\n        isInDoubt,",
     replace:
-      "submit(exchange, command, { deadlineMs, isInDoubt, request: { ...request, id: crypto.getRandomValues(new Uint8Array(identitySizeBytes)) } })",
+      "request: { ...request, id: crypto.getRandomValues(new Uint8Array(identitySizeBytes)) }, isInDoubt,",
     tests,
   },
   {
