@@ -27,7 +27,7 @@ const writes = new Set(
 );
 const postedReads = new Set(["openKv", "readKv", "watchKv", "answerLink"]);
 const floodMs = 10_000;
-const hourMs = 3_600_000;
+const dayMs = 86_400_000;
 const addressCountMax = 8;
 
 /** Returns the lowest rank at which all requests of a route get a line. A route that changes anything is an order. */
@@ -66,10 +66,11 @@ export class Audit {
   readonly #trail: AuditTrail | undefined;
   readonly #keeper: SealKeeper | undefined;
   readonly #allowances = new Map<string, Allowance>();
-  /** An allowance at its fullest, and what it gains in an hour. */
+  /** An allowance at its fullest, and what it gains in a day. */
   readonly #allowanceBytes: number;
   #floodTimer: Timer | undefined;
-  #time = { ms: 0, text: "" };
+  /** The beginning of the last line. Under load the next one has the same. */
+  #head = { ms: 0, time: "", id: "", address: "", route: {}, text: "" };
 
   constructor(context: AppContext) {
     const { trailPlace: place, clock, logger, config } = context;
@@ -134,11 +135,16 @@ export class Audit {
     fields: string,
   ): string {
     const ms = Math.floor(this.#context.clock.wallMicros() / 1_000);
-    if (ms !== this.#time.ms) this.#time = { ms, text: new Date(ms).toISOString() };
     const { caller: { id }, requestId } = exchange;
-    return `{"time":"${this.#time.text}","token":${id === "" ? null : json(id)},` +
-      `"address":${address === "" ? null : `"${address}"`},"operation":"${route.operation}"` +
-      `${fields},"status":${status},"requestId":${json(requestId)}}\n`;
+    const head = this.#head;
+    if (ms !== head.ms) [head.time, head.text] = [new Date(ms).toISOString(), ""];
+    if (head.text === "" || id !== head.id || address !== head.address || route !== head.route) {
+      const from = `"token":${json(id || null)},"address":${json(address || null)}`;
+      // `join` makes one flat text, which is copied at once.
+      const text = [`{"time":"${head.time}"`, from, `"operation":"${route.operation}"`].join();
+      this.#head = { ms, time: head.time, id, address, route, text };
+    }
+    return `${this.#head.text}${fields},"status":${status},"requestId":${json(requestId)}}\n`;
   }
 
   #allowanceOf({ caller: { tenant } }: Exchange, status: number): Allowance {
@@ -148,12 +154,12 @@ export class Audit {
     if (found === undefined) {
       // Tenants come and go.
       for (const [other, { atMs: usedAtMs }] of this.#allowances) {
-        if (atMs - usedAtMs > hourMs) this.#allowances.delete(other);
+        if (atMs - usedAtMs > dayMs) this.#allowances.delete(other);
       }
       const rest = { leftBytes: this.#allowanceBytes, count: 0, addresses: new Set<string>() };
       this.#allowances.set(name, found = { tenant: tenant || null, status, atMs, ...rest });
     }
-    const gainedBytes = (atMs - found.atMs) / hourMs * this.#allowanceBytes;
+    const gainedBytes = (atMs - found.atMs) / dayMs * this.#allowanceBytes;
     found.leftBytes = Math.min(this.#allowanceBytes, found.leftBytes + gainedBytes);
     found.atMs = atMs;
     return found;

@@ -31,6 +31,7 @@ const unruly = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
 /** Returns a value as JSON that cannot pass for anything else. */
 export function json(value: unknown): string {
   if (typeof value === "string" && plain.test(value)) return `"${value}"`;
+  if (value === null) return "null";
   return JSON.stringify(value).replace(
     unruly,
     (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`,

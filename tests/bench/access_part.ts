@@ -10,6 +10,7 @@
 import type { Route } from "../../server/middleware/route.ts";
 import { grant } from "../server/access/made_tokens.ts";
 import { harness } from "../server/harness.ts";
+import { runAuditPart } from "./audit_part.ts";
 import { measureBesideBodies } from "./beside_bodies.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 
@@ -62,6 +63,7 @@ export async function runAccessPart(settings: RunSettings, samples: Samples): Pr
     closing.abort();
   }
   await measureBesideBodies(settings, samples);
+  await runAuditPart(settings, samples);
 }
 
 function requestWith(authorization: string): Request {

@@ -128,7 +128,8 @@ Deno.test("Audit counts a flood of refusals in one line, and goes on hearing oth
   }
   equal(lines.filter(({ status }) => status === 403).length, 1);
   equal(lines.filter(({ token }) => token === "root").length, 20);
-  audited.app.clock.advance(3_600_000);
+  audited.app.closing.abort();
+  audited.app.clock.advance(86_400_000);
   await send("GET", "/v1/kv/again");
   await audited.close();
   equal(audited.lines().at(-1)?.key, "again");

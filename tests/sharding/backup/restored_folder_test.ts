@@ -295,7 +295,9 @@ Deno.test("restoreFolder() refuses a folder that is not empty, and touches nothi
   await rejects(restore(archive, { to: start + 2, disk }), { message: /notes\.txt is in it/ });
   deepEqual(disk.list(dataDirectory).map(({ name }) => name), ["notes.txt"]);
   const used = new MemoryDisk();
+  used.createDirectory(`${dataDirectory}/audit`);
   await restore(archive, { to: start + 2, disk: used });
+  equal(used.exists(`${dataDirectory}/audit`), true);
   await rejects(restore(archive, { to: start + 2, disk: used }), { message: /data of a node/ });
 });
 
