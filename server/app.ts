@@ -9,6 +9,7 @@
  */
 import { Hono } from "hono";
 import { RegExpRouter } from "hono/router/reg-exp-router";
+import { KeyRotation } from "./access/key_rotation.ts";
 import type { AppContext } from "./context.ts";
 import { RequestError } from "./errors.ts";
 import type { Connection, Exchange } from "./middleware/exchange.ts";
@@ -78,7 +79,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...indexRoutes(context, jobs),
     ...partitionRoutes,
     ...statisticsRoutes(context, jobs),
-    ...vacuumRoutes(jobs),
+    ...vacuumRoutes(jobs, new KeyRotation(context)),
     ...jobRoutes(jobs, proxy),
     ...auditRoutes(jobs),
     ...standbyRoutes(jobs),

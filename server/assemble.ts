@@ -13,6 +13,7 @@
 import { statfsSync } from "node:fs";
 import { TcpTransport } from "../consensus/mod.ts";
 import {
+  archiveKeyIdOf,
   type ArchiveTarget,
   auditDirectory,
   type FollowedArchive,
@@ -30,6 +31,7 @@ import {
   type Logger,
   type LogLevel,
   MeteredDisk,
+  noKeyId,
   SeededRandom,
   SystemClock,
 } from "../storage/env/mod.ts";
@@ -46,6 +48,7 @@ import type { ArchiveSetup } from "./config/archive_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
+import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
 import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./context.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
@@ -93,6 +96,20 @@ function warnOfReaders(dataDirectory: string, logger: Logger): void {
     dataDirectory,
     advice: `chmod -R go= ${dataDirectory}`,
   });
+}
+
+/** Logs the keys in use, with the ids that archives know them by, and what they do not protect. */
+function tellOfKeys(
+  path: string,
+  given: { node: Node; disk: Disk; dataDirectory: string; logger: Logger },
+): void {
+  const { node, disk, dataDirectory, logger } = given;
+  const keys = disk.keys?.list().map(({ id, bytes }) => `${id} (${archiveKeyIdOf(bytes)})`);
+  logger.log("info", "encryption_keys", { keys: keys?.join(", ") });
+  warnOfKeyFile(path, given);
+  if (node.statistics().damage.keptCount === 0) return;
+  const advice = `it keeps the key that it had, or none: remove ${dataDirectory}/*.damaged-*`;
+  logger.log("warn", "damaged_data_not_reencrypted", { advice });
 }
 
 /** Tells whether the API needs a token and the peer port needs nothing. That is allowed on loopback only. */
@@ -144,7 +161,9 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const { config, setup, credentials, parts = {}, closing, onFatal } = options;
   const clock = parts.clock ?? new SystemClock();
   const logger = parts.logger ?? consoleLogger(config);
-  const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve), clock);
+  const keyFile = config.text("encryptionKeyFile");
+  const keys = readKeyRing(keyFile);
+  const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
   const transport = options.isAlone === true ? undefined : new TcpTransport({
     listen: setup.peerListen,
@@ -193,13 +212,14 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     throw new Error(`Cannot open ${dataDirectory} alone: ${leaderless}`);
   }
   if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
+  if (keyFile !== undefined) tellOfKeys(keyFile, { node, disk, dataDirectory, logger });
   if (transport !== undefined) warnOfJoiners(options, node, logger);
   // All members need the same one. A node that stays alone has no cluster secret, but a number of its own.
   const isLone = whyStaysAlone(options) !== undefined && node.cluster.members().length <= 1;
   const namingKey = isLone ? node.nonce : credentials.clusterSecret;
   let scratch: Scratch | undefined;
   let certificateEndTime = certificateEnds(credentials);
-  const isEncrypted = config.text("archiveKeyFile") !== undefined;
+  const isEncrypted = (config.text("archiveKeyFile") ?? keyFile ?? noKeyId) !== noKeyId;
   const protection = archives.length === 0
     ? undefined
     : new ProtectionLog({ archives: node.archives, clock, logger, isEncrypted });
@@ -233,6 +253,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
+      encryption: () => node.encryption(),
+      reencrypt: (request) => node.reencrypt(request),
       vacuumReport: (request) => node.vacuumReport(request),
       analyze: (prefix) => node.analyze(prefix),
       prefixStatistics: (prefix, options) => node.prefixStatistics(prefix, options),
@@ -310,6 +332,7 @@ function storeAccess(config: ServerConfig): StoreAccess {
   return {
     environment: (name) => Deno.env.get(name),
     keyFile: config.text("archiveKeyFile"),
+    encryptionKeyFile: config.text("encryptionKeyFile"),
   };
 }
 

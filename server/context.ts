@@ -56,6 +56,10 @@ export interface NodeView {
   checkVacuum(): void;
   /** Drops versions that nobody can read any more. */
   vacuum(request: VacuumRequest): Promise<object>;
+  /** Returns the key that encrypts, and bytes by their key. */
+  readonly encryption: Node["encryption"];
+  /** Writes anew what is under another key. */
+  readonly reencrypt: Node["reencrypt"];
   /** Reports what a vacuum would drop. */
   vacuumReport(request: VacuumRequest): Promise<VacuumReport>;
   /** Draws samples of a prefix in the shards on this node. */

@@ -171,6 +171,10 @@ class NodeServer implements Server {
       const reason = "a new cluster secret counts after a restart";
       logger.log("warn", "cluster_secret_kept", { reason });
     }
+    if (this.#options.config.text("encryptionKeyFile") !== undefined) {
+      const reason = "a new first key encrypts after a restart";
+      logger.log("info", "encryption_keys_kept", { reason });
+    }
     for (const error of failures) {
       const reason = error instanceof Error ? error.message : String(error);
       logger.log("error", "reload_failed", { reason });

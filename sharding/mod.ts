@@ -73,7 +73,7 @@ export {
   joinedIndexFigures,
   type ReplicaIndexFigures,
 } from "./node/index_figures.ts";
-export { Node, type VacuumRequest } from "./node/node.ts";
+export { type EncryptionView, Node, type VacuumRequest } from "./node/node.ts";
 export type { NodeClusterConfig } from "./node/opening.ts";
 export { type AbandonedSpan, isAbandoned } from "./shard/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "./shard/commands/kv_number.ts";
@@ -153,7 +153,7 @@ export { rulePrefixSizeBytesMax } from "./shard/retention_rules.ts";
 export { type CallEffect, retry } from "./shard/retry.ts";
 export {
   ArchiveError,
-  archiveKeySizeBytes,
+  archiveKeyIdOf,
   type Catalog,
   checkStore,
   type DeclaredIndex,

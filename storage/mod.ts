@@ -85,7 +85,7 @@ export {
 export { type PieceNote, type PieceWrite, writeLogPiece } from "./backup/piece_table.ts";
 export { reachOf, type Span } from "./backup/reach.ts";
 export { openScratch, type Scratch } from "./backup/scratch.ts";
-export { keySizeBytes as archiveKeySizeBytes, SealedStore } from "./backup/sealed_store.ts";
+export { keyIdOf as archiveKeyIdOf, SealedStore } from "./backup/sealed_store.ts";
 export { checkStore, type StoreCheck } from "./backup/store_check.ts";
 export { S3Store } from "./backup/store_s3_deno.ts";
 export {
@@ -118,7 +118,7 @@ export { type Cursor, EntryKind, versionMax } from "./cursor.ts";
 export { Engine } from "./engine.ts";
 export type { EngineSnapshot } from "./engine_snapshot.ts";
 export type { EngineStatistics } from "./engine_statistics.ts";
-export { isCorruption, StorageError, type StorageErrorCode } from "./errors.ts";
+export { asStorageError, isCorruption, StorageError, type StorageErrorCode } from "./errors.ts";
 export {
   carriedKeys,
   changeSpace,

@@ -77,8 +77,12 @@ export async function runArchiveTask(
   const { name, at, past } = given;
   switch (task) {
     case "verify": {
+      const sealed = store instanceof SealedStore ? store : undefined;
+      // Only the cluster: the first key of anybody else may be one that it lacks.
+      if (tools.past !== undefined) await sealed?.renewNotes();
+      sealed?.usedKeyIds.clear();
       const request = { store, clock, scratch: tools.scratch(), past, onProgress };
-      const { problems, gaps, lastGood, ...found } = await verifyArchive(request);
+      const { problems, gaps, lastGood, keyIds, ...found } = await verifyArchive(request);
       return {
         ...found,
         problems: problems.map(({ version, ...problem }) => ({
@@ -87,7 +91,7 @@ export async function runArchiveTask(
         })),
         gaps: gaps.map(({ from, to }) => ({ from: timeText(from), to: timeText(to) })),
         lastGood: timeOrNull(lastGood),
-        keyIds: store instanceof SealedStore ? [...store.usedKeyIds] : [],
+        keyIds: [...new Set([...sealed?.usedKeyIds ?? [], ...keyIds])].sort(),
       };
     }
     case "expire": {

@@ -16,21 +16,30 @@
 import { resolve } from "node:path";
 import {
   ArchiveError,
-  archiveKeySizeBytes,
   FolderStore,
   type ObjectStore,
   S3Store,
   SealedStore,
 } from "../../sharding/mod.ts";
-import { DenoDisk, SeededRandom, SystemClock } from "../../storage/env/mod.ts";
+import {
+  DenoDisk,
+  type NamedKey,
+  noKeyId,
+  secureRandom,
+  SeededRandom,
+  SystemClock,
+} from "../../storage/env/mod.ts";
+import { readKeyFile } from "../config/key_file.ts";
 import { withoutSecrets } from "../config/values.ts";
 
 /** The means to open a store. */
 export interface StoreAccess {
   /** Returns a variable of the environment. */
   environment(name: string): string | undefined;
-  /** A file with the keys that encrypt the archive, one a line. */
+  /** A file with keys for archives alone; `none` for an archive that began without a key. */
   readonly keyFile?: string;
+  /** A file with the keys of data folders and archives. */
+  readonly encryptionKeyFile?: string;
   /** The folder that relative paths begin at (default: that of the process). */
   readonly directory?: string;
 }
@@ -57,22 +66,22 @@ export const bucketVariables: readonly string[] = [
   "AWS_ENDPOINT_URL",
 ];
 
-const keyLinePattern = new RegExp(`^[0-9A-Fa-f]{${archiveKeySizeBytes * 2}}$`);
 /** No more than the names that pasts have: `shop-20261223` is the folder of an archive. */
 const pastPattern = /^\d{8}T\d{6}-[0-9a-f]{8}$/;
 const forms = "write file:///FOLDER or s3://BUCKET/PREFIX?region=REGION";
 
-/** Opens a store. Nothing is read or written yet. @throws {ArchiveError} `invalid_archive`, with what to do. */
+/**
+ * Opens a store. Nothing is read or written yet.
+ *
+ * @throws {ArchiveError} `invalid_archive`, with what to do. @throws {ConfigError} for a key file.
+ */
 export function openStore(url: string, access: StoreAccess): OpenedStore {
-  const keys = access.keyFile === undefined ? [] : readKeys(access.keyFile);
+  const keys = keysOf(access);
   const { store, ...place } = url.startsWith("s3:")
     ? openBucket(url, access)
     : openFolder(url, access);
-  const random = {
-    bytes: (sizeBytes: number) => crypto.getRandomValues(new Uint8Array(sizeBytes)),
-  };
   return {
-    store: new SealedStore(store, { keys, random, clock: new SystemClock() }),
+    store: new SealedStore(store, { keys, random: secureRandom, clock: new SystemClock() }),
     ...place,
   };
 }
@@ -164,30 +173,13 @@ function required(environment: StoreAccess["environment"], name: string): string
   throw new ArchiveError("invalid_archive", `Cannot open the bucket: ${name} is not set`);
 }
 
-/** Reads a key file. Empty lines, and those that begin with "#", do not count. */
-function readKeys(path: string): Uint8Array[] {
-  let text: string;
-  try {
-    text = Deno.readTextFileSync(path);
-  } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    const message = `Cannot read the key file ${path}: ${reason}`;
-    throw new ArchiveError("invalid_archive", message, { cause: error });
-  }
-  const keys: Uint8Array[] = [];
-  for (const [index, line] of text.split("\n").entries()) {
-    const key = line.trim();
-    if (key === "" || key.startsWith("#")) continue;
-    if (!keyLinePattern.test(key)) {
-      const wanted = `a key has ${archiveKeySizeBytes * 2} hex digits; make one with: ` +
-        `openssl rand -hex ${archiveKeySizeBytes}`;
-      const message = `Cannot use line ${index + 1} of the key file ${path}: ${wanted}`;
-      throw new ArchiveError("invalid_archive", message);
-    }
-    keys.push(Uint8Array.fromHex(key));
-  }
-  if (keys.length > 0) return keys;
-  throw new ArchiveError("invalid_archive", `Cannot use the key file ${path}: it has no key`);
+/** Returns the keys of both files. Those for archives alone come first, so they go on encrypting. */
+function keysOf({ keyFile, encryptionKeyFile }: StoreAccess): readonly NamedKey[] {
+  if (keyFile === noKeyId) return [];
+  return [
+    ...keyFile === undefined ? [] : readKeyFile(keyFile, { mayLackIds: true }),
+    ...encryptionKeyFile === undefined ? [] : readKeyFile(encryptionKeyFile),
+  ];
 }
 
 function refused(url: string, advice: string): ArchiveError {

@@ -12,7 +12,7 @@ import {
   type FoundWrites,
   prefixRange,
 } from "../../sharding/mod.ts";
-import { DenoDisk, SystemClock } from "../../storage/env/mod.ts";
+import { SystemClock } from "../../storage/env/mod.ts";
 import { keyJson } from "../wire/entries.ts";
 import { keyText } from "../wire/keys.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
@@ -23,7 +23,7 @@ import type { CliIo } from "./cli_io.ts";
 import { prefixText } from "./key_argument.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
 import { printTable, Progress, shellWord, writerText } from "./output.ts";
-import { wholeNumber, withExamples } from "./verb_options.ts";
+import { diskOf, wholeNumber, withExamples } from "./verb_options.ts";
 
 interface FindOptions extends ArchiveOptions {
   readonly key?: string;
@@ -76,7 +76,7 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const progress = new Progress(io, { unit: "pieces", total: 1 });
   const reading = {
     store: archive.store,
-    disk: new DenoDisk(),
+    disk: diskOf(io, options),
     clock: new SystemClock(),
     scratchDirectory,
     onProgress: (done: { readBytes: number; totalBytes: number }) =>

@@ -4,12 +4,20 @@
  * @module
  */
 import type { Command } from "commander";
+import { noKeyId } from "../../storage/env/mod.ts";
 import { type OpenedStore, openStore } from "../archive/open_store.ts";
 import { usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { queryOf } from "./key_argument.ts";
 import { ageText } from "./output.ts";
-import { clientOf, type ServerVerbOptions, withServer } from "./verb_options.ts";
+import {
+  clientOf,
+  keyFileOf,
+  type KeyOptions,
+  type ServerVerbOptions,
+  withKeys,
+  withServer,
+} from "./verb_options.ts";
 
 /** Options of a verb for the archive that the cluster has. */
 export interface TargetOptions extends ServerVerbOptions {
@@ -17,7 +25,7 @@ export interface TargetOptions extends ServerVerbOptions {
 }
 
 /** Options of a verb that works without a server too. */
-export interface ArchiveOptions extends TargetOptions {
+export interface ArchiveOptions extends TargetOptions, KeyOptions {
   readonly from?: string;
   readonly keyFile?: string;
 }
@@ -29,14 +37,14 @@ export function withTarget(command: Command): Command {
   );
 }
 
-/** Adds `--from` and `--key-file`, and those of {@linkcode withTarget}. */
+/** Adds `--from`, the files with keys, and those of {@linkcode withTarget}. */
 export function withArchive(command: Command): Command {
   return withTarget(
-    command
+    withKeys(command)
       .option("--from <url>", "read this archive; no server is needed")
       .option(
         "--key-file <file>",
-        "file with the keys of an encrypted archive (or ANKYLO_ARCHIVE_KEY_FILE)",
+        "file with keys for archives alone, or none (or ANKYLO_ARCHIVE_KEY_FILE)",
       ),
   );
 }
@@ -56,7 +64,8 @@ export async function openArchive(
   const opened = openStore(archive?.target ?? options.from ?? "", {
     environment: io.environment,
     directory: givenPath(io, "."),
-    keyFile: keyFile === undefined ? undefined : givenPath(io, keyFile),
+    keyFile: keyFile === undefined || keyFile === noKeyId ? keyFile : givenPath(io, keyFile),
+    encryptionKeyFile: keyFileOf(io, options),
   });
   return { ...opened, own: archive?.past };
 }

@@ -7,15 +7,23 @@
  */
 import type { Command } from "commander";
 import { auditDirectory, type AuditSeal, readIdentity, readSeals } from "../../sharding/mod.ts";
-import { DenoDisk, SystemClock } from "../../storage/env/mod.ts";
+import { SystemClock } from "../../storage/env/mod.ts";
 import { type AuditReport, verifyTrail } from "../access/audit_seals.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
 import { printJson, printPairs } from "./output.ts";
-import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
+import {
+  clientOf,
+  diskOf,
+  type KeyOptions,
+  type ServerVerbOptions,
+  withExamples,
+  withKeys,
+  withServer,
+} from "./verb_options.ts";
 
-interface VerifyOptions extends ServerVerbOptions {
+interface VerifyOptions extends ServerVerbOptions, KeyOptions {
   readonly dataDir?: string;
 }
 
@@ -27,7 +35,7 @@ export function addAudit(program: Command, io: CliIo): void {
     .command("verify")
     .description("name the first line that does not fit its seal, or those that the cluster keeps")
     .option("--data-dir <dir>", "data folder (or ANKYLO_DATA_DIR; default ./data without --url)");
-  withExamples(withServer(verify), [
+  withExamples(withServer(withKeys(verify)), [
     "audit verify --data-dir ./data",
     "audit verify --data-dir ./copy-of-node1 --url http://10.0.0.2:4512",
     "audit verify --url http://127.0.0.1:4512",
@@ -45,7 +53,7 @@ export function addAudit(program: Command, io: CliIo): void {
 }
 
 async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditReport> {
-  const disk = new DenoDisk();
+  const disk = diskOf(io, options);
   const folder = givenPath(io, options.dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? "./data");
   const identity = readIdentity(disk, folder);
   if (identity === undefined) {

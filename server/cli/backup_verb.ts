@@ -5,7 +5,7 @@
  */
 import type { Command } from "commander";
 import { openScratch } from "../../sharding/mod.ts";
-import { DenoDisk, SystemClock } from "../../storage/env/mod.ts";
+import { SystemClock } from "../../storage/env/mod.ts";
 import { readQuery } from "../wire/fields.ts";
 import { versionstampText } from "../wire/times.ts";
 import { type ArchiveTask, runArchiveTask, taskQuery } from "../archive/archive_tasks.ts";
@@ -42,7 +42,7 @@ import {
   shellWord,
   sizeText,
 } from "./output.ts";
-import { clientOf, duration, wholeNumber, withExamples } from "./verb_options.ts";
+import { clientOf, diskOf, duration, wholeNumber, withExamples } from "./verb_options.ts";
 
 const route = "/v1/admin/backups";
 const timeHelp = '14:05, "yesterday 14:05", "2026-12-03 14:05" or a versionstamp';
@@ -256,7 +256,7 @@ export async function runTask(
     return await runArchiveTask(type, {
       store,
       clock: new SystemClock(),
-      scratch: () => openScratch({ disk: new DenoDisk(), directory: scratchDirectory }),
+      scratch: () => openScratch({ disk: diskOf(io, options), directory: scratchDirectory }),
       onProgress: ({ doneBytes, totalBytes }) => progress.update(doneBytes, totalBytes),
     }, fields) as Record<string, unknown>;
   } finally {

@@ -7,16 +7,24 @@
  */
 import type { Command } from "commander";
 import { checkDataFolder, checkFolderIndexes } from "../../sharding/mod.ts";
-import { DenoDisk, SystemClock } from "../../storage/env/mod.ts";
+import { SystemClock } from "../../storage/env/mod.ts";
 import { indexCheckObject } from "../routes/indexes.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { indexesRoute, type IndexName, keysShown } from "./index_verb.ts";
 import { runJob } from "./job_follower.ts";
 import { flatten, printJson, printPairs, printTable, Progress } from "./output.ts";
-import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
+import {
+  clientOf,
+  diskOf,
+  type KeyOptions,
+  type ServerVerbOptions,
+  withExamples,
+  withKeys,
+  withServer,
+} from "./verb_options.ts";
 
-interface CheckOptions extends ServerVerbOptions {
+interface CheckOptions extends ServerVerbOptions, KeyOptions {
   readonly dataDir?: string;
   readonly indexes?: boolean;
 }
@@ -43,7 +51,7 @@ export function addCheck(program: Command, io: CliIo): void {
     .description("look for damage: read every byte of a closed data folder, or of a running node")
     .option("--data-dir <dir>", "closed folder to check (default ./data without --url)")
     .option("--indexes", "compare the indexes with the keys instead, both ways");
-  withExamples(withServer(command), [
+  withExamples(withServer(withKeys(command)), [
     "check --data-dir ./data",
     "check --url http://127.0.0.1:4512",
     "check --indexes --url http://127.0.0.1:4512",
@@ -54,17 +62,18 @@ export function addCheck(program: Command, io: CliIo): void {
     }
     if (options.indexes === true) return await checkIndexes(io, options);
     const report = options.url === undefined
-      ? await checkOffline(io, options.dataDir ?? "./data")
+      ? await checkOffline(io, options)
       : await checkLive(io, options);
     await printReport(io, report, options);
   });
 }
 
-async function checkOffline(io: CliIo, dataDirectory: string): Promise<Report> {
+async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
+  const { dataDir: dataDirectory = "./data" } = options;
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {
     return await checkDataFolder({
-      disk: new DenoDisk(),
+      disk: diskOf(io, options),
       clock: new SystemClock(),
       dataDirectory,
       onProgress: ({ checkedBytes, totalBytes }) => progress.update(checkedBytes, totalBytes),
@@ -103,7 +112,11 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
   const { url, dataDir: dataDirectory = "./data" } = options;
   const report = (url === undefined
     ? indexCheckObject(
-      await checkFolderIndexes({ disk: new DenoDisk(), clock: new SystemClock(), dataDirectory }),
+      await checkFolderIndexes({
+        disk: diskOf(io, options),
+        clock: new SystemClock(),
+        dataDirectory,
+      }),
     )
     : await runJob(io, clientOf(io, options), {
       path: `${indexesRoute}/check`,

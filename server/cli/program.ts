@@ -163,7 +163,7 @@ function addHelp(program: Command, io: CliIo): void {
 
 /** Advice by the code and the message of a failure. The texts for `unreachable` are those of the runtime. */
 const advices: readonly (readonly [RegExp, string])[] = [
-  [/^key_missing: /, "give the right file with --key-file"],
+  [/^key_missing: /, "give the right file with --encryption-key-file, or with --key-file"],
   [/^unauthorized: /, "give a token with --token or ANKYLO_TOKEN"],
   [/^unreachable: .*UnknownIssuer/, "give the authority with --tls-ca or ANKYLO_TLS_CA"],
   [/^unreachable: .*invalid HTTP version/, "the server may speak https://"],

@@ -7,13 +7,13 @@
  */
 import type { Command } from "commander";
 import { groupTitle, recoverQuorum, type RecoverReport } from "../../sharding/mod.ts";
-import { DenoDisk, SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { type OutputForm, printJson, printPairs, printTable } from "./output.ts";
-import { withExamples, withOutput } from "./verb_options.ts";
+import { diskOf, type KeyOptions, withExamples, withKeys, withOutput } from "./verb_options.ts";
 
-interface RecoverOptions {
+interface RecoverOptions extends KeyOptions {
   readonly dataDir: string;
   readonly yes?: boolean;
   readonly force?: boolean;
@@ -29,7 +29,7 @@ export function addRecoverQuorum(program: Command, io: CliIo): void {
     .requiredOption("--data-dir <dir>", "data folder of the surviving node, which must be stopped")
     .option("--yes", "do it; without this flag nothing is changed")
     .option("--force", "do it even if the node was just getting new shards, and may lose them");
-  withOutput(command);
+  withOutput(withKeys(command));
   withExamples(command, [
     "recover-quorum --data-dir ./data-cluster/node1",
     "recover-quorum --data-dir ./data-cluster/node1 --yes",
@@ -39,7 +39,7 @@ export function addRecoverQuorum(program: Command, io: CliIo): void {
 
 async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   const report = await recoverQuorum({
-    disk: new DenoDisk(),
+    disk: diskOf(io, options),
     clock: new SystemClock(),
     random: new SeededRandom(seedFromHost()),
     logger: silentLogger,

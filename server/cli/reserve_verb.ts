@@ -12,7 +12,7 @@ import { DenoDisk, type Disk } from "../../storage/env/mod.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { type OutputForm, printJson, sizeText } from "./output.ts";
-import { size, withExamples, withOutput } from "./verb_options.ts";
+import { size, withExamples, withKeys, withOutput } from "./verb_options.ts";
 
 interface ReserveOptions {
   readonly dataDir?: string;
@@ -29,7 +29,10 @@ export function addReserve(program: Command, io: CliIo): void {
     .helpCommand(false);
   withExamples(command, ["reserve make 2GiB --data-dir /var/lib/ankylo", "reserve free"]);
   const part = (name: string, description: string) =>
-    withOutput(command.command(name, { isDefault: name === "show" }).description(description))
+    // It needs no keys. Scripts give all verbs for a folder the same flags.
+    withKeys(withOutput(command.command(name, { isDefault: name === "show" }))).description(
+      description,
+    )
       .option("--data-dir <dir>", "data folder (or ANKYLO_DATA_DIR; default ./data)");
   part("show", "show the size of the reserve")
     .action((options: ReserveOptions) => runReserve(io, options));

@@ -7,7 +7,7 @@
  * @module
  */
 import { archivedKeys, planArchived } from "../../sharding/mod.ts";
-import { DenoDisk, SystemClock } from "../../storage/env/mod.ts";
+import { SystemClock } from "../../storage/env/mod.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import type { CliIo } from "./cli_io.ts";
 import { prefixText } from "./key_argument.ts";
@@ -21,6 +21,7 @@ import {
   Progress,
   sizeText,
 } from "./output.ts";
+import { diskOf, type KeyOptions } from "./verb_options.ts";
 
 /** Bytes of the archive that are read at most. */
 const readBytesMax = 1_073_741_824;
@@ -28,7 +29,11 @@ const readBytesMax = 1_073_741_824;
 /** Shows the plan of a restore. Nothing is changed. */
 export async function showPlan(
   io: CliIo,
-  options: { readonly prefix?: string; readonly keyBase64?: boolean; readonly output: OutputForm },
+  options: KeyOptions & {
+    readonly prefix?: string;
+    readonly keyBase64?: boolean;
+    readonly output: OutputForm;
+  },
   { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
 ): Promise<void> {
   const { past: { folder }, version: to } = moment;
@@ -37,7 +42,7 @@ export async function showPlan(
     store: archive.store,
     folder,
   }, state);
-  const disk = new DenoDisk();
+  const disk = diskOf(io, options);
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_restore_" });
   const progress = new Progress(io, { unit: "bytes", total: totalBytes });
   const enough = new AbortController();

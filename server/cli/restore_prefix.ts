@@ -13,7 +13,7 @@
  * @module
  */
 import { archivedKeys, type StoredEntry } from "../../sharding/mod.ts";
-import { DenoDisk, latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
+import { latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../wire/limits.ts";
 import { durationText, parseTime, timeText, versionstampText } from "../wire/times.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
@@ -23,10 +23,10 @@ import { readImportLine } from "./import_line.ts";
 import { prefixText, queryOf } from "./key_argument.ts";
 import { grouped, printJson, printTable, Progress, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
-import { clientOf, type ServerVerbOptions } from "./verb_options.ts";
+import { clientOf, diskOf, type KeyOptions, type ServerVerbOptions } from "./verb_options.ts";
 
 /** Options of a restore into the running cluster. */
-export interface PrefixOptions extends ServerVerbOptions {
+export interface PrefixOptions extends KeyOptions, ServerVerbOptions {
   readonly prefix?: string;
   readonly keyBase64?: boolean;
   readonly intoPrefix?: string;
@@ -144,7 +144,7 @@ async function writeDifferences(
   const reading = {
     store: archive.store,
     folder: moment.past.folder,
-    disk: new DenoDisk(),
+    disk: diskOf(io, options),
     clock: new SystemClock(),
     scratchDirectory: `${folder}/pieces`,
     onProgress: (done: { readBytes: number; totalBytes: number }) =>

@@ -11,7 +11,7 @@
  */
 import type { Command } from "commander";
 import { ArchiveError, pausedText, restoreFolder } from "../../sharding/mod.ts";
-import { DenoDisk, SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
 import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
@@ -23,7 +23,7 @@ import { ageText, grouped, printJson, Progress, sizeText } from "./output.ts";
 import { restoreIntoCluster } from "./restore_into_cluster.ts";
 import { showPlan } from "./restore_plan.ts";
 import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
-import { wholeNumber, withExamples } from "./verb_options.ts";
+import { diskOf, wholeNumber, withExamples } from "./verb_options.ts";
 
 interface RestoreOptions extends ArchiveOptions, PrefixOptions {
   readonly to: string;
@@ -138,7 +138,7 @@ async function restoreInto(
       prefix: prefixText(options.prefix, options.keyBase64),
       layout: { shardCount: options.shards },
       renewsTtl: options.renewTtl,
-      disk: new DenoDisk(),
+      disk: diskOf(io, options),
       clock: new SystemClock(),
       random: new SeededRandom(seedFromHost()),
       logger: silentLogger,
@@ -151,9 +151,11 @@ async function restoreInto(
     for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
     const tookMs = Math.round(performance.now() - startMs);
     if (options.output === "json") return await printJson(io, { ...report, tookMs });
+    const { encryptionKeyFile: keyFile } = options;
+    const keys = keyFile === undefined ? "" : ` --encryption-key-file ${keyFile}`;
     await io.write(
       `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +
-        `ankylo serve --data-dir ${options.dataDir}\n`,
+        `ankylo serve --data-dir ${options.dataDir}${keys}\n`,
     );
   } finally {
     progress.stop();

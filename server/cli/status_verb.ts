@@ -7,6 +7,7 @@
  * @module
  */
 import type { Command } from "commander";
+import type { EncryptionView } from "../../sharding/mod.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { heldShards, ledShards, type MemberRow } from "./members_verb.ts";
@@ -20,6 +21,7 @@ import {
   visible,
 } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
+import { keysText } from "./vacuum_verb.ts";
 
 interface StatusOptions extends ServerVerbOptions {
   readonly all?: boolean;
@@ -31,6 +33,8 @@ interface NodeStatus {
   readonly role: string;
   readonly version: string;
   readonly uptimeMs: number;
+  /** Absent on older versions. */
+  readonly encryption?: EncryptionView;
   readonly statistics: {
     readonly tree?: {
       readonly levels: readonly { readonly sizeBytes: number }[];
@@ -101,6 +105,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       lagEntries,
       version: found?.version ?? null,
       uptimeMs: found?.uptimeMs ?? null,
+      encryption: found?.encryption ?? null,
       sizeBytes: tree === undefined
         ? null
         : tree.levels.reduce((sum, { sizeBytes }) => sum + sizeBytes, tree.memtableBytes),
@@ -117,6 +122,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   const shown = <Value>(value: Value | null, text: (value: Value) => string) =>
     value === null ? "" : text(value);
   const isPlaced = typeof cluster.replicas === "number";
+  const hasKeys = nodes.some(({ encryption }) => typeof encryption?.keyId === "string");
   await printTable(
     io,
     [
@@ -127,6 +133,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       "version",
       "up",
       "data",
+      ...hasKeys ? ["by key"] : [],
       "lag",
       "API",
     ],
@@ -139,6 +146,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       node.version ?? "",
       shown(node.uptimeMs, ageText),
       shown(node.sizeBytes, sizeText),
+      ...hasKeys ? [shown(node.encryption, keysText)] : [],
       shown(node.lagEntries, String),
       node.url,
     ]),

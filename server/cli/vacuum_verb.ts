@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import type { NodeKeys } from "../access/key_rotation.ts";
 import { parseDurationMs } from "../wire/times.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
@@ -78,11 +79,36 @@ async function runVacuum(io: CliIo, options: VacuumOptions): Promise<void> {
   const result = await runJob(io, client, { path: route, name: "vacuum", body });
   if (options.output === "json") return await printJson(io, result);
   await printPairs(io, resultPairs(result));
+  if (result.encryption !== undefined) await printKeys(io, result.encryption as KeysByNode);
   if (result.droppedCount !== 0) return;
   await io.write(
     "old versions and deleted keys stay for their retention: `ankylo vacuum --report` shows how " +
       "many,\nand `ankylo retention set PREFIX 0s` lets them go at once\n",
   );
+}
+
+type KeysByNode = Readonly<Record<string, NodeKeys | null>>;
+
+/** Prints the keys that each node still needs. */
+async function printKeys(io: CliIo, nodes: KeysByNode): Promise<void> {
+  const rows = Object.entries(nodes).map(([name, node]) => [
+    name,
+    node === null ? "no answer" : keysText(node) + (node.reason === null ? "" : `; ${node.reason}`),
+  ]);
+  await printTable(io, ["node", "by key"], rows);
+  const ids = new Set(
+    Object.values(nodes).flatMap((node) => node ? Object.keys(node.bytesByKeyId) : ""),
+  );
+  await io.write(
+    ids.size === 1
+      ? `all nodes have all data under the key ${[...ids]}; backups may need older keys\n`
+      : "keep all keys: start every node with the same key file, and vacuum again\n",
+  );
+}
+
+/** Returns the sizes by key for people. */
+export function keysText({ bytesByKeyId }: Pick<NodeKeys, "bytesByKeyId">): string {
+  return Object.entries(bytesByKeyId).map(([id, bytes]) => `${id} ${sizeText(bytes)}`).join(", ");
 }
 
 async function showHolders(io: CliIo, options: VacuumOptions): Promise<void> {

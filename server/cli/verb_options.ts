@@ -4,6 +4,8 @@
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { DenoDisk, type Disk } from "../../storage/env/mod.ts";
+import { readKeyRing } from "../config/key_file.ts";
 import { parseSize } from "../config/values.ts";
 import { parseDurationMs, parseMoment, timeText } from "../wire/times.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
@@ -30,6 +32,28 @@ export function withOutput(command: Command): Command {
       "table",
     ),
   );
+}
+
+/** Options of every verb that reads or writes data without a server. */
+export interface KeyOptions {
+  readonly encryptionKeyFile?: string;
+}
+
+/** Adds `--encryption-key-file`. */
+export function withKeys(command: Command): Command {
+  const description = "file with the keys of encrypted data (or ANKYLO_ENCRYPTION_KEY_FILE)";
+  return command.option("--encryption-key-file <file>", description);
+}
+
+/** Returns the key file in the options or the environment. */
+export function keyFileOf(io: CliIo, options: KeyOptions): string | undefined {
+  const path = options.encryptionKeyFile ?? io.environment("ANKYLO_ENCRYPTION_KEY_FILE");
+  return path === undefined ? undefined : givenPath(io, path);
+}
+
+/** Returns the disk of this machine, with the keys of that file. @throws {ConfigError} */
+export function diskOf(io: CliIo, options: KeyOptions): Disk {
+  return new DenoDisk(undefined, readKeyRing(keyFileOf(io, options)));
 }
 
 /** Adds `--url`, `--token`, `--tls-ca` and `--output`. */

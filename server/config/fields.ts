@@ -321,10 +321,16 @@ const archiveFields: readonly ConfigField[] = [
     bounds: [mebibyte, 1_024 * gibibyte],
   },
   {
+    name: "encryptionKeyFile",
+    kind: "text",
+    shape: "FILE",
+    description: "file with the keys that encrypt data and archives, ID:HEX, the newest first",
+  },
+  {
     name: "archiveKeyFile",
     kind: "text",
     shape: "FILE",
-    description: "file with the keys that encrypt archives, one a line, the newest first",
+    description: "file with keys for archives alone, one a line, the newest first; or none",
   },
   {
     name: "backupFull",

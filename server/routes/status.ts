@@ -64,6 +64,10 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
           })),
           "The places outside the cluster where its data is kept",
         ),
+        encryption: objectSchema("Encryption", {
+          keyId: described("string|null", "Key that encrypts the data of this node"),
+          bytesByKeyId: described("object", "Log and tables by their key; none is plain text"),
+        }),
         stopping: "boolean",
         removed: described("string|null", "Reason why the node is no member any more"),
         startedAt: "string",
@@ -89,6 +93,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
               rpoMs: status?.rpoMs ?? null,
             };
           }),
+          encryption: node.encryption(),
           stopping: closing.aborted,
           removed: cluster.removal ?? null,
           startedAt,
@@ -137,6 +142,7 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,
     standby: { lagMs: standbyLag(node)?.lagMs },
+    encryptionBytes: node.encryption().bytesByKeyId,
     http: server.statistics(),
     audit: server.audit.counts,
     ...server.quotas.statistics(),

@@ -6,6 +6,7 @@
  */
 import type { Database, Holder, VacuumReport } from "../../sharding/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
+import type { KeyRotation } from "../access/key_rotation.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
@@ -72,7 +73,7 @@ const holderSchema = objectSchema("Holder", {
 });
 
 /** Routes of VACUUM. */
-export function vacuumRoutes(jobs: Jobs): readonly Route[] {
+export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[] {
   return [
     route({
       method: "POST",
@@ -100,7 +101,14 @@ export function vacuumRoutes(jobs: Jobs): readonly Route[] {
           return jobs.start(exchange, {
             kind: "vacuum",
             parameters: { ...shown, ioBytesPerSecond },
-            run: (onProgress) => node.vacuum({ prefix, ioBytesPerSecond, onProgress }),
+            run(onProgress) {
+              const own = node.vacuum({ prefix, ioBytesPerSecond, onProgress });
+              if (prefix !== undefined || node.encryption().keyId === null) return own;
+              return own.then(async (result) => ({
+                ...result,
+                encryption: await rotation.run({ ioBytesPerSecond }),
+              }));
+            },
           });
         }
         if (ioBytesPerSecond !== undefined) {

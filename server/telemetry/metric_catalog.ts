@@ -19,6 +19,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   uptime_seconds: ["gauge", "Time since the node was opened"],
   value_size_bytes_max: ["gauge", "Largest value that the node accepts"],
   certificate_end_time: ["gauge", "End of a certificate in use, in seconds since 1970"],
+  encryption_bytes: ["gauge", "Size of log and tables, by the id of their key; none is plain text"],
 
   http_requests: ["counter", "Answers, by operation and class of status"],
   http_request_duration_seconds: [
@@ -476,6 +477,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
 export const metricLabels: Readonly<Record<string, readonly string[]>> = {
   build_info: ["version", "deno"],
   certificate_end_time: ["use"],
+  encryption_bytes: ["key"],
   http_requests: ["operation", "class"],
   http_request_duration: ["operation"],
   process_cpu_seconds: ["mode"],

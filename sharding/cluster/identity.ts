@@ -17,6 +17,7 @@
  * folders. Format 2 has no `lastSegment`. Format 1 belongs to a lone node and has neither id, nonce, role nor
  * founders. They are read, and written anew. Format 5 is format 4 and `"shards"`, once one was split or merged.
  * Format 6 is the same for a folder that need not hold all shards: older versions would take it for the whole.
+ * Format 7 is that of a folder with encryption, with or without `"shards"`: older versions would see damage in it.
  *
  * `CLAIM` holds the nonce of a node that is not in a cluster yet: see `founding.ts`. It goes once `NODE` is
  * there, because a nonce counts once.
@@ -38,8 +39,9 @@ import type { Member, MemberRole } from "./member.ts";
 import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "./shard_layout.ts";
 import { firstShards, type ShardRecord } from "./shards_state.ts";
 
-/** The newest format, and those of a folder with all shards, with the first ones, and with the plain layout. */
-const identityFormat = 6;
+/** Formats of a folder with encryption, with some shards, with all, with the first ones, and with the plain layout. */
+const identityFormat = 7;
+const placedFormat = 6;
 const shardsFormat = 5;
 const layoutFormat = 4;
 const plainFormat = 3;
@@ -268,11 +270,21 @@ export function readIdentity(disk: Disk, directory: string): NodeIdentity | unde
   return readIdentityFile(disk, path);
 }
 
+/** Tells whether a folder has an identity without encryption. @throws {StorageError} `corruption` */
+export function isPlainFolder(disk: Disk, directory: string): boolean {
+  const path = `${directory}/${identityName}`;
+  return disk.exists(path) && parseFields(readText(disk, path), path).format !== identityFormat;
+}
+
 /** Reads an identity from a file of any name. @throws {StorageError} */
 export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   const fields = parseFields(readText(disk, path), path);
   const { format, clusterId, nodeName, checksum } = fields;
-  if (![1, 2, plainFormat, layoutFormat, shardsFormat, identityFormat].includes(Number(format))) {
+  if (
+    ![1, 2, plainFormat, layoutFormat, shardsFormat, placedFormat, identityFormat].includes(
+      Number(format),
+    )
+  ) {
     throw new StorageError(
       "unsupported_format",
       `Cannot open ${path}: it has format ${String(format)}, known is ${identityFormat}`,
@@ -309,8 +321,10 @@ export async function writeIdentity(
 ): Promise<void> {
   const { shardCount, partition, shards, ...others } = identity;
   const isPlain = layoutText(identity) === layoutText(plainLayout);
-  const format = shards?.placed === undefined ? shardsFormat : identityFormat;
-  const fields = shards !== undefined
+  const format = shards?.placed === undefined ? shardsFormat : placedFormat;
+  const fields = disk.keys !== undefined
+    ? { format: identityFormat, ...others, shardCount, partition, shards }
+    : shards !== undefined
     ? { format, ...others, shardCount, partition, shards }
     : isPlain
     ? { format: plainFormat, ...others }

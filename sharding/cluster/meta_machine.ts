@@ -3,6 +3,7 @@
  *
  * ```
  * STATE   JSON line: {"format":1,"index","term","checksum","state"}
+ *         with encryption: {"format":3,"checksum","encrypted":"<that line, in base64>"}
  * entry   u64 microseconds since the Unix epoch (the header) | each command as JSON
  * ```
  *
@@ -20,8 +21,17 @@ import type {
   StateMachine,
 } from "../../consensus/mod.ts";
 import type { Clock, Disk } from "../../storage/env/mod.ts";
-import { ByteReader, ByteWriter, DiskError, invariant } from "../../storage/env/mod.ts";
-import { StorageError } from "../../storage/mod.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  decryptWhole,
+  DiskError,
+  encryptWhole,
+  invariant,
+  type KeyRing,
+  MalformedBytesError,
+} from "../../storage/env/mod.ts";
+import { asStorageError, StorageError } from "../../storage/mod.ts";
 import type { AuditSeal } from "./access_state.ts";
 import { groupDirectory, metaGroupId } from "./data_folder.ts";
 import type { AdminOutcome } from "./member.ts";
@@ -40,6 +50,7 @@ const fileName = "STATE";
 const fileFormat = 1;
 /** The same, of a cluster that has made tokens. A program that knows no rights would let everybody in. */
 const closedFormat = 2;
+const encryptedFormat = 3;
 const headerSizeBytes = 8;
 
 /** The contents of the file: the state as of a log entry. */
@@ -47,6 +58,8 @@ export interface MetaFile {
   readonly index: number;
   readonly term: number;
   readonly state: MetaState;
+  /** Set if it was read from an encrypted file. */
+  readonly keyId?: string;
 }
 
 /** A {@linkcode StateMachine} over a {@linkcode MetaState}. */
@@ -66,9 +79,9 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
   }
 
   /**
-   * Opens the machine of a folder.
+   * Opens the machine of a folder. A file under another key than the first is written anew.
    *
-   * @throws {StorageError} `corruption`, `unsupported_format`, `io`, `sync_failed`.
+   * @throws {StorageError} `corruption`, `key_missing`, `disk_full`, `unsupported_format`, `io`, `sync_failed`.
    */
   static async open(config: MetaMachineConfig): Promise<MetaMachine> {
     const { disk, directory } = config;
@@ -80,7 +93,9 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
     }
     // A killed process may have left a name that is not durable, and the log is cut up to this file.
     await synced(() => disk.syncDirectory(directory));
-    return new MetaMachine(config, durable);
+    const machine = new MetaMachine(config, durable);
+    if (durable.keyId !== disk.keys?.firstId) await machine.#write(durable);
+    return machine;
   }
 
   /** Writes the file of a new group whose first entry has left a state. @throws {StorageError} */
@@ -203,7 +218,7 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
     try {
       const file = disk.open(temporary, "create");
       try {
-        await file.write(encode(durable), 0);
+        await file.write(encrypted(encode(durable), disk.keys), 0);
         // Nothing rests on the new file yet: a full disk is no failure of the old one.
         await synced(() => file.sync(), { isNew: true });
       } finally {
@@ -224,11 +239,11 @@ export class MetaMachine implements StateMachine<AdminOutcome> {
 /**
  * Reads the file in a group's folder. Returns `undefined` if there is none.
  *
- * @throws {StorageError} `corruption`, `unsupported_format`.
+ * @throws {StorageError} `corruption`, `unsupported_format`, `key_missing`.
  */
 export function readMetaFile(disk: Disk, directory: string): MetaFile | undefined {
   const path = `${directory}/${fileName}`;
-  return disk.exists(path) ? parse(readText(disk, path), path) : undefined;
+  return disk.exists(path) ? parse(readText(disk, path), path, disk.keys) : undefined;
 }
 
 /** Returns the seals of the audit that a data folder has stored. @throws {StorageError} */
@@ -250,7 +265,14 @@ function encode({ index, term, state }: MetaFile): Uint8Array {
   return new TextEncoder().encode(`${head.slice(0, -1)},"state":${text}}\n`);
 }
 
-function parse(text: string, path: string): MetaFile {
+function encrypted(line: Uint8Array, keys: KeyRing | undefined): Uint8Array {
+  if (keys === undefined) return line;
+  const encrypted = encryptWhole(keys, fileName, line).toBase64();
+  const fields = { format: encryptedFormat, checksum: crc32(encrypted), encrypted };
+  return new TextEncoder().encode(`${JSON.stringify(fields)}\n`);
+}
+
+function parse(text: string, path: string, keys?: KeyRing): MetaFile {
   const corrupt = (why: string) => new StorageError("corruption", `Cannot read ${path}: ${why}`);
   let fields: Partial<Record<string, unknown>>;
   try {
@@ -258,11 +280,23 @@ function parse(text: string, path: string): MetaFile {
   } catch {
     throw corrupt("it is not JSON");
   }
-  const { format, index, term, checksum, state } = fields;
+  const { format, index, term, checksum, state, encrypted } = fields;
+  if (format === encryptedFormat) {
+    // First, so that damage is never taken for another key.
+    if (checksum !== crc32(String(encrypted))) throw corrupt("its checksum is wrong");
+    try {
+      const bytes = Uint8Array.fromBase64(String(encrypted));
+      const { keyId, content } = decryptWhole(keys, bytes, { name: fileName, path });
+      return { ...parse(decoder.decode(content), path), keyId };
+    } catch (error) {
+      const isMalformed = error instanceof MalformedBytesError || error instanceof SyntaxError;
+      throw isMalformed ? corrupt(error.message) : asStorageError(error);
+    }
+  }
   if (format !== fileFormat && format !== closedFormat) {
     throw new StorageError(
       "unsupported_format",
-      `Cannot read ${path}: it has format ${String(format)}, known is ${closedFormat}`,
+      `Cannot read ${path}: it has format ${String(format)}, known is ${encryptedFormat}`,
     );
   }
   const found = crc32(`${String(index)} ${String(term)} ${JSON.stringify(state)}`);

@@ -45,6 +45,7 @@ import {
   logDirectory,
   metaGroupId,
 } from "./data_folder.ts";
+import { openFolderKeys } from "./folder_keys.ts";
 import { heldShards, IdentityFile, readIdentity } from "./identity.ts";
 import { MetaMachine } from "./meta_machine.ts";
 import { memberOfId } from "./meta_state.ts";
@@ -109,6 +110,7 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   await using opened = new AsyncDisposableStack();
   const lock = await lockDataFolder({ disk, logger, dataDirectory });
   opened.defer(() => lock.release());
+  await openFolderKeys(request);
   const directoryOf = (groupId: number) => groupDirectory(dataDirectory, groupId);
   const machine = await MetaMachine.open({ disk, clock, directory: directoryOf(metaGroupId) });
   const file = new IdentityFile(disk, dataDirectory, identity);

@@ -32,6 +32,7 @@ import {
   logDirectory,
   metaGroupId,
 } from "../cluster/data_folder.ts";
+import { checkFolderKeys } from "../cluster/folder_keys.ts";
 import { readIdentity } from "../cluster/identity.ts";
 import { readMetaFile } from "../cluster/meta_machine.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
@@ -123,13 +124,14 @@ async function checkTrees(
 /**
  * Checks a closed data folder.
  *
- * @throws {StorageError} `io` if a process has it open.
+ * @throws {StorageError} `io` if a process has it open; `key_missing`.
  * @throws {DiskError} if there is no such folder.
  */
 export async function checkDataFolder(request: FolderCheckRequest): Promise<NodeCheckReport> {
   const { disk, clock, dataDirectory, onProgress } = request;
   const lock = lockForCheck(disk, dataDirectory);
   try {
+    checkFolderKeys(request);
     const found: LogFindings = { entryCount: 0, entryBytes: 0, problems: [] };
     const identity = noteFailure(found.problems, "NODE", () => {
       const read = readIdentity(disk, dataDirectory);

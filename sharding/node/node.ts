@@ -13,6 +13,7 @@
  * @module
  */
 import { type CheckProgress, StorageError, type VacuumReport } from "../../storage/mod.ts";
+import { sumByKeyId } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
@@ -45,6 +46,14 @@ import { sumOf } from "./figures.ts";
 
 export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
 export type { VacuumRequest } from "./vacuum.ts";
+
+/** The encryption of a node's data. */
+export interface EncryptionView {
+  /** The key that encrypts; null without keys. */
+  readonly keyId: string | null;
+  /** Bytes that are not encrypted stand under `none`. */
+  readonly bytesByKeyId: Readonly<Record<string, number>>;
+}
 
 /** An open data folder. */
 export class Node {
@@ -196,6 +205,29 @@ export class Node {
    */
   vacuum(request: VacuumRequest = {}): Promise<VacuumView> {
     return vacuum(this.#parts.shards, request);
+  }
+
+  /** Returns the key that encrypts, and the sizes of log and tables by their key. */
+  encryption(): EncryptionView {
+    const { log, trees } = this.#parts;
+    const sizes = [log, ...trees].flatMap((part) => Object.entries(part.statistics().bytesByKeyId));
+    return { keyId: this.#config.disk.keys?.firstId ?? null, bytesByKeyId: sumByKeyId(sizes) };
+  }
+
+  /**
+   * Writes tables under another key than the first anew, on a node of any role. The log drops such segments by
+   * itself, but that of a witness only once all data nodes have flushed. @throws As `vacuum`.
+   */
+  async reencrypt(request: Pick<VacuumRequest, "ioBytesPerSecond">): Promise<void> {
+    const firstId = this.#config.disk.keys?.firstId;
+    if (firstId === undefined) return;
+    for (const tree of this.#parts.trees) {
+      await tree.flush();
+      const ids = Object.keys(tree.statistics().bytesByKeyId);
+      if (ids.some((id) => id !== firstId)) await tree.vacuum(request);
+    }
+    // A witness hears of flushes by heartbeats, and a group that sleeps has none.
+    for (const { group } of this.#parts.shards) if (group.isLeader) group.wake();
   }
 
   /** Checks that this node has something to vacuum. @throws {ShardError} `no_shard`. */

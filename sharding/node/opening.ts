@@ -1,7 +1,7 @@
 /**
  * Opens the parts of a node in order, and notes how to close them:
  *
- * 1. the lock of the folder;
+ * 1. the lock of the folder, and its keys (`cluster/folder_keys.ts`);
  * 2. the channel to other nodes, and the node's identity (`cluster/founding.ts`);
  * 3. the folders, the node log, and the trees of the shards as of their last flush;
  * 4. the meta group and the groups of the shards;
@@ -15,7 +15,7 @@
  * @module
  */
 import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
-import { hasLinks } from "../../storage/mod.ts";
+import { type Engine, hasLinks } from "../../storage/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
 import { Archives } from "../backup/archives.ts";
@@ -35,6 +35,7 @@ import {
   withAdvice,
 } from "./damaged_data.ts";
 import { dataGroupIds, groupTitle, lockDataFolder, makeFolders } from "../cluster/data_folder.ts";
+import { openFolderKeys } from "../cluster/folder_keys.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
 import { GroupCalls } from "../shard/group_calls.ts";
 import { memberOfId } from "../cluster/meta_state.ts";
@@ -113,6 +114,8 @@ export interface NodeParts extends StatisticsSources {
   readonly control: ClusterControl;
   /** The state of the meta group on this node. */
   readonly machine: MetaMachine;
+  /** Those of all shards here, also of shards that do not serve yet. */
+  readonly trees: readonly Engine[];
   readonly archives: Archives;
   readonly calls: GroupCalls;
   /** Takes work that ends only with the groups and the channel. */
@@ -134,6 +137,7 @@ export async function openParts(
   const startedMs = clock.monotonicMs();
   const lock = await lockDataFolder(config);
   opened.defer(() => lock.release());
+  await openFolderKeys(config);
   const stopping: Promise<void>[] = [];
   opened.defer(() => Promise.all(stopping).then(() => {}));
   const held = await openSound(config, { options, opened });
@@ -251,6 +255,9 @@ export async function openParts(
     ...{ clock, time, startedMs, holdsData, router, control, archives, standby, sampler },
     get shards() {
       return shards.serving;
+    },
+    get trees() {
+      return [...shards.serving, ...shards.coming].map(({ engine }) => engine);
     },
     calls,
     stopping,

@@ -27,6 +27,8 @@ import { type Scratch, staysInScratch } from "./scratch.ts";
 export interface FetchedTable extends LeveledTable {
   /** As in the manifest; 0 for a piece of the log. */
   readonly tree: number;
+  /** The key that has encrypted it, if it was opened. */
+  keyId?: string;
 }
 
 /** A piece whose tables are files in the scratch folder. */
@@ -143,8 +145,9 @@ async function fetchLog(piece: Piece, options: Fetching): Promise<PieceNote> {
   } finally {
     file.close();
   }
-  tables.push({ tree: 0, level: 0, meta });
-  const reader = openTable(scratch, meta);
+  const table: FetchedTable = { tree: 0, level: 0, meta };
+  tables.push(table);
+  const reader = openTable(scratch, table);
   try {
     const slices = options.clock && new Slices(options.clock);
     for (const _ of reader.verifyBlocks()) await slices?.next();
@@ -180,9 +183,10 @@ async function fetchTable(
   } else {
     options.onBytes?.(before.length);
   }
-  tables.push({ tree, level, meta });
+  const table: FetchedTable = { tree, level, meta };
+  tables.push(table);
   // The manifest may not fit the table.
-  openTable(scratch, meta).close();
+  openTable(scratch, table).close();
 }
 
 /** Returns the CRC-32 of many bytes. Lets requests in between. */
@@ -224,9 +228,13 @@ async function write(
   return path;
 }
 
-function openTable({ disk, directory }: Scratch, meta: TableMeta): SstableReader {
+/** Opens a table, and notes its key. */
+function openTable({ disk, directory }: Scratch, table: FetchedTable): SstableReader {
+  const { meta } = table;
   const path = `${directory}/${tableFileName(meta.number)}`;
-  return SstableReader.open({ disk, path, meta, cache: new BlockCache(0) });
+  const reader = SstableReader.open({ disk, path, meta, cache: new BlockCache(0) });
+  table.keyId = reader.keyId;
+  return reader;
 }
 
 /** Returns tables as runs, the newest of each tree first. */

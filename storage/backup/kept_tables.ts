@@ -20,7 +20,16 @@
 import { crc32 } from "node:zlib";
 import type { Engine } from "../engine.ts";
 import type { EngineSnapshot } from "../engine_snapshot.ts";
-import { type Clock, type Disk, DiskError, invariant } from "../env/mod.ts";
+import {
+  type Clock,
+  decryptWhole,
+  type Disk,
+  DiskError,
+  encryptWhole,
+  invariant,
+  MalformedBytesError,
+  MissingKeyError,
+} from "../env/mod.ts";
 import { attempt, StorageError, syncNames } from "../errors.ts";
 import { BlockCache } from "../lsm/block_cache.ts";
 import { SstableReader } from "../lsm/sstable_reader.ts";
@@ -104,7 +113,9 @@ export class KeptTables {
     // It may have been broken off before its note.
     const note = names.find((name) => name.endsWith(`/${manifestName}`));
     const piece = parsePieceName(note ?? "")?.piece;
-    const backup = note === undefined ? undefined : decodeNote(note, await store.get(note));
+    const backup = note === undefined
+      ? undefined
+      : decodeNote(place.disk, note, await store.get(note));
     const parts = names.map((name) => parsePieceName(name)?.part ?? "");
     const checksums = new Map(
       parts.map((part) => /^(.+\.sst)\.([0-9a-f]{8})$/.exec(part))
@@ -222,7 +233,9 @@ export class KeptTables {
     const { disk, directory } = this.#place;
     const store = new FolderStore(disk, directory);
     const name = pieceName(this.piece) + manifestName;
-    await store.put(name, encodeManifest(name, this.#backup));
+    const bytes = encodeManifest(name, this.#backup);
+    // It has the first and the last key of each table.
+    await store.put(name, disk.keys === undefined ? bytes : encryptWhole(disk.keys, name, bytes));
   }
 
   /** With a "/" at its end. */
@@ -262,12 +275,15 @@ export function tablesOf(trees: readonly Pick<EngineSnapshot, "tables">[]): Arch
   );
 }
 
-/** Reads what a restart must know; undefined if it is not there or damaged. */
-function decodeNote(name: string, bytes: Uint8Array | undefined): Backup | undefined {
+/** Reads what a restart must know; undefined if it is not there, damaged, or from before a change of keys. */
+function decodeNote({ keys }: Disk, name: string, bytes?: Uint8Array): Backup | undefined {
   try {
-    return bytes && decodeManifest(name, bytes);
+    if (bytes === undefined || keys === undefined) return bytes && decodeManifest(name, bytes);
+    const { keyId, content } = decryptWhole(keys, bytes, { name, path: name });
+    return keyId === keys.firstId ? decodeManifest(name, content) : undefined;
   } catch (error) {
-    if (error instanceof ArchiveError) return undefined;
+    const kinds = [ArchiveError, MalformedBytesError, MissingKeyError];
+    if (kinds.some((kind) => error instanceof kind)) return undefined;
     throw error;
   }
 }

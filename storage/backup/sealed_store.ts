@@ -19,8 +19,9 @@
  */
 import { createCipheriv, createDecipheriv, hkdfSync } from "node:crypto";
 import { crc32 } from "node:zlib";
-import type { Clock, Random } from "../env/mod.ts";
+import type { Clock, NamedKey, Random } from "../env/mod.ts";
 import { CopyPacer } from "./copy_pacer.ts";
+import { isNote } from "./note.ts";
 import {
   ArchiveError,
   type ListOptions,
@@ -28,9 +29,7 @@ import {
   type StoredObject,
 } from "./object_store.ts";
 
-/** The size of a key. */
-export const keySizeBytes = 32;
-
+const keySizeBytes = 32;
 const algorithm = "chacha20-poly1305";
 const magic = new TextEncoder().encode("ankyseal");
 const idSizeBytes = 4;
@@ -44,7 +43,7 @@ const chunksPerTurn = 8;
 /** Options of a {@linkcode SealedStore}. */
 export interface SealedStoreOptions {
   /** The first encrypts, all decrypt. Without keys objects are neither encrypted nor decrypted. */
-  readonly keys: readonly Uint8Array[];
+  readonly keys: readonly NamedKey[];
   /** Makes the salts. */
   readonly random: Pick<Random, "bytes">;
   readonly clock: Clock;
@@ -56,12 +55,12 @@ export class SealedStore implements ObjectStore {
   readonly usedKeyIds: Set<string> = new Set();
   readonly #inner: ObjectStore;
   readonly #options: SealedStoreOptions;
-  readonly #keys: ReadonlyMap<string, Uint8Array>;
+  readonly #keys: ReadonlyMap<string, NamedKey>;
 
   constructor(inner: ObjectStore, options: SealedStoreOptions) {
     this.#inner = inner;
     this.#options = options;
-    this.#keys = new Map(options.keys.map((key) => [keyIdOf(key), key]));
+    this.#keys = new Map(options.keys.map((key) => [keyIdOf(key.bytes), key]));
   }
 
   get remarks(): ReadonlySet<string> | undefined {
@@ -74,7 +73,10 @@ export class SealedStore implements ObjectStore {
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
     const [key] = this.#options.keys;
-    await this.#inner.put(name, key === undefined ? bytes : await this.#seal(name, bytes, key));
+    await this.#inner.put(
+      name,
+      key === undefined ? bytes : await this.#seal(name, bytes, key.bytes),
+    );
   }
 
   async get(name: string): Promise<Uint8Array | undefined> {
@@ -83,7 +85,21 @@ export class SealedStore implements ObjectStore {
     const isSealed = magic.every((byte, at) => bytes[at] === byte);
     if (isSealed) return await this.#unseal(name, bytes);
     if (this.#keys.size === 0) return bytes;
-    throw damaged(name, "it is not encrypted, or damaged; an archive without a key needs none");
+    const advice = "an archive that began without a key takes none: begin another one, or say " +
+      "--archive-key-file none (--key-file none on the command line)";
+    throw damaged(name, `it is not encrypted, or damaged; ${advice}`);
+  }
+
+  /** Encrypts notes anew that are under an older key. Unlike backups they never expire, and would keep it in use. */
+  async renewNotes(): Promise<void> {
+    const olderIds = [...this.#keys.keys()].slice(1);
+    for (const { name } of olderIds.length === 0 ? [] : await this.#inner.list("")) {
+      const sealed = isNote(name) ? await this.#inner.get(name) : undefined;
+      if (sealed === undefined || !olderIds.includes(keyIdIn(sealed))) continue;
+      // Whoever reads a damaged one tells of it.
+      const bytes = await this.#unseal(name, sealed).catch(() => undefined);
+      if (bytes !== undefined) await this.put(name, bytes);
+    }
   }
 
   async list(prefix: string, options?: ListOptions): Promise<readonly StoredObject[]> {
@@ -131,15 +147,18 @@ export class SealedStore implements ObjectStore {
     const wanted = viewOf(sealed).getUint32(headSizeBytes - 4, true);
     if (checksumOfHead(sealed) !== wanted) throw damaged(name, "the checksum of its head is wrong");
     const saltStart = magic.length + idSizeBytes;
-    const keyId = sealed.subarray(magic.length, saltStart).toHex();
+    const keyId = keyIdIn(sealed);
     const key = this.#keys.get(keyId);
     if (key === undefined) {
-      const have = this.#keys.size === 0 ? "none was given" : `given: ${[...this.#keys.keys()]}`;
+      const given = [...this.#keys].map(([known, { id }]) =>
+        id === known ? id : `${known} (${id})`
+      );
+      const have = given.length === 0 ? "none was given" : `given: ${given}`;
       const message = `Cannot read ${name}: it is encrypted with the key ${keyId}, and ${have}`;
       throw new ArchiveError("key_missing", message);
     }
     const salt = sealed.subarray(saltStart, saltStart + saltSizeBytes);
-    const objectKey = deriveKey(key, { salt, name });
+    const objectKey = deriveKey(key.bytes, { salt, name });
     const bytes = new Uint8Array(plainSizeBytes(sealed.length));
     const pacer = new CopyPacer(this.#options.clock);
     let filled = 0;
@@ -160,7 +179,7 @@ export class SealedStore implements ObjectStore {
       }
       at = end;
     }
-    this.usedKeyIds.add(keyId);
+    this.usedKeyIds.add(key.id);
     return bytes;
   }
 }
@@ -168,6 +187,10 @@ export class SealedStore implements ObjectStore {
 /** Returns the name of a key, in 8 hex digits. It tells nothing about the key. */
 export function keyIdOf(key: Uint8Array): string {
   return new Uint8Array(hkdfSync("sha256", key, "", "archive key id", idSizeBytes)).toHex();
+}
+
+function keyIdIn(sealed: Uint8Array): string {
+  return sealed.subarray(magic.length, magic.length + idSizeBytes).toHex();
 }
 
 function deriveKey(key: Uint8Array, of: { salt: Uint8Array; name: string }): Uint8Array {

@@ -21,7 +21,7 @@ import type { AppliedState } from "../applied_state.ts";
 import { Slices } from "../background.ts";
 import type { Drop } from "../catalog.ts";
 import { EntryKind, versionMax } from "../cursor.ts";
-import { type Clock, DiskError } from "../env/mod.ts";
+import { type Clock, DiskError, noKeyId } from "../env/mod.ts";
 import { attempt, syncNames, syncNewFile } from "../errors.ts";
 import { carriedKeys, expirySpace, type RetentionRule, userSpace } from "../key_space.ts";
 import { Manifest } from "../lsm/manifest.ts";
@@ -276,14 +276,15 @@ class NewTree {
   }
 
   /** Takes over a table of a full backup, or what counts of it. */
-  async install({ level, meta }: FetchedTable, to: number): Promise<void> {
-    const { options, drops } = this.#request;
+  async install({ level, meta, keyId }: FetchedTable, to: number): Promise<void> {
+    const { options, drops, scratch: { disk } } = this.#request;
     const { smallestKey, largestKey, oldestVersion, newestVersion } = meta;
     const mayHaveDropped = dropsInside(drops, { start: smallestKey, end: largestKey + "\0" })
       .some(({ version }) => version >= oldestVersion);
     const isWhole = !mayHaveDropped && newestVersion <= to && smallestKey[0] === largestKey[0] &&
       (smallestKey[0] === userSpace || smallestKey[0] === expirySpace);
-    if (isWhole) {
+    // The new tree needs no other key than the first.
+    if (isWhole && keyId === (disk.keys?.firstId ?? noKeyId)) {
       const number = this.#nextNumber++;
       await this.#take(meta, number);
       this.#deep.push({ level: level + 1, meta: { ...meta, number } });

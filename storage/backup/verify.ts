@@ -7,7 +7,8 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { Clock } from "../env/mod.ts";
+import { type Clock, noKeyId } from "../env/mod.ts";
+import { readFooter, type TableMeta } from "../lsm/table_footer.ts";
 import { CopyPacer } from "./copy_pacer.ts";
 import { fetchManifest, fetchPiece } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
@@ -24,6 +25,10 @@ export interface VerifyAccess {
   readonly signal?: AbortSignal;
   /** Called with the bytes of each object. */
   onBytes?(sizeBytes: number): void;
+  /** Called with each sound table of a backup. */
+  onTable?(
+    table: { readonly path: string; readonly meta: TableMeta; readonly bytes: Uint8Array },
+  ): void;
 }
 
 /** An object that is damaged or missing. */
@@ -46,6 +51,8 @@ export interface VerifyReport {
   readonly gaps: readonly (Span & { readonly folder: string })[];
   /** The newest version that can be restored from what was found whole. */
   readonly lastGood: number | undefined;
+  /** The keys of its tables, which are encrypted as they were on their disk. The store may need more. */
+  readonly keyIds: readonly string[];
 }
 
 /** An object that is damaged or missing, and why. */
@@ -62,7 +69,7 @@ const checkedBytesPerTurn = 1 << 20;
  * @throws {ArchiveError} As the store, and `key_missing`. @throws {StorageError} As the scratch folder.
  */
 export async function verifyArchive(
-  request: Omit<VerifyAccess, "onBytes"> & {
+  request: Omit<VerifyAccess, "onBytes" | "onTable"> & {
     readonly scratch: Scratch;
     readonly past?: string;
     onProgress?(done: { readonly doneBytes: number; readonly totalBytes: number }): void;
@@ -81,6 +88,15 @@ export async function verifyArchive(
     readBytes += sizeBytes;
     onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes });
   };
+  const keyIds = new Set<string>();
+  const onTable: VerifyAccess["onTable"] = ({ path, meta, bytes }) => {
+    const readSync = (target: Uint8Array, position: number) => {
+      const read = bytes.subarray(position, position + target.length);
+      target.set(read);
+      return read.length;
+    };
+    keyIds.add(readFooter({ path, readSync }, meta, scratch.disk.keys).cipher?.keyId ?? noKeyId);
+  };
   let damaged = new Map<Piece, readonly Damage[]>();
   for (const piece of piecesIn(names, "verified")) {
     // A backup that was whole, and is not being deleted: that begins with the mark.
@@ -89,10 +105,11 @@ export async function verifyArchive(
     damaged.set(piece, [{ name: `${folder}manifest.json`, reason: "it is missing" }]);
   }
   await inParallel(pieces, readCountMax, async (piece) => {
-    const access = { ...request, piece, onBytes };
-    const { problems } = piece.job === undefined
+    const access = { ...request, piece, onBytes, onTable };
+    const { problems, keyId } = piece.job === undefined
       ? await verifyLog({ ...access, scratch })
-      : await verifyBackup({ ...access, mayOnlyRead: true });
+      : { ...await verifyBackup({ ...access, mayOnlyRead: true }), keyId: undefined };
+    if (keyId !== undefined) keyIds.add(keyId);
     if (problems.length > 0) damaged.set(piece, problems);
   });
   if (damaged.size > 0) {
@@ -113,6 +130,7 @@ export async function verifyArchive(
   return {
     pieceCount: pieces.length,
     readBytes,
+    keyIds: [...keyIds].filter((id) => id !== noKeyId),
     problems: [
       ...[...damaged].flatMap(([piece, found]) =>
         found.map((one) => ({ ...one, version: piece.to, isCovered: isCovered(piece) }))
@@ -144,14 +162,14 @@ export async function verifyBackup(
     problems,
     async () => (await fetchManifest(folder, store)).tables,
   );
-  await inParallel(tables ?? [], readCountMax, async ({ name, crc32: wanted }) => {
+  await inParallel(tables ?? [], readCountMax, async ({ name, meta, crc32: wanted }) => {
     signal?.throwIfAborted();
     await unlessDamaged(folder + name, problems, async () => {
       const bytes = await store.get(folder + name);
       if (bytes === undefined) throw new ArchiveError("object_damaged", "it is missing");
       onBytes?.(bytes.length);
       const found = await checksumOf(bytes, clock);
-      if (found === wanted) return;
+      if (found === wanted) return request.onTable?.({ path: folder + name, meta, bytes });
       throw new ArchiveError("object_damaged", `its checksum is ${found}, want ${wanted}`);
     });
   });
@@ -169,14 +187,15 @@ export async function verifyBackup(
 /** Reads a piece of the log back. */
 export async function verifyLog(
   request: VerifyAccess & { readonly piece: Piece; readonly scratch: Scratch },
-): Promise<{ readonly problems: readonly Damage[] }> {
+): Promise<{ readonly problems: readonly Damage[]; readonly keyId?: string }> {
   const { piece, ...access } = request;
   const problems: Damage[] = [];
-  await unlessDamaged(pieceName(piece), problems, async () => {
+  const keyId = await unlessDamaged(pieceName(piece), problems, async () => {
     const fetched = await fetchPiece(piece, access);
     fetched.remove();
+    return fetched.tables[0].keyId;
   });
-  return { problems };
+  return { problems, ...keyId !== undefined && keyId !== noKeyId && { keyId } };
 }
 
 /** Runs a read. Notes an object that is damaged or missing, and then returns undefined. */

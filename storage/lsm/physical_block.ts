@@ -89,7 +89,7 @@ function compress(payload: Uint8Array, compression: Compression): Uint8Array | u
  * @throws {StorageError} `corruption`, `io`.
  */
 export function readBlock(
-  file: DiskFile,
+  file: Pick<DiskFile, "path" | "readSync">,
   handle: BlockHandle,
   { seed, cipher }: { readonly seed: number; readonly cipher?: FileCipher },
   passing?: Uint8Array,
@@ -121,7 +121,7 @@ export function readBlock(
  * @throws {StorageError} `corruption`, `io`.
  */
 export function readStored(
-  file: DiskFile,
+  file: Pick<DiskFile, "path" | "readSync">,
   handle: BlockHandle,
   seed: number,
   passing?: Uint8Array,
@@ -167,7 +167,7 @@ function decompress(stored: Uint8Array, code: number, sizeBytes: number): Uint8A
  * @throws {StorageError} `corruption` if the file is too short; `io`.
  */
 export function readBytes(
-  file: DiskFile,
+  file: Pick<DiskFile, "path" | "readSync">,
   offset: number,
   sizeBytes: number,
   passing?: Uint8Array,

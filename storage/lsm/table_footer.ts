@@ -264,7 +264,7 @@ export function readTableMeta(
  * @throws {StorageError} `corruption`, `unsupported_format`, `key_missing`, `io`.
  */
 export function readFooter(
-  file: DiskFile,
+  file: Pick<DiskFile, "path" | "readSync">,
   { seed, sizeBytes }: Pick<TableMeta, "seed" | "sizeBytes">,
   keys: KeyRing | undefined,
 ): TableFooter & { readonly cipher?: FileCipher } {

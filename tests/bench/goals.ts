@@ -10,6 +10,7 @@ import {
   oneShard,
   tenthOfKeys,
   undisturbed,
+  unencrypted,
   unlinked,
 } from "./samples.ts";
 
@@ -108,6 +109,9 @@ export const goals: readonly Goal[] = [
     ),
     atLeast(`puts/s of ${kind} places, no index`, `puts of ${kind} places: rate`, "before", 0.98),
   ]),
+  atMost("16 KiB encrypted, µs", "16 KiB encrypted", undefined, 18),
+  atLeast("puts/s with encryption", "puts, encrypted: rate", unencrypted, 0.9),
+  atLeast("gets/s from the cache with encryption", "gets, encrypted: rate", unencrypted, 0.98),
   atLeast("puts/s during a build", "puts beside a build: rate", undisturbed, 0.85),
   atMost("put p99 during a build", "puts beside a build: p99", undisturbed, 2),
   atMost("drop of a partition", "drop of a partition", "txn", 1),

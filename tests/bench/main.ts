@@ -3,7 +3,8 @@
  * [--before FOLDER]`.
  *
  * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, access, backup and links, separated by commas.
+ * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, access, encryption, backup and links,
+ * separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `tests/bench/results/`. Peers that are not installed are left out.
@@ -19,6 +20,7 @@ import { runBuildPart } from "./build_part.ts";
 import { runClientPart } from "./client_part.ts";
 import { runClusterPart } from "./cluster_part.ts";
 import { runDropPart } from "./drop_part.ts";
+import { runEncryptionPart } from "./encryption_part.ts";
 import { runExpiryPart } from "./expiry_part.ts";
 import { runFailoverPart } from "./failover_part.ts";
 import { runGroupsPart } from "./groups_part.ts";
@@ -66,6 +68,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     failover: runFailoverPart,
     groups: runGroupsPart,
     backup: runBackupPart,
+    encryption: runEncryptionPart,
     links: runLinksPart,
     access: runAccessPart,
   };

@@ -76,8 +76,8 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("verify"),
     name: "the checksum of a backup's table is not compared",
-    find: "if (found === wanted) return;",
-    replace: "if (found !== undefined) return;",
+    find: "if (found === wanted) return request",
+    replace: "if (found !== undefined) return request",
   },
   {
     ...source("verify"),

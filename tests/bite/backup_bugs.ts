@@ -225,8 +225,9 @@ export const backupBugs: readonly PlantedBug[] = [
   {
     name: "a full backup that was broken off before its note lets no other one begin",
     file: "storage/backup/kept_tables.ts",
-    find: "note === undefined ? undefined : decodeNote(note, await store.get(note))",
-    replace: 'decodeNote(note ?? "", await store.get(note ?? ""))',
+    find:
+      "note === undefined\n      ? undefined\n      : decodeNote(place.disk, note, await store.get(note))",
+    replace: 'decodeNote(place.disk, note ?? "", await store.get(note ?? ""))',
     tests: ["tests/storage/backup/kept_tables_test.ts"],
   },
   {

@@ -144,8 +144,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "the name of the meta group's file is trusted after a kill",
     file: "sharding/cluster/meta_machine.ts",
-    find: "await synced(() => disk.syncDirectory(directory));\n    return",
-    replace: "return",
+    find: "await synced(() => disk.syncDirectory(directory));\n    const machine",
+    replace: "const machine",
     tests: ["tests/sharding/cluster/meta_machine_test.ts"],
   },
   {

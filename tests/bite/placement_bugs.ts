@@ -284,7 +284,7 @@ export const placementBugs: readonly PlantedBug[] = [
   {
     ...twinOf("sharding/cluster/identity"),
     name: "older versions take a part of the shards for all",
-    find: "shards?.placed === undefined ? shardsFormat : identityFormat",
+    find: "shards?.placed === undefined ? shardsFormat : placedFormat",
     replace: "shardsFormat",
   },
   {

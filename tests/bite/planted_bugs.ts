@@ -18,6 +18,7 @@ import { cutBugs } from "./cut_bugs.ts";
 import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
 import { dropBugs } from "./drop_bugs.ts";
+import { keysBugs } from "./keys_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
 import { exchangeBugs } from "./exchange_bugs.ts";
 import { linkReadsBugs } from "./link_reads_bugs.ts";
@@ -165,8 +166,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "the checksum of a block is not checked",
     file: "storage/lsm/physical_block.ts",
-    find: "if (found === wanted) return;",
-    replace: "if (found !== undefined) return;",
+    find: "if (found === wanted) return request",
+    replace: "if (found !== undefined) return request",
     tests: ["tests/sim/rot_test.ts"],
   },
   {
@@ -602,6 +603,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...rightsBugs,
   ...cutBugs,
   ...auditBugs,
+  ...keysBugs,
   ...apiBugs,
   ...partitionBugs,
   ...uniqueBugs,

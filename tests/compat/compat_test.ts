@@ -9,9 +9,10 @@ import { crc32 } from "node:zlib";
 import type { WatchEvent } from "../../sharding/mod.ts";
 import { putText, transaction } from "../sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../sharding/test_node.ts";
-import { MemoryDisk } from "../storage/memory_disk.ts";
+import type { MemoryDisk } from "../storage/memory_disk.ts";
 import {
   briefMicros,
+  diskWith,
   filesOf,
   joinLinked,
   type KeptFolder,
@@ -27,8 +28,8 @@ async function readKept(name: string): Promise<KeptFolder> {
   return await new Response(text).json();
 }
 
-function diskOf({ files }: KeptFolder): MemoryDisk {
-  const disk = new MemoryDisk();
+function diskOf({ files, key }: KeptFolder): MemoryDisk {
+  const disk = diskWith(key);
   for (const [path, text] of Object.entries(files)) write(disk, path, Uint8Array.fromBase64(text));
   return disk;
 }
@@ -131,8 +132,8 @@ for (const { name, read } of cases) {
 const group = (id: number) => `${dataDirectory}/groups/000000000000000${id}`;
 const tree = "ankylo-tree 5 MANIFEST-000001";
 const later = [
-  { path: `${dataDirectory}/NODE`, text: '{"format":7}' },
-  { path: `${group(1)}/STATE`, text: '{"format":2}' },
+  { path: `${dataDirectory}/NODE`, text: '{"format":8}' },
+  { path: `${group(1)}/STATE`, text: '{"format":4}' },
   { path: `${group(3)}/CURRENT`, text: `${tree} ${crc32(tree).toString(16).padStart(8, "0")}\n` },
 ];
 for (const { path, text } of later) {

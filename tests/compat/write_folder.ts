@@ -2,19 +2,20 @@
  * Writes the data folder of a node that has done a little of everything, packed in one file:
  *
  * ```
- * deno run -A tests/compat/write_folder.ts NAME [SHARDS] [links]
+ * deno run -A tests/compat/write_folder.ts NAME [SHARDS] [links] [encrypted]
  * ```
  *
  * The file is JSON under gzip: each file of the folder in base64, and what a later version has to find in it. Half of
- * the data is in tables, the other half in the log alone. Without `links` this file uses only what older versions have
- * too, so that it runs in their trees.
+ * the data is in tables, the other half in the log alone. Without `links` this file uses only what all versions with
+ * encryption have, so that it runs in their trees.
  *
  * @module
  */
 import { encodeHead } from "../../sharding/shard/value.ts";
-import { ByteWriter, type Disk } from "../../storage/env/mod.ts";
+import { ByteWriter, type Disk, KeyRing, SeededRandom } from "../../storage/env/mod.ts";
 import { identity, putText, transaction } from "../sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../sharding/test_node.ts";
+import { MemoryDisk } from "../storage/memory_disk.ts";
 
 /** One version of a key. */
 export interface ToldVersion {
@@ -27,6 +28,8 @@ export interface ToldVersion {
 export interface KeptFolder {
   /** By path, in base64. */
   readonly files: Readonly<Record<string, string>>;
+  /** Of an encrypted folder: its key `k1`, in hex. */
+  readonly key?: string;
   /** Wall clock at the end. */
   readonly writtenAtMicros: number;
   /** By key, newest first. */
@@ -59,9 +62,23 @@ const setLinks = {
 
 const options = { log: { segmentSizeBytes: 65_536, logSizeBytesMax: 1_048_576 } };
 
+/** Returns an empty disk, with the key of a folder if that has one. */
+export function diskWith(key: string | undefined): MemoryDisk {
+  const disk = new MemoryDisk();
+  if (key === undefined) return disk;
+  disk.keys = new KeyRing([{ id: "k1", bytes: Uint8Array.fromHex(key) }], {
+    random: new SeededRandom(1),
+  });
+  return disk;
+}
+
 /** Writes a folder with this version. */
-export async function writeFolder(shardCount: number, hasLinks = false): Promise<KeptFolder> {
-  const test = await TestNode.open(options, { shardCount });
+export async function writeFolder(
+  shardCount: number,
+  hasLinks = false,
+  key?: string,
+): Promise<KeptFolder> {
+  const test = await TestNode.openOn(diskWith(key), { options, layout: { shardCount } });
   const histories: Record<string, ToldVersion[]> = {};
   const note = (key: string, version: number, text?: string) => {
     (histories[key] ??= []).unshift({ version, text });
@@ -105,6 +122,7 @@ export async function writeFolder(shardCount: number, hasLinks = false): Promise
   await test[Symbol.asyncDispose]();
   return {
     files: filesOf(test.disk, dataDirectory),
+    key,
     writtenAtMicros: test.clock.wallMicros(),
     histories,
     requestVersion: first.version,
@@ -157,8 +175,9 @@ export function filesOf(disk: Disk, directory: string): Record<string, string> {
 }
 
 if (import.meta.main) {
-  const [name, shards = "1", links] = Deno.args;
-  const text = JSON.stringify(await writeFolder(Number(shards), links === "links"));
+  const [name, shards = "1", links, encrypted] = Deno.args;
+  const key = encrypted === "encrypted" ? "1a".repeat(32) : undefined;
+  const text = JSON.stringify(await writeFolder(Number(shards), links === "links", key));
   const packed = new Blob([text]).stream().pipeThrough(new CompressionStream("gzip"));
   await Deno.writeFile(new URL(`folders/${name}.json.gz`, import.meta.url), packed);
 }

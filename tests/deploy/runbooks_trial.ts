@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
 import { certificates } from "../certificates.ts";
-import { get, put, untilState } from "../cluster/cluster_life.ts";
+import { get, put, until, untilState } from "../cluster/cluster_life.ts";
 import type { NodeProcess } from "../cluster/node_process.ts";
 import { sh } from "../programs.ts";
 import { RunningProcess } from "../running_process.ts";
@@ -249,4 +249,42 @@ trial("a link is mended, compared and removed", ["openssl"], async (given) => {
   await run("ankylo link check west");
   await run("ankylo conflicts");
   await run("ankylo link remove west");
+});
+
+trial("the key of encryption is changed", ["openssl"], async (given) => {
+  const { run, serve } = operator(given, { DIR: "data" });
+  const start = (lines: string) => {
+    Deno.writeTextFileSync(`${given.folder}/keys`, `${lines}\n`);
+    return serve("ankylo serve --encryption-key-file keys --archive file:archive");
+  };
+  const stop = (node: RunningProcess) => {
+    node.signal("SIGTERM");
+    return node.ended;
+  };
+  // After a start the archive may be watched for 70 seconds.
+  const untilRuns = (line: string) =>
+    until(line, () => run(line).then(() => true, () => false), {
+      waitMsMax: 120_000,
+      pollMs: 3_000,
+    });
+  const oldLine = `k1:${"1a".repeat(32)}`;
+  let node = await start(oldLine);
+  await run("ankylo put user/1 Ada");
+  await untilRuns("ankylo backup full");
+  const newLine = await run('echo "k2:$(openssl rand -hex 32)"');
+  await stop(node);
+  node = await start(`${newLine}\n${oldLine}`);
+  match(await run("ankylo vacuum"), /all nodes have all data under the key k2/);
+  await untilRuns("ankylo backup full");
+  match(await run("ankylo backup verify"), /keys in use: k1, k2/);
+  await eventually(async () => {
+    await run("ankylo backup expire --keep 1s --keep-full 1");
+    match(await run("ankylo backup verify"), /keys in use: k2/);
+  });
+  await stop(node);
+  node = await start(newLine);
+  await untilRuns("ankylo backup drill");
+  match(await run("ankylo export"), /Ada|QWRh/);
+  await stop(node);
+  await run("ankylo check --data-dir DIR --encryption-key-file keys");
 });

@@ -119,6 +119,8 @@ export function idleNode(work: Partial<NodeView> = {}): NodeView {
     prefixBytes: () => Promise.resolve([]),
     checkVacuum() {},
     vacuum: nothing,
+    encryption: () => ({ keyId: null, bytesByKeyId: {} }),
+    reencrypt: () => Promise.resolve(),
     vacuumReport: () => Promise.resolve(emptyReport()),
     analyze: () => Promise.resolve({ shardCount: 1, sampledCount: 0 }),
     prefixStatistics: () =>

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, throws } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { resolve } from "node:path";
 import { openStore } from "../../../server/archive/open_store.ts";
 import { ArchiveError } from "../../../sharding/mod.ts";
@@ -10,8 +10,8 @@ const secrets: Record<string, string> = {
 const environment = (name: string): string | undefined => secrets[name];
 const key = "ab".repeat(32);
 
-function refuses(url: string, text: string, access: { keyFile?: string } = {}): void {
-  throws(() => openStore(url, { environment, ...access }), (error) => {
+function refuses(url: string, text: string): void {
+  throws(() => openStore(url, { environment }), (error) => {
     ok(error instanceof ArchiveError);
     equal(error.code, "invalid_archive");
     ok(error.message.includes(text), `${url}: ${error.message}`);
@@ -71,11 +71,20 @@ Deno.test("openStore() encrypts with the first key of the file, and reads with a
     await open(`# of 2026\n\n${key}\n`).put("a", bytes);
     deepEqual(await open(`${"cd".repeat(32)}\n${key}`).get("a"), bytes);
     equal(Deno.readTextFileSync(`${directory}/archive/a`).slice(0, 8), "ankyseal");
-    Deno.writeTextFileSync(keyFile, `# none\n`);
-    refuses("file:///a", "it has no key", { keyFile });
-    Deno.writeTextFileSync(keyFile, `\n${key}0\n`);
-    refuses("file:///a", "line 2", { keyFile });
-    refuses("file:///a", "Cannot read the key file", { keyFile: `${directory}/none` });
+    const encryptionKeyFile = `${directory}/all`;
+    Deno.writeTextFileSync(encryptionKeyFile, `k2:${"ef".repeat(32)}\nk1:${key}\n`);
+    const withAll = (keyFile?: string) =>
+      openStore("file:archive", { environment, keyFile, encryptionKeyFile, directory }).store;
+    deepEqual(await withAll().get("a"), bytes, "an old key may move into the one file");
+    await withAll(keyFile).put("b", bytes);
+    deepEqual(
+      await open("cd".repeat(32)).get("b"),
+      bytes,
+      "the file for archives goes on encrypting",
+    );
+    await withAll("none").put("c", bytes);
+    deepEqual(Deno.readFileSync(`${directory}/archive/c`), bytes);
+    await rejects(withAll().get("c"), /not encrypted.*--archive-key-file none/);
   } finally {
     Deno.removeSync(directory, { recursive: true });
   }

@@ -152,7 +152,7 @@ Deno.test("writeIdentity() takes the format of several shards only for them", as
 Deno.test("readIdentity() refuses another format", async () => {
   const disk = emptyDisk();
   await open(disk, "node1");
-  const text = new TextDecoder().decode(readBytes(disk)).replace('"format":3', '"format":7');
+  const text = new TextDecoder().decode(readBytes(disk)).replace('"format":3', '"format":8');
   writeBytes(disk, new TextEncoder().encode(text));
   throws(() => readIdentity(disk, directory), { code: "unsupported_format" });
 });

@@ -11,6 +11,7 @@ import { crashed, damageName, damages, processKill } from "../../sim/disk_damage
 import { FaultPlan } from "../../sim/disk_faults.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
+import { filesIn, ringOf } from "../../storage/key_fixture.ts";
 import { SetClock } from "../driven_replica.ts";
 import { member } from "./member_fixture.ts";
 
@@ -202,7 +203,7 @@ Deno.test("Any damage of the file is found when it is opened", async () => {
 Deno.test("MetaMachine refuses a file of another format", async () => {
   const disk = await emptyDisk();
   const file = disk.open(path, "create");
-  file.writeSync(new TextEncoder().encode('{"format":3,"index":1}'), 0);
+  file.writeSync(new TextEncoder().encode('{"format":4,"index":1}'), 0);
   file.close();
   await rejects(open(disk), { code: "unsupported_format" });
 });
@@ -298,4 +299,28 @@ Deno.test("MetaMachine.receive() takes no snapshot that is damaged", async () =>
   await sink.write(0, bytes);
   await rejects(sink.install(), { code: "corruption" });
   deepEqual([target.appliedIndex, target.durableIndex], [0, 0]);
+});
+
+Deno.test("MetaMachine encrypts its file, anew at a start with another key, and tells damage from a missing key", async () => {
+  const disk = await emptyDisk();
+  const machine = await open(disk);
+  apply(machine, create);
+  await machine.flush();
+  for (const ids of [["old"], ["new", "old"], ["new"]]) {
+    disk.keys = ringOf(...ids);
+    const opened = await open(disk);
+    deepEqual(opened.state, machine.state);
+    equal(readMetaFile(disk, directory)?.keyId, ids[0]);
+    deepEqual(opened.snapshot().read(0, 0, 1e6), machine.snapshot().read(0, 0, 1e6));
+  }
+  const { STATE: text } = filesIn(disk, directory);
+  ok(!text.includes("members"));
+  const file = disk.open(path, "modify");
+  const idAt = text.indexOf('"encrypted":"') + 17;
+  file.writeSync(Uint8Array.of(text.charCodeAt(idAt) ^ 1), idAt);
+  await rejects(open(disk), { code: "corruption" });
+  file.writeSync(Uint8Array.of(text.charCodeAt(idAt)), idAt);
+  file.close();
+  disk.keys = undefined;
+  await rejects(open(disk), { code: "key_missing" });
 });

@@ -54,6 +54,8 @@ export function openDoor(
       indexFigures: (versions) => node.indexFigures(versions),
       checkVacuum: () => node.checkVacuum(),
       vacuum: (request) => node.vacuum(request),
+      encryption: () => node.encryption(),
+      reencrypt: (request) => node.reencrypt(request),
       vacuumReport: (request) => node.vacuumReport(request),
       analyze: (prefix) => node.analyze(prefix),
       prefixBytes: (prefixes) => node.prefixBytes(prefixes),

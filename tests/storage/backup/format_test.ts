@@ -25,7 +25,7 @@ Deno.test("FORMAT.md shows the first block of a log piece as it is written", asy
 
 Deno.test("FORMAT.md shows an encrypted object as SealedStore writes it, and reads it", async () => {
   const inner = new FolderStore(new MemoryDisk(), "archive");
-  const keys = [new Uint8Array(32).fill(1)];
+  const keys = [{ id: "k1", bytes: new Uint8Array(32).fill(1) }];
   const random = { bytes: (sizeBytes: number) => new Uint8Array(sizeBytes).fill(2) };
   const store = new SealedStore(inner, { keys, random, clock: new SystemClock() });
   const shown = exampleBehind(document, "<!-- sealed example");

@@ -7,6 +7,7 @@ import { type Piece, pieceName } from "../../../storage/backup/piece.ts";
 import type { Engine } from "../../../storage/engine.ts";
 import { DiskError, SystemClock } from "../../../storage/env/mod.ts";
 import { openEngine } from "../engine_fixture.ts";
+import { filesIn, ringOf } from "../key_fixture.ts";
 import { MemoryDisk } from "../memory_disk.ts";
 import { fill } from "../snapshot_fixture.ts";
 
@@ -149,5 +150,22 @@ Deno.test("KeptTables.read() refuses a damaged table", async () => {
   file.writeSync(Uint8Array.of(0xff, 0xff), 9);
   file.close();
   await rejects(contentOf(kept), { code: "corruption" });
+  await engine.close();
+});
+
+Deno.test("KeptTables encrypts its note, and begins anew after a change of keys", async () => {
+  const { disk, engine, place } = await opened(
+    Object.assign(new MemoryDisk(), { keys: ringOf("old") }),
+  );
+  await KeptTables.keep(place, facts, [engine.snapshot()]);
+  const { "manifest.json": note } = filesIn(
+    disk,
+    `${place.directory}/${pieceName(piece)}`.slice(0, -1),
+  );
+  ok(!note.includes("smallestKey"));
+  deepEqual((await KeptTables.find(place))?.piece, piece);
+  disk.keys = ringOf("new", "old");
+  equal(await KeptTables.find(place), undefined);
+  equal(disk.exists(place.directory), false);
   await engine.close();
 });

@@ -75,7 +75,7 @@ Deno.test("hasPast() does not take a plain archive for a damaged one, if it is o
   const store = new FolderStore(new MemoryDisk(), "archive");
   await putPast(store, past("a", 1));
   const sealed = new SealedStore(store, {
-    keys: [new Uint8Array(32)],
+    keys: [{ id: "k1", bytes: new Uint8Array(32) }],
     random: new SeededRandom(1),
     clock: new SystemClock(),
   });

@@ -13,7 +13,12 @@ const secret = new TextEncoder().encode("a secret word ".repeat(10_000));
 
 function stores(...keys: Uint8Array[]) {
   const inner = new FolderStore(new MemoryDisk(), "archive");
-  const open = (...keys: Uint8Array[]) => new SealedStore(inner, { keys, random, clock });
+  const open = (...keys: Uint8Array[]) =>
+    new SealedStore(inner, {
+      keys: keys.map((bytes) => ({ id: `k${bytes[0]}`, bytes })),
+      random,
+      clock,
+    });
   return { inner, open, store: open(...keys) };
 }
 
@@ -42,7 +47,7 @@ Deno.test("SealedStore.get() decrypts with every key of the file, and names the 
   const both = open(newKey, oldKey);
   await both.put("b", secret);
   deepEqual(await both.get("a"), secret);
-  deepEqual([...both.usedKeyIds], [keyIdOf(oldKey)], "the new key is not in use");
+  deepEqual([...both.usedKeyIds], ["k1"], "the new key is not in use");
   await rejects(open(newKey).get("a"), failsWith("key_missing", keyIdOf(oldKey)));
   await rejects(open().get("b"), failsWith("key_missing", keyIdOf(newKey)));
 });
@@ -92,3 +97,12 @@ Deno.test("SealedStore.get() refuses every change of an object", async () => {
 function join(...parts: readonly Uint8Array[]): Uint8Array {
   return Uint8Array.from(parts.flatMap((part) => [...part]));
 }
+
+Deno.test("SealedStore.renewNotes() encrypts notes with the first key, and leaves pieces alone", async () => {
+  const { open, store } = stores(oldKey);
+  const [note, piece] = ["past/a.json", "a/log/b.sst"];
+  for (const name of [note, piece]) await store.put(name, Uint8Array.of(7));
+  await open(newKey, oldKey).renewNotes();
+  deepEqual(await open(newKey).get(note), Uint8Array.of(7));
+  await rejects(open(newKey).get(piece), failsWith("key_missing", keyIdOf(oldKey)));
+});

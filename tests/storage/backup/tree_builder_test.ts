@@ -12,6 +12,7 @@ import { crashed, damageName, damages } from "../../sim/disk_damage.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { drain, openEngine, textAt, tinyOptions } from "../engine_fixture.ts";
+import { ringOf } from "../key_fixture.ts";
 import {
   cluster,
   folder,
@@ -351,4 +352,20 @@ Deno.test("buildTrees() refuses a version that the archive does not lead to", as
   await rejects(build(archive, 9), { code: "not_covered" });
   equal(archive.disk.exists(directories[0]), false);
   ok(textOf(write("ka", 2)).endsWith("-"));
+});
+
+Deno.test("buildTrees() writes all tables under the first key, also the deep ones of a full backup", async () => {
+  for (const keys of [undefined, ringOf("old")]) {
+    const archive = new TestArchive();
+    archive.disk.keys = keys;
+    await archive.backup({ from: 0, to: 5 }, [{ level: 3, writes: [write("k0", 3, "x")] }]);
+    archive.disk.keys = ringOf("new", "old");
+    await build(archive, 5);
+    const engine = await openEngine({ disk: archive.disk, directory: directories[0], options });
+    deepEqual([textAt(engine, "k0", 5), ...Object.keys(engine.statistics().bytesByKeyId)], [
+      "x",
+      "new",
+    ]);
+    await engine.close();
+  }
 });

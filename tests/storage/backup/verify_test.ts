@@ -1,8 +1,9 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { putNote } from "../../../storage/backup/note.ts";
 import { ArchiveError } from "../../../storage/backup/object_store.ts";
 import { parsePieceName, pieceName } from "../../../storage/backup/piece.ts";
 import { verifyArchive, verifyBackup } from "../../../storage/backup/verify.ts";
+import { ringOf } from "../key_fixture.ts";
 import { folder, TestArchive, write } from "./archive_fixture.ts";
 
 const writes = [write("ka", 2, "2"), write("kb", 4, "4"), write("ka", 7), write("kc", 12, "12")];
@@ -32,7 +33,7 @@ Deno.test("verifyArchive() marks backups that are whole, and tells what can be r
     onProgress: ({ doneBytes, totalBytes }) => seen.push(doneBytes / totalBytes),
   });
   const { readBytes, ...rest } = report;
-  deepEqual(rest, { pieceCount: 5, problems: [], gaps: [], lastGood: 15 });
+  deepEqual(rest, { pieceCount: 5, problems: [], gaps: [], lastGood: 15, keyIds: [] });
   ok(readBytes > 1_000 && seen.length >= 5 && seen.every((part) => part > 0 && part <= 1));
   equal((await namesOf(archive)).filter((name) => name.endsWith("/verified")).length, 2);
   deepEqual(archive.disk.list(archive.scratch.directory), []);
@@ -124,5 +125,18 @@ Deno.test("verifyArchive() names damaged notes on pasts, restore points and dril
   for (const request of [archive, { ...archive, past }]) {
     const { problems, lastGood } = await verifyArchive(request);
     deepEqual([problems.map(({ name }) => name).sort(), lastGood], [notes, 15]);
+  }
+});
+
+Deno.test("verifyArchive() names the keys of the tables, and takes a missing one for no damage", async () => {
+  const archive = new TestArchive();
+  archive.disk.keys = ringOf("old");
+  await archive.backup({ from: 0, to: 5 }, [{ level: 1, writes: writes.slice(0, 2) }]);
+  archive.disk.keys = ringOf("new", "old");
+  await archive.log(4, 8, writes);
+  deepEqual((await verifyArchive(archive)).keyIds.toSorted(), ["new", "old"]);
+  for (const id of ["new", "old"]) {
+    archive.disk.keys = ringOf(id);
+    await rejects(verifyArchive(archive), { code: "key_missing" });
   }
 });

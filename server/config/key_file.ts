@@ -1,0 +1,81 @@
+/**
+ * Reads files with keys for encryption: one a line, `ID:64 HEX DIGITS`. The first encrypts, all decrypt.
+ *
+ * Empty lines, and those that begin with "#", do not count. An error names file and line, and nothing of the line.
+ *
+ * @module
+ */
+import { resolve } from "node:path";
+import { archiveKeyIdOf } from "../../sharding/mod.ts";
+import {
+  isKeyId,
+  KeyRing,
+  type Logger,
+  type NamedKey,
+  secureRandom,
+} from "../../storage/env/mod.ts";
+import { ConfigError } from "./config.ts";
+
+const linePattern = /^(?:([^:]*):)?([0-9A-Fa-f]{64})$/;
+const lineForm = "a line is ID:64 HEX DIGITS, and an id has 1 to 32 letters, digits, dots, " +
+  'dashes and underscores, but is not "none"; make one with: echo "k1:$(openssl rand -hex 32)"';
+
+/**
+ * Returns the keys of a file; at least one.
+ *
+ * @param options.mayLackIds Set for the keys of archives alone. Such a key has the id that archives know it by.
+ * @throws {ConfigError}
+ */
+export function readKeyFile(path: string, { mayLackIds = false } = {}): readonly NamedKey[] {
+  const refuse = (what: string, why: string) =>
+    new ConfigError("invalid_config", `Cannot ${what} the key file ${path}: ${why}`);
+  let text: string;
+  try {
+    text = Deno.readTextFileSync(path);
+  } catch (error) {
+    throw refuse("read", error instanceof Error ? error.message : String(error));
+  }
+  const keys: NamedKey[] = [];
+  for (const [index, raw] of text.split("\n").entries()) {
+    const line = raw.trim();
+    if (line === "" || line.startsWith("#")) continue;
+    const use = `use line ${index + 1} of`;
+    const [, given, digits] = linePattern.exec(line) ?? [];
+    if (digits === undefined || (given === undefined ? !mayLackIds : !isKeyId(given))) {
+      throw refuse(use, lineForm);
+    }
+    const bytes = Uint8Array.fromHex(digits);
+    if (keys.some(({ id }) => id === given)) throw refuse(use, "its id is there already");
+    keys.push({ id: given ?? archiveKeyIdOf(bytes), bytes });
+  }
+  if (keys.length === 0) throw refuse("use", "it has no key");
+  return keys;
+}
+
+/** Returns the ring of a file; undefined without a file. It looks there again for an unknown id. @throws {ConfigError} */
+export function readKeyRing(path: string | undefined): KeyRing | undefined {
+  if (path === undefined) return undefined;
+  const readAgain = () => {
+    try {
+      return readKeyFile(path);
+    } catch (error) {
+      if (error instanceof ConfigError) return [];
+      throw error;
+    }
+  };
+  return new KeyRing(readKeyFile(path), { random: secureRandom, readAgain });
+}
+
+/** Warns if others can read a key file, or if a thief of the data gets it too. Its group may read it. */
+export function warnOfKeyFile(
+  path: string,
+  { dataDirectory, logger }: { readonly dataDirectory: string; readonly logger: Logger },
+): void {
+  if (((Deno.statSync(path).mode ?? 0) & 0o004) !== 0) {
+    logger.log("warn", "key_file_readable", { path, advice: `chmod o= ${path}` });
+  }
+  if (resolve(path).startsWith(`${resolve(dataDirectory)}/`)) {
+    const advice = "move it to another disk: here it is stolen together with the data";
+    logger.log("warn", "key_file_in_data_folder", { path, advice });
+  }
+}
