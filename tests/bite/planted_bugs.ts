@@ -166,8 +166,8 @@ export const nodeBugs: readonly PlantedBug[] = [
   {
     name: "the checksum of a block is not checked",
     file: "storage/lsm/physical_block.ts",
-    find: "if (found === wanted) return request",
-    replace: "if (found !== undefined) return request",
+    find: "if (found === wanted) return;",
+    replace: "if (found !== undefined) return;",
     tests: ["tests/sim/rot_test.ts"],
   },
   {
