@@ -1,5 +1,5 @@
 /**
- * The cost of letting a request in: host, token, right and share, with one token and with 1,000.
+ * The cost of letting a request in: token, right and share, with one token and with 1,000.
  *
  * A route that checks a key and does nothing else is served in this process. The same route without any check is
  * taken off. Each request has a header of its own, as from a socket, so its text is hashed anew. Requests are

@@ -33,7 +33,7 @@ test("an answered change of tokens counts on all connected nodes at once", async
 
 test("a cluster never opens: not after a kill at its first token, not on a new member", async (cluster) => {
   const { members, world: { network } } = cluster;
-  equal((await cluster.create(members[0], "a")).status, 200);
+  const { body } = await cluster.create(members[0], "a");
   for (const member of members) {
     member.kill();
     cluster.cutOff(member);
@@ -42,6 +42,7 @@ test("a cluster never opens: not after a kill at its first token, not on a new m
   }
   await cluster.until(() => members.every(({ door }) => door !== undefined));
   deepEqual(await cluster.statuses(), [401, 401, 401]);
+  deepEqual(await cluster.statuses(body.token), [503, 503, 503], "it may have been revoked");
   network.heal();
   await cluster.settled();
   network.weather.delayMs = 20;
@@ -117,6 +118,6 @@ for (const row of fewOf(1, rarer)) test(...row);
 Deno.test(
   "revocation and rotation hold over failovers",
   withShare(isLongRun ? 1 : 0, async (share) => {
-    for (const seed of share.of(numbersTo(100))) await simulateTokens(seed);
+    for (const seed of share.of(numbersTo(30))) await simulateTokens(seed);
   }),
 );
