@@ -283,7 +283,7 @@ function untilRevoked(
       },
     };
     timeouts.add(waiting, caller);
-    answering.then(resolve, reject).finally(() => timeouts.remove(waiting));
+    answering.finally(() => timeouts.remove(waiting)).then(resolve, reject);
   });
 }
 
