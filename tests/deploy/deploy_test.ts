@@ -13,6 +13,7 @@ import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
 import { findProgram } from "../programs.ts";
+import { printed, secrets } from "../server/config/printed_command.ts";
 import { brokenLinks } from "../tidy/document_rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
@@ -181,6 +182,40 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
     }
   } finally {
     Deno.removeSync(folder, { recursive: true });
+  }
+});
+
+Deno.test("--print-command prints what the documents show", async () => {
+  for (const path of ["README.md", "server/README.md", "deploy/README.md"]) {
+    const text = Deno.readTextFileSync(root + path).replaceAll(/ \\\n +/g, " ");
+    const shown = [...text.matchAll(/^\$ .*ankylo serve(.*) --print-command\n(.*)/gm)];
+    ok(shown.length > 0, path);
+    for (const [, flags, command] of shown) {
+      equal(command, (await printed(flags)).command.replaceAll(root, "/opt/ankylo/"), path);
+    }
+  }
+});
+
+// They are written before their settings are known: so they name the folder of the secrets, and all of AWS.
+const services = [
+  {
+    path: "deploy/systemd/ankylo.service",
+    home: "/opt/ankylo/",
+    data: "/var/lib/ankylo",
+    forVerbs: "",
+  },
+  { path: "deploy/ankylo", home: "/ankylo/", data: "/data", forVerbs: ",/tmp" },
+];
+Deno.test("the service and the image have the printed permissions of a node that joins and has archives", async () => {
+  for (const { path, home, data, forVerbs } of services) {
+    const { command } = await printed(
+      `--data-dir ${data} --listen 0.0.0.0:4512 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
+    );
+    const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
+      .replace(/AWS_[\w,]+/, "AWS_*").replaceAll(",/backup", `,/backup${forVerbs}`);
+    const flagsOf = (text: string) =>
+      text.replaceAll("'", "").match(/--(allow-|v8-|no-prompt)\S*/g);
+    deepEqual(flagsOf(Deno.readTextFileSync(root + path)), flagsOf(widened), path);
   }
 });
 

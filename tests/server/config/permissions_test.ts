@@ -9,27 +9,9 @@ import { freePorts } from "../../free_ports.ts";
 import { isLongRun } from "../../share.ts";
 import { cli } from "../cli/harness.ts";
 import { untilReady, withFolder } from "../cli/serve_process.ts";
+import { printed, secrets } from "./printed_command.ts";
 
 const root = new URL("../../../", import.meta.url).pathname;
-const secrets = "--access-token-file /etc/ankylo/tokens --cluster-secret-file /etc/ankylo/secret";
-
-/** Returns what `--print-command` prints. `allowed` has the items of a permission; none if it has no list. */
-async function printed(flags: string | string[], environment: Record<string, string> = {}) {
-  const args = typeof flags === "string" ? flags.split(/ +/).filter(Boolean) : flags;
-  const { exitCode, stdout, stderr } = await cli(["serve", ...args, "--print-command"], {
-    environment,
-  });
-  equal(exitCode, 0, stderr);
-  match(stdout, /^deno run .*\n$/);
-  const command = stdout.trim();
-  return { command, stderr, allowed: (kind: string) => allowedIn(command, kind) };
-}
-
-function allowedIn(command: string, kind: string): string[] {
-  const found = new RegExp(`--allow-${kind}(?:='?([^ ']+))?`).exec(command);
-  ok(found !== null, `${kind} in ${command}`);
-  return found[1]?.split(",") ?? [];
-}
 
 Deno.test("narrowestCommand() gives a lone node its folder, its two ports and the modules of its thread", async () => {
   const { command, stderr } = await printed("");
@@ -153,40 +135,6 @@ Deno.test("narrowestCommand() refuses a path that would allow two", async () => 
   ]);
   deepEqual([exitCode, stdout], [2, ""]);
   match(stderr, /no comma/);
-});
-
-Deno.test("narrowestCommand() prints what the documents show", async () => {
-  for (const path of ["README.md", "server/README.md", "deploy/README.md"]) {
-    const text = Deno.readTextFileSync(root + path).replaceAll(/ \\\n +/g, " ");
-    const shown = [...text.matchAll(/^\$ .*ankylo serve(.*) --print-command\n(.*)/gm)];
-    ok(shown.length > 0, path);
-    for (const [, flags, command] of shown) {
-      equal(command, (await printed(flags)).command.replaceAll(root, "/opt/ankylo/"), path);
-    }
-  }
-});
-
-// They are written before their settings are known: so they name the folder of the secrets, and all of AWS.
-const services = [
-  {
-    path: "deploy/systemd/ankylo.service",
-    home: "/opt/ankylo/",
-    data: "/var/lib/ankylo",
-    forVerbs: "",
-  },
-  { path: "deploy/ankylo", home: "/ankylo/", data: "/data", forVerbs: ",/tmp" },
-];
-Deno.test("narrowestCommand() of a node that joins and has archives is that of the service and the image", async () => {
-  for (const { path, home, data, forVerbs } of services) {
-    const { command } = await printed(
-      `--data-dir ${data} --listen 0.0.0.0:4512 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
-    );
-    const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
-      .replace(/AWS_[\w,]+/, "AWS_*").replaceAll(",/backup", `,/backup${forVerbs}`);
-    const flagsOf = (text: string) =>
-      text.replaceAll("'", "").match(/--(allow-|v8-|no-prompt)\S*/g);
-    deepEqual(flagsOf(Deno.readTextFileSync(root + path)), flagsOf(widened), path);
-  }
 });
 
 Deno.test("narrowestCommand() runs a node that merges in its thread, takes a replaced file, and reaches no other port", () =>
