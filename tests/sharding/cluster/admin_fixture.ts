@@ -305,7 +305,7 @@ export class FakeCluster {
       calls: this.calls,
       clock: this.clock,
       time: {
-        wallMicros: () => clock.wallMicros(),
+        wallMicros: () => this.clock.wallMicros(),
         isOff: this.offIds.includes(1),
         isSound: (nodeId) => !this.offIds.includes(nodeId),
         view: () => ({ state: "good", offsetMs: 0, timeOffsetMs: 0, problem: undefined }),
