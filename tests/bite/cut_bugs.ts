@@ -75,7 +75,7 @@ export const cutBugs: readonly PlantedBug[] = [
   {
     name: "Deno KV lists a range outside",
     file: "server/kv_connect/snapshot_read.ts",
-    find: 'else rights.checkRange("read", kv.storedRange(start, end));',
+    find: 'else rights.checkRange("read", read);',
     replace: "",
     tests,
   },

@@ -126,9 +126,8 @@ export const replicaBugs: readonly PlantedBug[] = [
   {
     name: "a new member is not made known to the channel",
     file: "sharding/cluster/peer_book.ts",
-    find:
-      "    this.#members = machine.state.members;\n    this.#tellChannel();\n    this.#flushing",
-    replace: "    this.#members = machine.state.members;\n    this.#flushing",
+    find: "if (isOther) this.#tellChannel();",
+    replace: "",
     tests: ["tests/sharding/cluster/peer_book_test.ts"],
   },
   {
