@@ -152,6 +152,7 @@ Deno.test("narrowestCommand() runs a node that merges in its thread, takes a rep
       ...["--data-dir", `${folder}/data`, "--access-token-file", `${folder}/tokens`],
       ...["--listen", `127.0.0.1:${port}`, "--archive", `file://${folder}/new/backup`],
     ]);
+    ok(Deno.statSync(`${folder}/new/backup`).isDirectory);
     putToken("second");
     node.child.kill("SIGHUP");
     await until(async () => (await node.run("status", "second")).exitCode === 0);
@@ -170,10 +171,12 @@ Deno.test({
     withFolder(async (folder) => {
       for (const name of ["tokens", "other"]) Deno.writeTextFileSync(`${folder}/${name}`, "root");
       Deno.writeTextFileSync(`${folder}/secret`, "0123456789abcdef");
+      Deno.writeTextFileSync(`${folder}/keys`, `one:${"ab".repeat(32)}`);
       const ports = freePorts(8);
       const address = (place: number) => `127.0.0.1:${ports[place]}`;
       const flagsOf = (name: string, place: number, more: string) =>
         (`--name ${name} --data-dir ${folder}/${name} --listen ${address(place)} ${more} ` +
+          `--encryption-key-file ${folder}/keys ` +
           secrets.replaceAll("/etc/ankylo", folder)).split(" ");
       const archive = `file://${folder}/backup`;
       const first = `--archive ${archive} --cluster a=${address(1)},b=${address(3)},c=${
