@@ -74,7 +74,7 @@ export {
   joinedIndexFigures,
   type ReplicaIndexFigures,
 } from "./node/index_figures.ts";
-export { Node, type VacuumRequest } from "./node/node.ts";
+export { type EncryptionView, Node, type VacuumRequest } from "./node/node.ts";
 export type { NodeClusterConfig } from "./node/opening.ts";
 export { type AbandonedSpan, isAbandoned } from "./shard/abandoned_span.ts";
 export { contentTypeU64, contentTypeV8 } from "./shard/commands/kv_number.ts";
@@ -155,7 +155,7 @@ export { type CallEffect, retry } from "./shard/retry.ts";
 export { ShardMap } from "./shard/shard_map.ts";
 export {
   ArchiveError,
-  archiveKeySizeBytes,
+  archiveKeyIdOf,
   type Catalog,
   checkStore,
   type DeclaredIndex,

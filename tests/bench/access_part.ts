@@ -1,5 +1,5 @@
 /**
- * The cost of letting a request in: host, token, right and share, with one token and with 1,000.
+ * The cost of letting a request in: token, right and share, with one token and with 1,000.
  *
  * A route that checks a key and does nothing else is served in this process. The same route without any check is
  * taken off. Each request has a header of its own, as from a socket, so its text is hashed anew. Requests are
@@ -10,6 +10,8 @@
 import type { Route } from "../../server/middleware/route.ts";
 import { grant } from "../server/access/made_tokens.ts";
 import { harness } from "../server/harness.ts";
+import { runAuditPart } from "./audit_part.ts";
+import { measureBesideBodies } from "./beside_bodies.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 
 const requestCount = 2_000;
@@ -60,6 +62,8 @@ export async function runAccessPart(settings: RunSettings, samples: Samples): Pr
     }
     closing.abort();
   }
+  await measureBesideBodies(settings, samples);
+  await runAuditPart(settings, samples);
 }
 
 function requestWith(authorization: string): Request {

@@ -9,27 +9,9 @@ import { freePorts } from "../../free_ports.ts";
 import { isLongRun } from "../../share.ts";
 import { cli } from "../cli/harness.ts";
 import { untilReady, withFolder } from "../cli/serve_process.ts";
+import { printed, secrets } from "./printed_command.ts";
 
 const root = new URL("../../../", import.meta.url).pathname;
-const secrets = "--access-token-file /etc/ankylo/tokens --cluster-secret-file /etc/ankylo/secret";
-
-/** Returns what `--print-command` prints. `allowed` has the items of a permission; none if it has no list. */
-async function printed(flags: string | string[], environment: Record<string, string> = {}) {
-  const args = typeof flags === "string" ? flags.split(/ +/).filter(Boolean) : flags;
-  const { exitCode, stdout, stderr } = await cli(["serve", ...args, "--print-command"], {
-    environment,
-  });
-  equal(exitCode, 0, stderr);
-  match(stdout, /^deno run .*\n$/);
-  const command = stdout.trim();
-  return { command, stderr, allowed: (kind: string) => allowedIn(command, kind) };
-}
-
-function allowedIn(command: string, kind: string): string[] {
-  const found = new RegExp(`--allow-${kind}(?:='?([^ ']+))?`).exec(command);
-  ok(found !== null, `${kind} in ${command}`);
-  return found[1]?.split(",") ?? [];
-}
 
 Deno.test("narrowestCommand() gives a lone node its folder, its two ports and the modules of its thread", async () => {
   const { command, stderr } = await printed("");
@@ -155,40 +137,6 @@ Deno.test("narrowestCommand() refuses a path that would allow two", async () => 
   match(stderr, /no comma/);
 });
 
-Deno.test("narrowestCommand() prints what the documents show", async () => {
-  for (const path of ["README.md", "server/README.md", "deploy/README.md"]) {
-    const text = Deno.readTextFileSync(root + path).replaceAll(/ \\\n +/g, " ");
-    const shown = [...text.matchAll(/^\$ .*ankylo serve(.*) --print-command\n(.*)/gm)];
-    ok(shown.length > 0, path);
-    for (const [, flags, command] of shown) {
-      equal(command, (await printed(flags)).command.replaceAll(root, "/opt/ankylo/"), path);
-    }
-  }
-});
-
-// They are written before their settings are known: so they name the folder of the secrets, and all of AWS.
-const services = [
-  {
-    path: "deploy/systemd/ankylo.service",
-    home: "/opt/ankylo/",
-    data: "/var/lib/ankylo",
-    forVerbs: "",
-  },
-  { path: "deploy/ankylo", home: "/ankylo/", data: "/data", forVerbs: ",/tmp" },
-];
-Deno.test("narrowestCommand() of a node that joins and has archives is that of the service and the image", async () => {
-  for (const { path, home, data, forVerbs } of services) {
-    const { command } = await printed(
-      `--data-dir ${data} --listen 0.0.0.0:4512 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
-    );
-    const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
-      .replace(/AWS_[\w,]+/, "AWS_*").replaceAll(",/backup", `,/backup${forVerbs}`);
-    const flagsOf = (text: string) =>
-      text.replaceAll("'", "").match(/--(allow-|v8-|no-prompt)\S*/g);
-    deepEqual(flagsOf(Deno.readTextFileSync(root + path)), flagsOf(widened), path);
-  }
-});
-
 Deno.test("narrowestCommand() runs a node that merges in its thread, takes a replaced file, and reaches no other port", () =>
   withFolder(async (parent) => {
     const folder = `${parent}/it's $HOME`;
@@ -204,6 +152,7 @@ Deno.test("narrowestCommand() runs a node that merges in its thread, takes a rep
       ...["--data-dir", `${folder}/data`, "--access-token-file", `${folder}/tokens`],
       ...["--listen", `127.0.0.1:${port}`, "--archive", `file://${folder}/new/backup`],
     ]);
+    ok(Deno.statSync(`${folder}/new/backup`).isDirectory);
     putToken("second");
     node.child.kill("SIGHUP");
     await until(async () => (await node.run("status", "second")).exitCode === 0);
@@ -222,10 +171,12 @@ Deno.test({
     withFolder(async (folder) => {
       for (const name of ["tokens", "other"]) Deno.writeTextFileSync(`${folder}/${name}`, "root");
       Deno.writeTextFileSync(`${folder}/secret`, "0123456789abcdef");
+      Deno.writeTextFileSync(`${folder}/keys`, `one:${"ab".repeat(32)}`);
       const ports = freePorts(8);
       const address = (place: number) => `127.0.0.1:${ports[place]}`;
       const flagsOf = (name: string, place: number, more: string) =>
         (`--name ${name} --data-dir ${folder}/${name} --listen ${address(place)} ${more} ` +
+          `--encryption-key-file ${folder}/keys ` +
           secrets.replaceAll("/etc/ankylo", folder)).split(" ");
       const archive = `file://${folder}/backup`;
       const first = `--archive ${archive} --cluster a=${address(1)},b=${address(3)},c=${
