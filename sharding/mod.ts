@@ -171,6 +171,7 @@ export {
   openScratch,
   type Partitioning,
   partitionUnits,
+  pasts,
   points,
   putPoint,
   type RestorePoint,

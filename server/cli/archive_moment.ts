@@ -6,6 +6,7 @@
 import {
   getPoint,
   type ObjectStore,
+  pasts as readPasts,
   points,
   surveyArchive,
   type SurveyedPast,
@@ -61,6 +62,8 @@ export async function findMoment(
   const asked = readMoment(text, Date.now());
   const pasts = (await surveyPasts(archive)).filter(({ reach }) => reach.length > 0);
   if (pasts.length === 0) {
+    // Its error says more, if the archive began without a key.
+    await readPasts(store);
     const place = archive.past ?? "it";
     const message = `Cannot restore from ${target}: there is no whole full backup in ${place}`;
     throw new CliError("not_covered", message);

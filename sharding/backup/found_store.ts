@@ -42,5 +42,10 @@ export function foundStore(store: ObjectStore, { target, knownPast }: WantedArch
 
 /** Tells whether a store has a past, perhaps without the facts about it: a rule of the bucket deletes old objects. */
 async function isIn(store: ObjectStore, past: string): Promise<boolean> {
-  return await hasPast(store, past) || (await store.list(`${past}/`)).length > 0;
+  const isKnown = await hasPast(store, past).catch((error) => {
+    if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
+    // It cannot be decrypted, as when the archive began without a key. That waits for an operator.
+    throw new ArchiveError("store_refused", error.message, { cause: error });
+  });
+  return isKnown || (await store.list(`${past}/`)).length > 0;
 }

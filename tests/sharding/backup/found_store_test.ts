@@ -1,5 +1,9 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { foundStore } from "../../../sharding/backup/found_store.ts";
 import { FolderStore } from "../../../storage/backup/folder_store.ts";
+import { SealedStore } from "../../../storage/backup/sealed_store.ts";
+import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
+import { keyOf } from "../../storage/key_fixture.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { ArchivedCluster, type ArchivedOptions, TestStore } from "./archive_fixture.ts";
 
@@ -72,4 +76,14 @@ Deno.test("foundStore() goes on with an archive that has lost the facts about it
   await cluster.shipping(200_000);
   ok(await cluster.store.get(facts));
   await cluster[Symbol.asyncDispose]();
+});
+
+Deno.test("foundStore() waits with the reason if a node with keys has an archive that began without", async () => {
+  const plain = new FolderStore(new MemoryDisk(), "/archive");
+  await plain.put("past/a.json", new TextEncoder().encode("{}"));
+  const options = { keys: [keyOf("k1")], random: new SeededRandom(1), clock: new SystemClock() };
+  const store = foundStore(new SealedStore(plain, options), { target: "t", knownPast: () => "a" });
+  const refusal = { code: "store_refused", message: /began without a key/ };
+  await rejects(store.put("a/log/b.sst", Uint8Array.of(7)), refusal);
+  equal((await plain.list("")).length, 1);
 });
