@@ -173,6 +173,7 @@ export {
   openScratch,
   type Partitioning,
   partitionUnits,
+  pasts,
   points,
   putPoint,
   type RestorePoint,
