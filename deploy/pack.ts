@@ -16,6 +16,7 @@ const root = fileURLToPath(new URL("../", import.meta.url));
 /** Sources of the files in `lib/`, by their names without an ending. */
 const entries: Readonly<Record<string, string>> = {
   main: "server/main.ts",
+  data_worker: "server/threads/data_worker.ts",
   thread_worker: "storage/compaction/thread_worker.ts",
 };
 

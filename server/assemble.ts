@@ -17,6 +17,7 @@ import {
   type ArchiveTarget,
   auditDirectory,
   type FollowedArchive,
+  isLoneMachine,
   Node,
   type NodeClusterConfig,
   openScratch,
@@ -54,6 +55,9 @@ import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { shortWay } from "./short_way.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
+import { DataThreads } from "./threads/data_threads.ts";
+import type { Port } from "./threads/port.ts";
+import { serveDatabase, type ServedDatabase } from "./threads/served_database.ts";
 import { HttpLinkCaller } from "./wire/link_caller.ts";
 
 /** Adapters that replace those of the host. */
@@ -128,9 +132,8 @@ function whyStaysAlone({ credentials, setup, config }: AssembleOptions): string 
 }
 
 /** Warns if anybody can join past the tokens. */
-function warnOfJoiners(options: AssembleOptions, { cluster }: Node, logger: Logger): void {
-  if (!isPeerPortOpen(options.credentials)) return;
-  if (whyStaysAlone(options) !== undefined && cluster.members().length <= 1) return;
+function warnOfJoiners({ credentials, setup }: AssembleOptions, logger: Logger): void {
+  if (!isPeerPortOpen(credentials) || setup.machine !== undefined) return;
   logger.log("warn", "peer_port_open", {
     reason: "any user of this machine can join as a member, and needs no access token then",
     advice: "give all members --cluster-secret-file",
@@ -145,6 +148,10 @@ export interface Assembly {
   readonly requests: Pick<RequestServer, "inWorkCount" | "idle" | "bodies">;
   /** Answers a request. Every request enters here, before the router. Never rejects. */
   readonly handle: Handler;
+  /** The further data threads of the process. */
+  readonly threads: DataThreads;
+  /** Serves the data of this thread to a front, until the port closes. */
+  serve(port: Port): ServedDatabase;
   /** Uses other tokens and certificates from now on. */
   renew(credentials: Credentials): void;
   /** Closes the node. Called once, when no request is in work any more. */
@@ -165,14 +172,19 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const keys = readKeyRing(keyFile);
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
+  const isLone = whyStaysAlone(options) !== undefined && isLoneMachine({ disk, dataDirectory });
+  // Its threads are members, and no stranger may pass for one.
+  const hasOwnSecret = isLone && config.number("dataThreads") > 1;
+  const clusterSecret = hasOwnSecret ? crypto.randomUUID() : credentials.clusterSecret;
   const transport = options.isAlone === true ? undefined : new TcpTransport({
     listen: setup.peerListen,
-    secret: credentials.clusterSecret,
+    secret: clusterSecret,
     tls: credentials.peerTls,
     protocolVersionMax: config.number("peerProtocol"),
     logger,
   });
   const archives = options.archives.map((archive) => openArchive(archive, config));
+  const threads = new DataThreads({ ...options, disk, dataDirectory, logger });
   const executor = WorkerCompactionExecutor.isPermitted
     ? new WorkerCompactionExecutor()
     : new InlineCompactionExecutor({ disk, clock });
@@ -191,7 +203,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       replicaCount: config.number("replicas"),
       openArchive: (url) => Promise.resolve(openStore(url, storeAccess(config))),
       follow: followedArchive(config),
-      cluster: transport && clusterConfig(options, transport),
+      cluster: transport && clusterConfig(options, transport, hasOwnSecret),
       executor,
       archives,
       links: {
@@ -202,6 +214,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       onFatal,
     });
   } catch (error) {
+    await threads.close();
     executor.close();
     throw error;
   }
@@ -213,9 +226,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   }
   if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
   if (keyFile !== undefined) tellOfKeys(keyFile, { node, disk, dataDirectory, logger });
-  if (transport !== undefined) warnOfJoiners(options, node, logger);
+  if (transport !== undefined && !isLone) warnOfJoiners(options, logger);
   // All members need the same one. A node that stays alone has no cluster secret, but a number of its own.
-  const isLone = whyStaysAlone(options) !== undefined && node.cluster.members().length <= 1;
   const namingKey = isLone ? node.nonce : credentials.clusterSecret;
   let scratch: Scratch | undefined;
   let certificateEndTime = certificateEnds(credentials);
@@ -263,7 +275,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     logger,
     closing,
     onFatal,
-    trailPlace: {
+    // The thread that a client has called writes the line.
+    trailPlace: setup.machine !== undefined ? undefined : {
       disk,
       directory: auditDirectory(dataDirectory),
       nodeName: config.word("name"),
@@ -294,24 +307,40 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   };
   const requests = new RequestServer(context);
   const app = buildApp(context, requests);
-  return {
+  const forThreads = (given: Credentials) => (
+    { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }
+  );
+  const assembly: Assembly = {
     logger,
     clock,
     requests,
+    threads,
+    serve: (port) => serveDatabase(port, { ...context, standings: () => node.cluster.standings() }),
     handle: allowPages(config.text("corsOrigin"), shortWay(app, requests)),
     renew: (renewed) => {
       requests.authenticator.renew(withNames(renewed.tokens, namingKey));
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
       certificateEndTime = certificateEnds(renewed);
+      threads.renew(forThreads(renewed));
     },
     close: async () => {
       protection?.close();
       await requests.audit.close();
-      await node.close();
+      await Promise.all([threads.close(), node.close()]);
       caller.close();
       executor.close();
     },
   };
+  if (transport === undefined) return assembly;
+  try {
+    const address = setup.peerAdvertise ?? transport.address;
+    const apiUrl = options.advertisedUrl();
+    await threads.open(node, { setup, address, apiUrl, credentials: forThreads(credentials) });
+  } catch (error) {
+    await assembly.close();
+    throw error;
+  }
+  return assembly;
 }
 
 /** Returns the size of the disk that a folder is on; undefined without the permission to ask. */
@@ -370,14 +399,18 @@ function advertisedHost(config: ServerConfig): string {
   return url === null ? "" : url.hostname.replace(/^\[(.*)\]$/, "$1");
 }
 
-function clusterConfig(options: AssembleOptions, transport: TcpTransport): NodeClusterConfig {
+function clusterConfig(
+  options: AssembleOptions,
+  transport: TcpTransport,
+  hasOwnSecret: boolean,
+): NodeClusterConfig {
   const { setup, closing, advertisedUrl, onWaiting } = options;
-  const { founders, join, role, zone, peerAdvertise } = setup;
+  const { founders, join, role, zone, peerAdvertise, machine } = setup;
   return {
     transport,
     founders,
     join,
-    whyStaysAlone: whyStaysAlone(options),
+    whyStaysAlone: hasOwnSecret ? undefined : whyStaysAlone(options),
     closing,
     onWaiting,
     introduction: () => ({
@@ -385,12 +418,14 @@ function clusterConfig(options: AssembleOptions, transport: TcpTransport): NodeC
       zone,
       peerAddress: peerAdvertise ?? transport.address,
       apiUrl: advertisedUrl(),
+      ...machine !== undefined && { machine },
     }),
   };
 }
 
 /** Returns the options of the rooms below, as the settings give them. */
 export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[0]["options"] {
+  const partOf = (name: string) => Math.ceil(config.number(name) / config.number("dataThreads"));
   return {
     retentionMs: config.number("retention"),
     upkeepMs: config.number("vacuumInterval"),
@@ -404,8 +439,8 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
     watchCountMax: config.number("watchesMax"),
     watchLagMsMax: config.number("watchLagMax"),
     valueSizeBytesMax: config.number("valueSizeMax"),
-    memoryBudgetBytes: config.number("memoryBudget"),
-    blockCacheBytes: config.number("blockCache"),
+    memoryBudgetBytes: Math.max(2 ** 21, partOf("memoryBudget")),
+    blockCacheBytes: partOf("blockCache"),
     tree: {
       table: {
         ...treeOptionsDefault.table,
@@ -416,7 +451,7 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
       memtableSizeBytesMax: config.number("memtableSize"),
       isAutovacuumOn: config.isOn("autovacuum"),
       autovacuumDeadRatio: config.number("vacuumDeadRatio") / 100,
-      vacuumIoBytesPerSecond: config.number("vacuumIoMax"),
+      vacuumIoBytesPerSecond: partOf("vacuumIoMax"),
     },
     log: {
       logSizeBytesMax: config.number("logSizeMax"),
@@ -425,7 +460,8 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
   };
 }
 
-function consoleLogger(config: ServerConfig): Logger {
+/** Returns the log on stderr. */
+export function consoleLogger(config: ServerConfig): Logger {
   const encoder = new TextEncoder();
   return new ConsoleLogger({
     // The table of fields allows no other words.

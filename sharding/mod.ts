@@ -66,6 +66,15 @@ export {
 export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "./backup/standby.ts";
 export type { ShardLayout } from "./cluster/shard_layout.ts";
 export { recoverQuorum, type RecoverReport } from "./cluster/recover_quorum.ts";
+export {
+  checkThreadCount,
+  isLoneMachine,
+  type MachineFolder,
+  threadDirectory,
+  threadName,
+  threadsIn,
+  tidyThread,
+} from "./cluster/thread_folders.ts";
 export { ShardError, type ShardErrorCode } from "./errors.ts";
 export { checkDataFolder } from "./node/check.ts";
 export { checkFolderIndexes } from "./node/index_check.ts";

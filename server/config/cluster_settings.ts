@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Founder, MemberRole, ShardLayout } from "../../sharding/mod.ts";
+import { type Founder, type MemberRole, type ShardLayout, threadName } from "../../sharding/mod.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { formatHostPort, parseHostPort } from "./values.ts";
 
@@ -21,6 +21,8 @@ export interface ClusterSetup {
   readonly join: string | undefined;
   /** The shards of a new cluster, as far as they are given. */
   readonly layout: Partial<ShardLayout>;
+  /** Set on a further data thread: the name of the first one. */
+  readonly machine?: string;
 }
 
 const portMax = 65_535;
@@ -49,7 +51,7 @@ export function readClusterSetup(config: ServerConfig): ClusterSetup {
   if (heartbeatMs * 2 > config.number("electionTimeout")) {
     throw refuse(config, "heartbeat", "it is at most half of electionTimeout");
   }
-  return {
+  const setup = {
     peerListen: config.text("peerListen") ?? besideApi(config),
     peerAdvertise: config.text("peerAdvertise"),
     role,
@@ -58,6 +60,32 @@ export function readClusterSetup(config: ServerConfig): ClusterSetup {
     join,
     layout: readLayout(config),
   };
+  const why = config.number("dataThreads") > 1 ? whyNoThreads(config, setup) : undefined;
+  if (why !== undefined) throw refuse(config, "dataThreads", why);
+  return setup;
+}
+
+/** Returns the peer address of a data thread from that of the first one. @param number From 1. */
+export function threadAddress(first: string, number: number): string {
+  return first.replace(/\d+$/, (port) => port === "0" ? port : String(Number(port) + number - 1));
+}
+
+function whyNoThreads(config: ServerConfig, setup: ClusterSetup): string | undefined {
+  const { role, founders = [], peerListen, peerAdvertise = peerListen } = setup;
+  const count = config.number("dataThreads");
+  if (role !== "data") return "only the role data has further data threads";
+  if (peerListen.endsWith(":0") && !peerAdvertise.endsWith(":0")) {
+    return "each thread advertises the next port, so peerListen needs a port too";
+  }
+  for (let number = 2; number <= count; number++) {
+    const name = threadName(config.word("name"), number);
+    const [listen, told] = [peerListen, peerAdvertise].map((one) => threadAddress(one, number));
+    if (!namePattern.test(name)) return `the name ${name} of a thread is too long`;
+    if (!parseHostPort(listen) || !parseHostPort(told)) return `there is no port for ${name}`;
+    const other = founders.find((founder) => founder.name === name || founder.address === told);
+    if (other !== undefined) return `${other.name} has the name or the port of ${name} at ${told}`;
+  }
+  return undefined;
 }
 
 /** Leaves defaults out: a cluster that exists may have other shards. */

@@ -273,6 +273,15 @@ const clusterFields: readonly ConfigField[] = [
     bounds: [1, 64],
   },
   {
+    name: "dataThreads",
+    kind: "integer",
+    shape: "N",
+    description:
+      "threads that share the shards and the memory of this node; each takes the next peer port",
+    default: 1,
+    bounds: [1, 64],
+  },
+  {
     name: "partitionKey",
     kind: "text",
     shape: "tag|whole|segments=N",

@@ -422,8 +422,7 @@ export class ClusterControl implements ClusterAdmin {
     }
     const { calls, metaGroup: group, clock, machine, whyStaysAlone } = this.#parts;
     const { members } = machine.state;
-    const isAlone = machineCount(members.filter(({ isExpected }) => !isExpected)) <= 1 &&
-      !isThread(who);
+    const isAlone = machineCount(members.filter(({ isExpected }) => !isExpected)) <= 1;
     if (isAlone && whyStaysAlone !== undefined) throw new PeerCallError("refused", whyStaysAlone);
     // It would become a voter, and then serve nothing or stop at an entry that it does not know.
     if (machine.state.shards !== undefined && (asked.protocolVersion ?? 0) < reshardSince) {

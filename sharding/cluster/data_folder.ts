@@ -47,6 +47,11 @@ export function groupIdsIn(disk: Disk, dataDirectory: string): readonly number[]
     .sort((left, right) => left - right);
 }
 
+/** Returns the folder that has the data folders of further threads. */
+export function threadsDirectory(dataDirectory: string): string {
+  return `${dataDirectory}/threads`;
+}
+
 export function logDirectory(dataDirectory: string): string {
   return `${dataDirectory}/log`;
 }

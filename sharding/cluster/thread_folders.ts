@@ -1,0 +1,134 @@
+/**
+ * The data folders of a machine's further threads: `threads/<number>` within that of the first one.
+ *
+ * Invariants:
+ *
+ *  1. No node starts without a folder that belongs to a member.
+ *  2. A folder is deleted only if its member was removed, and it holds no shard.
+ *
+ * @module
+ */
+import type { Disk, Logger } from "../../storage/env/mod.ts";
+import { StorageError } from "../../storage/mod.ts";
+import { groupDirectory, metaGroupId, threadsDirectory } from "./data_folder.ts";
+import { heldShards, type NodeIdentity, readIdentity, readRemoval } from "./identity.ts";
+import { machineCount } from "./machines.ts";
+import { readMetaFile } from "./meta_machine.ts";
+import { membersIn } from "./returning_node.ts";
+
+/** The data folder of a first thread. */
+export interface MachineFolder {
+  readonly disk: Disk;
+  readonly dataDirectory: string;
+}
+
+/** Returns the name of a thread's member. @param number From 1. */
+export function threadName(machine: string, number: number): string {
+  return number === 1 ? machine : `${machine}.${number}`;
+}
+
+/** Returns the data folder of a further thread. */
+export function threadDirectory(dataDirectory: string, number: number): string {
+  return `${threadsDirectory(dataDirectory)}/${number}`;
+}
+
+/** Returns the numbers of the further threads that have a folder, rising. */
+export function threadsIn({ disk, dataDirectory }: MachineFolder): number[] {
+  const directory = threadsDirectory(dataDirectory);
+  return (disk.exists(directory) ? disk.list(directory) : [])
+    .filter(({ name }) => /^[1-9]\d?$/.test(name)).map(({ name }) => Number(name))
+    .sort((left, right) => left - right);
+}
+
+/** Tells whether a folder knows of no other machine. */
+export function isLoneMachine({ disk, dataDirectory }: MachineFolder): boolean {
+  const members = membersIn(disk, dataDirectory);
+  const known = members.length > 0 ? members : identityIn(disk, dataDirectory)?.founders ?? [];
+  return machineCount(known) <= 1;
+}
+
+/** Checks that a start with some threads leaves no member out. Changes nothing. @throws {StorageError} `io`. */
+export function checkThreadCount(folder: MachineFolder, name: string, count: number): void {
+  const { disk, dataDirectory } = folder;
+  for (const number of threadsIn(folder).reverse()) {
+    const directory = threadDirectory(dataDirectory, number);
+    const identity = identityIn(disk, directory);
+    const own = threadName(name, number);
+    if (!hasData(disk, directory) || isRemoved(folder, directory, identity)) continue;
+    if (identity !== undefined && identity.nodeName !== own) {
+      const found =
+        `it belongs to ${identity.nodeName}, and a node with data threads keeps its name`;
+      throw new StorageError("io", `Cannot open ${directory}: ${found}`);
+    }
+    if (number <= count) continue;
+    throw new StorageError(
+      "io",
+      `Cannot open ${dataDirectory} with --data-threads ${count}: ${own} is a member, and its data ` +
+        `would be left out. Start with --data-threads ${number}; to do without it, then run ` +
+        `\`ankylo drain ${own} --shards\` and \`ankylo remove ${own}\``,
+    );
+  }
+}
+
+/**
+ * Clears the place of a thread that is no member, so that a new one can begin there. Needs the lock of the machine.
+ *
+ * @returns `true` if it has. @throws {StorageError} `io` for a folder of another cluster.
+ */
+export async function tidyThread(
+  folder: MachineFolder & { readonly logger: Logger },
+  number: number,
+): Promise<boolean> {
+  const { disk, dataDirectory, logger } = folder;
+  const directory = threadDirectory(dataDirectory, number);
+  const identity = identityIn(disk, directory);
+  // What a crash has left of the last time.
+  const gone = `${directory}.gone`;
+  disk.removeDirectory(gone);
+  if (identity === undefined) return false;
+  if (!isRemoved(folder, directory, identity)) {
+    if (identity.clusterId === identityIn(disk, dataDirectory)?.clusterId) return false;
+    const found = `it belongs to another cluster than ${dataDirectory}`;
+    const advice = "put back what that folder has lost, or move this one away";
+    throw new StorageError("io", `Cannot open ${directory}: ${found}; ${advice}`);
+  }
+  // After a removal by force it may have the last copy.
+  const hasShards = heldShards(identity).serving.length > 0;
+  const keptAs = hasShards ? `${directory}.removed-${identity.nodeId}` : undefined;
+  disk.rename(directory, keptAs ?? gone);
+  await disk.syncDirectory(threadsDirectory(dataDirectory));
+  disk.removeDirectory(gone);
+  logger.log(hasShards ? "warn" : "info", "thread_folder_cleared", { directory, keptAs });
+  return true;
+}
+
+function hasData(disk: Disk, directory: string): boolean {
+  return ["NODE", "log", "groups"].some((name) => disk.exists(`${directory}/${name}`));
+}
+
+/** Tells whether the thread, or the first one, has heard of its removal. */
+function isRemoved(
+  { disk, dataDirectory }: MachineFolder,
+  directory: string,
+  identity: NodeIdentity | undefined,
+): boolean {
+  if (identity === undefined) return false;
+  const first = readable(() => readMetaFile(disk, groupDirectory(dataDirectory, metaGroupId)));
+  return readRemoval(disk, directory, identity) !== undefined ||
+    (first?.state.clusterId === identity.clusterId &&
+      first.state.removedIds.includes(identity.nodeId));
+}
+
+function identityIn(disk: Disk, directory: string): NodeIdentity | undefined {
+  return readable(() => readIdentity(disk, directory));
+}
+
+/** Damage is the business of whoever opens the folder. */
+function readable<Read>(read: () => Read): Read | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (!(error instanceof StorageError)) throw error;
+    return undefined;
+  }
+}
