@@ -5,7 +5,6 @@
  *
  * @module
  */
-import { ConsensusError } from "../../consensus/mod.ts";
 import { tidyThread } from "../../sharding/mod.ts";
 import { DenoDisk, DescriptorReserve, type Logger } from "../../storage/env/mod.ts";
 import { assemble, type Assembly, consoleLogger } from "../assemble.ts";
@@ -56,7 +55,7 @@ function serve(start: ThreadStart): void {
           port.note("waiting", why);
         },
       }).catch(async (error) => {
-        if (!(error instanceof ConsensusError) || error.code !== "refused") throw error;
+        if (error?.code !== "refused") throw error;
         // It may have heard only now that it was removed.
         if (!hasWaited && !await tidyThread(machine, start.number)) throw error;
         return undefined;
