@@ -18,6 +18,7 @@ import {
   type BatchOperation,
   type BatchOperationResult,
   type Command,
+  commandOfOperation,
   type CommandResult,
   type Database,
   footprint,
@@ -34,11 +35,12 @@ import {
 } from "../../sharding/mod.ts";
 import { type Clock, invariant, InvariantError } from "../../storage/env/mod.ts";
 import { readData, writeData } from "./data_codec.ts";
-import { errorOf, type PlainError, type Port } from "./port.ts";
+import { errorOf, type PlainError, plainError, type Port } from "./port.ts";
 import {
   type DatabaseState,
   type DatabaseTime,
   getCode,
+  nameInBatch,
   type PlainMethod,
   readFound,
   runCode,
@@ -62,6 +64,8 @@ export interface PortHold extends SnapshotHold {
 type Options<Method extends PlainMethod | "run"> = Required<Parameters<Database[Method]>> extends
   [...unknown[], infer Last] ? Last
   : never;
+/** A function cannot travel: the front asks it, and sends its errors. */
+type Refusing = { readonly refusalOf?: (command: Command) => Error | undefined };
 type Answer<Method extends PlainMethod> = Awaited<ReturnType<Database[Method]>>;
 
 /** A {@linkcode Database} over ports. */
@@ -178,25 +182,32 @@ export class FrontDatabase implements Database {
     return this.#call(this.#own, "conflicts", [question], options);
   }
 
-  run(command: Command, options: Options<"run">): Promise<CommandResult> {
+  run(command: Command, options: Options<"run"> & Refusing): Promise<CommandResult> {
     const port = command.kind === "put" || command.kind === "delete"
       ? this.#portOfKey(command.key)
       : this.#portOf(this.#routes === undefined ? {} : footprint(command));
+    const refusal = options.refusalOf?.(command);
     return port.ask(runCode, (out) => {
       writeData(out, command);
       writeData(out, this.#leftMs(options.deadlineMs));
       writeData(out, options.writer);
       writeData(out, options.label);
       writeData(out, options.request);
+      writeData(out, refusal && plainError(refusal));
     }, readData<CommandResult>);
   }
 
   async batch(
     operations: readonly BatchOperation[],
-    options: Options<"batch">,
+    options: Options<"batch"> & Refusing,
   ): Promise<readonly BatchOperationResult[]> {
     const port = this.#portOf({ reads: this.#routes && operations.map(({ key }) => key) });
-    return (await this.#call(port, "batch", [operations], options)).map((result) =>
+    const refusalOf = options.refusalOf && operations.map(commandOfOperation).flatMap((command) => {
+      const refusal = options.refusalOf?.(command);
+      return refusal === undefined ? [] : [[nameInBatch(command), plainError(refusal)]];
+    });
+    const asked = { ...options, refusalOf };
+    return (await this.#call(port, "batch", [operations], asked)).map((result) =>
       result.kind === "failed" ? { ...result, error: errorOf(result.error as PlainError) } : result
     );
   }

@@ -3,7 +3,7 @@
  *
  * ```
  * get     key | time left                                          ─▶ value, as `writeFound` has it
- * run     command | time left | writer | label | request           ─▶ result
+ * run     command | time left | writer | label | request | refusal ─▶ result
  * others  [method, arguments, options], with the time left as `deadlineMs`, and a hold by its number
  * ◀─ notes: the time, the state, the steps of a query
  * ```
@@ -18,7 +18,9 @@ import {
   type BatchOperationResult,
   type Command,
   type Database,
+  footprint,
   type GetResult,
+  type RequestIdentity,
   type RetentionView,
   ShardError,
   type SnapshotHold,
@@ -26,7 +28,7 @@ import {
 } from "../../sharding/mod.ts";
 import type { ByteReader, ByteWriter, Clock, Timer } from "../../storage/env/mod.ts";
 import { readData, writeData } from "./data_codec.ts";
-import { hotCodeMin, plainError, type Port } from "./port.ts";
+import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "./port.ts";
 
 /** Codes of the hot calls. */
 export const getCode = hotCodeMin;
@@ -56,6 +58,8 @@ export interface PortOptions {
   readonly snapshot?: number;
   /** The number by which the front wants to hear of the steps of a query. */
   readonly onStep?: number;
+  /** The refusals of the front for the commands of a batch, by `nameInBatch`. */
+  readonly refusalOf?: readonly (readonly [string, PlainError])[];
 }
 
 /** The part of a database that a front reads without a call. */
@@ -121,13 +125,14 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
 
   port.serve(runCode, (question, id) => {
     const command = readData<Command>(question);
-    const running = database.run(command, {
+    const options = {
       deadlineMs: clock.monotonicMs() + readData<number>(question),
-      writer: readData(question),
-      label: readData(question),
-      request: readData(question),
-    });
-    port.answerLater(id, writeData, running);
+      writer: readData<string | undefined>(question),
+      label: readData<string | undefined>(question),
+      request: readData<RequestIdentity | undefined>(question),
+      refusalOf: refusing(readData(question)),
+    };
+    port.answerLater(id, writeData, database.run(command, options));
   });
 
   const holdOf = (number: number): SnapshotHold => {
@@ -150,13 +155,14 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   port.handle("query_end", (number: number) => queries.delete(number));
 
   port.handle("database", async ([method, args, given]: [PlainMethod, unknown[], PortOptions]) => {
-    const { deadlineMs: leftMs, snapshot, onStep } = given;
+    const { deadlineMs: leftMs, snapshot, onStep, refusalOf } = given;
     try {
       const answer = await Reflect.apply(database[method], database, [...args, {
         ...given,
         deadlineMs: clock.monotonicMs() + leftMs,
         snapshot: snapshot === undefined ? undefined : holdOf(snapshot),
         onStep: onStep === undefined ? undefined : stepsOf(onStep),
+        refusalOf: refusalOf && refusingByName(refusalOf),
       }]);
       return method === "batch" ? answer.map(plainResult) : answer;
     } finally {
@@ -167,6 +173,23 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     }
   });
   return { holds, tell };
+}
+
+/** Names the command of one operation by all that a quota looks at: its kind and its key. */
+export function nameInBatch(command: Command): string {
+  const { reads, writes } = footprint(command);
+  const op = command.kind === "transaction" ? command.mutations.at(0)?.op : command.kind;
+  return `${op} ${writes.at(0) ?? reads.at(0)}`;
+}
+
+function refusing(refusal: PlainError | undefined): (() => Error) | undefined {
+  const error = refusal && errorOf(refusal);
+  return error && (() => error);
+}
+
+function refusingByName(refusals: NonNullable<PortOptions["refusalOf"]>) {
+  const errors = new Map(refusals.map(([name, refusal]) => [name, errorOf(refusal)]));
+  return (command: Command) => errors.get(nameInBatch(command));
 }
 
 function plainResult(result: BatchOperationResult): BatchOperationResult {

@@ -1,4 +1,6 @@
 import { testBugs } from "./bite.ts";
+import { portBugs } from "./port_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
 
 testBugs("speed", speedBugs);
+testBugs("ports", portBugs);

@@ -1,7 +1,7 @@
 import { deepStrictEqual, equal, ok, rejects } from "node:assert/strict";
 import { RequestError } from "../../../server/errors.ts";
-import type { Database, QueryOptions } from "../../../sharding/mod.ts";
-import { ShardError } from "../../../sharding/mod.ts";
+import type { Command, Database, QueryOptions } from "../../../sharding/mod.ts";
+import { commandOfOperation, footprint, ShardError } from "../../../sharding/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 import { text } from "../../sharding/node/resharded_cluster.ts";
 import { keysIn, moveTo, placedCluster } from "../../sharding/router/placed_cluster.ts";
@@ -77,6 +77,37 @@ Deno.test("FrontDatabase.batch() has the error of an operation that has failed a
   const [result] = await front.until(front.database.batch([], front.within(5)));
   ok(result.kind === "failed" && result.error instanceof ShardError);
   equal(result.error.code, "contended");
+});
+
+Deno.test("FrontDatabase has the data thread refuse the commands that the front refuses", async () => {
+  type Refusing = { deadlineMs: number; refusalOf?(command: Command): Error | undefined };
+  using front = await open(() => ({
+    run: (command, { refusalOf }: Refusing) => Promise.reject(refusalOf?.(command) ?? "none"),
+    batch: (operations, { refusalOf }: Refusing) =>
+      Promise.resolve(
+        operations.map(commandOfOperation).map((command) => {
+          equal(refusalOf?.(command), refusalOf?.(command));
+          return { kind: "failed", error: refusalOf?.(command) ?? "none" };
+        }),
+      ),
+  }));
+  const { database, until, within } = front;
+  const refusalOf = (command: Command) =>
+    command.kind !== "delete" && footprint(command).writes.includes("a")
+      ? new RequestError("forbidden", "full")
+      : undefined;
+  const options = { ...within(5), refusalOf };
+  await rejects(until(database.run(put("a"), options)), { code: "forbidden" });
+  await rejects(until(database.run(put("b"), options)), { message: "none" });
+  const results = await until(database.batch([
+    { op: "set", key: "a", value: text("") },
+    { op: "set", key: "b", value: text("") },
+    { op: "delete", key: "a" },
+    { op: "get", key: "a" },
+    { op: "add", key: "a", operand: 1 },
+  ], options));
+  const messages = results.map((result) => "error" in result && (result.error as Error).message);
+  deepStrictEqual(messages, ["full", "none", "none", "none", "full"]);
 });
 
 Deno.test("FrontDatabase.query() ends on the data thread if onStep throws, or the front ends", async () => {

@@ -1,4 +1,5 @@
 import { deepStrictEqual, equal, ok, rejects } from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import { RequestError } from "../../../server/errors.ts";
 import { closePort, Port, portEnds } from "../../../server/threads/port.ts";
 import { PortPeers } from "../../../server/threads/port_peers.ts";
@@ -21,7 +22,9 @@ Deno.test("Port.call() carries plain data and bytes of any size", async () => {
     ...[0, -0, -1, 0.5, 2 ** 30 - 1, 2 ** 30, 2 ** 53, NaN, Infinity, Uint8Array.of(), large],
     { "": [large, [], large], key: undefined, ["__proto__"]: { op: false }, "\u4e00": {} },
   ];
-  deepStrictEqual(await Promise.all(all.map((data) => ports.near.call("echo", data))), all);
+  const found = await Promise.all(all.map((data) => ports.near.call("echo", data)));
+  // A failed assertion on the data would take minutes to show the difference.
+  equal(all.findIndex((data, at) => !isDeepStrictEqual(found[at], data)), -1);
 });
 
 Deno.test("Port keeps the order of notes and calls, and a turn is one message", async () => {
@@ -113,7 +116,7 @@ Deno.test("Port reaches a Worker, with messages that are larger than its ring", 
   await Promise.all([0, 1, 2].map(async (lane) => {
     for (let count = 0; count < 20; count++) {
       const bytes = new Uint8Array(count * 20_000 * lane).fill(count);
-      deepStrictEqual(await port.call("echo", bytes), bytes);
+      ok(isDeepStrictEqual(await port.call("echo", bytes), bytes));
     }
   }));
   worker.terminate();

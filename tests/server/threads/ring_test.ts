@@ -1,4 +1,5 @@
-import { deepStrictEqual, equal } from "node:assert/strict";
+import { deepStrictEqual, equal, ok } from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import { closePort, portEnds, Ring } from "../../../server/threads/ring.ts";
 import { ByteWriter } from "../../../storage/env/mod.ts";
 
@@ -46,7 +47,8 @@ Deno.test("Ring carries messages of any size in order, also where its counts wra
   await drained;
   equal(ring.queuedSizeBytes, 0);
   close();
-  deepStrictEqual(await closed, messages);
+  // A failed assertion would take minutes to show the difference.
+  ok(isDeepStrictEqual(await closed, messages));
 });
 
 Deno.test("Ring delivers the whole messages of a side that has ended, and no part of another", async () => {

@@ -1,0 +1,67 @@
+/**
+ * Planted bugs between threads.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+/** Every one of them. */
+export const portBugs: readonly PlantedBug[] = [
+  {
+    name: "a ring forgets what its closed side had written",
+    file: "server/threads/ring.ts",
+    find: "    this.#read();\n",
+    replace: "    if (!isClosed) this.#read();\n",
+    tests: ["tests/server/threads/ring_test.ts"],
+  },
+  {
+    name: "a ring writes over bytes that were not read",
+    file: "server/threads/ring.ts",
+    find: "      room -= sizeBytes;\n",
+    replace: "",
+    tests: ["tests/server/threads/ring_test.ts"],
+  },
+  {
+    name: "a port says of a lost write that it had no effect",
+    file: "server/threads/port.ts",
+    find: "reject(isRead ? threadEnded()",
+    replace: "reject(isRead || message ? threadEnded()",
+    tests: ["tests/server/threads/port_test.ts"],
+  },
+  {
+    name: "a port sends large bytes of an item that it could not write",
+    file: "server/threads/port.ts",
+    find: "filter(({ at }) => at <= length)",
+    replace: "filter(() => length > 4)",
+    filter: "keeps the order",
+    tests: ["tests/server/threads/port_test.ts"],
+  },
+  {
+    name: "a deadline crosses a port on the clock of its front",
+    file: "server/threads/front_database.ts",
+    find: "deadlineMs - this.#clock.monotonicMs()",
+    replace: "deadlineMs",
+    tests: ["tests/server/threads/front_database_test.ts"],
+  },
+  {
+    name: "a batch loses the refusals of its quotas at the port",
+    file: "server/threads/served_database.ts",
+    find: "refusalOf && refusingByName(refusalOf)",
+    replace: "undefined",
+    tests: ["tests/server/threads/front_database_test.ts"],
+  },
+  {
+    name: "a query goes on beyond a port when its front has given it up",
+    file: "server/threads/served_database.ts",
+    find: "port.isClosed || !queries.has(number)",
+    replace: "port.isClosed",
+    tests: ["tests/server/threads/front_database_test.ts"],
+  },
+  {
+    name: "a read with a hold takes the port of its shard",
+    file: "server/threads/front_database.ts",
+    find: "(hold?.port ?? port)",
+    replace: "port",
+    tests: ["tests/server/threads/front_database_test.ts"],
+  },
+];
