@@ -64,8 +64,6 @@ export interface PortHold extends SnapshotHold {
 type Options<Method extends PlainMethod | "run"> = Required<Parameters<Database[Method]>> extends
   [...unknown[], infer Last] ? Last
   : never;
-/** A function cannot travel: the front asks it, and sends its errors. */
-type Refusing = { readonly refusalOf?: (command: Command) => Error | undefined };
 type Answer<Method extends PlainMethod> = Awaited<ReturnType<Database[Method]>>;
 
 /** A {@linkcode Database} over ports. */
@@ -182,10 +180,11 @@ export class FrontDatabase implements Database {
     return this.#call(this.#own, "conflicts", [question], options);
   }
 
-  run(command: Command, options: Options<"run"> & Refusing): Promise<CommandResult> {
+  run(command: Command, options: Options<"run">): Promise<CommandResult> {
     const port = command.kind === "put" || command.kind === "delete"
       ? this.#portOfKey(command.key)
       : this.#portOf(this.#routes === undefined ? {} : footprint(command));
+    // A function cannot travel: its errors do.
     const refusal = options.refusalOf?.(command);
     return port.ask(runCode, (out) => {
       writeData(out, command);
@@ -199,7 +198,7 @@ export class FrontDatabase implements Database {
 
   async batch(
     operations: readonly BatchOperation[],
-    options: Options<"batch"> & Refusing,
+    options: Options<"batch">,
   ): Promise<readonly BatchOperationResult[]> {
     const port = this.#portOf({ reads: this.#routes && operations.map(({ key }) => key) });
     const refusalOf = options.refusalOf && operations.map(commandOfOperation).flatMap((command) => {

@@ -80,10 +80,9 @@ Deno.test("FrontDatabase.batch() has the error of an operation that has failed a
 });
 
 Deno.test("FrontDatabase has the data thread refuse the commands that the front refuses", async () => {
-  type Refusing = { deadlineMs: number; refusalOf?(command: Command): Error | undefined };
   using front = await open(() => ({
-    run: (command, { refusalOf }: Refusing) => Promise.reject(refusalOf?.(command) ?? "none"),
-    batch: (operations, { refusalOf }: Refusing) =>
+    run: (command, { refusalOf }) => Promise.reject(refusalOf?.(command) ?? "none"),
+    batch: (operations, { refusalOf }) =>
       Promise.resolve(
         operations.map(commandOfOperation).map((command) => {
           equal(refusalOf?.(command), refusalOf?.(command));
@@ -94,10 +93,10 @@ Deno.test("FrontDatabase has the data thread refuse the commands that the front 
   const { database, until, within } = front;
   const refusalOf = (command: Command) =>
     command.kind !== "delete" && footprint(command).writes.includes("a")
-      ? new RequestError("forbidden", "full")
+      ? new RequestError("quota_exceeded", "full")
       : undefined;
   const options = { ...within(5), refusalOf };
-  await rejects(until(database.run(put("a"), options)), { code: "forbidden" });
+  await rejects(until(database.run(put("a"), options)), { code: "quota_exceeded" });
   await rejects(until(database.run(put("b"), options)), { message: "none" });
   const results = await until(database.batch([
     { op: "set", key: "a", value: text("") },
