@@ -9,10 +9,11 @@ FROM denoland/deno:2.9.6
 
 WORKDIR /ankylo
 COPY . .
-# All packages are fetched now, so that a start needs no network, and those of the tests stay away. The
+# All packages are fetched now, so that a start needs no network, and those of the tests stay away. Each
 # thread is an entry of its own. Two first runs leave compiled code, which a read-only container cannot keep.
 ENV DENO_UNSTABLE_NPM_LAZY_CACHING=1 DENO_NO_UPDATE_CHECK=1
 RUN deno cache --frozen server/main.ts storage/compaction/thread_worker.ts \
+    server/threads/front_worker.ts server/threads/data_worker.ts \
   && deno run --no-prompt --allow-read=deno.lock deploy/sbom.ts > sbom.cdx.json \
   && install -m 755 deploy/ankylo /usr/local/bin/ankylo \
   && install -d -o 1993 -g 1993 -m 700 /data /backup /etc/ankylo \

@@ -1,7 +1,7 @@
 /**
  * `deno task pack [FOLDER]`: makes the npm package `ankylo`, and prints the path of its file.
  *
- * The program is one file of JavaScript, and its thread another: Deno reads no TypeScript below `node_modules`,
+ * The program is one file of JavaScript, and each kind of thread another: Deno reads no TypeScript below `node_modules`,
  * and one file starts faster than five hundred. The package depends on nothing but the Deno that has packed it.
  *
  * @module
@@ -18,6 +18,7 @@ const entries: Readonly<Record<string, string>> = {
   main: "server/main.ts",
   data_worker: "server/threads/data_worker.ts",
   thread_worker: "storage/compaction/thread_worker.ts",
+  front_worker: "server/threads/front_worker.ts",
 };
 
 /** The folder of a package in the cache of Deno, as the bundler names it, with name and version. */

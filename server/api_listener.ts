@@ -30,7 +30,9 @@ export interface ApiListenerOptions {
   /** 0 lets the system choose. */
   readonly port: number;
   readonly tls: ListenerTls;
-  readonly reserve: DescriptorReserve;
+  /** Set if other threads listen on the same port. */
+  readonly isShared?: boolean;
+  readonly reserve: Pick<DescriptorReserve, "fill" | "release">;
   /** Folder that the reserve opens. It may not exist yet. */
   readonly directory: string;
   handle(request: Request, info: Deno.ServeHandlerInfo<Deno.NetAddr>): Response | Promise<Response>;
@@ -113,6 +115,7 @@ export class ApiListener {
     const server = Deno.serve({
       hostname,
       port,
+      reusePort: this.#options.isShared === true,
       ...this.#tls,
       signal: connections.signal,
       // The command line prints the one line on stdout.

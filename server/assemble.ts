@@ -55,7 +55,9 @@ import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { shortWay } from "./short_way.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
+import { commonMemory, Commons } from "./threads/commons.ts";
 import { DataThreads } from "./threads/data_threads.ts";
+import { FrontHost } from "./threads/front_host.ts";
 import type { Port } from "./threads/port.ts";
 import { serveDatabase, type ServedDatabase } from "./threads/served_database.ts";
 import { HttpLinkCaller } from "./wire/link_caller.ts";
@@ -78,6 +80,8 @@ export interface AssembleOptions {
   readonly reserve: DescriptorReserve;
   /** Stands alone: no other node can reach it. */
   readonly isAlone?: boolean;
+  /** Fronts that will be started. */
+  readonly frontCount?: number;
   /** Aborted when the server begins to stop. */
   readonly closing: AbortSignal;
   /** Returns the API's URL for other nodes. Called once peers are served. */
@@ -145,7 +149,9 @@ export interface Assembly {
   readonly logger: Logger;
   readonly clock: Clock;
   /** Counts the requests in work. */
-  readonly requests: Pick<RequestServer, "inWorkCount" | "idle" | "bodies">;
+  readonly requests: Pick<RequestServer, "inWorkCount" | "idle" | "bodies" | "context">;
+  /** Set if there are to be fronts. */
+  readonly frontHost: FrontHost | undefined;
   /** Answers a request. Every request enters here, before the router. Never rejects. */
   readonly handle: Handler;
   /** The further data threads of the process. */
@@ -165,7 +171,7 @@ export interface Assembly {
  * the message says why.
  */
 export async function assemble(options: AssembleOptions): Promise<Assembly> {
-  const { config, setup, credentials, parts = {}, closing, onFatal } = options;
+  const { config, setup, credentials, parts = {}, closing, onFatal, frontCount = 0 } = options;
   const clock = parts.clock ?? new SystemClock();
   const logger = parts.logger ?? consoleLogger(config);
   const keyFile = config.text("encryptionKeyFile");
@@ -275,6 +281,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     logger,
     closing,
     onFatal,
+    commons: frontCount === 0 ? undefined : new Commons(commonMemory(frontCount)),
     // The thread that a client has called writes the line.
     trailPlace: setup.machine !== undefined ? undefined : {
       disk,
@@ -310,15 +317,23 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const forThreads = (given: Credentials) => (
     { ...given, clusterSecret, tokens: withNames(given.tokens, namingKey) }
   );
+  const handle = allowPages(config.text("corsOrigin"), shortWay(app, requests));
+  const serve = (port: Port) =>
+    serveDatabase(port, { ...context, standings: () => node.cluster.standings() });
+  const { commons } = context;
+  const frontHost = commons && new FrontHost({ server: requests, commons, app, handle, serve });
   const assembly: Assembly = {
     logger,
     clock,
     requests,
     threads,
-    serve: (port) => serveDatabase(port, { ...context, standings: () => node.cluster.standings() }),
-    handle: allowPages(config.text("corsOrigin"), shortWay(app, requests)),
+    frontHost,
+    serve,
+    handle,
     renew: (renewed) => {
-      requests.authenticator.renew(withNames(renewed.tokens, namingKey));
+      const tokens = withNames(renewed.tokens, namingKey);
+      requests.authenticator.renew(tokens);
+      frontHost?.renew(tokens);
       if (renewed.peerTls !== undefined) transport?.renewTls(renewed.peerTls);
       certificateEndTime = certificateEnds(renewed);
       threads.renew(forThreads(renewed));

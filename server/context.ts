@@ -17,6 +17,7 @@ import type {
 } from "../sharding/mod.ts";
 import { type Clock, invariant, type Logger } from "../storage/env/mod.ts";
 import type { TrailPlace } from "./access/audit_seals.ts";
+import type { Commons } from "./threads/commons.ts";
 
 /** Levels of the audit. Each includes those before it. */
 export const auditLevels = ["off", "admin", "writes", "all"] as const;
@@ -95,6 +96,10 @@ export interface AppContext {
   readonly config: AppConfig;
   /** Without it there is no audit. */
   readonly trailPlace?: TrailPlace;
+  /** Set in all threads of a node with fronts. */
+  readonly commons?: Commons;
+  /** Set in a front: the main thread writes the lines of the audit. */
+  readonly passAudit?: (ended: object) => void;
   /** Aborted when the server begins to stop. Streams, watches and cursors end then. */
   readonly closing: AbortSignal;
   /** Called when an invariant does not hold. The process must end. */

@@ -24,6 +24,8 @@ import { followTokenFile } from "./config/token_file.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import { problemBody } from "./errors.ts";
 import type { Connection } from "./middleware/exchange.ts";
+import { frontCountOf } from "./threads/front_count.ts";
+import { Fronts } from "./threads/fronts.ts";
 import { splitUrl } from "./wire/url.ts";
 
 export { ConfigError, type ConfigErrorCode, readConfig } from "./config/config.ts";
@@ -94,7 +96,7 @@ class NodeServer implements Server {
   readonly #closing = new AbortController();
   readonly #reserve = new DescriptorReserve();
   #assembly: Assembly | undefined;
-  #listener: ApiListener | undefined;
+  #listener: ApiListener | Fronts | undefined;
   /** Reason why the node does not answer yet. */
   #waiting = "it opens its data";
   #isFatal = false;
@@ -102,6 +104,7 @@ class NodeServer implements Server {
   #credentials: Credentials | undefined;
   #starting: Promise<void> | undefined;
   #stopping: Promise<void> | undefined;
+  #closed: Promise<void> | undefined;
 
   constructor(options: ServerOptions) {
     this.#options = options;
@@ -187,8 +190,10 @@ class NodeServer implements Server {
     this.#credentials = credentials;
     const setup = readClusterSetup(config);
     const archives = readArchives(config);
+    // Adapters cannot be handed to another thread.
+    const frontCount = isAlone === true || parts !== undefined ? 0 : frontCountOf(config);
     // Before the folder is opened: the system may choose the port, and other nodes need it.
-    const listener = isAlone === true ? undefined : this.#listen(credentials.tls ?? {});
+    const listener = isAlone === true ? undefined : this.#listen(credentials.tls ?? {}, frontCount);
     this.#listener = listener;
     try {
       this.#assembly = await assemble({
@@ -199,6 +204,7 @@ class NodeServer implements Server {
         credentials,
         parts,
         isAlone,
+        frontCount,
         closing: this.#closing.signal,
         advertisedUrl: () => config.text("advertise") ?? this.url,
         onWaiting: (why) => {
@@ -210,7 +216,18 @@ class NodeServer implements Server {
       await listener?.shutdown();
       throw error;
     }
-    const { clock, logger, renew } = this.#assembly;
+    const { clock, logger, renew, requests: server, frontHost: host, threads } = this.#assembly;
+    // A router or a witness would pass all requests to its main thread.
+    const isUseless = config.word("fronts") === "auto" && !server.context.cluster.holdsData;
+    const fronts = isUseless ? 0 : frontCount;
+    if (listener instanceof Fronts && host !== undefined) {
+      const moreEnds = () => threads.connect();
+      await listener.start({ count: fronts, host, server, moreEnds }).catch(async (error) => {
+        this.#closing.abort();
+        await this.#close();
+        throw error;
+      });
+    }
     followTokenFile(config, {
       clock,
       logger,
@@ -222,16 +239,20 @@ class NodeServer implements Server {
         logger.log("info", "reloaded", { tokens: true, tls: false, peerTls: false });
       },
     });
-    logger.log("info", "server_started", { url: listener && this.url, node: config.word("name") });
+    logger.log("info", "server_started", {
+      url: listener && this.url,
+      node: config.word("name"),
+      ...fronts > 0 && { fronts },
+    });
   }
 
-  #listen(tls: { cert?: string; key?: string }): ApiListener {
+  #listen(tls: { cert?: string; key?: string }, frontCount: number): ApiListener | Fronts {
     const { config } = this.#options;
     const listen = config.word("listen");
     const address = parseHostPort(listen);
     if (address === undefined) throw new TypeError(`Cannot read ${listen}`);
     try {
-      return new ApiListener({
+      return new (frontCount === 0 ? ApiListener : Fronts)({
         hostname: address.host,
         port: address.port,
         tls,
@@ -255,10 +276,17 @@ class NodeServer implements Server {
     this.#closing.abort();
     // The caller of `start` is told why it failed.
     await this.#starting?.catch(() => {});
-    if (this.#assembly === undefined) return;
-    const { logger, close } = this.#assembly;
+    await this.#close();
+  }
+
+  #close(): Promise<void> | undefined {
+    return this.#assembly && (this.#closed ??= this.#closeAssembly(this.#assembly));
+  }
+
+  async #closeAssembly(assembly: Assembly): Promise<void> {
+    const { logger, close } = assembly;
     logger.log("info", "server_stopping");
-    await this.#drain(this.#assembly, this.#listener);
+    await this.#drain(assembly, this.#listener);
     await close();
     logger.log("info", "server_stopped");
   }
@@ -268,9 +296,10 @@ class NodeServer implements Server {
    * read their answers. Connections left over need not be cut: nothing is written any more.
    */
   async #drain(
-    { clock, logger, requests }: Assembly,
-    listener: ApiListener | undefined,
+    { clock, logger, requests, frontHost }: Assembly,
+    listener: ApiListener | Fronts | undefined,
   ): Promise<void> {
+    const fronts = listener instanceof Fronts ? listener : undefined;
     const timers = new Set<Timer>();
     let isOver = false;
     const cutAfter = (delayMs: number) =>
@@ -280,11 +309,15 @@ class NodeServer implements Server {
     const isCut = await Promise.race([
       (listener?.shutdown() ?? requests.idle()).then(() => false),
       cutAfter(this.#options.config.number("stopTimeout")),
-      requests.idle().then(() => cutAfter(readMsMax)),
+      Promise.all([requests.idle(), fronts?.idle()]).then(() => cutAfter(readMsMax)),
     ]);
     isOver = true;
     for (const timer of timers) timer.cancel();
-    if (isCut) logger.log("warn", "requests_cut_off", { inWork: requests.inWorkCount });
+    await frontHost?.gather();
+    const inWork = (frontHost?.gauges ?? [])
+      .reduce((sum, { requestsInWork }) => sum + requestsInWork, requests.inWorkCount);
+    fronts?.close();
+    if (isCut) logger.log("warn", "requests_cut_off", { inWork });
   }
 
   #fail(error: unknown): void {

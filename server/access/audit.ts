@@ -77,6 +77,7 @@ export class Audit {
     const { auditLevel, auditSizeBytesMax: sizeBytesMax } = config;
     this.#context = context;
     this.#allowanceBytes = sizeBytesMax / 256;
+    if (context.passAudit !== undefined) this.rank = auditLevels.indexOf(auditLevel);
     if (place === undefined || auditLevel === "off") return;
     this.rank = auditLevels.indexOf(auditLevel);
     const onSeal = (isFirstOfFile: boolean) => this.#keeper?.sealed(isFirstOfFile);
@@ -101,6 +102,7 @@ export class Audit {
     const isRefused = refusals.has(status);
     if (rank > auditRank && !isRefused && !exchange.isPartlyRefused) return;
     const isOrder = rank === ranks.admin;
+    if (this.#context.passAudit !== undefined) return this.#context.passAudit(plainOf(ended));
     // A flood must cost little.
     let allowance = isRefused || (isOrder && !exchange.caller.rights.isAll)
       ? this.#allowanceOf(exchange, status)
@@ -187,6 +189,15 @@ export class Audit {
       addresses.clear();
     }
   }
+}
+
+/** Returns all that `saw` needs of a request, as plain data for the main thread. */
+function plainOf({ route, exchange, rank, status, address = addressOf(exchange) }: Ended): object {
+  const { auditRank, isPartlyRefused, requestId, caller: { id, tenant, rights } } = exchange;
+  const subject = subjectOf(route, exchange, { status, isOrder: rank === ranks.admin });
+  const caller = { id, tenant, rights: { isAll: rights.isAll } };
+  const told = { auditRank, isPartlyRefused, requestId, subject, caller };
+  return { route: { operation: route.operation }, exchange: told, rank, status, address };
 }
 
 /** Returns the address of the client; empty without one. */

@@ -36,6 +36,8 @@ export class Quotas {
   refusalOf: ((command: Command) => RequestError | undefined) | undefined;
   /** In the order of their prefixes. */
   uses: readonly QuotaUse[] = [];
+  /** Called when `uses` has changed. */
+  onUses: (() => void) | undefined;
   /** Resolves once the look that has begun last is over. */
   looked: Promise<void> = Promise.resolve();
   readonly #context: AppContext;
@@ -113,11 +115,17 @@ export class Quotas {
   }
 
   #judge(): void {
-    this.uses = this.#quotas.map((quota) => {
+    this.take(this.#quotas.map((quota) => {
       const usedBytes = this.#shards
         .reduce((sum, { byPrefix }) => sum + (byPrefix.get(quota.prefix) ?? 0), 0);
       return { ...quota, usedBytes, isExceeded: usedBytes > quota.sizeBytesMax };
-    });
+    }));
+    this.onUses?.();
+  }
+
+  /** Refuses writes by these figures. A front has them from the main thread. */
+  take(uses: readonly QuotaUse[]): void {
+    this.uses = uses;
     const full = this.uses.filter(({ isExceeded }) => isExceeded)
       .map((use) => ({ prefix: use.prefix, error: exceeded(use) }));
     this.refusalOf = full.length === 0 ? undefined : (command) => {

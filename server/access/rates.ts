@@ -20,6 +20,13 @@ const burstMs = 1_000;
 const roundingMs = 0.001;
 const sweepCountMin = 1_024;
 
+/** Buckets that several threads share, by the ids of tokens. */
+export interface Buckets {
+  get(id: string): number | undefined;
+  /** @returns `false` if it has no place for this one. */
+  set(id: string, fullAtMs: number): boolean;
+}
+
 /** The buckets of one node. */
 export class Rates {
   /** Requests that were refused. */
@@ -27,10 +34,12 @@ export class Rates {
   readonly #clock: Pick<Clock, "monotonicMs">;
   /** By the ids of tokens. */
   readonly #fullAtMs = new Map<string, number>();
+  readonly #shared: Buckets | undefined;
   #sweepCount = sweepCountMin;
 
-  constructor(clock: Pick<Clock, "monotonicMs">) {
+  constructor(clock: Pick<Clock, "monotonicMs">, shared?: Buckets) {
     this.#clock = clock;
+    this.#shared = shared;
   }
 
   /**
@@ -63,7 +72,8 @@ export class Rates {
     }
     for (const [id, perSecond] of rates) {
       const takenMs = (count - takenCount) * burstMs / perSecond;
-      this.#fullAtMs.set(id, nowMs + this.#fillMs(id, nowMs) + takenMs);
+      const fullAtMs = nowMs + this.#fillMs(id, nowMs) + takenMs;
+      if (this.#shared?.set(id, fullAtMs) !== true) this.#fullAtMs.set(id, fullAtMs);
     }
     if (this.#fullAtMs.size < this.#sweepCount) return;
     for (const [id, atMs] of this.#fullAtMs) if (atMs <= nowMs) this.#fullAtMs.delete(id);
@@ -72,7 +82,7 @@ export class Rates {
 
   /** Returns the time until a bucket is full. */
   #fillMs(id: string, nowMs: number): number {
-    return Math.max(0, (this.#fullAtMs.get(id) ?? 0) - nowMs);
+    return Math.max(0, (this.#shared?.get(id) ?? this.#fullAtMs.get(id) ?? 0) - nowMs);
   }
 }
 

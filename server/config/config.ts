@@ -236,6 +236,7 @@ function parseValue(field: ConfigField, raw: unknown): ConfigValue | undefined {
   if (field.isList && Array.isArray(raw) && raw.every((item) => typeof item === "string")) {
     return parseValue(field, raw.join(","));
   }
+  if (field.shape === "N|auto" && typeof raw === "number") return parseValue(field, String(raw));
   if (typeof raw !== "string" || raw === "") return undefined;
   if (field.choices !== undefined && !field.choices.includes(raw)) return undefined;
   if (field.pattern !== undefined && !field.pattern.test(raw)) return undefined;

@@ -490,6 +490,14 @@ const securityFields: readonly ConfigField[] = [
 
 const serviceFields: readonly ConfigField[] = [
   {
+    name: "fronts",
+    kind: "text",
+    shape: "N|auto",
+    description: "threads that speak HTTP, 0 to 64; auto takes none on up to two cores",
+    default: "auto",
+    pattern: /^(auto|[1-5]?\d|6[0-4])$/,
+  },
+  {
     name: "requestsMax",
     kind: "integer",
     shape: "N",

@@ -14,6 +14,7 @@
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { bucketVariables, openStore } from "../archive/open_store.ts";
+import { frontSources } from "../threads/front_count.ts";
 import { readArchives } from "./archive_settings.ts";
 import { readClusterSetup } from "./cluster_settings.ts";
 import { ConfigError, formatValue, type ServerConfig, type Setting } from "./config.ts";
@@ -43,6 +44,7 @@ export function narrowestCommand(
   const thread = fileURLToPath(
     new URL("../../storage/compaction/thread_worker.ts", import.meta.url),
   );
+  const dataThread = fileURLToPath(new URL("../threads/data_worker.ts", import.meta.url));
   const isPacked = !main.endsWith(".ts");
   const placeOf = (url: string) =>
     openStore(url, { environment: (name) => name.includes("_KEY") ? "unused" : environment(name) });
@@ -55,6 +57,7 @@ export function narrowestCommand(
     config.settings.filter((setting) => setting.field.shape === shape && isPath(setting))
       .map(({ value }) => resolve(String(value)));
 
+  const hasFronts = config.word("fronts") !== "0";
   const file = configPath === undefined ? [] : [resolve(configPath)];
   const written = [...pathsOf("DIR"), ...foldersOf(archives)];
   const read = [
@@ -63,6 +66,9 @@ export function narrowestCommand(
     ...pathsOf("FILE"),
     ...file,
     isPacked ? thread : dirname(dirname(thread)),
+    // Also under `auto`: the command may run on another machine.
+    ...hasFronts ? frontSources() : [],
+    ...config.number("dataThreads") > 1 ? isPacked ? [dataThread] : frontSources() : [],
   ];
   const buckets = places.flatMap(({ address }) => address ?? []);
   const { addresses, note } = peersOf(config);
@@ -71,6 +77,7 @@ export function narrowestCommand(
     ...isPacked
       ? [Deno.execPath(), "run", "--no-config", "--no-lock", "--unstable-no-legacy-abort"]
       : ["deno", "run"],
+    ...isPacked && hasFronts ? ["--unstable-net"] : [],
     "--v8-flags=--max-semi-space-size=8",
     "--no-prompt",
     addresses === undefined ? "--allow-net" : allow("net", [...addresses, ...buckets]),

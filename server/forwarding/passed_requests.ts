@@ -185,15 +185,19 @@ export class PassedRequests {
     const answerHeaders = passedHeaders(response.headers);
     const sizeBytes = response.headers.get("content-length");
     if (sizeBytes !== null) answerHeaders.set("content-length", sizeBytes);
-    const isEndless = endlessTypes.test(response.headers.get("content-type") ?? "") ||
-      response.headers.has("x-accel-buffering");
-    const isWhole = !isEndless && Number(sizeBytes ?? 0) <= wholeSizeBytesMax;
-    if (isWhole || response.body === null) {
+    if (isWholeAnswer(response) || response.body === null) {
       return encode([status, [...answerHeaders], 0, request.subject], await response.bytes());
     }
     const id = this.#bodies.send(source, response.body);
     return encode([status, [...answerHeaders], id, request.subject], null);
   }
+}
+
+/** Tells whether an answer is small, and has an end. */
+export function isWholeAnswer({ headers }: Response): boolean {
+  const isEndless = endlessTypes.test(headers.get("content-type") ?? "") ||
+    headers.has("x-accel-buffering");
+  return !isEndless && Number(headers.get("content-length") ?? 0) <= wholeSizeBytesMax;
 }
 
 function passedHeaders(given: Headers): Headers {

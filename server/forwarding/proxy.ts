@@ -292,7 +292,8 @@ function keyOf({ path }: Exchange): string {
   return percentDecode(path.slice(path.indexOf("/", "/v1/".length) + 1), "the key");
 }
 
-function isSpreadable(operation: string, { query }: Exchange): boolean {
+/** Tells whether any replica may answer a request. */
+export function isSpreadable(operation: string, { query }: Pick<Exchange, "query">): boolean {
   return query !== "" && spreadOperations.has(operation) && spreadPattern.test(query);
 }
 

@@ -85,7 +85,7 @@ export function route<Query extends Fields>(declared: Route<Query>): Route {
 }
 
 /** Returns a function that finds the pattern of the routes for a path; the path if there is none. */
-export function patternFinder(routes: readonly Route[]): (path: string) => string {
+export function patternFinder(routes: readonly Pick<Route, "path">[]): (path: string) => string {
   const patterns = new Set(routes.map(({ path }) => path));
   // A longer pattern stands before a shorter one that covers it.
   const open = [...patterns].filter((pattern) => pattern.includes("{"))

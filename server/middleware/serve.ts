@@ -16,8 +16,8 @@ import type { AppContext } from "../context.ts";
 import { problemOf, RequestError } from "../errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
 import { Proxy } from "../forwarding/proxy.ts";
-import { HotKeys } from "../telemetry/hot_keys.ts";
-import { RouteMeter } from "../telemetry/route_meter.ts";
+import { HotKeys, type HotNames } from "../telemetry/hot_keys.ts";
+import { type RouteFigures, RouteMeter } from "../telemetry/route_meter.ts";
 import { readQuery } from "../wire/fields.ts";
 import { negotiate } from "../wire/forms.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
@@ -30,6 +30,24 @@ import type { Route } from "./route.ts";
 import { Timeouts } from "./timeouts.ts";
 
 const noQuery = {};
+
+/** All that a front has counted since it last told, and what it has in work now. */
+export interface Figures {
+  readonly meters: readonly (readonly [operation: string, figures: RouteFigures])[];
+  readonly readCount: number;
+  readonly writeCount: number;
+  readonly rateRefusedCount: number;
+  readonly gauges: Readonly<Record<string, number>>;
+}
+
+/** The fronts of a node, for the routes that show all of it. */
+export interface FrontsView {
+  /** Those that each has told last. */
+  readonly gauges: readonly Figures["gauges"][];
+  /** Resolves once they have told their figures. It does not wait for a busy one. */
+  gather(): Promise<void>;
+  hot(): Promise<readonly HotNames[]>;
+}
 
 /** Serves the requests of one application. */
 export class RequestServer implements ExchangeHost {
@@ -45,6 +63,8 @@ export class RequestServer implements ExchangeHost {
   readonly quotas: Quotas;
   readonly hotKeys = new HotKeys();
   readonly dataCounts = { readCount: 0, writeCount: 0 };
+  /** Set in the main thread of a node with fronts. */
+  fronts: FrontsView | undefined;
   /** Places for requests in work. */
   readonly #places: Shares;
   /** Passes requests on to other nodes. */
@@ -62,18 +82,19 @@ export class RequestServer implements ExchangeHost {
   #idle: PromiseWithResolvers<void> | undefined;
 
   constructor(context: AppContext) {
-    const { clock, closing, config } = context;
+    const { clock, closing, config, commons } = context;
     this.context = context;
     this.timeouts = new Timeouts(clock, closing, () => this.authenticator.look());
     this.authenticator = new Authenticator(context, () => this.timeouts.endRevoked());
     this.audit = new Audit(context);
-    const share = (max: number) => new Shares(max, () => this.authenticator.isShared);
+    const isShared = () => this.authenticator.isShared;
+    const share = (max: number) => new Shares(max, isShared, commons?.supply());
     this.#places = share(config.requestCountMax);
     this.streams = share(config.streamCountMax);
     this.watches = share(config.watchCountMax);
     this.queries = share(config.querySizeBytesInFlightMax);
-    this.cursors = share(config.cursorCountMax);
-    this.rates = new Rates(clock);
+    this.cursors = new Shares(config.cursorCountMax, isShared);
+    this.rates = new Rates(clock, commons);
     this.quotas = new Quotas(context);
     this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax));
     const answerMemory = share(config.answerSizeBytesInFlightMax);
@@ -182,16 +203,49 @@ export class RequestServer implements ExchangeHost {
 
   /** Returns statistics for `/metrics`. */
   statistics(): object {
-    const { bodies, answers, timeouts } = this;
     const requests: Record<string, object> = {};
     const requestDuration: Record<string, object> = {};
     for (const [operation, meter] of this.#meters) {
       requests[operation] = meter.countsByClass();
       requestDuration[operation] = meter.durations.statistics();
     }
+    const gauges = this.#gauges();
+    for (const [name, value] of this.fronts?.gauges.flatMap(Object.entries) ?? []) {
+      gauges[name] += value;
+    }
+    return { requests, requestDuration, ...gauges, rateRefusedCount: this.rates.refusedCount };
+  }
+
+  /** True if a request was answered since `takeFigures`. */
+  get hasNewFigures(): boolean {
+    return this.#meters.size > 0;
+  }
+
+  /** Returns the figures of a front, which counts from 0 again. So no sum falls when a front ends. */
+  takeFigures(): Figures {
+    const { dataCounts, rates } = this;
+    const meters = [...this.#meters].map(([name, meter]) => [name, meter.figures()] as const);
+    const counts = { ...dataCounts, rateRefusedCount: rates.refusedCount };
+    this.#meters.clear();
+    dataCounts.readCount = dataCounts.writeCount = rates.refusedCount = 0;
+    return { meters, ...counts, gauges: this.#gauges() };
+  }
+
+  /** Counts the figures of a front as those of this thread. */
+  addFigures({ meters, readCount, writeCount, rateRefusedCount }: Figures): void {
+    for (const [operation, figures] of meters) {
+      const meter = this.#meters.get(operation) ?? new RouteMeter(figures.auditRank);
+      this.#meters.set(operation, meter);
+      meter.add(figures);
+    }
+    this.dataCounts.readCount += readCount;
+    this.dataCounts.writeCount += writeCount;
+    this.rates.refusedCount += rateRefusedCount;
+  }
+
+  #gauges(): Record<string, number> {
+    const { bodies, answers, timeouts } = this;
     return {
-      requests,
-      requestDuration,
       requestsInWork: this.#inWorkCount,
       bodySizeBytesInFlight: bodies.sizeBytesInFlight,
       answerSizeBytesInFlight: answers.sizeBytesInFlight,
@@ -199,7 +253,6 @@ export class RequestServer implements ExchangeHost {
       cursorsHeld: timeouts.countOf("cursor"),
       streamsOpen: timeouts.countOf("stream"),
       watchesOpen: timeouts.countOf("watch"),
-      rateRefusedCount: this.rates.refusedCount,
     };
   }
 

@@ -16,21 +16,31 @@ import { invariant } from "../../storage/env/mod.ts";
 
 const sweepCountMin = 1_024;
 
+/** The other threads of the node, which take from the same supply. */
+export interface OtherThreads {
+  /** Returns the amount that a client has there; without one, that of all clients. */
+  used(client?: string): number;
+  /** Tells them the amounts of a client and of all clients in this thread. */
+  tell(client: string, amount: number, used: number): void;
+}
+
 /** One supply, shared among clients. */
 export class Shares {
   readonly #max: number;
   readonly #isShared: () => boolean;
+  readonly #others: OtherThreads | undefined;
   readonly #usedBy = new Map<string, number>();
   #used = 0;
   #sweepCount = sweepCountMin;
 
   /** @param isShared Tells whether there are several clients. */
-  constructor(max: number, isShared: () => boolean) {
+  constructor(max: number, isShared: () => boolean, others?: OtherThreads) {
+    this.#others = others;
     this.#max = max;
     this.#isShared = isShared;
   }
 
-  /** Sum of what all clients have. */
+  /** Sum of what all clients have in this thread. */
   get used(): number {
     return this.#used;
   }
@@ -48,13 +58,14 @@ export class Shares {
   /** Tells whether an amount is within the share of a client. */
   hasRoom(client: string, amount = 1): boolean {
     const own = this.#isShared() ? this.#usedBy.get(client) ?? 0 : 0;
-    return own + amount <= this.#max - this.#used;
+    return own + amount <= this.#max - this.#used - this.#usedByOthers(client);
   }
 
   /** Takes an amount for a client. */
   take(client: string, amount = 1): void {
     this.#usedBy.set(client, (this.#usedBy.get(client) ?? 0) + amount);
     this.#used += amount;
+    this.#others?.tell(client, this.usedBy(client), this.#used);
     if (this.#usedBy.size < this.#sweepCount) return;
     for (const [other, used] of this.#usedBy) if (used === 0) this.#usedBy.delete(other);
     this.#sweepCount = Math.max(sweepCountMin, 2 * this.#usedBy.size);
@@ -68,5 +79,13 @@ export class Shares {
     // An empty entry stays until there are many: to delete it each time would cost more than all the rest.
     this.#usedBy.set(client, left);
     this.#used -= amount;
+    this.#others?.tell(client, left, this.#used);
+  }
+
+  /** Returns the amount by which other threads narrow the share of a client. */
+  #usedByOthers(client: string): number {
+    const others = this.#others;
+    if (others === undefined) return 0;
+    return others.used() + (this.#isShared() ? others.used(client) : 0);
   }
 }

@@ -23,11 +23,16 @@ const countDefault = 10;
 const perSecond = described("number", "Requests a second over the last half minute; estimated");
 
 /** Routes of what is asked for most. */
-export function hotRoutes({ context, hotKeys }: RequestServer): readonly Route[] {
+export function hotRoutes(server: RequestServer): readonly Route[] {
+  const { context, hotKeys } = server;
   const { cluster, clock } = context;
   const question = new NodeQuestion<null, HotNames>(context, {
     kind: "hot",
-    answer: () => hotKeys.top(clock.monotonicMs()),
+    async answer() {
+      const all = [hotKeys.top(clock.monotonicMs()), ...await server.fronts?.hot() ?? []];
+      const merged = (name: keyof HotNames) => mergedRates(all.map((names) => names[name]));
+      return { keys: merged("keys"), prefixes: merged("prefixes") };
+    },
   });
 
   return [route({

@@ -133,6 +133,7 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
   const [cluster, links] = await Promise.all([
     clusterStatistics(server.context),
     linksInTime(server.context, clock.monotonicMs() + viewMsMax),
+    server.fronts?.gather(),
   ]);
   return metricsText({
     ...statistics,

@@ -3,7 +3,14 @@
  *
  * @module
  */
-import { DurationHistogram } from "../../storage/env/mod.ts";
+import { DurationHistogram, type DurationStatistics } from "../../storage/env/mod.ts";
+
+/** The counts of a meter, as plain data. */
+export interface RouteFigures {
+  readonly auditRank: number;
+  readonly counts: readonly number[];
+  readonly durations: DurationStatistics;
+}
 
 /** Counts the answers of one route. */
 export class RouteMeter {
@@ -21,6 +28,17 @@ export class RouteMeter {
   observe(status: number, durationMs: number): void {
     this.#counts[Math.floor(status / 100)]++;
     this.durations.observe(durationMs);
+  }
+
+  figures(): RouteFigures {
+    const { auditRank, durations } = this;
+    return { auditRank, counts: [...this.#counts], durations: durations.statistics() };
+  }
+
+  /** Adds the answers of another thread. */
+  add({ counts, durations }: RouteFigures): void {
+    for (const [digit, count] of counts.entries()) this.#counts[digit] += count;
+    this.durations.add(durations);
   }
 
   /** Returns the answers by class of status, such as `2xx`. Classes without any are left out. */

@@ -36,6 +36,13 @@ export class DurationHistogram {
     this.#longestMs = Math.max(this.#longestMs, atLeastZeroMs);
   }
 
+  /** Adds the durations of another histogram. */
+  add({ bucketCounts, sumMs, longestMs }: DurationStatistics): void {
+    for (const [bucket, count] of bucketCounts.entries()) this.#bucketCounts[bucket] += count;
+    this.#sumMs += sumMs;
+    this.#longestMs = Math.max(this.#longestMs, longestMs);
+  }
+
   /** Returns the current numbers as a copy. */
   statistics(): DurationStatistics {
     return {

@@ -117,7 +117,12 @@ Deno.test("the image has Deno in the version of the gate, and all modules of a n
   match(files.get("deploy/Dockerfile") ?? "", new RegExp(`^FROM denoland/deno:${version}$`, "m"));
   const kept = Deno.readTextFileSync(`${root}.dockerignore`).split("\n")
     .filter((line) => line.startsWith("!")).map((line) => line.slice(1));
-  const entries = ["server/main.ts", "storage/compaction/thread_worker.ts"];
+  const entries = [
+    "server/main.ts",
+    "storage/compaction/thread_worker.ts",
+    "server/threads/front_worker.ts",
+    "server/threads/data_worker.ts",
+  ];
   for (const entry of entries) {
     ok(
       files.get("deploy/Dockerfile")?.includes(entry),

@@ -13,6 +13,8 @@ import { printed, secrets } from "./printed_command.ts";
 
 const root = new URL("../../../", import.meta.url).pathname;
 
+const rooms = ["storage", "server", "sharding", "consensus"].map((room) => root + room);
+
 Deno.test("narrowestCommand() gives a lone node its folder, its two ports and the modules of its thread", async () => {
   const { command, stderr } = await printed("");
   const data = resolve("data");
@@ -21,7 +23,7 @@ Deno.test("narrowestCommand() gives a lone node its folder, its two ports and th
     `deno run ${
       /--v8-flags\S+/.exec(project.tasks.start)
     } --no-prompt --allow-net=127.0.0.1:4512,127.0.0.1:4513 ` +
-      `--allow-read=${data},${root}storage --allow-write=${data} '--allow-env=ANKYLO_*' ` +
+      `--allow-read=${data},${rooms.join()} --allow-write=${data} '--allow-env=ANKYLO_*' ` +
       `${
         /--allow-sys\S+/.exec(project.tasks.start)
       } ${root}server/main.ts serve --data-dir ${data}`,
@@ -41,7 +43,10 @@ Deno.test("narrowestCommand() lets a node read the file of each field, and write
   const { allowed } = await printed(
     files.flatMap((field) => [flagOf(field), `keys/${field.name}`]),
   );
-  deepEqual(allowed("read").slice(1, -1), files.map(({ name }) => resolve("keys", name)));
+  deepEqual(
+    allowed("read").slice(1, -rooms.length),
+    files.map(({ name }) => resolve("keys", name)),
+  );
   deepEqual(allowed("write"), [resolve("data")]);
   const { command } = await printed("--archive-key-file none");
   deepEqual(command.match(/\S*none/g), ["none"]);
@@ -55,7 +60,7 @@ Deno.test("narrowestCommand() knows each field that may name a place", () => {
   // A new one needs a line in `narrowestCommand`, or a reason for none.
   deepEqual(
     others.map(({ name }) => name).join(" "),
-    "listen peerListen advertise peerAdvertise cluster join partitionKey archive follow",
+    "listen peerListen advertise peerAdvertise cluster join partitionKey archive follow fronts",
   );
 });
 
@@ -99,7 +104,7 @@ Deno.test("narrowestCommand() lets a standby only read what it follows", async (
     "--data-dir /d --follow file:///a --archive file:b,file:///d/c",
   );
   deepEqual(allowed("write"), ["/d", resolve("b")]);
-  deepEqual(allowed("read"), ["/d", resolve("b"), "/a", `${root}storage`]);
+  deepEqual(allowed("read"), ["/d", resolve("b"), "/a", ...rooms]);
   ok(command.includes(` --archive file://${resolve("b")},file:///d/c `), command);
 });
 

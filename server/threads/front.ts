@@ -1,0 +1,219 @@
+/**
+ * The application in a front: the routes of data behind the same `RequestServer`, over ports. It listens nowhere.
+ *
+ * ```
+ * request ─▶ a route of data ─▶ RequestServer ─▶ FrontDatabase ─▶ data threads
+ *        └─▶ any other, whole (front_requests.ts) ─▶ the main thread
+ * ```
+ *
+ * Of the cluster it knows only what the main thread tells it (`front_host.ts`).
+ *
+ * @module
+ */
+import { type ClusterAdmin, ShardMap } from "../../sharding/mod.ts";
+import type { Clock } from "../../storage/env/mod.ts";
+import type { AppContext, NodeView } from "../context.ts";
+import { problemOf } from "../errors.ts";
+import { isSpreadable } from "../forwarding/proxy.ts";
+import { kvConnectRoutes } from "../kv_connect/routes.ts";
+import type { Connection } from "../middleware/exchange.ts";
+import { allowPages, type Handler } from "../middleware/page_access.ts";
+import { patternFinder, type Route } from "../middleware/route.ts";
+import { RequestServer } from "../middleware/serve.ts";
+import { batchRoutes } from "../routes/batch.ts";
+import { dashboardRoutes } from "../routes/dashboard.ts";
+import { historyRoutes } from "../routes/history.ts";
+import { keyPathPrefix, keyRoutes } from "../routes/key.ts";
+import { rangeRoutes } from "../routes/range.ts";
+import { transactionRoutes } from "../routes/transaction.ts";
+import { watchRoutes } from "../routes/watch.ts";
+import { waitMsIn } from "../wire/parameters.ts";
+import { splitUrl } from "../wire/url.ts";
+import { Commons } from "./commons.ts";
+import { FrontDatabase } from "./front_database.ts";
+import type { FrontSetup, NodeState, StateNote } from "./front_host.ts";
+import { passRequests } from "./front_requests.ts";
+import type { Port } from "./port.ts";
+
+/** Dependencies of a {@linkcode Front}. */
+export interface FrontConfig {
+  readonly setup: FrontSetup;
+  /** One for each data thread. The first leads to the main thread. */
+  readonly ports: readonly Port[];
+  readonly clock: Clock;
+  /** Called when an invariant does not hold. The front must end. */
+  onFatal(error: unknown): void;
+}
+
+/** Operations that need a hold or a watch. */
+const holdingOperations = new Set(["listKeys", "watchKeys", "readKv", "watchKv"]);
+
+/** One front. */
+export class Front {
+  /** Resolves once it may be asked. */
+  readonly ready: Promise<unknown>;
+  readonly server: RequestServer;
+  readonly #setup: FrontSetup;
+  readonly #port: Port;
+  readonly #clock: Clock;
+  readonly #commons: Commons;
+  readonly #closing = new AbortController();
+  readonly #pass: ReturnType<typeof passRequests>;
+  readonly #patternOf: (path: string) => string;
+  /** By pattern and method. */
+  readonly #routes = new Map<string, Map<string, { route: Route; handle: Handler }>>();
+  readonly #passing = new Set<Promise<unknown>>();
+  readonly #onAccess: (() => void)[] = [];
+  /** Nobody gets in before the first note. */
+  readonly #cluster = {
+    access: { isClosed: true, tokens: [], quotas: [], seals: [] } as ClusterAdmin["access"],
+    isAccessBehind: true,
+    removal: undefined as string | undefined,
+    shardMap: new ShardMap(1, { kind: "tag" }),
+    isDataLeader: false,
+  };
+  #state: Partial<NodeState & StateNote> = {};
+  #told = Promise.withResolvers<void>();
+
+  constructor({ setup, ports, clock, onFatal }: FrontConfig) {
+    const { number, memory, config, paths, holdsData } = setup;
+    const port = this.#port = ports[0];
+    this.#setup = setup;
+    this.#clock = clock;
+    this.#commons = new Commons(memory, number);
+    this.#commons.aheadMs = -Infinity;
+    this.#pass = passRequests(port);
+    this.#patternOf = patternFinder(paths.map((path) => ({ path })));
+    const database = new FrontDatabase({ ports, clock });
+    this.ready = Promise.all([holdsData && database.ready, this.#told.promise]);
+    const cluster: Partial<ClusterAdmin> = Object.assign(this.#cluster, {
+      holdsData: true,
+      members: () => [],
+      onAccess: (changed: () => void) => void this.#onAccess.push(changed),
+      nowMicros: () => this.#runOn(this.#state.nowMicros) ?? 0,
+      run: ((command, { deadlineMs }) =>
+        port.call("order", [command, deadlineMs - clock.monotonicMs()])) as ClusterAdmin["run"],
+    });
+    const node: Partial<NodeView> = { agreedMicros: () => this.#runOn(this.#state.agreedMicros) };
+    const peers: Partial<AppContext["peers"]> = { handle() {}, onPeer() {} };
+    // Lists beyond it share a lease, so a part is enough.
+    const cursorCountMax = Math.ceil(config.cursorCountMax / this.#commons.frontCount);
+    const context: AppContext = {
+      database,
+      // The routes of data use no more of these three.
+      ...{ cluster, node, peers } as Pick<AppContext, "cluster" | "node" | "peers">,
+      clock,
+      logger: { log: (...line) => port.note("log", line) },
+      config: { ...config, cursorCountMax, readPolicy: "local" },
+      commons: this.#commons,
+      passAudit: (ended) => port.note("audit", ended),
+      closing: this.#closing.signal,
+      onFatal,
+    };
+    const server = this.server = new RequestServer(context);
+    const dataRoutes = [
+      ...keyRoutes,
+      ...rangeRoutes(context, server.timeouts, server.cursors),
+      ...transactionRoutes,
+      ...batchRoutes,
+      ...historyRoutes,
+      ...watchRoutes(context, server.timeouts),
+      ...kvConnectRoutes(context, server.timeouts).filter(({ operation }) =>
+        operation !== "openKv"
+      ),
+    ].filter(({ operation }) => !holdingOperations.has(operation));
+    for (const route of [...holdsData ? dataRoutes : [], ...dashboardRoutes]) this.#add(route);
+    port.handle("state", (note: StateNote) => this.#hear(note));
+    port.handle("tell_figures", () => this.tellFigures());
+    port.handle("hot", () => server.hotKeys.top(clock.monotonicMs()));
+    port.onClose(() => {
+      this.#closing.abort();
+      this.#told.resolve();
+    });
+  }
+
+  /** Answers a request. Never rejects. */
+  readonly handle: Handler = (request, connection) => {
+    if (this.#commons.changeCount === this.#state.changeCount) {
+      return this.#route(request, connection);
+    }
+    return this.#whenTold().then(() => this.#route(request, connection));
+  };
+
+  /** Tells the main thread what was counted since the last time. */
+  tellFigures(): void {
+    this.#port.note("figures", this.server.takeFigures());
+  }
+
+  /** Resolves once no request is in work, here or in the main thread. */
+  async idle(): Promise<void> {
+    await Promise.all([this.server.idle(), ...this.#passing]);
+  }
+
+  #add(route: Route): void {
+    const handle = allowPages(
+      this.#setup.config.pageOrigin || undefined,
+      (request, connection) => this.server.serve(route, request, connection),
+    );
+    const byMethod = this.#routes.get(route.path) ?? new Map();
+    for (const method of route.method === "GET" ? ["GET", "HEAD"] : [route.method]) {
+      this.#routes.set(route.path, byMethod.set(method, { route, handle }));
+    }
+  }
+
+  #route(request: Request, connection?: Connection): Response | Promise<Response> {
+    const { path, query } = splitUrl(request.url);
+    const pattern = path.startsWith(keyPathPrefix) ? keyRoutes[0].path : this.#patternOf(path);
+    const found = this.#routes.get(pattern)?.get(request.method);
+    const isOwn = found !== undefined && !this.#port.isClosed && waitMsIn(query) === 0 &&
+      (this.#setup.config.readPolicy === "local" ||
+        !isSpreadable(found.route.operation, { query }));
+    if (isOwn) return found.handle(request, connection);
+    const passing = this.#pass(request, connection).catch(answerFailure);
+    this.#passing.add(passing);
+    return passing.finally(() => this.#passing.delete(passing));
+  }
+
+  /** Waits for the state that is the newest now. */
+  async #whenTold(): Promise<void> {
+    const { changeCount } = this.#commons;
+    while ((this.#state.changeCount ?? -1) < changeCount && !this.#port.isClosed) {
+      await this.#told.promise;
+    }
+  }
+
+  #hear(note: StateNote): void {
+    const { given, made, isClosed, cells, uses, map } = note;
+    const state = this.#state = { ...this.#state, ...note };
+    const [cluster, commons] = [this.#cluster, this.#commons];
+    // The note that took the least time tells it best.
+    commons.aheadMs = Math.max(commons.aheadMs, note.monotonicMs - this.#clock.monotonicMs());
+    commons.cells = cells ?? commons.cells;
+    if (made !== undefined) cluster.access = { ...cluster.access, tokens: made };
+    if (isClosed !== undefined) cluster.access = { ...cluster.access, isClosed };
+    if (map !== undefined) cluster.shardMap = new ShardMap(map.shards, map.rule);
+    cluster.isAccessBehind = state.isAccessBehind === true;
+    cluster.removal = state.removal;
+    cluster.isDataLeader = state.isSole === true;
+    if (uses !== undefined) this.server.quotas.take(uses);
+    if (given !== undefined) this.server.authenticator.renew(given);
+    for (const changed of this.#onAccess) changed();
+    if (state.isClosing) this.#closing.abort();
+    this.#told.resolve();
+    this.#told = Promise.withResolvers();
+  }
+
+  /** Returns a time of the last note, as it is now. */
+  #runOn(toldMicros: number | undefined): number | undefined {
+    const sinceMs = this.#clock.monotonicMs() + this.#commons.aheadMs -
+      (this.#state.monotonicMs ?? 0);
+    return toldMicros && toldMicros + Math.floor(sinceMs * 1_000);
+  }
+}
+
+/** Answers a request that the main thread has not. */
+function answerFailure(error: unknown): Response {
+  const { problem } = problemOf(error);
+  const headers = { "content-type": "application/problem+json", "retry-after": "1" };
+  return new Response(JSON.stringify(problem), { status: problem.status, headers });
+}

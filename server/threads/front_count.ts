@@ -1,0 +1,53 @@
+/**
+ * The number of fronts: the field `fronts`, and what the machine and the process allow.
+ *
+ * @module
+ */
+import { dirname } from "node:path";
+import { fileURLToPath } from "node:url";
+import { ConfigError, type ServerConfig } from "../config/config.ts";
+import { frontModule } from "./fronts.ts";
+
+/** A request costs a front about four times what it costs a data thread. More would only wait. */
+const frontsPerDataThread = 4;
+/** The folders from which a front loads its modules. */
+const rooms = ["server", "sharding", "consensus", "storage"];
+
+/** Returns the number that `auto` stands for. Each thread has a core; from five on, one is left to the system. */
+export function autoFrontCount(coreCount: number, dataThreadCount = 1): number {
+  const freeCount = coreCount - dataThreadCount - (coreCount > 4 ? 1 : 0);
+  return coreCount <= 2
+    ? 0
+    : Math.max(0, Math.min(freeCount, frontsPerDataThread * dataThreadCount));
+}
+
+/** Returns the files or folders that the process must be able to read, to start a front. */
+export function frontSources(): readonly string[] {
+  if (frontModule.protocol !== "file:") return [];
+  const path = fileURLToPath(frontModule);
+  const root = dirname(dirname(dirname(path)));
+  return path.endsWith(".ts") ? rooms.map((room) => `${root}/${room}`) : [path];
+}
+
+/** Returns the fronts of a node that listens. @throws {ConfigError} if a number is given that cannot be had. */
+export function frontCountOf(config: ServerConfig): number {
+  const given = config.word("fronts");
+  // The runtime counts the cores that the process may use: it minds affinity and the quota of a container.
+  const count = given === "auto"
+    ? autoFrontCount(navigator.hardwareConcurrency, config.number("dataThreads"))
+    : Number(given);
+  const lack = count === 0 ? undefined : lackForFronts();
+  if (lack === undefined) return count;
+  if (given === "auto") return 0;
+  const message = `Cannot use fronts=${given} (${config.source("fronts")}): ${lack}`;
+  throw new ConfigError("invalid_config", message);
+}
+
+function lackForFronts(): string | undefined {
+  if (Deno.build.os !== "linux") return "only Linux spreads the clients of a port over threads";
+  // Without the flag the runtime ends the process at the first shared port.
+  if (!("listenDatagram" in Deno)) return "give deno --unstable-net";
+  const closed = frontSources()
+    .filter((path) => Deno.permissions.querySync({ name: "read", path }).state !== "granted");
+  return closed.length === 0 ? undefined : `give deno --allow-read=${closed.join(",")}`;
+}

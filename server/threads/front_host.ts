@@ -1,0 +1,215 @@
+/**
+ * The main thread's side of its fronts (`front.ts`): it tells them the state of the node, and takes their requests,
+ * log lines, audit lines and figures. It knows ports, and no Workers.
+ *
+ * Invariant: a request that begins after an order was answered on this node is judged by the state behind that order.
+ * The count of changes rises in shared memory at once, and a front that is behind it waits.
+ *
+ * @module
+ */
+import type { Hono } from "hono";
+import {
+  type AccessState,
+  type AdminCommand,
+  ratesOf,
+  type Standings,
+} from "../../sharding/mod.ts";
+import type { Logger } from "../../storage/env/mod.ts";
+import type { Audit } from "../access/audit.ts";
+import type { QuotaUse } from "../access/quotas.ts";
+import type { AccessToken, AppConfig } from "../context.ts";
+import type { Handler } from "../middleware/page_access.ts";
+import type { Figures, FrontsView, RequestServer } from "../middleware/serve.ts";
+import type { HotNames } from "../telemetry/hot_keys.ts";
+import type { Commons } from "./commons.ts";
+import { answerRequests } from "./front_requests.ts";
+import type { Port } from "./port.ts";
+import type { ServedDatabase } from "./served_database.ts";
+
+/** All that a front gets at its start, beside its ports. Plain data. */
+export interface FrontSetup {
+  /** From 1. */
+  readonly number: number;
+  readonly memory: SharedArrayBuffer;
+  readonly config: AppConfig;
+  /** Those of all routes. */
+  readonly paths: readonly string[];
+  readonly holdsData: boolean;
+}
+
+/** The part of the node by which a front lets requests in. */
+export interface NodeState {
+  readonly given: readonly AccessToken[];
+  readonly made: AccessState["tokens"];
+  readonly cells: Commons["cells"];
+  readonly uses: readonly QuotaUse[];
+  readonly isClosed: boolean;
+  readonly isAccessBehind: boolean;
+  readonly removal: string | undefined;
+  /** True if the node leads all data, and has no other member. */
+  readonly isSole: boolean;
+  readonly isClosing: boolean;
+}
+
+/** A note with the time, and with what has changed. */
+export interface StateNote extends Partial<NodeState> {
+  readonly changeCount: number;
+  readonly map?: Pick<Standings, "shards" | "rule">;
+  readonly monotonicMs: number;
+  readonly nowMicros: number;
+  readonly agreedMicros: number | undefined;
+}
+
+/** Dependencies of a {@linkcode FrontHost}. */
+export interface FrontHostConfig {
+  readonly server: RequestServer;
+  readonly commons: Commons;
+  readonly app: Pick<Hono, "routes">;
+  readonly handle: Handler;
+  /** Serves the data of this thread, until the port closes. */
+  serve(port: Port): ServedDatabase;
+}
+
+/** A front, as the main thread knows it. */
+export interface HostedFront {
+  readonly setup: FrontSetup;
+  readonly database: ServedDatabase | undefined;
+  /** The last that it has told. */
+  figures: Figures | undefined;
+}
+
+/** Time for which a question waits for a busy front. */
+const askMsMax = 400;
+
+/** Serves the fronts of a node. */
+export class FrontHost implements FrontsView {
+  readonly fronts = new Map<Port, HostedFront>();
+  readonly #config: FrontHostConfig;
+  #given: readonly AccessToken[];
+  #told: Partial<NodeState> = {};
+  #toldMap: unknown;
+
+  constructor(config: FrontHostConfig) {
+    const { cluster, closing, config: { tokens } } = config.server.context;
+    this.#config = config;
+    this.#given = tokens;
+    config.server.fronts = this;
+    config.server.quotas.onUses = () => this.tell();
+    this.tell();
+    cluster.onAccess(() => this.tell());
+    closing.addEventListener("abort", () => this.tell(), { once: true });
+  }
+
+  /** Serves a front until its port closes. @param number From 1; that of no other front. */
+  add(port: Port, number: number): HostedFront {
+    const { server, commons, app, handle, serve } = this.#config;
+    const { cluster, clock, logger, config } = server.context;
+    const { holdsData } = cluster;
+    const paths = app.routes.map(({ path }) => path);
+    const front: HostedFront = {
+      setup: { number, memory: commons.memory, config, paths, holdsData },
+      database: holdsData ? serve(port) : undefined,
+      figures: undefined,
+    };
+    answerRequests(port, async (request, connection) => {
+      const response = await handle(request, connection);
+      this.tell({ onlyNews: true });
+      return response;
+    });
+    port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
+    port.handle("audit", (ended: Parameters<Audit["saw"]>[0]) => server.audit.saw(ended));
+    port.handle("figures", (figures: Figures) => server.addFigures(front.figures = figures));
+    port.handle(
+      "order",
+      ([command, leftMs]: [AdminCommand, number]) =>
+        cluster.run(command, { deadlineMs: clock.monotonicMs() + leftMs }),
+    );
+    this.tell();
+    // The front before it may have gone on for a moment after its port had closed.
+    commons.release(number);
+    this.fronts.set(port, front);
+    port.note("state", { ...this.#told, ...this.#time(), map: this.#map() } satisfies StateNote);
+    port.onClose(() => {
+      this.fronts.delete(port);
+      commons.release(number);
+    });
+    return front;
+  }
+
+  /** Takes other tokens from flag and file. */
+  renew(tokens: readonly AccessToken[]): void {
+    this.#given = tokens;
+    this.tell();
+  }
+
+  /** Tells all fronts the time, and what has changed. */
+  tell({ onlyNews = false } = {}): void {
+    const { server: { context: { cluster, closing }, quotas }, commons } = this.#config;
+    const { tokens: made, isClosed } = cluster.access;
+    const given = this.#given;
+    if (made !== this.#told.made || given !== this.#told.given) {
+      const ids = made.flatMap((token) => [token.tenant, ...ratesOf(token).map(([id]) => id)]);
+      commons.name(new Set([...given.map(({ name }) => name), ...ids]));
+    }
+    const state: NodeState = {
+      given,
+      made,
+      cells: commons.cells,
+      uses: quotas.uses,
+      isClosed,
+      isAccessBehind: cluster.isAccessBehind,
+      removal: cluster.removal,
+      isSole: cluster.isDataLeader && cluster.members().length <= 1,
+      isClosing: closing.aborted,
+    };
+    const news = Object.entries(state)
+      .filter(([name, value]) => value !== this.#told[name as keyof NodeState]);
+    const map = cluster.shardMap === this.#toldMap ? undefined : this.#map();
+    this.#told = state;
+    this.#toldMap = cluster.shardMap;
+    if (news.length > 0) commons.changeCount++;
+    else if (onlyNews && map === undefined) return;
+    const note: StateNote = { ...Object.fromEntries(news), ...this.#time(), map };
+    for (const port of this.fronts.keys()) port.note("state", note);
+  }
+
+  get gauges(): readonly Figures["gauges"][] {
+    return [...this.fronts.values()].flatMap(({ figures }) => figures ? [figures.gauges] : []);
+  }
+
+  async gather(): Promise<void> {
+    await this.#askAll("tell_figures");
+  }
+
+  hot(): Promise<readonly HotNames[]> {
+    return this.#askAll("hot");
+  }
+
+  /** Returns the answers of the fronts that give one soon. */
+  async #askAll<Answer>(name: string): Promise<Answer[]> {
+    const late = Promise.withResolvers<void>();
+    const timer = this.#config.server.context.clock.setTimer(askMsMax, late.resolve);
+    const answers: Answer[] = [];
+    const asked = [...this.fronts.keys()]
+      .map(async (port) => answers.push(await port.call<Answer>(name)));
+    await Promise.race([Promise.allSettled(asked), late.promise]);
+    timer.cancel();
+    return answers;
+  }
+
+  #time() {
+    const { server: { context: { cluster, node, clock } }, commons: { changeCount } } =
+      this.#config;
+    const [nowMicros, agreedMicros] = [cluster.nowMicros(), node.agreedMicros()];
+    return { changeCount, monotonicMs: clock.monotonicMs(), nowMicros, agreedMicros };
+  }
+
+  #map(): StateNote["map"] {
+    const { shardMap: map } = this.#config.server.context.cluster;
+    const shardOf = (_: unknown, at: number) => ({
+      id: map.idOf(at),
+      start: map.hashesOf(at).start,
+    });
+    return { shards: Array.from({ length: map.count }, shardOf), rule: map.rule };
+  }
+}

@@ -1,0 +1,165 @@
+/**
+ * Whole requests on their way from a front to the main thread.
+ *
+ * The front does not look at such a request. The main thread gets it as the client sent it, with the client's
+ * address, and lets it in, rates, counts and audits it as one of its own. A request that a node passes on is
+ * different: that node has let it in.
+ *
+ * Bodies are read piece by piece, at the pace of their reader. A small answer comes with its head.
+ *
+ * @module
+ */
+import { isWholeAnswer } from "../forwarding/passed_requests.ts";
+import type { Connection } from "../middleware/exchange.ts";
+import type { Handler } from "../middleware/page_access.ts";
+import { metricsContentType } from "../telemetry/metrics.ts";
+import type { Port } from "./port.ts";
+
+type Bytes = Uint8Array<ArrayBuffer>;
+
+interface Question {
+  readonly id: number;
+  readonly method: string;
+  readonly url: string;
+  readonly headers: [string, string][];
+  readonly address: string;
+  readonly hasBody: boolean;
+}
+
+interface Answer {
+  readonly status: number;
+  readonly headers: [string, string][];
+  /** Left out, it comes in pieces. */
+  readonly body?: Bytes;
+}
+
+/** Returns the function by which a front passes requests on. It rejects if the port is full or closed. */
+export function passRequests(
+  port: Port,
+): (request: Request, connection?: Connection) => Promise<Response> {
+  const bodies = new PortBodies(port);
+  /** The last metrics, by their coding. Strangers may ask for them, and read none (`shared_body.ts`). */
+  const metrics = new Map<string | null, { readonly body: Bytes; readonly shared: Response }>();
+  let lastId = 0;
+  return async (request, connection) => {
+    const { method, url, signal } = request;
+    const id = ++lastId;
+    const given = method === "GET" || method === "HEAD" ? null : request.body;
+    if (given !== null) bodies.offer(id, given);
+    const onLeft = () => port.note("request_left", id);
+    signal.addEventListener("abort", onLeft);
+    try {
+      const address = connection?.remoteAddr.hostname ?? "";
+      const head = { id, method, url, headers: [...request.headers], address, hasBody: !!given };
+      const { body, ...init } = await port.call<Answer>("request", head satisfies Question);
+      if (body === undefined) return new Response(bodies.take(id), init);
+      const headers = new Headers(init.headers);
+      if (body.length === 0) return new Response(null, init);
+      if (headers.get("content-type") !== metricsContentType) return new Response(body, init);
+      const coding = headers.get("content-encoding");
+      let last = metrics.get(coding);
+      if (last === undefined || !isSame(last.body, body)) {
+        metrics.set(coding, last = { body, shared: new Response(body) });
+      }
+      const response = last.shared.clone();
+      for (const [name, value] of headers) response.headers.set(name, value);
+      return response;
+    } finally {
+      signal.removeEventListener("abort", onLeft);
+      bodies.forget(id);
+    }
+  };
+}
+
+/** Answers the requests that a front passes on. They end with the port, as if their clients had left. */
+export function answerRequests(port: Port, handle: Handler): void {
+  const bodies = new PortBodies(port);
+  const inWork = new Map<number, AbortController>();
+  port.handle("request_left", (id: number) => inWork.get(id)?.abort());
+  port.onClose(() => inWork.forEach((left) => left.abort()));
+  port.handle("request", async (question: Question): Promise<Answer> => {
+    const { id, method, url, headers, address, hasBody } = question;
+    const left = new AbortController();
+    inWork.set(id, left);
+    try {
+      const init = { method: "POST", headers, signal: left.signal };
+      const request = new Request("http://front/", {
+        ...init,
+        body: hasBody ? bodies.take(id) : null,
+      });
+      // The runtime would fold `..` in the one, and refuse some of the other.
+      Object.defineProperties(request, { url: { value: url }, method: { value: method } });
+      const response = await handle(request, { remoteAddr: { hostname: address } });
+      const head = { status: response.status, headers: [...response.headers] };
+      const isWhole = isWholeAnswer(response) && !isHeld(response);
+      if (isWhole || response.body === null) return { ...head, body: await response.bytes() };
+      bodies.offer(id, response.body);
+      return head;
+    } finally {
+      inWork.delete(id);
+    }
+  });
+}
+
+/** Tells whether an answer may be large though it names no length. */
+function isHeld({ headers }: Response): boolean {
+  return headers.has("content-encoding") && headers.get("content-type") !== metricsContentType;
+}
+
+function isSame(left: Bytes, right: Bytes): boolean {
+  return left.length === right.length && left.every((byte, place) => byte === right[place]);
+}
+
+/** The bodies that one side of a port offers and takes, by the ids of their requests. */
+class PortBodies {
+  readonly #port: Port;
+  readonly #offered = new Map<
+    number,
+    { stream: ReadableStream<Bytes>; reader?: ReadableStreamDefaultReader<Bytes> }
+  >();
+
+  constructor(port: Port) {
+    this.#port = port;
+    port.handle("body_read", (id: number) => this.#read(id));
+    port.handle("body_cancel", (id: number) => this.#cancel(id));
+    port.onClose(() => [...this.#offered.keys()].forEach((id) => this.#cancel(id)));
+  }
+
+  offer(id: number, stream: ReadableStream<Bytes>): void {
+    this.#offered.set(id, { stream });
+    if (this.#port.isClosed) this.#cancel(id);
+  }
+
+  forget(id: number): void {
+    this.#offered.delete(id);
+  }
+
+  take(id: number): ReadableStream<Bytes> {
+    return new ReadableStream({
+      pull: async (controller) => {
+        const piece = await this.#port.call<Bytes | undefined>("body_read", id);
+        if (piece === undefined) controller.close();
+        // A copy: the host takes over the buffer of each piece.
+        else controller.enqueue(piece.slice());
+      },
+      cancel: () => this.#port.note("body_cancel", id),
+    }, { highWaterMark: 0 });
+  }
+
+  async #read(id: number): Promise<Bytes | undefined> {
+    const body = this.#offered.get(id);
+    if (body === undefined) throw new Error("The body was broken off");
+    let piece: Bytes | undefined;
+    try {
+      return piece = (await (body.reader ??= body.stream.getReader()).read()).value;
+    } finally {
+      if (piece === undefined) this.forget(id);
+    }
+  }
+
+  #cancel(id: number): void {
+    const body = this.#offered.get(id);
+    this.forget(id);
+    (body?.reader ?? body?.stream)?.cancel().catch(() => undefined);
+  }
+}

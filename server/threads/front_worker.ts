@@ -1,0 +1,63 @@
+/**
+ * The thread of a front: its application (`front.ts`) behind a listener on the shared port.
+ *
+ * A front has no data. After a broken invariant or a lost error it closes its ports, and is started anew.
+ *
+ * @module
+ */
+import { SystemClock } from "../../storage/env/mod.ts";
+import { ApiListener, type ListenerTls } from "../api_listener.ts";
+import { Front } from "./front.ts";
+import type { FrontSetup } from "./front_host.ts";
+import { Port, type PortEnd } from "./port.ts";
+
+/** The one message to the thread. */
+export interface FrontStart {
+  readonly setup: FrontSetup;
+  /** One for each data thread. */
+  readonly ends: readonly PortEnd[];
+  readonly address: { readonly hostname: string; readonly port: number };
+}
+
+const figuresMs = 100;
+
+function run({ setup, ends, address }: FrontStart): void {
+  const clock = new SystemClock();
+  const onFatal = (error: unknown) => {
+    front.tellFigures();
+    port.note("failed", error instanceof Error ? error.stack ?? error.message : String(error));
+    for (const port of ports) port.close();
+  };
+  const ports = ends.map((end) => new Port(end, onFatal));
+  const [port] = ports;
+  const front = new Front({ setup, ports, clock, onFatal });
+  const { bodies, context: { logger } } = front.server;
+  for (const kind of ["error", "unhandledrejection"] as const) {
+    globalThis.addEventListener(kind, (event) => {
+      event.preventDefault();
+      onFatal("reason" in event ? event.reason : event.error);
+    });
+  }
+  setInterval(() => front.server.hasNewFigures && front.tellFigures(), figuresMs);
+
+  let hasDescriptors = true;
+  let listener: Promise<ApiListener>;
+  port.handle("descriptors", (has: boolean) => hasDescriptors = has);
+  port.handle("listen", async (tls: ListenerTls) => {
+    const reserve = { fill: () => hasDescriptors, release: () => false };
+    const options = { ...address, tls, reserve, directory: "", isShared: true };
+    listener = front.ready
+      .then(() => new ApiListener({ ...options, handle: front.handle, logger: () => logger }));
+    await listener;
+  });
+  port.handle("renew", async (tls: ListenerTls) => {
+    bodies.listenerClosedAtMs = Infinity;
+    await (await listener).renew(tls).finally(() =>
+      bodies.listenerClosedAtMs = clock.monotonicMs()
+    );
+  });
+  port.handle("shutdown", async () => await (await listener).shutdown());
+  port.handle("idle", () => front.idle());
+}
+
+globalThis.addEventListener("message", (event) => run((event as MessageEvent<FrontStart>).data));
