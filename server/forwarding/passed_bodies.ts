@@ -18,12 +18,9 @@ import { type NodeId, type PeerChannel, retry } from "../../sharding/mod.ts";
 import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 
-/** The channel to other nodes, or the ports to other threads. */
-export type PassingPeers = Pick<PeerChannel, "call" | "handle" | "onPeer" | "isConnected">;
-
 /** Dependencies of {@linkcode PassedBodies}. */
 export interface PassedBodiesConfig {
-  readonly peers: PassingPeers;
+  readonly peers: PeerChannel;
   readonly clock: Clock;
   readonly timeouts: Timeouts;
   /** Time after which the sender ends a body whose reader asks for nothing. */

@@ -16,7 +16,7 @@
  *
  * @module
  */
-import type { NodeId } from "../../sharding/mod.ts";
+import type { NodeId, PeerChannel } from "../../sharding/mod.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import type { Subject } from "../access/audit_notes.ts";
 import { tokenEnded } from "../access/caller.ts";
@@ -24,7 +24,7 @@ import type { AppContext } from "../context.ts";
 import { problemOf } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
-import { PassedBodies, type PassingPeers } from "./passed_bodies.ts";
+import { PassedBodies } from "./passed_bodies.ts";
 
 /** Names the node that passed a request on. Its receiver answers it, or refuses it. */
 export const forwardedHeader = "ankylo-forwarded";
@@ -33,7 +33,7 @@ export const inDoubtHeader = "ankylo-in-doubt";
 
 /** Dependencies of {@linkcode PassedRequests}. */
 export interface PassedRequestsConfig {
-  readonly context: Pick<AppContext, "clock" | "config"> & { readonly peers: PassingPeers };
+  readonly context: Pick<AppContext, "peers" | "clock" | "config">;
   readonly timeouts: Timeouts;
   /** Answers the requests of other nodes. */
   answer(request: Request): Response | Promise<Response>;
@@ -83,7 +83,7 @@ const decoder = new TextDecoder();
 /** Sends requests to other nodes, and answers theirs. */
 export class PassedRequests {
   readonly #config: PassedRequestsConfig;
-  readonly #peers: PassingPeers;
+  readonly #peers: PeerChannel;
   readonly #bodies: PassedBodies;
 
   constructor(config: PassedRequestsConfig) {

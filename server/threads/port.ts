@@ -297,7 +297,7 @@ class MessageWriter extends ByteWriter {
 }
 
 /** Returns the failure of a call that has had no effect, since its port is closed. */
-export function threadEnded(): ShardError {
+function threadEnded(): ShardError {
   return new ShardError("stopped", "Cannot ask a thread that has ended");
 }
 

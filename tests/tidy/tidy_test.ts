@@ -49,7 +49,6 @@ const twinReasons: ReadonlyMap<string, string> = new Map([
   ["server/openapi/document.ts", "tests/server/routes/documents_test.ts"],
   ["server/openapi/page.ts", "tests/server/routes/documents_test.ts"],
   ["server/threads/data_codec.ts", "tests/server/threads/port_test.ts"],
-  ["server/threads/port_peers.ts", "tests/server/threads/port_test.ts"],
   ["server/routes/audit.ts", "tests/server/cli/audit_verb_test.ts"],
   ["server/routes/quotas.ts", "tests/server/access/quotas_test.ts"],
   ["server/threads/served_database.ts", "tests/server/threads/front_database_test.ts"],

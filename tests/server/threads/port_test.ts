@@ -2,7 +2,6 @@ import { deepStrictEqual, equal, ok, rejects } from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import { RequestError } from "../../../server/errors.ts";
 import { closePort, Port, portEnds } from "../../../server/threads/port.ts";
-import { PortPeers } from "../../../server/threads/port_peers.ts";
 import { LinkError, ShardError } from "../../../sharding/mod.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 
@@ -84,20 +83,6 @@ Deno.test("Port refuses calls while the other side is far behind, and closes at 
   for (let count = 0; count < 64; count++) port.note("bytes", bytes);
   ok(port.isClosed);
   await drained;
-});
-
-Deno.test("PortPeers names the caller, and tells when its port has closed", async () => {
-  using ports = pair();
-  const [front, main] = [new PortPeers(), new PortPeers()];
-  front.add(0, ports.near);
-  main.handle("who", (source, body) => Promise.resolve(Uint8Array.of(source, ...body)));
-  main.add(7, ports.far);
-  deepStrictEqual(await front.call(0, "who", Uint8Array.of(1)), Uint8Array.of(7, 1));
-  const down = new Promise((down) => main.onPeer({ down }));
-  ports.near.close();
-  equal(await down, 7);
-  equal(main.isConnected(7), false);
-  await rejects(front.call(0, "who", Uint8Array.of()), { code: "stopped" });
 });
 
 Deno.test("Port reaches a Worker, with messages that are larger than its ring", async () => {
