@@ -319,7 +319,11 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   );
   const handle = allowPages(config.text("corsOrigin"), shortWay(app, requests));
   const serve = (port: Port) =>
-    serveDatabase(port, { ...context, standings: () => node.cluster.standings() });
+    serveDatabase(port, {
+      ...context,
+      database: node.database,
+      standings: () => node.cluster.standings(),
+    });
   const { commons } = context;
   const frontHost = commons && new FrontHost({ server: requests, commons, app, handle, serve });
   const assembly: Assembly = {

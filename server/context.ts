@@ -11,9 +11,12 @@ import type {
   Node,
   PeerChannel,
   Scratch,
+  SnapshotHold,
   Standby,
   VacuumReport,
   VacuumRequest,
+  Watch,
+  WatchRequest,
 } from "../sharding/mod.ts";
 import { type Clock, invariant, type Logger } from "../storage/env/mod.ts";
 import type { TrailPlace } from "./access/audit_seals.ts";
@@ -84,9 +87,15 @@ export interface KeepTerms {
   readonly keepFullCount: number;
 }
 
+/** A {@linkcode Database} that may be in another thread. Then holds and watches begin a little later. */
+export interface AppDatabase extends Omit<Database, "hold" | "watch"> {
+  hold(...asked: Parameters<Database["hold"]>): SnapshotHold | Promise<SnapshotHold>;
+  watch(request: WatchRequest): Watch | Promise<Watch>;
+}
+
 /** Parts of the application. */
 export interface AppContext {
-  readonly database: Database;
+  readonly database: AppDatabase;
   readonly cluster: ClusterAdmin;
   /** Calls to and from the other nodes. */
   readonly peers: PeerChannel;

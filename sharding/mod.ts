@@ -103,6 +103,7 @@ export type {
   Freshness,
   GetResult,
   Holder,
+  HoldOptions,
   KeyHistory,
   KeyRange,
   KeyVersion,
@@ -115,12 +116,15 @@ export type {
   RetentionView,
   ScanResult,
   SnapshotHold,
+  SnapshotHolder,
   StoredEntry,
   StoredValue,
   Watch,
   WatchBatch,
   WatchEvent,
+  WatchRequest,
 } from "./shard/database.ts";
+export { type WatchOptions, watchOptionsDefault } from "./shard/watch/queue.ts";
 export { type Declaration, findIndex } from "./shard/declarations.ts";
 export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";

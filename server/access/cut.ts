@@ -7,13 +7,8 @@
  *
  * @module
  */
-import {
-  type Database,
-  joinedPages,
-  type KeyRange,
-  prefixRange,
-  type QueryOptions,
-} from "../../sharding/mod.ts";
+import { joinedPages, type KeyRange, prefixRange, type QueryOptions } from "../../sharding/mod.ts";
+import type { AppDatabase } from "../context.ts";
 import type { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { keyShown, prefixDetails } from "../wire/keys.ts";
@@ -21,7 +16,7 @@ import { pageSizeBytesMax } from "../wire/limits.ts";
 import { forbidden, type Span } from "./rights.ts";
 
 /** The reads of a database that take a range. */
-export type RangeReads = Pick<Database, "scan" | "count" | "query" | "conflicts" | "watch">;
+export type RangeReads = Pick<AppDatabase, "scan" | "count" | "query" | "conflicts" | "watch">;
 
 /**
  * Returns a range from its first to its last key that may be read. If that is not all, the answer says so.

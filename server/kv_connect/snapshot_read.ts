@@ -89,7 +89,7 @@ async function scanAll(
   const version = ranges.length === 1 ? undefined : await database.fresh({ deadlineMs });
   const snapshot = version === undefined
     ? undefined
-    : database.hold({ kind: "read", owner }, { version });
+    : await database.hold({ kind: "read", owner }, { version });
   try {
     const found: KvEntry[][] = [];
     const room = { sizeBytes: answerSizeBytesMax };

@@ -180,7 +180,7 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     // A watch begins at a version that all shards have closed.
     if (!isOpen) await database.reach(version, { deadlineMs });
     if (this.#isEnded) return undefined;
-    if (!isOpen) this.#open(version);
+    if (!isOpen) await this.#open(version);
     this.#version = Math.max(this.#version, version);
     let hasChanges = false;
     const entries = values.map((value, place) => {
@@ -193,20 +193,21 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   }
 
   /** Watches the keys from a version on. @throws {ShardError} */
-  #open(from: number): void {
+  async #open(from: number): Promise<void> {
     const { context: { database }, owner } = this.#exchange;
     const watches: Watch[] = [];
     try {
       for (const key of new Set(this.#keys)) {
         const range = { start: key, end: `${key}\0` };
         const progressMs = pingMs;
-        watches.push(database.watch({ range, from, withPrevious: false, progressMs, owner }));
+        watches.push(await database.watch({ range, from, withPrevious: false, progressMs, owner }));
       }
     } catch (error) {
       for (const watch of watches) watch.close();
       throw error;
     }
     this.#watches = watches;
+    if (this.#isEnded) return this.#closeWatches();
     for (const watch of watches) this.#follow(watch).catch(() => this.#beginAnew(watch));
   }
 

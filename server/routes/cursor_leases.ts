@@ -59,6 +59,8 @@ interface Lease extends TimeLimited {
   isShared: boolean;
 }
 
+type Held = Pick<Lease, "hold" | "range">;
+
 const allKeys: KeyRange = {};
 /** Time without a page after which a lease may give way. Most lists are never read to their end. */
 const idleMsMin = 5_000;
@@ -86,7 +88,7 @@ export class CursorLeases {
    * @throws {RequestError} `overloaded`.
    * @throws {ShardError} `version_vacuumed`.
    */
-  open(wanted: WantedCursor): HeldCursor {
+  open(wanted: WantedCursor): Promise<HeldCursor> {
     return this.#open(freshId(), wanted);
   }
 
@@ -110,8 +112,7 @@ export class CursorLeases {
     const kept = this.#leaseOf(token, callerId);
     if (kept !== undefined) return this.#extended(kept, version);
     try {
-      const id = this.#leases.has(leaseId) ? freshId() : leaseId;
-      return this.#open(id, { owner, callerId, tenant, version, range });
+      return await this.#open(leaseId, { owner, callerId, tenant, version, range });
     } catch (error) {
       if (error instanceof ShardError && error.code === "version_vacuumed") throw expired();
       throw error;
@@ -129,13 +130,24 @@ export class CursorLeases {
     return this.#nowMs() + cursorLeaseMs;
   }
 
-  #open(id: number, wanted: WantedCursor): HeldCursor {
+  async #open(wantedId: number, wanted: WantedCursor): Promise<HeldCursor> {
     const { cursorCountMax } = this.#context.config;
     if (this.#leases.size >= cursorCountMax) return this.#share(wanted);
     const { tenant } = wanted;
-    if (!this.#shares.hasRoom(tenant)) this.#end(this.#idleLeaseOf(tenant));
-    const isLast = this.#leases.size === cursorCountMax - 1;
-    const { hold, range } = isLast ? this.#holdWidely(id, wanted) : this.#hold(id, wanted);
+    const id = this.#leases.has(wantedId) ? freshId() : wantedId;
+    const replaced = () => this.#shares.hasRoom(tenant) ? undefined : this.#idleLeaseOf(tenant);
+    const freeCount = () => cursorCountMax - this.#leases.size + (replaced() ? 1 : 0);
+    const isLast = freeCount() === 1;
+    const { hold, range } = await (isLast ? this.#holdWidely(id, wanted) : this.#hold(id, wanted));
+    using unused = new DisposableStack();
+    unused.defer(() => hold.release());
+    // Other lists may have begun meanwhile.
+    const isOvertaken = this.#leases.size >= cursorCountMax || this.#leases.has(id) ||
+      (!isLast && freeCount() === 1);
+    if (isOvertaken) return await this.#open(id, wanted);
+    const idle = replaced();
+    if (idle !== undefined) this.#end(idle);
+    unused.move();
     const lease: Lease = {
       kind: "cursor",
       id,
@@ -166,17 +178,17 @@ export class CursorLeases {
   }
 
   /** Holds all keys; the wanted ones alone if others have lost the version. */
-  #holdWidely(id: number, wanted: WantedCursor): Pick<Lease, "hold" | "range"> {
+  async #holdWidely(id: number, wanted: WantedCursor): Promise<Held> {
     try {
-      return this.#hold(id, { ...wanted, range: allKeys });
+      return await this.#hold(id, { ...wanted, range: allKeys });
     } catch (error) {
       if (!(error instanceof ShardError) || error.code !== "version_vacuumed") throw error;
-      return this.#hold(id, wanted);
+      return await this.#hold(id, wanted);
     }
   }
 
-  #hold(id: number, { owner, version, range }: WantedCursor): Pick<Lease, "hold" | "range"> {
-    const hold = this.#context.database.hold({ kind: "cursor", owner }, {
+  async #hold(id: number, { owner, version, range }: WantedCursor): Promise<Held> {
+    const hold = await this.#context.database.hold({ kind: "cursor", owner }, {
       version,
       range,
       // Only the shards of a list have closed its version.

@@ -54,7 +54,7 @@ export async function whenNewer(
   if (isNewer || waitMs === 0) return { found, isNews: isNewer };
   await database.reach(found.version, { deadlineMs, range });
   const watchFrom = async (from: number) => {
-    const watch = database.watch({
+    const watch = await database.watch({
       range,
       from,
       isImpatient: true,

@@ -213,7 +213,7 @@ async function ruleObject(
 ): Promise<object> {
   const range = prefixRange(rule.prefix);
   const version = await database.fresh({ deadlineMs });
-  const snapshot = database.hold({ kind: "read", owner }, { version, range });
+  const snapshot = await database.hold({ kind: "read", owner }, { version, range });
   const giveWay = timeSlices(clock);
   const partitions = [];
   let more = false;

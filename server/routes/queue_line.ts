@@ -18,7 +18,6 @@
  * @module
  */
 import {
-  type Database,
   type KeyRange,
   type Mutation,
   ShardError,
@@ -26,7 +25,7 @@ import {
   type StoredValue,
 } from "../../sharding/mod.ts";
 import { submit } from "../access/gate.ts";
-import type { AppContext } from "../context.ts";
+import type { AppContext, AppDatabase } from "../context.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
 import { refusalOf } from "./commands.ts";
@@ -81,7 +80,7 @@ const dueMsMin = 5;
 
 /** Returns a version that tells the time in a queue. That of a read stands still while nobody writes. */
 export async function presentVersion(
-  database: Database,
+  database: AppDatabase,
   { prefix, deadlineMs }: { readonly prefix: string; readonly deadlineMs: number },
 ): Promise<number> {
   const options = { deadlineMs, range: itemsOf(prefix) };
@@ -299,7 +298,7 @@ export class QueueLine {
     const { clock, database } = this.#context;
     const range = itemsOf(this.#prefix);
     await database.reach(version, { deadlineMs: clock.monotonicMs() + timeoutMsDefault, range });
-    const watch = database.watch({
+    const watch = await database.watch({
       range,
       from: version,
       isImpatient: true,
@@ -325,7 +324,7 @@ function itemsOf(prefix: string): KeyRange {
 
 /** Has reads follow the leader's time again, if they stand still at a version. */
 async function moveOn(
-  database: Database,
+  database: AppDatabase,
   version: number,
   options: { readonly deadlineMs: number; readonly range: KeyRange },
 ): Promise<void> {

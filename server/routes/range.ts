@@ -389,13 +389,13 @@ async function answerPage(
   let page = await scan(exchange, request, lease?.snapshot);
   if (page.hasMore && lease === undefined) {
     try {
-      lease = leases.open({ ...holder, version: page.version, range });
+      lease = await leases.open({ ...holder, version: page.version, range });
     } catch (error) {
       if (request.at !== undefined || !isVacuumed(error)) throw error;
       // The version was vacuumed since the page was read: hold a new one, and read the page again.
       const { freshness } = request;
       const version = await exchange.context.database.fresh({ deadlineMs, freshness });
-      lease = leases.open({ ...holder, version, range });
+      lease = await leases.open({ ...holder, version, range });
       page = await scan(exchange, request, lease.snapshot);
     }
   }

@@ -77,32 +77,24 @@ export async function openStream(
   if (at !== undefined) await database.reach(at, { deadlineMs, range });
   const version = at ?? await database.fresh({ deadlineMs, freshness, range });
   exchange.admitStream("streams");
+  // Counted before it is held, or many could be admitted to one place.
+  using unanswered = new DisposableStack();
+  unanswered.defer(exchange.countStream("streams"));
   let stream: RangeStream | undefined = undefined;
-  const hold = database.hold({ kind: "stream", owner }, {
+  const hold = await database.hold({ kind: "stream", owner }, {
     version,
     range,
     onEnded: () => stream?.fail("version_vacuumed", "an operator has released its version"),
   });
+  unanswered.defer(() => hold.release());
   exchange.sawVersion(hold.version, range);
   const [type] = mediaTypes.ndjson;
-  if (exchange.isHead) {
-    hold.release();
-    return exchange.answer(200, type, null);
-  }
+  if (exchange.isHead) return exchange.answer(200, type, null);
   const pieces: Pieces = request.piecesAt?.(hold) ?? new RangePieces(exchange, hold, request);
-  const uncount = exchange.countStream("streams");
-  const onEnd = () => {
-    hold.release();
-    pieces.end?.();
-    uncount();
-  };
-  try {
-    if (pieces.begin !== undefined) await pieces.begin();
-  } catch (error) {
-    onEnd();
-    throw error;
-  }
-  stream = new RangeStream(context, timeouts, { pieces, request, onEnd });
+  unanswered.defer(() => pieces.end?.());
+  if (pieces.begin !== undefined) await pieces.begin();
+  const parts = unanswered.move();
+  stream = new RangeStream(context, timeouts, { pieces, request, onEnd: () => parts.dispose() });
   timeouts.add(stream, exchange.caller);
   return exchange.answer(200, type, new ReadableStream(stream, { highWaterMark: 1 }));
 }

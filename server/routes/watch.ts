@@ -70,15 +70,17 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       if (hasState) await database.fresh({ deadlineMs: exchange.deadlineMs });
       await reachStart(exchange, from);
       exchange.admitStream("watches");
+      // Counted before it is open, or many could be admitted to one place.
+      const onEnd = exchange.countStream("watches");
+      using unanswered = new DisposableStack();
+      unanswered.defer(onEnd);
       const { owner } = exchange;
       const request = { range, from, withPrevious, withConflicts, progressMs, owner };
-      const watch = readsOf(exchange).watch(request);
-      using unanswered = new DisposableStack();
+      const watch = await readsOf(exchange).watch(request);
       unanswered.defer(() => watch.close());
       exchange.sawVersion(watch.version, range);
       const oldestVersion = () => oldestVersionOf(context, range);
-      const state = hasState ? openState(exchange, range, watch.version) : undefined;
-      const onEnd = exchange.countStream("watches");
+      const state = hasState ? await openState(exchange, range, watch.version) : undefined;
       const parts = { watch, withPrevious, isExact, pacer, timeouts, oldestVersion, onEnd, state };
       const stream = new WatchStream(context, parts);
       unanswered.move();
@@ -89,13 +91,13 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
 }
 
 /** Holds the state with which a watch begins. */
-function openState(
+async function openState(
   exchange: Exchange,
   range: KeyRange,
   version: number,
-): WatchedState {
+): Promise<WatchedState> {
   const { context, owner } = exchange;
-  const hold = context.database.hold({ kind: "watch", owner }, { version, range });
+  const hold = await context.database.hold({ kind: "watch", owner }, { version, range });
   const request = { range, limit: undefined, isReverse: false, isKeysOnly: false };
   return { pieces: new RangePieces(exchange, hold, request), release: () => hold.release() };
 }

@@ -27,7 +27,6 @@ import { keyPathPrefix, keyRoutes } from "../routes/key.ts";
 import { rangeRoutes } from "../routes/range.ts";
 import { transactionRoutes } from "../routes/transaction.ts";
 import { watchRoutes } from "../routes/watch.ts";
-import { waitMsIn } from "../wire/parameters.ts";
 import { splitUrl } from "../wire/url.ts";
 import { Commons } from "./commons.ts";
 import { FrontDatabase } from "./front_database.ts";
@@ -44,9 +43,6 @@ export interface FrontConfig {
   /** Called when an invariant does not hold. The front must end. */
   onFatal(error: unknown): void;
 }
-
-/** Operations that need a hold or a watch. */
-const holdingOperations = new Set(["listKeys", "watchKeys", "readKv", "watchKv"]);
 
 /** One front. */
 export class Front {
@@ -121,7 +117,7 @@ export class Front {
       ...kvConnectRoutes(context, server.timeouts).filter(({ operation }) =>
         operation !== "openKv"
       ),
-    ].filter(({ operation }) => !holdingOperations.has(operation));
+    ];
     for (const route of [...holdsData ? dataRoutes : [], ...dashboardRoutes]) this.#add(route);
     port.handle("state", (note: StateNote) => this.#hear(note));
     port.handle("tell_figures", () => this.tellFigures());
@@ -165,7 +161,7 @@ export class Front {
     const { path, query } = splitUrl(request.url);
     const pattern = path.startsWith(keyPathPrefix) ? keyRoutes[0].path : this.#patternOf(path);
     const found = this.#routes.get(pattern)?.get(request.method);
-    const isOwn = found !== undefined && !this.#port.isClosed && waitMsIn(query) === 0 &&
+    const isOwn = found !== undefined && !this.#port.isClosed &&
       (this.#setup.config.readPolicy === "local" ||
         !isSpreadable(found.route.operation, { query }));
     if (isOwn) return found.handle(request, connection);

@@ -3,7 +3,7 @@
  *
  * | call                             | data thread                                                        |
  * | -------------------------------- | ------------------------------------------------------------------ |
- * | with a hold                      | that of the hold                                                   |
+ * | holds, reads with one, watches   | the front's own                                                    |
  * | on keys of one shard             | the one that leads it; else one that holds it; else the front's own |
  * | `fresh`, `reach`, and all others | the front's own                                                    |
  *
@@ -23,6 +23,7 @@ import {
   type Database,
   footprint,
   type GetResult,
+  type HoldOptions,
   type KeyRange,
   type QueryOptions,
   type QueryResult,
@@ -31,10 +32,15 @@ import {
   ShardError,
   ShardMap,
   type SnapshotHold,
+  type SnapshotHolder,
   type Standings,
+  type Watch,
+  type WatchRequest,
 } from "../../sharding/mod.ts";
 import { type Clock, invariant, InvariantError } from "../../storage/env/mod.ts";
+import type { AppDatabase } from "../context.ts";
 import { readData, writeData } from "./data_codec.ts";
+import { FrontWatches } from "./front_watches.ts";
 import { errorOf, type PlainError, plainError, type Port } from "./port.ts";
 import {
   type DatabaseState,
@@ -55,19 +61,13 @@ export interface FrontDatabaseConfig {
   readonly clock: Clock;
 }
 
-/** A hold that a data thread keeps for a front, under a number in `ServedDatabase.holds`. */
-export interface PortHold extends SnapshotHold {
-  readonly port: Port;
-  readonly number: number;
-}
-
 type Options<Method extends PlainMethod | "run"> = Required<Parameters<Database[Method]>> extends
   [...unknown[], infer Last] ? Last
   : never;
 type Answer<Method extends PlainMethod> = Awaited<ReturnType<Database[Method]>>;
 
 /** A {@linkcode Database} over ports. */
-export class FrontDatabase implements Database {
+export class FrontDatabase implements AppDatabase {
   /** Resolves once the own thread has told its state, or has gone. Nothing may be asked before. */
   readonly ready: Promise<void>;
   readonly #ports: readonly Port[];
@@ -82,6 +82,10 @@ export class FrontDatabase implements Database {
   #routes: { readonly map: ShardMap; readonly ports: readonly Port[] } | undefined;
   readonly #steps = new Map<number, (sizeBytes: number) => void>();
   #queryCount = 0;
+  /** Ends each hold that is not released. */
+  readonly #holds = new Map<string, () => void>();
+  #holdCount = 0;
+  readonly #watches: FrontWatches;
 
   constructor({ ports, ownIndex = 0, clock }: FrontDatabaseConfig) {
     const ready = Promise.withResolvers<void>();
@@ -90,6 +94,8 @@ export class FrontDatabase implements Database {
     this.#own = ports[ownIndex];
     this.#own.onClose(ready.resolve);
     this.#clock = clock;
+    this.#watches = new FrontWatches(this.#own);
+    this.#own.handle("hold_ended", (id: string) => this.#holds.get(id)?.());
     for (const port of ports) {
       port.handle("query_step", ([number, sizeBytes]: number[]) => {
         this.#steps.get(number)?.(sizeBytes);
@@ -229,12 +235,30 @@ export class FrontDatabase implements Database {
     return this.#retention;
   }
 
-  hold(): PortHold {
-    throw new InvariantError("A front passes on the requests that hold a version");
+  /** The id of the hold is one of this front: operators see another. */
+  async hold(holder: SnapshotHolder, options: HoldOptions = {}): Promise<SnapshotHold> {
+    const { onEnded, ...plain } = options;
+    const id = String(++this.#holdCount);
+    const release = () => {
+      if (this.#holds.delete(id)) this.#own.note("hold_release", id);
+    };
+    const hold = { id, version: 0, isEnded: false, release };
+    this.#holds.set(id, () => {
+      hold.isEnded = true;
+      release();
+      onEnded?.();
+    });
+    try {
+      hold.version = await this.#own.call("hold", [id, holder, plain], { isRead: true });
+      return hold;
+    } catch (error) {
+      this.#holds.delete(id);
+      throw error;
+    }
   }
 
-  watch(): never {
-    throw new InvariantError("A front passes on watches");
+  watch(request: WatchRequest): Promise<Watch> {
+    return this.#watches.watch(request);
   }
 
   holders(): never {
@@ -266,7 +290,7 @@ export class FrontDatabase implements Database {
     args: readonly unknown[],
     options: Pick<QueryOptions, "deadlineMs" | "snapshot">,
   ): Promise<Answer<Method>> {
-    const hold = options.snapshot as PortHold | undefined;
+    const hold = options.snapshot;
     if (hold?.isEnded === true) {
       const message = "Cannot read: the snapshot was ended, by an operator or with its rule";
       const { oldestVersion } = this.retention();
@@ -275,10 +299,12 @@ export class FrontDatabase implements Database {
     const asked = {
       ...options,
       deadlineMs: this.#leftMs(options.deadlineMs),
-      snapshot: hold?.number,
+      snapshot: hold && { id: hold.id, version: hold.version },
     };
     const isRead = method !== "batch";
-    return (hold?.port ?? port).call("database", [method, args, asked], { isRead });
+    return (hold === undefined ? port : this.#own).call("database", [method, args, asked], {
+      isRead,
+    });
   }
 
   #leftMs(deadlineMs: number): number {

@@ -23,12 +23,12 @@ import {
   type RequestIdentity,
   type RetentionView,
   ShardError,
-  type SnapshotHold,
   type Standings,
 } from "../../sharding/mod.ts";
 import type { ByteReader, ByteWriter, Clock, Timer } from "../../storage/env/mod.ts";
 import { readData, writeData } from "./data_codec.ts";
 import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "./port.ts";
+import { type HeldVersion, serveHolds, serveWatches } from "./served_watches.ts";
 
 /** Codes of the hot calls. */
 export const getCode = hotCodeMin;
@@ -54,8 +54,7 @@ export type PlainMethod = keyof Pick<
 export interface PortOptions {
   /** The time that is left. */
   readonly deadlineMs: number;
-  /** The number of a hold. */
-  readonly snapshot?: number;
+  readonly snapshot?: HeldVersion;
   /** The number by which the front wants to hear of the steps of a query. */
   readonly onStep?: number;
   /** The refusals of the front for the commands of a batch, by `nameInBatch`. */
@@ -85,8 +84,6 @@ export interface ServedConfig {
 
 /** A database that is served until its port closes. */
 export interface ServedDatabase {
-  /** The holds of the front by their numbers, for its reads. Whoever adds one releases it. */
-  readonly holds: Map<number, SnapshotHold>;
   /** Tells the front the state now. It arrives before any later answer. */
   tell(): void;
 }
@@ -96,7 +93,8 @@ const tellEveryMs = 250;
 /** Answers the calls of one front. */
 export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase {
   const { database, clock } = config;
-  const holds = new Map<number, SnapshotHold>();
+  const holdOf = serveHolds(port, database);
+  serveWatches(port, database);
   const queries = new Set<number>();
   const time = (): DatabaseTime => {
     const { versionNow, isStill, abandoned } = database;
@@ -135,14 +133,6 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     port.answerLater(id, writeData, database.run(command, options));
   });
 
-  const holdOf = (number: number): SnapshotHold => {
-    const hold = holds.get(number);
-    if (hold !== undefined) return hold;
-    const { oldestVersion } = database.retention();
-    throw new ShardError("version_vacuumed", "Cannot read: the snapshot has ended", {
-      oldestVersion,
-    });
-  };
   const stepsOf = (number: number) => {
     queries.add(number);
     return (sizeBytes: number) => {
@@ -172,7 +162,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
       else if (method !== "batch") port.note("database_state", time());
     }
   });
-  return { holds, tell };
+  return { tell };
 }
 
 /** Names the command of one operation by all that a quota looks at: its kind and its key. */

@@ -12,13 +12,13 @@ import type {
   BatchOperation,
   BatchOperationResult,
   Command,
-  Database,
   RequestIdentity,
   SnapshotHold,
   StoredValue,
 } from "../../sharding/shard/database.ts";
 import type { TableOptions } from "../../storage/options.ts";
 import { ShardError } from "../../sharding/errors.ts";
+import type { AppDatabase } from "../../server/context.ts";
 import { type SimFront, simFront } from "../server/threads/sim_front.ts";
 import { crashed } from "../sim/disk_damage.ts";
 import { DiskImage } from "../sim/disk_image.ts";
@@ -57,7 +57,7 @@ class Pair {
     this.#hasFront = hasFront;
   }
 
-  #databaseOf(node: SimNode): Database {
+  #databaseOf(node: SimNode): AppDatabase {
     return this.#front?.database ?? node.database;
   }
 
@@ -78,7 +78,7 @@ class Pair {
       case "scan":
         return await this.#scan(node, step.scan);
       case "hold":
-        return this.#hold(node, step.back);
+        return await this.#hold(node, step.back);
       case "release":
         return this.#held.shift()?.release();
       case "flush":
@@ -201,11 +201,12 @@ class Pair {
     this.#node = undefined;
   }
 
-  #hold(node: SimNode, back: number): void {
+  async #hold(node: SimNode, back: number): Promise<void> {
     const version = this.#past.at(back);
     if (version === undefined) return;
     try {
-      this.#held.push(node.database.hold({ kind: "read", owner: "test" }, { version }));
+      const hold = this.#databaseOf(node).hold({ kind: "read", owner: "test" }, { version });
+      this.#held.push(hold instanceof Promise ? await this.#scheduler.until(hold) : hold);
     } catch (error) {
       // Only what is older than the retention may be gone, and never the newest state.
       const isVacuumed = error instanceof ShardError && error.code === "version_vacuumed";
@@ -242,10 +243,7 @@ class Pair {
   async #scan(node: SimNode, scan: ScanStep): Promise<void> {
     const { start, end, limit, reverse, keysOnly } = scan;
     const snapshot = this.#held.at(scan.snapshot);
-    const options = {
-      ...node.deadline(),
-      snapshot: (snapshot && this.#front?.lend(snapshot)) ?? snapshot,
-    };
+    const options = { ...node.deadline(), snapshot };
     const { entries, hasMore, version } = await this.#scheduler.until(
       this.#databaseOf(node).scan({ start, end }, { ...options, limit, reverse, keysOnly }),
     );

@@ -149,6 +149,47 @@ Deno.test("FrontDatabase knows time, abandoned versions and retention without a 
   equal(database.versionNow, versionNow);
 });
 
+Deno.test("FrontDatabase.hold() holds on the data thread, until it or an operator or the front ends it", async () => {
+  using front = await open();
+  const { database, data, until, within, scheduler } = front;
+  const owners = async () => {
+    await scheduler.run(1);
+    return data.holders().filter(({ kind }) => kind === "cursor").map(({ owner }) => owner).join();
+  };
+  const write = async () => {
+    await until(database.run(put("a"), within(5)));
+    return await until(database.fresh(within(5)));
+  };
+  const first = await write();
+  const ended: string[] = [];
+  const [own, taken] = await until(
+    Promise.all(["own", "taken", "left"].map((owner) =>
+      database.hold({ kind: "cursor", owner }, {
+        onEnded: () => ended.push(owner),
+      })
+    )),
+  );
+  const later = await write();
+  const read = async (snapshot: typeof own) =>
+    (await until(database.get("a", { ...within(5), snapshot }))).value?.version;
+  // A list may share the hold of an older one.
+  deepStrictEqual([await read(own), await read({ ...own, version: later })], [first, later]);
+  equal(await owners(), "own,taken,left");
+  own.release();
+  data.releaseHolder(data.holders().find(({ owner }) => owner === "taken")?.id ?? "");
+  deepStrictEqual([await owners(), ended, own.isEnded, taken.isEnded], [
+    "left",
+    ["taken"],
+    false,
+    true,
+  ]);
+  await rejects(read(taken), { code: "version_vacuumed" });
+  const gone = database.hold({ kind: "read", owner: "" }, { version: -1 });
+  await rejects(until(gone), { code: "version_vacuumed" });
+  front.ports[0].close();
+  equal(await owners(), "");
+});
+
 Deno.test("a command of a front that ends is applied once if it has left, else never", async () => {
   using front = await open();
   const { database, data, within, scheduler, clock } = front;
@@ -208,10 +249,10 @@ Deno.test("FrontDatabase asks the data thread of a shard, and fronts see each ot
   const { version } = await scheduler.until(database.scan(range, { ...soon(), limit: 1 }));
   ok(/^scan [bc],reach a$/.test(asked.splice(0).join()));
   const holder = { kind: "read", owner: "test" } as const;
-  const hold = cluster.member().node.database.hold(holder, { version, range });
-  const snapshot = front.lend(hold);
+  const snapshot = await scheduler.until(database.hold(holder, { version, range }));
+  equal(asked.splice(0).join(), "hold a");
   equal(await routeOf(database.get("{t}1", { ...soon(), snapshot })), "get a");
-  hold.release();
+  snapshot.release();
 
   for (const [writer, reader] of [[front, other], [other, front]]) {
     const written = await scheduler.until(writer.database.run(put(first), soon()));

@@ -3,10 +3,9 @@
  *
  * @module
  */
-import { FrontDatabase, type PortHold } from "../../../server/threads/front_database.ts";
+import { FrontDatabase } from "../../../server/threads/front_database.ts";
 import { Port, portEnds } from "../../../server/threads/port.ts";
 import { serveDatabase, type ServedConfig } from "../../../server/threads/served_database.ts";
-import type { SnapshotHold } from "../../../sharding/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 
 /** A front. Its own data thread is the first. */
@@ -20,17 +19,11 @@ export function simFront(threads: readonly ServedConfig[], clock: Clock) {
     }, (run) => clock.defer(run));
   const pairs = threads.map(() => portEnds().map(open));
   const ports = pairs.map(([near]) => near);
-  const served = threads.map((thread, index) => serveDatabase(pairs[index][1], thread));
+  threads.forEach((thread, index) => serveDatabase(pairs[index][1], thread));
   const close = () => pairs.flat().forEach((port) => port.close());
   return {
     database: new FrontDatabase({ ports, clock }),
     ports,
-    /** Returns a hold of a data thread as the front has it. */
-    lend(hold: SnapshotHold, thread = 0): PortHold {
-      const { id, version } = hold;
-      served[thread].holds.set(Number(id), hold);
-      return { id, version, isEnded: false, release() {}, port: ports[thread], number: Number(id) };
-    },
     close,
     [Symbol.dispose]: close,
   };
