@@ -24,7 +24,7 @@ export interface SubmitOptions {
   readonly label?: string;
   /** Set if an earlier attempt may have been applied. No quota refuses it then. */
   readonly isInDoubt?: boolean;
-  /** Set if a queue renames an item, whose value was checked when it was put. No quota refuses that. */
+  /** Set if a queue renames an item, whose value was checked when it was put. A quota refuses that later. */
   readonly isMove?: boolean;
 }
 
@@ -37,7 +37,8 @@ export function submit(
   const { context: { database }, caller: { id: writer, rights } } = exchange;
   exchange.touched = command;
   admitCommand(exchange, command, isMove);
-  const refusalOf = isInDoubt || isMove ? undefined : exchange.quotas.refusalOf;
+  const { quotas } = exchange;
+  const refusalOf = isInDoubt ? undefined : isMove ? quotas.refusalOfMove : quotas.refusalOf;
   const running = database.run(command, { deadlineMs, writer, label, request, refusalOf });
   return rights.isAll ? running : running.then((result) => shownResult(rights, result));
 }

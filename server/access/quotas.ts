@@ -29,11 +29,16 @@ const everyMs = 10_000;
 /** Time between two looks while some shard has not answered for a quota yet, as after a start. */
 const soonMs = 1_000;
 const askMsMax = 2_000;
+/** Each renaming of an item writes its value again. Workers get room to empty a full queue, and no more. */
+const moveFactor = 4;
+const moveSizeBytes = 67_108_864;
 
 /** The quotas, as one node knows them. */
 export class Quotas {
   /** Returns the error for a command that adds to a full prefix. Undefined while none is full. */
   refusalOf: ((command: Command) => RequestError | undefined) | undefined;
+  /** The same for a queue that renames an item. */
+  refusalOfMove: Quotas["refusalOf"];
   /** In the order of their prefixes. */
   uses: readonly QuotaUse[] = [];
   /** Resolves once the look that has begun last is over. */
@@ -118,13 +123,19 @@ export class Quotas {
         .reduce((sum, { byPrefix }) => sum + (byPrefix.get(quota.prefix) ?? 0), 0);
       return { ...quota, usedBytes, isExceeded: usedBytes > quota.sizeBytesMax };
     });
-    const full = this.uses.filter(({ isExceeded }) => isExceeded)
-      .map((use) => ({ prefix: use.prefix, error: exceeded(use) }));
-    this.refusalOf = full.length === 0 ? undefined : (command) => {
-      const keys = keysAddedTo(command);
-      return full.find(({ prefix }) => keys.some((key) => key.startsWith(prefix)))?.error;
-    };
+    this.refusalOf = refusalUnder(this.uses.filter(({ isExceeded }) => isExceeded));
+    this.refusalOfMove = refusalUnder(
+      this.uses.filter((use) => use.usedBytes > moveFactor * use.sizeBytesMax + moveSizeBytes),
+    );
   }
+}
+
+function refusalUnder(quotas: readonly Quota[]): Quotas["refusalOf"] {
+  const full = quotas.map((quota) => ({ prefix: quota.prefix, error: exceeded(quota) }));
+  return full.length === 0 ? undefined : (command) => {
+    const keys = keysAddedTo(command);
+    return full.find(({ prefix }) => keys.some((key) => key.startsWith(prefix)))?.error;
+  };
 }
 
 /** Returns the keys to which a command adds a value. A `touch` writes the value again. */

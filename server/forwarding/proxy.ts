@@ -252,7 +252,7 @@ export class Proxy {
       if (isTimed && waitMsIn(exchange.query) === 0) this.#nodes.answered(node, sentAtMs);
       const isLate = clock.monotonicMs() >= exchange.deadlineMs;
       const isFinal = isInDoubt
-        ? answer.status < 500 && answer.status !== 429
+        ? answer.status < 500 && answer.status !== 429 && answer.status !== 401
         : answer.status !== 503 || isLate;
       if (isFinal) return answer;
       throw new ShardError("no_leader", "it cannot answer now");

@@ -7,7 +7,8 @@
  *
  * The body of the answer tells the result of the call, and has no place for a reason: after a mistake of the
  * program, Deno throws an error without one, and the log of the node has it. Trouble of the cluster must not end such
- * an answer, since Deno would not ask again: the call is repeated here until it succeeds or the client goes.
+ * an answer, since Deno would not ask again: the call is repeated here until it succeeds, the client goes,
+ * or its token ends.
  *
  * @module
  */
@@ -113,8 +114,10 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
       } catch (error) {
         const isOver = this.#isGone || closing.aborted || !isTrouble(problemOf(error).problem);
         if (isOver || error instanceof InvariantError) throw error;
+        await clock.sleep(pauseMs);
+        // Not as a refusal: this attempt may have been applied.
+        if (exchange.caller.isEnded === true) throw error;
       }
-      await clock.sleep(pauseMs);
       exchange.deadlineMs = clock.monotonicMs() + timeoutMsDefault;
     }
   }

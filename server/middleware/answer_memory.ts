@@ -65,6 +65,11 @@ export class AnswerMemory {
     gzip?: GzipPieces,
   ): ReadableStream<Uint8Array<ArrayBuffer>> {
     const { clock, config } = this.#context;
+    // Writes that came at once were all admitted. Their client loses the answer, and may repeat them.
+    if (this.#overdrawn.usedBy(client) > config.answerSizeBytesInFlightMax) {
+      const error = new Error("Too many answers wait to be read");
+      return new ReadableStream({ start: (controller) => controller.error(error) });
+    }
     const timeouts = this.#timeouts;
     const memory = this.#memory.hasRoom(client, bytes.length) ? this.#memory : this.#overdrawn;
     let position = 0;

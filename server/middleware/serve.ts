@@ -30,6 +30,8 @@ import type { Route } from "./route.ts";
 import { Timeouts } from "./timeouts.ts";
 
 const noQuery = {};
+/** A token that has leaked can use up the rate of its maker, which must still find and revoke it. */
+const withoutRate: ReadonlySet<string> = new Set(["listTokens", "revokeToken"]);
 
 /** Serves the requests of one application. */
 export class RequestServer implements ExchangeHost {
@@ -242,7 +244,8 @@ export class RequestServer implements ExchangeHost {
     }
     const { made } = exchange.caller;
     if ((made?.requestsPerSecond ?? made?.makerRates) !== undefined) {
-      exchange.hasRate = !(exchange.request instanceof PassedRequest);
+      exchange.hasRate = !(exchange.request instanceof PassedRequest) &&
+        !withoutRate.has(route.operation);
       exchange.countOperations(1);
     }
     this.#places.take(exchange.caller.tenant);

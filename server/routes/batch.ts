@@ -122,6 +122,8 @@ export const batchRoutes: readonly Route[] = [route({
       freshness,
       refusalOf: exchange.quotas.refusalOf,
     });
+    // Others may have taken the room meanwhile.
+    if (results.length > 0 && operations.every(({ op }) => op === "get")) exchange.admitAnswer();
     // Then nothing has run.
     if (results.length > 0 && results.every(isMismatch)) {
       throw refusalOf({ outcome: "request_mismatch" });

@@ -6,7 +6,8 @@
  * Invariants:
  *
  *  1. No caller gets a secret that may do more, lasts longer or runs faster than its own.
- *  2. A caller learns only of tokens whose rights lie where it has `admin`.
+ *  2. A caller sees and ends only tokens whose rights lie where it has `admin`.
+ *  3. Each secret that a tenant's `admin` gets ends when that is revoked with those that it has made.
  *
  * @module
  */
@@ -152,7 +153,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       problems: ["no_leader", "stopping", "deadline_exceeded"],
       async handle(exchange) {
         checkIsAdmin(exchange.caller);
-        const tokens = await tokensOf(exchange);
+        const tokens = (await tokensOf(exchange)).filter((one) => manages(exchange.caller, one));
         const nowMicros = exchange.context.cluster.nowMicros();
         return answerUnstored(exchange, {
           tokens: tokens.map((token) => madeObject(token, nowMicros)),
@@ -193,7 +194,11 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
         const { value } = await exchange.readMessage({ isOptional: true });
         const { keepOld: keepOldMs = 0 } = readFields(rotateFields, value);
         const asked = exchange.path.slice(path.length + 1, -"/rotate".length);
-        const token = tokenOfId(await tokensOf(exchange), asked);
+        const token = tokenOfId(caller, await tokensOf(exchange), asked);
+        // Another token has a rate and a share of its own too.
+        if (token.id !== caller.id && !token.makers.includes(caller.id) && !caller.rights.isAll) {
+          throw forbidden("admin", "all keys to rotate a token that it has not made");
+        }
         checkWithin(caller, token);
         const { id, digest: from } = token;
         const { secret, digest } = newSecret(id);
@@ -221,7 +226,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       async handle(exchange, { made: withMade = false }) {
         checkIsAdmin(exchange.caller);
         const tokens = await tokensOf(exchange);
-        const { id } = tokenOfId(tokens, exchange.path.slice(path.length + 1));
+        const { id } = tokenOfId(exchange.caller, tokens, exchange.path.slice(path.length + 1));
         await run(exchange, { step: "revoke", id, withMade });
         const made = tokens.filter(({ makers }) => withMade && makers.includes(id));
         return exchange.answerObject({ revoked: [id, ...made.map((token) => token.id)] });
@@ -289,24 +294,28 @@ function checkWithin({ endsAtMicros = Infinity, made }: Caller, token: MadeToken
   }
 }
 
-/** Returns the living tokens that the caller may manage, with all changes that were answered. */
+/** Returns the living tokens, with all changes that were answered. */
 async function tokensOf(exchange: Exchange): Promise<readonly MadeToken[]> {
-  const { caller: { rights }, deadlineMs, context: { cluster } } = exchange;
+  const { deadlineMs, context: { cluster } } = exchange;
   if (cluster.access.isClosed || cluster.isAccessBehind) {
     await cluster.refreshAccess({ deadlineMs });
   }
   // This node may have learnt of it just now.
   if (exchange.caller.isEnded === true) throw tokenEnded();
   const nowMicros = cluster.nowMicros();
-  return cluster.access.tokens.filter((token) =>
-    (token.expiresAtMicros ?? Infinity) > nowMicros &&
-    token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)))
-  );
+  return cluster.access.tokens.filter((token) => (token.expiresAtMicros ?? Infinity) > nowMicros);
 }
 
-function tokenOfId(tokens: readonly MadeToken[], id: string): MadeToken {
+function manages({ rights }: Caller, token: MadeToken): boolean {
+  return token.rights.every(({ prefix }) => rights.covers("admin", prefixRange(prefix)));
+}
+
+function tokenOfId(caller: Caller, tokens: readonly MadeToken[], id: string): MadeToken {
   const token = tokens.find((token) => token.id === id);
-  if (token !== undefined) return token;
+  if (token !== undefined) {
+    if (manages(caller, token)) return token;
+    throw forbidden("admin", "all prefixes of that token");
+  }
   // The id is not shown: somebody may have sent a whole token in its place.
   throw new RequestError("not_found", "Cannot find the token: no made token has this id");
 }

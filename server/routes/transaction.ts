@@ -104,6 +104,8 @@ export const transactionRoutes: readonly Route[] = [route({
       request,
       label: fields.label,
     });
+    // Others may have taken the room meanwhile.
+    if (reads.length > 0 && command.mutations.length === 0) exchange.admitAnswer();
     const results = numbers && resultsOf(command.mutations, numbers);
     const versionstamp = versionstampText(version);
     if (exchange.form === "msgpack") {

@@ -74,6 +74,19 @@ Deno.test("Quotas refuses what adds to a full prefix, and lets deletes, reads an
   h.closing.abort();
 });
 
+Deno.test("Quotas lets no worker fill the disk by renaming its item", async () => {
+  const h = measured([0, hashCount, 4_000 + 64 * 1_048_576]);
+  const send = (method: string, path: string) => h.send(method, path, { headers: root });
+  for (const _ of "12") await send("POST", "/v1/queue/a/q");
+  await h.set("a/", 1_000);
+  const { id } = await (await send("POST", "/v1/queue/a/q/take")).json();
+  await h.set("a/", 999);
+  await problem(await send("PUT", `/v1/queue/a/q/${id}`), 507, "quota_exceeded");
+  await problem(await send("POST", "/v1/queue/a/q/take"), 507, "quota_exceeded");
+  equal((await (await send("DELETE", `/v1/queue/a/q/${id}`)).json()).deleted, true);
+  h.closing.abort();
+});
+
 Deno.test("Quotas looks every 10 s, keeps the figure of a silent shard, and rests without quotas", async () => {
   const h = measured([0, half, 100]);
   const usedAfter = async (ms: number) => {

@@ -104,7 +104,7 @@ Deno.test("a write whose connection broke is not sent again, but for an Idempote
 });
 
 Deno.test("a write that may have been applied is never called refused by a later attempt", async () => {
-  for (const status of [429, 503, 504, 507]) {
+  for (const status of [401, 429, 503, 504, 507]) {
     const opening: Promise<Forwarding> = Forwarding.open(async ({ headers }, count) => {
       const given = await opening;
       if (count === 1) await given.reconnect();

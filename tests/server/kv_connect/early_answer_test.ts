@@ -3,6 +3,7 @@ import { setImmediate } from "node:timers";
 import { connect } from "../../../client/mod.ts";
 import { ShardError } from "../../../sharding/mod.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
+import { grant } from "../access/made_tokens.ts";
 import { type Harness, harness, put } from "../harness.ts";
 import { settled } from "../queue_client.ts";
 import { withNode } from "../cli/harness.ts";
@@ -70,6 +71,24 @@ Deno.test("answerCall() does not end an answer that has begun over trouble of th
   deepEqual(lines.map(({ event, fields }) => [event, fields.reason]), [
     ["call_refused", "It is too large"],
   ]);
+});
+
+Deno.test("answerCall() does not try again for a token that was revoked", async () => {
+  const h = harness({ tokens: [{ name: "root", token: "r" }] });
+  const token = await grant(h.cluster, { name: "shop" }, { "": "write" });
+  const data = new Uint8Array(2_000);
+  const body = message([2, message([1, textKey("a")], [2, message([1, data], [2, 3])], [3, 1])]);
+  const headers = { ...token, "content-length": String(body.length) };
+  h.database.failure = new ShardError("no_leader", "There is no leader");
+  const response = await h.send("POST", "/v2/atomic_write", { body, headers });
+  await settled();
+  await h.cluster.run({ kind: "access", change: { step: "revoke", id: "shop", withMade: false } });
+  h.database.failure = undefined;
+  h.clock.advance(100);
+  // Broken off, not refused: an earlier attempt may have been applied.
+  await rejects(response.bytes());
+  const all = await h.send("GET", "/v1/kv", { headers: { authorization: "Bearer r" } });
+  deepEqual((await all.json()).entries, []);
 });
 
 /** Reads the key `a`, with a body that is large enough for an early answer. */

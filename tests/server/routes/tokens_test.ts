@@ -148,7 +148,10 @@ Deno.test("a token without admin manages none, and a tenant's admin only those w
   const inside = await h.make(root, "inside", [{ prefix: "a/", can: "write" }]);
   const partly = await h.make(root, "partly", [...readsA, { prefix: "b/", can: "read" }]);
   deepEqual(await h.names(boss.token), ["boss", "inside"]);
-  for (const id of [partly.id, "root", "unknown"]) {
+  // With 404 it would take a token that has leaked for gone.
+  await problem(await h.call(boss.token, "DELETE", `${path}/${partly.id}`), 403, "forbidden");
+  await problem(await h.call(boss.token, "POST", `${path}/${partly.id}/rotate`), 403, "forbidden");
+  for (const id of ["root", "unknown"]) {
     await problem(await h.call(boss.token, "DELETE", `${path}/${id}`), 404, "not_found");
     await problem(await h.call(boss.token, "POST", `${path}/${id}/rotate`), 404, "not_found");
   }
@@ -166,7 +169,8 @@ Deno.test("a token without admin manages none, and a tenant's admin only those w
 
 Deno.test("a rotation hands out no secret that outlasts or outruns the one that asks", async () => {
   const h = closed();
-  const boss = await h.make(root, "boss", ownsA, { ttl: "2h", requestsPerSecond: 1_000 });
+  const all = [{ prefix: "", can: "admin" }];
+  const boss = await h.make(root, "boss", all, { ttl: "2h", requestsPerSecond: 1_000 });
   const rotate = (by: string, id: string) => h.call(by, "POST", `${path}/${id}/rotate`);
   for (const more of [{ requestsPerSecond: 5 }, { ttl: "1h" }]) {
     const { id } = await h.make(root, Object.keys(more)[0], readsA, more);
@@ -176,6 +180,31 @@ Deno.test("a rotation hands out no secret that outlasts or outruns the one that 
   // Else whoever has stolen the old secret would keep the token.
   await problem(await rotate(boss.token, boss.id), 403, "forbidden");
   equal((await rotate(next.token, boss.id)).status, 200);
+});
+
+Deno.test("a tenant's admin gets no secret that its own revocation would leave", async () => {
+  const h = closed();
+  const boss = await h.make(root, "boss", ownsA);
+  const beside = await h.make(root, "beside", ownsA);
+  const child = await h.make(boss.token, "child", ownsA);
+  const last = await h.make(child.token, "last", readsA);
+  const rotate = (by: string, id: string) => h.call(by, "POST", `${path}/${id}/rotate`);
+  await problem(await rotate(boss.token, beside.id), 403, "forbidden");
+  await problem(await rotate(child.token, boss.id), 403, "forbidden");
+  await h.done(boss.token, "POST", `${path}/${last.id}/rotate`);
+  await h.done(child.token, "POST", `${path}/${child.id}/rotate`);
+});
+
+Deno.test("a token that uses up the rate of its tenant cannot keep it from a revocation", async () => {
+  const h = closed();
+  const boss = await h.make(root, "boss", ownsA, { requestsPerSecond: 2 });
+  const leaked = await h.make(boss.token, "leaked", readsA);
+  h.clock.advance(1_000);
+  const operations = Array(20).fill({ op: "get", key: "a/1" });
+  await h.done(leaked.token, "POST", "/v1/batch", { operations });
+  deepEqual(await h.statuses(boss.token), [429]);
+  deepEqual(await h.names(boss.token), ["boss", "leaked"]);
+  await h.done(boss.token, "DELETE", `${path}/${leaked.id}`);
 });
 
 Deno.test("the old secret lasts for keepOld, and a token for its ttl", async () => {
