@@ -14,6 +14,7 @@ import { onlyHeldBy } from "./placement_state.ts";
 import { layoutFrom } from "./shard_layout.ts";
 import { dataGroupId, planMerge, planSplit, shardIdOf } from "./shards_state.ts";
 import type { ClusterKeeper } from "./keeper.ts";
+import { idsCalled, machineOf } from "./machines.ts";
 import type { AdminCommand, AdminOutcome, Member } from "./member.ts";
 import {
   applyMeta,
@@ -122,7 +123,10 @@ async function onMember(
     case "remove": {
       // Looked up before the first wait: the command counts only for this state.
       const behindId = lastRemovedId(parts.machine.state);
-      const why = command.isForced ? whyLast(parts, nodeId) : whyUnsafeToRemove(parts, nodeId);
+      // In each group that goes on without it, a machine has one vote.
+      const why = idsCalled(parts.machine.state.members, member.name)
+        .map((id) => command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id))
+        .find(Boolean);
       if (why !== undefined) return why;
       const reason = command.isForced ? "forced by an operator" : "asked by an operator";
       return await proposeMeta(parts, { kind: "remove", nodeId, reason, behindId }, options);
@@ -165,26 +169,32 @@ async function transfer(
   if (named !== undefined && !parts.time.isSound(named.nodeId)) {
     return refused("clock_off", `The clock of ${to} is wrong, and it would hand the leadership on`);
   }
-  const target = named?.nodeId ?? keeper.bestVoter(dataGroups.at(0) ?? metaGroup) ??
+  const best = named?.nodeId ?? keeper.bestVoter(dataGroups.at(0) ?? metaGroup) ??
     keeper.bestVoter(metaGroup);
-  if (target === undefined) return refused("no_target", "No other voter could lead");
+  if (best === undefined) return refused("no_target", "No other voter could lead");
+  const found = memberOfId(machine.state, best);
+  const target = (named ?? (found && memberOfName(machine.state, machineOf(found))))?.nodeId ??
+    best;
   // The data first: the meta group follows it anyway.
   const groups = groupsFor(parts, target);
-  if (groups.every(({ leaderId }) => leaderId === target)) {
+  if (groups.length === 0) return refused("no_voter", `${to} has no shard`);
+  if (groups.every(({ group, heir }) => group.leaderId === heir)) {
     return refused("already_there", `${to ?? `Node ${target}`} leads already`);
   }
-  const moving = groups.filter(({ leaderId }) => leaderId !== target && leaderId !== undefined);
-  const refusing = moving.find(({ membership }) => !membership.voters.includes(target));
+  const moving = groups.filter(({ group: { leaderId }, heir }) =>
+    leaderId !== heir && leaderId !== undefined
+  );
+  const refusing = moving.find(({ group, heir }) => !group.membership.voters.includes(heir));
   if (refusing !== undefined) {
-    const { groupId } = refusing;
+    const { groupId } = refusing.group;
     return refused("no_voter", `${to ?? `Node ${target}`} does not vote in group ${groupId}`);
   }
   // Several shards would go back to their places.
   if (shardGroupsOf(parts).length > 1) {
     await noteOrder(parts, { kind: "transfer", nodeId: target }, options);
   }
-  for (const group of moving) {
-    const call = { kind: transferKind, group, question: target };
+  for (const { group, heir } of moving) {
+    const call = { kind: transferKind, group, question: heir };
     await parts.calls.atLeader(call, { ...options, effect: "idempotent" });
   }
   return { isDone: true, nodeId: target };
@@ -198,28 +208,38 @@ async function failover(
 ): Promise<AdminOutcome> {
   const { identity, calls, channel } = parts;
   const groups = groupsFor(parts, nodeId);
-  const refusing = groups.find(({ membership }) => !membership.voters.includes(nodeId));
+  if (groups.length === 0) return refused("no_voter", `${name} has no shard`);
+  const refusing = groups.find(({ group, heir }) => !group.membership.voters.includes(heir));
   if (refusing !== undefined) {
-    return refused("no_voter", `${name} does not vote in group ${refusing.groupId}`);
+    return refused("no_voter", `${name} does not vote in group ${refusing.group.groupId}`);
   }
   if (nodeId !== identity.nodeId && !channel.isConnected(nodeId)) {
     return refused("no_target", `${name} is not connected`);
   }
   await noteOrder(parts, { kind: "failover", nodeId }, options);
-  for (const group of groups) {
+  for (const { group, heir } of groups) {
     const own = groupsOf(parts).find(({ groupId }) => groupId === group.groupId);
-    if (nodeId === identity.nodeId) own?.campaign({ isForced: true });
-    else await calls.atNode(nodeId, { kind: campaignKind, group, question: null }, options);
+    if (heir === identity.nodeId) own?.campaign({ isForced: true });
+    else await calls.atNode(heir, { kind: campaignKind, group, question: null }, options);
   }
   return { isDone: true, nodeId };
 }
 
-/** Returns the groups that a node is to lead by an order, that of the members last: of placed shards those it has. */
-function groupsFor(parts: ClusterParts, nodeId: NodeId): KnownGroup[] {
-  const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
-  return knownGroupsOf(parts).filter((group) =>
-    !isPlaced || group === parts.metaGroup || group.membership.voters.includes(nodeId)
-  ).reverse();
+/**
+ * Returns the groups that a node is to lead by an order, that of the members last: of placed shards those it has.
+ * Each comes with the thread that is to lead it.
+ */
+function groupsFor(parts: ClusterParts, nodeId: NodeId): { group: KnownGroup; heir: NodeId }[] {
+  const { state } = parts.machine;
+  const { name = "", machine } = memberOfId(state, nodeId) ?? {};
+  const ids = [nodeId, ...idsCalled(state.members, name)];
+  return knownGroupsOf(parts).flatMap((group) => {
+    const isForAll = state.shards?.replicaCount === undefined || group === parts.metaGroup;
+    const heir = isForAll && machine === undefined
+      ? nodeId
+      : ids.find((id) => group.membership.voters.includes(id));
+    return heir === undefined ? [] : [{ group, heir }];
+  }).reverse();
 }
 
 /** Writes into the events that an operator moves all leaders. The keepers leave them there for a while. */

@@ -2,7 +2,9 @@
  * Keeps the shards in shape without an operator. It works on the leader of the meta group.
  *
  * It places the shards once the cluster has keys, several shards, and more data nodes than replicas. Until then all
- * hold all, which is faster, and an empty cluster can still take its data from an archive.
+ * hold all, which is faster, and an empty cluster can still take its data from an archive. A further thread is reason
+ * enough, however few the nodes are. With such threads the shards are also evened out soon after nodes or shards have
+ * come or gone, and nothing moves while they still do: the threads of a machine arrive one by one.
  *
  * Each second it gives placed shards the replicas that they lack, and takes them from nodes that are emptied or lost.
  * Each minute it does the first of these that is due, if nothing else is under way:
@@ -18,13 +20,14 @@
  */
 import type { NodeId } from "../../consensus/mod.ts";
 import { reshard } from "./admin_commands.ts";
+import { isThread } from "./machines.ts";
 import type { AdminOutcome, ShardView } from "./member.ts";
 import { memberOfName, type MetaState } from "./meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "./parts.ts";
 import { beginMoves, placementSince, planMoves, whyUnknown } from "./placement_orders.ts";
 import { dataMembers, firstHolders } from "./placement_state.ts";
 import { layoutFrom } from "./shard_layout.ts";
-import { dataGroupId, shardCountMax } from "./shards_state.ts";
+import { dataGroupId, idsOf, shardCountMax } from "./shards_state.ts";
 import { isStandby } from "./standby_state.ts";
 
 interface Deadline {
@@ -40,6 +43,11 @@ export interface LeaderMove {
 
 const repairMs = 1_000;
 const balanceMs = 60_000;
+/** Time without a change of threads and shards after which they have arrived, and the longest wait for that. */
+const calmMs = 2_000;
+const calmMsMax = 10_000;
+/** Replicas of a cluster with threads that was made without a number, unless it has more machines. */
+const replicaCountDefault = 3;
 const workMsMax = 10_000;
 /** Splitting gives a cluster more room only if its shards are placed. */
 const placedSizeBytesDefault = 8 * 1_073_741_824;
@@ -65,6 +73,10 @@ export class Balancer {
   #repairedAtMs = -Infinity;
   #balancedAtMs = Infinity;
   #term = 0;
+  /** The connected data nodes and the shards, as text. */
+  #scene = "";
+  /** Set from a change of these until the shards are evened out: the times of the first change and the last. */
+  #unrest: { readonly firstMs: number; readonly lastMs: number } | undefined;
 
   /** @param shards Returns the shards with their size and load. */
   constructor(parts: ClusterParts, shards: (options: Deadline) => Promise<readonly ShardView[]>) {
@@ -80,33 +92,55 @@ export class Balancer {
     const options = { deadlineMs: nowMs + workMsMax };
     if (this.#term !== metaGroup.term) this.#balancedAtMs = nowMs;
     this.#term = metaGroup.term;
+    if (this.#isArriving(nowMs)) return;
     if (nowMs - this.#repairedAtMs >= repairMs) {
       this.#repairedAtMs = nowMs;
       if (await this.#isToPlace(options)) return await this.#place(options);
       const awayMsOf = (nodeId: NodeId) => nowMs - (lostSinceMs.get(nodeId) ?? nowMs);
       const why = "nodes have come or gone";
-      if (await this.#move({ extent: "needed", awayMsOf, why }, options)) return;
+      const isDue = this.#unrest !== undefined && shardsOf(this.#parts).job === undefined;
+      if (await this.#move({ extent: isDue ? "even" : "needed", awayMsOf, why }, options)) return;
+      if (isDue) this.#unrest = undefined;
     }
     if (nowMs - this.#balancedAtMs < balanceMs) return;
     this.#balancedAtMs = nowMs;
     await this.#balance(options);
   }
 
+  /** Tells whether threads may still be on their way. */
+  #isArriving(nowMs: number): boolean {
+    const { machine: { state: { members } }, identity, channel } = this.#parts;
+    if (!members.some(isThread)) return false;
+    const there = dataMembers(members).map(({ nodeId }) => nodeId)
+      .filter((nodeId) => nodeId === identity.nodeId || channel.isConnected(nodeId));
+    const scene = `${there} ${idsOf(shardsOf(this.#parts).current)}`;
+    if (scene !== this.#scene) {
+      this.#unrest = { firstMs: this.#unrest?.firstMs ?? nowMs, lastMs: nowMs };
+    }
+    this.#scene = scene;
+    const { firstMs = -Infinity, lastMs = -Infinity } = this.#unrest ?? {};
+    return nowMs < Math.min(lastMs + calmMs, firstMs + calmMsMax);
+  }
+
   async #isToPlace(options: Deadline): Promise<boolean> {
     const { state } = this.#parts.machine;
     const { replicaCount = Infinity, members, standby } = state;
     const { current, job, replicaCount: placedCount } = shardsOf(this.#parts);
-    return placedCount === undefined && firstHolders(members).length > replicaCount &&
+    return placedCount === undefined &&
+      (members.some(isThread) || dataMembers(members).length > replicaCount) &&
       current.length > 1 && job === undefined && !isStandby(standby) &&
       whyUnknown(this.#parts, placementSince) === undefined &&
       (await this.#shards(options)).some(({ sizeBytes = 0 }) => sizeBytes > 0);
   }
 
   async #place(options: Deadline): Promise<void> {
-    const { replicaCount, shards: known } = this.#parts.machine.state;
-    if (replicaCount === undefined || known?.replicaCount !== undefined) return;
+    const { replicaCount: given, shards: known, members } = this.#parts.machine.state;
+    if (known?.replicaCount !== undefined) return;
+    const replicaCount = given ?? Math.max(replicaCountDefault, firstHolders(members).length);
     const shards = planMoves(this.#parts, { replicaCount, extent: "even" });
-    const why = `the cluster has more data nodes than the ${replicaCount} replicas of a shard`;
+    const why = members.some(isThread)
+      ? "the cluster has further data threads"
+      : `the cluster has more data nodes than the ${replicaCount} replicas of a shard`;
     this.#isDone(await beginMoves(this.#parts, { shards, replicaCount, why }, options));
   }
 

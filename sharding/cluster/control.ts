@@ -34,7 +34,7 @@ import { serveClaims } from "./founding.ts";
 import { checkIntroduction, type JoinQuestion, type MembershipGrant } from "./introduction.ts";
 import { ClusterJournal, whyLeaderless } from "./journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
-import { isThread, machineCount, threadsSince } from "./machines.ts";
+import { idsCalled, isThread, machineCount, threadsSince } from "./machines.ts";
 import type {
   AdminCommand,
   AdminOutcome,
@@ -42,7 +42,6 @@ import type {
   ClusterEvent,
   ClusterView,
   Member,
-  MemberIntroduction,
   ShardView,
   Standings,
 } from "./member.ts";
@@ -75,9 +74,9 @@ import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./vi
 /** An older program answers null to an order that it does not know. */
 const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
 const proposeKind = jsonKind<MetaCommand, AdminOutcome>("propose");
-const joinKind = jsonKind<MemberIntroduction, MembershipGrant>("join");
+const joinKind = jsonKind<JoinQuestion, MembershipGrant>("join");
 /** An older leader would take a further thread for a node. */
-const threadKind = jsonKind<MemberIntroduction, MembershipGrant>("join_thread");
+const threadKind = jsonKind<JoinQuestion, MembershipGrant>("join_thread");
 
 const backgroundMsMax = 15_000;
 const reasonLengthMax = 1_000;
@@ -295,6 +294,7 @@ export class ClusterControl implements ClusterAdmin {
     const { calls, metaGroup: group } = this.#parts;
     const call = { kind: adminKind, group, question: command };
     const effect = command.kind === "access" && isOfSecrets(command.change) ? "idempotent" : "once";
+    const ids = command.kind === "remove" ? idsCalled(this.members(), command.name) : [];
     const outcome = await calls.atLeader(call, { deadlineMs, effect });
     if (outcome === null) {
       const reason = "The leader runs an older version, which does not know this order";
@@ -307,7 +307,7 @@ export class ClusterControl implements ClusterAdmin {
     if (command.kind !== "remove" || !outcome.isDone || outcome.nodeId === undefined) {
       return outcome;
     }
-    const hasGone = await this.#hasGone(outcome.nodeId, deadlineMs);
+    const hasGone = await this.#hasGone([outcome.nodeId, ...ids], deadlineMs);
     return hasGone ? outcome : { ...outcome, isChanging: true };
   }
 
@@ -315,10 +315,10 @@ export class ClusterControl implements ClusterAdmin {
    * Waits until the groups no longer need a removed node. The operator will stop it next, and until then a
    * group may need its vote for the change. A router cannot tell.
    */
-  async #hasGone(nodeId: NodeId, deadlineMs: number): Promise<boolean> {
+  async #hasGone(ids: readonly NodeId[], deadlineMs: number): Promise<boolean> {
     const { clock } = this.#parts;
     const isRouter = shardGroupsOf(this.#parts).length === 0;
-    while (!hasLeft(this.#parts, nodeId) && this.removal === undefined) {
+    while (!ids.every((nodeId) => hasLeft(this.#parts, nodeId)) && this.removal === undefined) {
       if (isRouter || this.#isStopped || clock.monotonicMs() >= deadlineMs) {
         return false;
       }
@@ -448,7 +448,8 @@ export class ClusterControl implements ClusterAdmin {
       throw new PeerCallError("refused", message);
     }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;
-    const call = { kind: isThread(who) ? threadKind : joinKind, group, question: who };
+    const question = { ...who, ...asked.hasThreads && { hasThreads: true as const } };
+    const call = { kind: isThread(who) ? threadKind : joinKind, group, question };
     // The same nonce gets the same place.
     return packBody(await calls.atLeader(call, { deadlineMs, effect: "idempotent" }));
   }
@@ -466,23 +467,30 @@ export class ClusterControl implements ClusterAdmin {
   }
 
   /** Adds a node. @throws {PeerCallError} `refused` if a living member has its name. */
-  async #take(who: MemberIntroduction, deadlineMs: number): Promise<MembershipGrant> {
+  async #take(asked: JoinQuestion, deadlineMs: number): Promise<MembershipGrant> {
     this.#checkTable();
     const { machine, identity, channel } = this.#parts;
-    checkIntroduction(who);
+    const who = checkIntroduction(asked);
     const isFirstThread = isThread(who) && !machine.state.members.some(isThread);
     const unknown = isFirstThread ? whyUnknown(this.#parts, threadsSince) : undefined;
     if (unknown !== undefined) {
       throw new PeerCallError("refused", `${unknown}, and all members must know data threads`);
     }
     const known = memberOfName(machine.state, who.name);
-    const isAlive = known !== undefined && (known.nodeId === identity.nodeId ||
-      channel.isConnected(known.nodeId));
+    const keepsThreads = asked.hasThreads === true && who.role !== "witness" &&
+      who.role !== "router";
+    const oldIds = known === undefined
+      ? []
+      : keepsThreads
+      ? [known.nodeId]
+      : idsCalled(machine.state.members, who.name);
+    const isAlive = oldIds.some((id) => id === identity.nodeId || channel.isConnected(id));
     if (known !== undefined && !known.isExpected && !isPlaceOf(known, who) && isAlive) {
       throw new PeerCallError("refused", `A living member is called ${who.name} already`);
     }
     const replacedId = known === undefined || known.isExpected ? undefined : known.nodeId;
-    const needing = known && !isPlaceOf(known, who) && shardInNeedOf(this.#parts, known.nodeId);
+    const needing = known && !isPlaceOf(known, who) &&
+      oldIds.map((id) => shardInNeedOf(this.#parts, id)).find(Boolean);
     if (needing) {
       const found = `Shard ${shardIdOf(needing.groupId)} has no majority without ${who.name}`;
       throw new PeerCallError("refused", `${found}: start it on its folder, or take another name`);
@@ -492,7 +500,8 @@ export class ClusterControl implements ClusterAdmin {
     const isPromoted = replacedId !== undefined && known?.role === "data" && who.role === "learner";
     const role = isPromoted ? known.role : who.role;
     const kind = isThread(who) ? "thread" : "join";
-    const command: MetaCommand = { kind, who: { ...who, role }, goneIds, replacedId };
+    const lostIds = oldIds.length > 1 ? oldIds.filter((id) => id !== replacedId) : undefined;
+    const command: MetaCommand = { kind, who: { ...who, role }, goneIds, replacedId, lostIds };
     const outcome = await proposeMeta(this.#parts, command, { deadlineMs });
     if (!outcome.isDone) throw new PeerCallError("refused", outcome.reason);
     const member = memberOfId(machine.state, outcome.nodeId ?? 0);

@@ -39,6 +39,7 @@ import {
 } from "../../consensus/mod.ts";
 import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../shard/group_calls.ts";
+import { threadsDirectory } from "./data_folder.ts";
 import {
   dropClaim,
   type NodeIdentity,
@@ -261,13 +262,17 @@ async function joinThrough(
 
 /** Asks a member once to let this node join. @returns The error if it does not. */
 async function askJoin(
-  { channel, clock }: FoundingConfig,
+  { channel, clock, disk, directory }: FoundingConfig,
   address: string,
   who: MemberIntroduction,
 ): Promise<MembershipGrant | Error> {
   try {
     const deadlineMs = clock.monotonicMs() + askMsMax;
-    const question: JoinQuestion = { ...who, protocolVersion: protocolVersionMax };
+    const question: JoinQuestion = {
+      ...who,
+      protocolVersion: protocolVersionMax,
+      ...disk.exists(threadsDirectory(directory)) && { hasThreads: true },
+    };
     return unpackBody(await channel.ask(address, "join", packBody(question), { deadlineMs }));
   } catch (error) {
     if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;

@@ -24,6 +24,8 @@ export interface WhoAnswer {
 export interface JoinQuestion extends MemberIntroduction {
   /** The newest version of the peers' protocol that its program knows. Absent in older versions. */
   readonly protocolVersion?: number;
+  /** Set if the folders of its further threads are there. Otherwise they are lost with the member that it was. */
+  readonly hasThreads?: true;
 }
 
 /** The claim of a founder to its place. */

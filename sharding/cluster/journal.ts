@@ -17,6 +17,7 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import type { LogLevel, Timer } from "../../storage/env/mod.ts";
 import { groupTitle } from "./data_folder.ts";
+import { machineCount } from "./machines.ts";
 import type { ClusterEvent } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
 import { type ClusterParts, shardGroupsOf } from "./parts.ts";
@@ -92,7 +93,7 @@ export class ClusterJournal {
       if (event.atMicros < this.#startMicros - eventAgeMicrosMax) continue;
       const { kind, node, groupId, term, reason } = event;
       // A lone node tells of its disk by itself, but its archive may be anywhere.
-      const isTold = members.length > 1 || archiveKinds.has(kind);
+      const isTold = machineCount(members) > 1 || archiveKinds.has(kind);
       logger.log(isTold ? levelOf(event) : "debug", "cluster_event", {
         kind,
         node: node === "" ? undefined : node,

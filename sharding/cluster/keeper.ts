@@ -18,6 +18,9 @@
  * that comes back gets its shards again. For a minute after an operator has moved the leaders they stay where
  * they are. Placed shards, and those that were too much for a node, have other places (`placement.ts`).
  *
+ * A shard that moves between two threads of a machine swaps them in one change: with two votes of four, the loss of
+ * that machine would stop it.
+ *
  * Invariant: nothing here throws. The next look repeats a failed step.
  *
  * @module
@@ -25,6 +28,7 @@
 import type { FollowerStatus, Membership, MembershipTarget, NodeId } from "../../consensus/mod.ts";
 import { buggify, type Timer } from "../../storage/env/mod.ts";
 import { admit, isNewest, tellMoved } from "./admission.ts";
+import { idsCalled, siblingsAmong } from "./machines.ts";
 import type { Member } from "./member.ts";
 import { isLeaderOrder, memberOfId, type MetaState } from "./meta_state.ts";
 import {
@@ -157,6 +161,10 @@ export class ClusterKeeper {
     }
     if (target !== undefined && !group.isChanging) {
       return await group.changeMembership(target, { deadlineMs });
+    }
+    if (placement?.before !== undefined && !isUnread && isInTheWay(inputOf())) {
+      const heir = this.bestVoter(group);
+      if (heir !== undefined) return await group.transfer(heir, { deadlineMs });
     }
     if (placement?.before !== undefined && await this.#endMove(group, placement, deadlineMs)) {
       return;
@@ -293,9 +301,12 @@ export class ClusterKeeper {
     const { members, settings: { autoReplaceAfterMs } } = machine.state;
     if (autoReplaceAfterMs === 0) return;
     const nowMs = clock.monotonicMs();
-    const dead = members.find(({ nodeId, role, isExpected }) =>
-      role === "data" && !isExpected && shardInNeedOf(this.#parts, nodeId) === undefined &&
-      nowMs - (this.#lostSinceMs.get(nodeId) ?? Infinity) >= autoReplaceAfterMs
+    const isDead = (nodeId: NodeId) =>
+      nowMs - (this.#lostSinceMs.get(nodeId) ?? Infinity) >= autoReplaceAfterMs &&
+      shardInNeedOf(this.#parts, nodeId) === undefined;
+    const dead = members.find((one) =>
+      one.role === "data" && !one.isExpected && one.machine === undefined &&
+      idsCalled(members, one.name).every(isDead)
     );
     const spare = members.find(({ nodeId, role, isExpected, isDraining }) =>
       role === "learner" && !isExpected && !isDraining && channel.isConnected(nodeId)
@@ -372,6 +383,7 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
     (votes ? voters : learners).add(nodeId);
     if (votes && role === "witness" && !isMeta) witnesses.add(nodeId);
   }
+  swapSiblings({ voters, learners }, input);
   if (![...voters].some((nodeId) => !witnesses.has(nodeId))) return undefined;
   const target = {
     voters: sorted(voters),
@@ -381,6 +393,31 @@ export function planMembership(input: PlanInput): MembershipTarget | undefined {
   const isSame = equal(target.voters, membership.voters) &&
     equal(target.learners, membership.learners) && equal(target.witnesses, membership.witnesses);
   return isSame ? undefined : target;
+}
+
+/** Has each new voter take the place of the other threads of its machine, or wait as a learner. */
+function swapSiblings(
+  { voters, learners }: Record<"voters" | "learners", Set<NodeId>>,
+  { members, membership, placed, removedIds }: PlanInput,
+): void {
+  const nodes = placed?.nodes.filter((nodeId) => !removedIds.includes(nodeId)) ?? [];
+  // The shard is to be on this machine alone.
+  if (placed === undefined || nodes.length === 1) return;
+  for (const nodeId of nodes.filter((id) => voters.has(id) && !membership.voters.includes(id))) {
+    const siblings = siblingsAmong(members, { nodeId, among: [...voters] });
+    if (siblings.some((other) => other === placed.leaderId || placed.isUnread)) {
+      voters.delete(nodeId);
+      learners.add(nodeId);
+    } else for (const other of siblings) voters.delete(other);
+  }
+}
+
+/** Tells whether another thread of the leader's machine is ready to take its place. Another leader has to swap them. */
+function isInTheWay(input: PlanInput): boolean {
+  const { members, placed } = input;
+  return placed !== undefined &&
+    siblingsAmong(members, { nodeId: placed.leaderId, among: placed.nodes })
+      .some((nodeId) => hasCaughtUp(nodeId, input));
 }
 
 /** Tells whether a voter that is to give a shard up has to stay: until the others can do without it. */

@@ -6,7 +6,7 @@
  *
  *  1. A further thread has the role `data`, and so has the member that it names. It leaves the table with that one.
  *  2. It never votes in the meta group, and holds only placed shards.
- *  3. No shard is to be on two threads of one machine. Both vote only while the shard has no copy elsewhere.
+ *  3. No shard is to be on two threads of one machine. Both vote only if it is to have no copy elsewhere.
  *
  * @module
  */
@@ -36,12 +36,24 @@ export function machineCount(members: readonly Pick<Member, "name" | "machine">[
   return new Set(members.map(machineOf)).size;
 }
 
+/** Returns the ids of the members that a name stands for. */
+export function idsCalled(members: readonly Member[], name: string): NodeId[] {
+  return membersCalled(members, name).map(({ nodeId }) => nodeId);
+}
+
+/** Returns the first of some nodes on each machine. */
+export function oneOnEach(members: readonly Member[], ids: readonly NodeId[]): NodeId[] {
+  return ids.filter((nodeId, at) =>
+    siblingsAmong(members, { nodeId, among: ids.slice(0, at) }).length === 0
+  );
+}
+
 /** Returns those of some nodes that are other threads of a node's machine. */
 export function siblingsAmong(
   members: readonly Member[],
   { nodeId, among }: { readonly nodeId: NodeId; readonly among: readonly NodeId[] },
 ): NodeId[] {
   const own = members.find((member) => member.nodeId === nodeId);
-  return (own === undefined ? [] : membersCalled(members, machineOf(own)))
-    .map((member) => member.nodeId).filter((other) => other !== nodeId && among.includes(other));
+  return (own === undefined ? [] : idsCalled(members, machineOf(own)))
+    .filter((other) => other !== nodeId && among.includes(other));
 }

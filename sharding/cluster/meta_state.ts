@@ -14,7 +14,7 @@ import type { NodeId } from "../../consensus/mod.ts";
 import { UnknownFormatError } from "../../storage/env/mod.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
 import { type ArchiveChange, type ArchiveState, withArchive } from "./archive_state.ts";
-import { isThread } from "./machines.ts";
+import { isThread, membersCalled } from "./machines.ts";
 import type {
   AdminOutcome,
   ClusterEvent,
@@ -99,7 +99,12 @@ export type MetaCommand =
     readonly replicaCount?: number;
   }
   /** `thread` is the same for a further thread. Known since version 13. */
-  | Arrival & { readonly kind: "join" | "thread"; readonly replacedId?: NodeId }
+  | Arrival & {
+    readonly kind: "join" | "thread";
+    readonly replacedId?: NodeId;
+    /** Further threads that have lost their data with the replaced member. */
+    readonly lostIds?: readonly NodeId[];
+  }
   | Arrival & { readonly kind: "announce"; readonly nodeId: NodeId; readonly logEnd?: number }
   | Arrival & { readonly kind: "expect" }
   | {
@@ -162,6 +167,7 @@ export type MetaCommand =
 const eventCountMax = 1_000;
 const removedCountMax = 10_000;
 const leavingCountMax = 16;
+const leavingThreadCountMax = 256;
 
 /** The state before the first entry. */
 export const emptyMetaState: MetaState = {
@@ -334,7 +340,7 @@ function create(
 
 function join(
   state: MetaState,
-  { who, goneIds, replacedId }: Extract<MetaCommand, { kind: "join" | "thread" }>,
+  { who, goneIds, replacedId, lostIds = [] }: Extract<MetaCommand, { kind: "join" | "thread" }>,
   atMicros: number,
 ): MetaApplied {
   const first = who.machine === undefined ? undefined : firstThreadOf(state, who);
@@ -346,10 +352,10 @@ function join(
     }
   }
   refuseTaken(state, { who, goneIds });
-  const others = state.members.filter((member) => member !== known);
+  const others = state.members.filter((one) => one !== known && !lostIds.includes(one.nodeId));
   const removedIds = known === undefined || known.isExpected
     ? state.removedIds
-    : [...state.removedIds, known.nodeId].slice(-removedCountMax);
+    : [...state.removedIds, ...lostIds, known.nodeId].slice(-removedCountMax);
   const isExpected = known?.isExpected === true;
   const nodeId = isExpected ? known.nodeId : state.nextNodeId;
   const member: Member = {
@@ -457,11 +463,12 @@ function changeMember(
     }
     case "drain": {
       const { isDraining, isEmptying } = command;
-      const { isEmptying: _, ...kept } = member;
-      const drained = { ...kept, isDraining, ...isEmptying && { isEmptying } };
+      const drained = membersCalled(state.members, name).map(({ isEmptying: _, ...kept }) => (
+        { ...kept, isDraining, ...isEmptying && { isEmptying } }
+      ));
       const reason = `asked by an operator${isEmptying ? ", with its shards" : ""}`;
       const event = text(isDraining ? "drain" : "undrain", name, reason);
-      return done(withEvent(withMember(state, drained), event, atMicros), nodeId);
+      return done(withEvent(drained.reduce(withMember, state), event, atMicros), nodeId);
     }
   }
 }
@@ -550,12 +557,15 @@ function inherit(
   return done(withEvent({ ...state, shards }, event, atMicros));
 }
 
-function withoutMember(state: MetaState, member: Member): MetaState {
+/** Removes a member, and its further threads. */
+function withoutMember(state: MetaState, { name }: Member): MetaState {
+  const gone = membersCalled(state.members, name);
+  const leaving = [...state.leaving, ...gone];
   return {
     ...state,
-    members: state.members.filter((other) => other !== member),
-    removedIds: [...state.removedIds, member.nodeId].slice(-removedCountMax),
-    leaving: [...state.leaving, member].slice(-leavingCountMax),
+    members: state.members.filter((other) => !gone.includes(other)),
+    removedIds: [...state.removedIds, ...gone.map(({ nodeId }) => nodeId)].slice(-removedCountMax),
+    leaving: leaving.slice(leaving.some(isThread) ? -leavingThreadCountMax : -leavingCountMax),
   };
 }
 

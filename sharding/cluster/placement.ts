@@ -3,19 +3,22 @@
  *
  * The aims, the first one first:
  *
- *  1. Each shard has its number of replicas, on nodes that stay.
+ *  1. Each shard has its number of replicas, on nodes that stay, and at most one on a machine.
  *  2. The replicas of a shard are in as many zones as there are. A node without a zone is a zone of its own.
- *  3. All nodes have as many shards, as far as the zones allow.
+ *  3. All nodes have as many shards, as far as machines and zones allow. Each thread is a node.
  *  4. Few replicas move.
  *
  * @module
  */
 import type { NodeId } from "../../consensus/mod.ts";
+import { machineOf } from "./machines.ts";
 import { dataMembers, type PlacedState, type ShardNodes } from "./placement_state.ts";
 
 /** A node that may hold shards. */
 export interface PlacementNode {
   readonly nodeId: NodeId;
+  /** The same for all threads of a machine; absent for a machine of its own. */
+  readonly machine?: string;
   /** Empty for none. */
   readonly zone: string;
   /** It gets no shards now, and is the first to lose one that has too many replicas. */
@@ -70,10 +73,14 @@ export function leadersOf({ members, shards }: PlacedState): ReadonlyMap<number,
   const usual: (NodeId | undefined)[] = [];
   const counts = new Map<NodeId | undefined, number>();
   const countOf = (nodeId: NodeId | undefined) => counts.get(nodeId) ?? 0;
+  const machines = new Map(members.map((member) => [member.nodeId, machineOf(member)]));
+  const besideOf = (nodeId: NodeId) =>
+    usual.filter((other) => machines.get(other ?? 0) === machines.get(nodeId)).length;
   for (let isDone = false; !isDone;) {
     isDone = true;
     for (const [shard, nodes] of choices.entries()) {
-      const [from, to] = [usual[shard], least(nodes, (nodeId) => [countOf(nodeId)])];
+      const from = usual[shard];
+      const to = least(nodes, (nodeId) => [countOf(nodeId), besideOf(nodeId)]);
       if (to === undefined || (from !== undefined && countOf(from) <= countOf(to) + 1)) continue;
       counts.set(from, countOf(from) - 1).set(to, countOf(to) + 1);
       usual[shard] = to;
@@ -116,7 +123,11 @@ class Board {
   /** Takes shards from the nodes that leave, as far as there are others. */
   dropLeaving(): void {
     for (const row of this.#free) {
-      const spareCount = this.#takersOf(row).length + row.nodes.length - this.#input.replicaCount;
+      for (const node of row.nodes) {
+        if (node.isLeaving && this.#siblingOf(node) !== undefined) this.#drop(row, node);
+      }
+      const takerCount = new Set(this.#takersOf(row).map((node) => node.machine ?? node)).size;
+      const spareCount = takerCount + row.nodes.length - this.#input.replicaCount;
       const leaving = row.nodes.filter(({ isLeaving }) => isLeaving)
         .sort((left, right) => Number(right.isAway) - Number(left.isAway));
       for (const node of leaving.slice(0, Math.max(0, spareCount))) this.#drop(row, node);
@@ -161,7 +172,7 @@ class Board {
       const moves = rows.flatMap((row) => {
         const takers = this.#emptiestTakersOf(row);
         return row.nodes.filter(({ isAway }) => !isAway).flatMap((from) =>
-          takers.map((to) => ({
+          takers.concat(this.#siblingOf(from) ?? []).map((to) => ({
             row,
             from,
             to,
@@ -187,7 +198,14 @@ class Board {
   }
 
   #takersOf({ nodes }: Row): readonly PlacementNode[] {
-    return this.#takers.filter((node) => !nodes.includes(node));
+    return this.#takers.filter((node) => !nodes.some((other) => isSameMachine(node, other)));
+  }
+
+  /** Returns the other thread of a node's machine that may get shards, and has the fewest. */
+  #siblingOf(node: PlacementNode): PlacementNode | undefined {
+    if (node.machine === undefined) return undefined;
+    const siblings = this.#takers.filter((other) => other !== node && isSameMachine(node, other));
+    return least(siblings, (other) => [this.#countOf(other)]);
   }
 
   /** Of takers that are the same to a shard but for their counts, returns only the first with the fewest. */
@@ -219,6 +237,10 @@ class Board {
     if (node.zone !== "") row.zones.set(node.zone, inZoneOf(row, node) - 1);
     this.#counts.set(node, this.#countOf(node) - 1);
   }
+}
+
+function isSameMachine(left: PlacementNode, right: PlacementNode): boolean {
+  return left === right || (left.machine !== undefined && left.machine === right.machine);
 }
 
 function isSameZone(left: PlacementNode, right: PlacementNode): boolean {

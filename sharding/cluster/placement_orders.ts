@@ -7,6 +7,7 @@
  * @module
  */
 import type { NodeId } from "../../consensus/mod.ts";
+import { machineOf, oneOnEach } from "./machines.ts";
 import type { AdminCommand, AdminOutcome, MoveView } from "./member.ts";
 import { applyMeta, memberOfId, memberOfName } from "./meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf } from "./parts.ts";
@@ -89,13 +90,18 @@ export function planMoves(
 ): readonly ShardNodes[] {
   const { machine: { state: { members, settings } }, channel, identity } = parts;
   const { current, job } = shardsOf(parts);
-  const nodes = dataMembers(members).map(({ nodeId, zone, isDraining, isEmptying = false }) => ({
-    nodeId,
-    zone,
-    // A node that drains is about to be stopped.
-    isAway: isDraining || (nodeId !== identity.nodeId && !channel.isConnected(nodeId)),
-    isLeaving: isEmptying || awayMsOf(nodeId) >= (settings.autoReplaceAfterMs || Infinity),
-  }));
+  const nodes = dataMembers(members).map((member) => {
+    const { nodeId, isDraining, isEmptying = false } = member;
+    const machine = machineOf(member);
+    return {
+      nodeId,
+      machine,
+      zone: (memberOfName(parts.machine.state, machine) ?? member).zone,
+      // A node that drains is about to be stopped.
+      isAway: isDraining || (nodeId !== identity.nodeId && !channel.isConnected(nodeId)),
+      isLeaving: isEmptying || awayMsOf(nodeId) >= (settings.autoReplaceAfterMs || Infinity),
+    };
+  });
   const shards = current.map((record) => {
     const { groupId, placement } = record;
     // The second source of a merge goes where the first one does.
@@ -110,7 +116,7 @@ export function planMoves(
     return {
       groupId,
       nodes: isGivenUp
-        ? [...wanted, ...placement?.before ?? []].filter((id) => !isLate(id))
+        ? oneOnEach(members, [...wanted, ...placement?.before ?? []].filter((id) => !isLate(id)))
         : wanted,
       holders: placement?.holders,
       hold: isFixed ? "fixed" as const : isPinned ? "pinned" as const : undefined,

@@ -20,7 +20,7 @@
  * @module
  */
 import type { EntryId, NodeId } from "../../consensus/mod.ts";
-import { isThread } from "./machines.ts";
+import { isThread, machineOf, oneOnEach } from "./machines.ts";
 import type { Member } from "./member.ts";
 import type { ShardLayout } from "./shard_layout.ts";
 import {
@@ -193,9 +193,14 @@ export function withRecovery(
 ): ShardsState {
   return revised(shards, (record, revision) => {
     if (record.placement === undefined || !groupIds.includes(record.groupId)) return record;
-    const left = record.placement.holders.filter((id) =>
+    const holders = record.placement.holders.filter((id) =>
       members.some(({ nodeId }) => nodeId === id)
     );
+    // Of two threads of a machine the heir stays.
+    const left = oneOnEach(members, [
+      ...holders.filter((id) => id === recovery.heir?.nodeId),
+      ...holders.filter((id) => id !== recovery.heir?.nodeId),
+    ]);
     return { ...record, placement: { ...moving(record.placement, left, revision), recovery } };
   });
 }
@@ -231,6 +236,13 @@ function withMoves(
   }
   if (moves.some(({ nodes }) => nodes.length === 0 || nodes.some((id) => !dataIds.includes(id)))) {
     return changing;
+  }
+  for (const { groupId, nodes } of moves) {
+    const single = oneOnEach(members, nodes);
+    const twin = members.find(({ nodeId }) => nodes.includes(nodeId) && !single.includes(nodeId));
+    if (twin === undefined) continue;
+    const found = `The machine ${machineOf(twin)} has or gets shard ${shardIdOf(groupId)}`;
+    return { code: "already_there", reason: `${found}, and takes one copy only` };
   }
   const first = state.replicaCountBefore ?? state.replicaCount ?? firstIds.length;
   const replicaCountBefore = first === replicaCount ? undefined : first;

@@ -17,6 +17,9 @@
  * unless that is forced: clients may have written to them through other nodes, and the folder may go on without them.
  * A folder that holds only some of the shards is always refused.
  *
+ * The shards of further threads count. Within step 1 they are gathered in the folder of the first one, and after step
+ * 2 the folder `threads` is put aside.
+ *
  * @module
  */
 import {
@@ -24,6 +27,7 @@ import {
   type EntryId,
   type LogRecord,
   matchLog,
+  type Membership,
   type NodeId,
   NodeLog,
 } from "../../consensus/mod.ts";
@@ -43,10 +47,20 @@ import {
   groupDirectory,
   lockDataFolder,
   logDirectory,
+  makeFolders,
   metaGroupId,
+  threadsDirectory,
 } from "./data_folder.ts";
 import { openFolderKeys } from "./folder_keys.ts";
-import { heldShards, IdentityFile, readIdentity } from "./identity.ts";
+import {
+  type HeldShards,
+  heldShards,
+  IdentityFile,
+  machineIn,
+  type NodeIdentity,
+  readIdentity,
+} from "./identity.ts";
+import type { MemberRole } from "./member.ts";
 import { MetaMachine } from "./meta_machine.ts";
 import { memberOfId } from "./meta_state.ts";
 import { firstShards, idsOf, shardIdOf, unplaced } from "./shards_state.ts";
@@ -92,6 +106,8 @@ export interface RecoverReport {
 }
 
 const clusterIdSizeBytes = 16;
+/** Entries that are on their way from one log to another. */
+const gatheredCountMax = 256;
 
 /**
  * Reports the contents of a folder and, if confirmed, turns it into a cluster of one node.
@@ -100,52 +116,52 @@ const clusterIdSizeBytes = 16;
  * @throws {ConsensusError} `corruption`. @throws {DiskError}
  */
 export async function recoverQuorum(request: RecoverRequest): Promise<RecoverReport> {
-  const { disk, clock, logger, dataDirectory, random, isConfirmed } = request;
+  const { disk, clock, dataDirectory, random, isConfirmed } = request;
   const identity = readIdentity(disk, dataDirectory);
   if (identity === undefined || identity.role === "witness" || identity.role === "router") {
     const found = identity === undefined ? "there is no node in it" : `it is a ${identity.role}'s`;
     throw new StorageError("io", `Cannot recover ${dataDirectory}: ${found}, it holds no data`);
   }
+  if (machineIn(identity) !== undefined) {
+    const found = "it is that of a further thread; name the data folder of its node";
+    throw new StorageError("io", `Cannot recover ${dataDirectory}: ${found}`);
+  }
   const { nodeName, nodeId, clusterId, founders } = identity;
   await using opened = new AsyncDisposableStack();
-  const lock = await lockDataFolder({ disk, logger, dataDirectory });
-  opened.defer(() => lock.release());
-  await openFolderKeys(request);
-  const directoryOf = (groupId: number) => groupDirectory(dataDirectory, groupId);
-  const machine = await MetaMachine.open({ disk, clock, directory: directoryOf(metaGroupId) });
-  const file = new IdentityFile(disk, dataDirectory, identity);
-  const log = await NodeLog.open({
-    disk,
-    clock,
-    logger,
-    directory: logDirectory(dataDirectory),
-    // The append rejects with the same error.
-    onFatal: () => {},
-    newest: file.newestSegment,
-  });
-  opened.defer(() => log.close());
-  const held = heldShards(identity);
+  const own = await openFolder(request, { identity, opened });
+  const { file, log, held } = own;
+  const directory = groupDirectory(dataDirectory, metaGroupId);
+  const machine = await MetaMachine.open({ disk, clock, directory });
+  const { members } = machine.state;
+  const folders = [own];
+  const threads = threadsDirectory(dataDirectory);
+  for (const { name, isDirectory } of disk.exists(threads) ? disk.list(threads) : []) {
+    const thread = isDirectory ? readIdentity(disk, `${threads}/${name}`) : undefined;
+    if (thread === undefined || !members.some(({ nonce }) => nonce === thread.nonce)) continue;
+    const place = { ...request, dataDirectory: `${threads}/${name}` };
+    folders.push(await openFolder(place, { identity: thread, opened }));
+  }
   const { role } = memberOfId(machine.state, nodeId) ?? identity;
-  const lacking = (held.placed ?? []).filter(({ groupId, placement }) => {
-    const isHolder = (placement?.before ?? placement?.nodes)?.includes(nodeId) === true;
-    if (!idsOf(held.serving).includes(groupId)) return true;
-    if (!isHolder && (role !== "learner" || placement?.holders.includes(nodeId))) return true;
-    const applied = readAppliedState({ disk, directory: directoryOf(groupId) });
-    const { lastIndex } = standOf(log, groupId, applied);
-    if (lastIndex < (placement?.floor?.index ?? 0)) return true;
-    return groupId >= firstShards(identity).nextGroupId && !isWhole(log, groupId, applied);
-  });
+  const sources = new Map((held.placed ?? []).map(({ groupId }) => [
+    groupId,
+    bestOf(folders.filter((folder) => hasCopy(folder, { groupId, role })), groupId),
+  ]));
+  const lacking = (held.placed ?? []).filter(({ groupId }) => sources.get(groupId) === undefined);
+  const gathered = [...sources].flatMap(([groupId, source = own]) =>
+    source === own ? [] : [{ groupId, source }]
+  );
   const groups = [
     standOf(log, metaGroupId, { index: machine.appliedIndex, term: machine.appliedTerm }),
-    ...dataGroupIds(identity).map((groupId) =>
-      standOf(log, groupId, readAppliedState({ disk, directory: directoryOf(groupId) }))
-    ),
+    ...[...new Set([...dataGroupIds(identity), ...idsOf(gathered)])]
+      .map((groupId) => standIn(sources.get(groupId) ?? own, groupId)),
   ];
-  const { members } = machine.state;
   const known = members.length === 0 ? founders : members;
-  const lostMembers = known.filter((member) => member.nodeId !== nodeId).map(({ name }) => name);
-  const newGroupIds = idsOf(held.coming).filter((groupId) =>
-    isWhole(log, groupId, readAppliedState({ disk, directory: directoryOf(groupId) }))
+  const lostMembers = known.filter((member) =>
+    member.nodeId !== nodeId && member.machine !== nodeName
+  )
+    .map(({ name }) => name);
+  const newGroupIds = folders.flatMap(({ held, log, appliedOf }) =>
+    idsOf(held.coming).filter((groupId) => isWhole(log, groupId, appliedOf(groupId)))
   );
   const report = {
     nodeName,
@@ -176,6 +192,11 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     );
   }
   const newClusterId = random.bytes(clusterIdSizeBytes).toHex();
+  if (gathered.length > 0) {
+    const serving = held.serving.filter(({ groupId }) => !idsOf(gathered).includes(groupId));
+    await file.change({ clusterId: newClusterId, shards: { ...held, serving } });
+    for (const one of gathered) await gather(disk, { ...one, target: own });
+  }
   await file.change({
     clusterId: newClusterId,
     // The new cluster grants no place to a founder of the old one.
@@ -183,14 +204,110 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     ...held.placed && {
       shards: {
         epoch: held.epoch,
-        serving: held.serving.map(unplaced),
+        serving: held.placed.map(unplaced),
         coming: held.coming.map(unplaced),
       },
     },
   });
   // Rejects if the sync fails. Then the result is unknown.
   await log.append(groups.flatMap((group) => recordsFor(group, nodeId)));
+  if (disk.exists(threads)) {
+    // The threads join the new cluster with empty folders.
+    disk.rename(threads, `${threads}.before-${newClusterId}`);
+    await disk.syncDirectory(dataDirectory);
+  }
   return { ...report, newClusterId };
+}
+
+/** The open folder of a thread. */
+interface Folder {
+  readonly directory: string;
+  readonly nodeId: NodeId;
+  readonly held: HeldShards;
+  readonly firstTargetId: number;
+  readonly file: IdentityFile;
+  readonly log: NodeLog;
+  appliedOf(groupId: number): AppliedState;
+}
+
+async function openFolder(
+  { disk, clock, logger, dataDirectory: directory }: RecoverRequest,
+  { identity, opened }: { readonly identity: NodeIdentity; readonly opened: AsyncDisposableStack },
+): Promise<Folder> {
+  const lock = await lockDataFolder({ disk, logger, dataDirectory: directory });
+  opened.defer(() => lock.release());
+  const file = new IdentityFile(disk, directory, identity);
+  const log = await NodeLog.open({
+    disk,
+    clock,
+    logger,
+    directory: logDirectory(directory),
+    // The append rejects with the same error.
+    onFatal: () => {},
+    newest: file.newestSegment,
+  });
+  opened.defer(() => log.close());
+  return {
+    ...{ directory, file, log, nodeId: identity.nodeId, held: heldShards(identity) },
+    firstTargetId: firstShards(identity).nextGroupId,
+    appliedOf: (groupId) =>
+      readAppliedState({ disk, directory: groupDirectory(directory, groupId) }),
+  };
+}
+
+/** Tells whether a folder has a whole copy of a placed shard. */
+function hasCopy(
+  folder: Folder,
+  { groupId, role }: { readonly groupId: number; readonly role: MemberRole },
+): boolean {
+  const { held, nodeId, log, appliedOf, firstTargetId } = folder;
+  const { placement } = held.placed?.find((record) => record.groupId === groupId) ?? {};
+  const isHolder = (placement?.before ?? placement?.nodes)?.includes(nodeId) === true;
+  if (!idsOf(held.serving).includes(groupId)) return false;
+  if (!isHolder && (role !== "learner" || placement?.holders.includes(nodeId))) return false;
+  if (standIn(folder, groupId).lastIndex < (placement?.floor?.index ?? 0)) return false;
+  return groupId < firstTargetId || isWhole(log, groupId, appliedOf(groupId));
+}
+
+/** Returns the folder with the best log. Two have a copy just after a move between them. */
+function bestOf(folders: readonly Folder[], groupId: number): Folder | undefined {
+  return folders.map((folder) => ({ folder, ...standIn(folder, groupId) }))
+    .sort((left, right) => right.lastTerm - left.lastTerm || right.lastIndex - left.lastIndex)
+    .at(0)?.folder;
+}
+
+/** Gives the first thread the tree and the log of a shard that another one has. That one keeps them. */
+async function gather(
+  disk: Disk,
+  { groupId, source, target }: { groupId: number; source: Folder; target: Folder },
+): Promise<void> {
+  const [from, to] = [source, target].map(({ directory }) => groupDirectory(directory, groupId));
+  const { log } = target;
+  await log.removeGroup(groupId);
+  disk.removeDirectory(to);
+  await makeFolders(disk, target.directory, [groupId]);
+  for (const { name, isDirectory } of disk.list(from)) {
+    if (!isDirectory) disk.link(`${from}/${name}`, `${to}/${name}`);
+  }
+  await disk.syncDirectory(to);
+  const { index, term } = source.appliedOf(groupId);
+  const membership = aloneOf(target.nodeId);
+  if (index > 0) await log.append([{ kind: "base", groupId, index, term, membership }]);
+  log.adoptBase(groupId, { index, term });
+  const appending: Promise<void>[] = [];
+  for (const { kind: entryKind, ...entry } of source.log.entriesOf(groupId, index + 1)) {
+    appending.push(log.append([{ ...entry, kind: "entry", entryKind, groupId }]));
+    if (appending.length === gatheredCountMax) await Promise.all(appending.splice(0));
+  }
+  const { hardState } = source.log.storedLog(groupId);
+  if (hardState !== undefined) {
+    appending.push(log.append([{ kind: "hardState", groupId, hardState }]));
+  }
+  await Promise.all(appending);
+}
+
+function standIn({ log, appliedOf }: Folder, groupId: number): GroupStand {
+  return standOf(log, groupId, appliedOf(groupId));
 }
 
 /** @param applied How far the group's data is: it tells where the log begins. */
@@ -221,16 +338,15 @@ function isWhole(log: NodeLog, groupId: number, applied: AppliedState): boolean 
   return false;
 }
 
+function aloneOf(nodeId: NodeId): Membership {
+  return { voters: [nodeId], votersOutgoing: [], learners: [], witnesses: [] };
+}
+
 /** Returns a new term, and a membership with one voter after the last entry. */
 function recordsFor(stand: GroupStand, nodeId: NodeId): LogRecord[] {
   const { groupId, committedIndex, lastIndex } = stand;
   const term = Math.max(stand.term, stand.lastTerm) + 1;
-  const payload = encodeMembership({
-    voters: [nodeId],
-    votersOutgoing: [],
-    learners: [],
-    witnesses: [],
-  });
+  const payload = encodeMembership(aloneOf(nodeId));
   return [
     { kind: "hardState", groupId, hardState: { term, vote: nodeId, commit: committedIndex } },
     { kind: "entry", entryKind: "membership", groupId, term, index: lastIndex + 1, payload },

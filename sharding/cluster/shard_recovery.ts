@@ -69,7 +69,10 @@ export async function giveUp(
     [...state.leaving.map((member) => member.name), ...removedNames(state)].includes(name);
   const unknown = names.find((name) => !memberOfName(state, name) && !wasRemoved(name));
   if (unknown !== undefined) return refused("unknown_member", `${unknown} is no member`);
-  const lost = [...state.members.filter(({ name }) => names.includes(name)), ...state.leaving];
+  const named = state.members.filter(({ name, machine = name }) =>
+    names.includes(name) || names.includes(machine)
+  );
+  const lost = [...named, ...state.leaving];
   const nodeIds = lost.map(({ nodeId }) => nodeId);
   const reports = await survey(parts, { but: nodeIds }, options);
   if ("code" in reports) return refused(reports.code, reports.reason);

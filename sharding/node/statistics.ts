@@ -76,6 +76,7 @@ export interface ShardStatistics {
 export interface ShardProgress {
   readonly groupId: number;
   readonly isLeader: boolean;
+  readonly voters: readonly number[];
   readonly term: number;
   readonly lastIndex: number;
   readonly appliedIndex: number;
@@ -237,7 +238,16 @@ export function shardProgress(
 ): ShardProgress {
   const { term, lastIndex, appliedIndex } = group.statistics();
   const { isLeader } = group;
-  return { groupId, isLeader, term, lastIndex, appliedIndex, closedVersion, watermark };
+  return {
+    groupId,
+    voters: group.membership.voters,
+    isLeader,
+    term,
+    lastIndex,
+    appliedIndex,
+    closedVersion,
+    watermark,
+  };
 }
 
 function shardStatistics(

@@ -263,13 +263,14 @@ function* changeMoves(state: State, reign: Reign, setting: Setting): Generator<M
   const { leader, log: { membership }, matches = [] } = reign;
   const { voters, learners } = membership;
   const { undoCountMax = 0, maySwap } = setting;
+  const siblings = setting.mistake === "two_votes" ? 0 : nodesOf(setting.siblings ?? "");
   const wanted = metas[metas.length - 1].nodes;
   for (let view = noted[leader]; view < metas.length; view++) {
     const { nodes } = metas[view];
     const targets: [voters: Nodes, learners: Nodes][] = [];
     for (const id of idsOf(learners & nodes)) {
       if (matches[id] === 0) continue;
-      const more = voters | 1 << id;
+      const more = (has(siblings, id) ? voters & ~siblings : voters) | 1 << id;
       const isLast = (nodes & ~more) === 0;
       targets.push([maySwap && isLast ? nodes : more, learners & ~more]);
     }
@@ -383,8 +384,14 @@ function* electionMoves(state: State, setting: Setting): Generator<Move> {
   }
 }
 
-function violationOf({ reigns, replicas }: State, { mistake }: Setting): string | undefined {
+function violationOf(
+  { reigns, replicas }: State,
+  { mistake, siblings = "" }: Setting,
+): string | undefined {
   for (const [place, { term, log, commitIndex, matches }] of reigns.entries()) {
+    if (idsOf(log.membership.voters & nodesOf(siblings)).length > 1) {
+      return "a machine has two votes";
+    }
     const committed = log.upTo(commitIndex);
     for (const later of reigns.slice(place + 1)) {
       if (later.term === term) return "two lead in one term";

@@ -16,6 +16,8 @@ export interface Scenario {
   readonly undoCountMax?: number;
   /** The change that promotes the last learner also removes the old voters. */
   readonly maySwap?: boolean;
+  /** Two threads of one machine. The change that promotes one removes the other. */
+  readonly siblings?: string;
 }
 
 const once = { electionCountMax: 1 };
@@ -25,6 +27,7 @@ const oldMember = { ...once, founders: "abc", wishes: ["a", "ac"] };
 const oldLeader = { ...once, founders: "abc", wishes: ["b", "bc"] };
 const cancel = { founders: "ab", wishes: ["abc", "ab"] };
 const wideCancel = { ...once, founders: "abc", wishes: ["abcd", "abc"] };
+const threads = { founders: "ab", wishes: ["ac", "ab"], siblings: "bc" };
 
 export const small = {
   "a replica that goes and comes back": { ...back, ...once, writeCountMax: 1 },
@@ -34,6 +37,7 @@ export const small = {
   "a swap and its way back": { founders: "ab", wishes: ["bc", "ab"], maySwap: true },
   "a join before the first placement": { founders: "ab", wishes: ["+c", "a", "ac"] },
   "a group with an old member": oldMember,
+  "a move between threads, and its way back": threads,
 } satisfies Record<string, Scenario>;
 
 export const large = {
@@ -44,6 +48,7 @@ export const large = {
   "a cancel, and two elections": { ...cancel, ...twice },
   "a swap, and an election": { ...small["a swap and its way back"], ...once },
   "a join, and an election": { ...small["a join before the first placement"], ...once },
+  "a move between threads, and an election": { ...threads, ...once },
   "four moves": { ...once, founders: "ab", wishes: ["b", "ab", "a", "ab"] },
   "a lone replica there and back": {
     ...once,
@@ -90,6 +95,7 @@ export const mistakes = {
     { ...back, writeCountMax: 1 },
     ends,
   ],
+  two_votes: ["a thread is promoted beside its sibling", threads, "a machine has two votes"],
 } as const satisfies Record<string, readonly [string, Scenario, string]>;
 
 export type Mistake = keyof typeof mistakes;

@@ -1,39 +1,195 @@
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { recoverQuorum } from "../../../sharding/cluster/recover_quorum.ts";
+import type { AdminCommand } from "../../../sharding/mod.ts";
+import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
+import { isLongRun } from "../../share.ts";
+import { DiskImage } from "../../sim/disk_image.ts";
+import { SimClock } from "../../sim/sim_clock.ts";
+import { SimDisk } from "../../sim/sim_disk.ts";
+import { dataDirectory } from "../../sim/single_node.ts";
+import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { all, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
-import { eventsThrough, watchAt } from "../router/placed_cluster.ts";
-import { kill, start, threadedCluster } from "./threaded_cluster.ts";
+import { eventsThrough, settle, settled, watchAt } from "../router/placed_cluster.ts";
+import { copiesIn, kill, oneDisk, spread, start, threadedCluster } from "./threaded_cluster.ts";
 
-for (const shardCount of [1, 2]) {
-  Deno.test(`A further thread answers for ${shardCount} shards that are not placed`, async () => {
-    await using cluster = await threadedCluster({ a: 2 }, { shardCount });
-    await setAll(cluster, "none");
-    const watch = await watchAt(cluster, "a.2");
-    await cluster.run(1_000);
-    await cluster.member("a.2").put("key00", "first");
-    equal(await cluster.member("a").text("key00"), "first");
-    const version = await setAll(cluster, "second");
-    deepEqual(await textsAt(cluster, "a.2"), all("second"));
-    equal((await eventsThrough(cluster, watch, version))[0].key, "key00");
-    watch.close();
-    deepEqual(servingAt(cluster, "a.2"), []);
-    await start(cluster, kill(cluster, "a"));
-    equal(await cluster.member("a.2").text("key01"), "second");
-  });
+const long = { ignore: !isLongRun };
+
+function namesIn(cluster: ArchivedCluster, name = "a"): string {
+  return cluster.member(name).node.cluster.members().map(({ name }) => name).sort().join(" ");
 }
 
-Deno.test("Further threads do not vote in the meta group", async () => {
-  await using cluster = await threadedCluster({ a: 4, b: 1, c: 1 });
-  await cluster.run(2_000);
-  deepEqual((await cluster.member().states()).filter((one) => !one.endsWith(" voter")), []);
-  kill(cluster, "a");
-  await cluster.run(3_000);
-  equal((await cluster.member("b").run({ kind: "set", settings: {} })).isDone, true);
-  await cluster.member("b").put("key", "text");
+function leadersIn(cluster: ArchivedCluster): string[] {
+  return [...cluster.members.values()].flatMap(({ name, node }) =>
+    node.shardProgress().filter(({ isLeader }) => isLeader).map(() => name)
+  ).sort();
+}
+
+async function refusalOf(cluster: ArchivedCluster, command: AdminCommand): Promise<string> {
+  const outcome = await cluster.member().run(command);
+  return outcome.isDone ? "done" : `${outcome.code}: ${outcome.reason}`;
+}
+
+Deno.test("A further thread answers for a shard that is not placed, and gets one after a split", async () => {
+  await using cluster = await threadedCluster({ a: 2 });
+  await setAll(cluster, "none");
+  const watch = await watchAt(cluster, "a.2");
+  await cluster.member("a.2").put("key00", "first");
+  const version = await setAll(cluster, "second");
+  deepEqual(await textsAt(cluster, "a.2"), all("second"));
+  equal((await eventsThrough(cluster, watch, version)).length, 41);
+  watch.close();
+  await start(cluster, kill(cluster, "a"));
+  equal(await cluster.member("a.2").text("key01"), "second");
+  deepEqual(copiesIn(cluster), ["a"]);
+  await settle(cluster, { kind: "split", shard: 1 });
+  await cluster.until(() => copiesIn(cluster).sort().join() === "a,a.2", 6_000);
 });
 
-Deno.test("No thread joins beside an older member, and no older node beside a thread", async () => {
+Deno.test("One machine spreads its shards with the first key, and is recovered with all of them", async () => {
+  await using cluster = await threadedCluster({ a: 3 }, { shardCount: 3 });
+  await cluster.run(3_500);
+  deepEqual(copiesIn(cluster), ["a", "a", "a"]);
+  await spread(cluster);
+  deepEqual(copiesIn(cluster).sort(), ["a", "a.2", "a.3"]);
+  await cluster.world.scheduler.until(cluster.member("a.2").node.flush());
+  await setAll(cluster, "second");
+  const disk = new SimDisk(oneDisk(kill(cluster, "a")));
+  const { scheduler } = cluster.world;
+  const recover = (dataDirectory: string) =>
+    scheduler.until(recoverQuorum({
+      ...{ disk, dataDirectory, clock: new SimClock(scheduler), random: new SeededRandom(1) },
+      ...{ logger: silentLogger, isConfirmed: true },
+    }));
+  await rejects(recover(`${dataDirectory}/threads/2`), /further thread/);
+  equal((await recover(dataDirectory)).groups.length, 4);
+  equal(disk.exists(`${dataDirectory}/threads`), false);
+  await start(cluster, [["a", disk.image.fork()]]);
+  deepEqual(await textsAt(cluster), all("second"));
+  await start(cluster, [["a.2"]]);
+  await spread(cluster);
+});
+
+Deno.test("Orders for a machine cover its threads", async () => {
+  await using cluster = await threadedCluster({ a: 1, b: 2, c: 1 }, { shardCount: 2 });
+  await spread(cluster);
+  deepEqual(copiesIn(cluster).sort(), ["a b c", "a b.2 c"]);
+  const [shard] = servingAt(cluster, "b");
+  match(await refusalOf(cluster, { kind: "move", shard, from: "c", to: "b.2" }), /machine b has/);
+  equal(await refusalOf(cluster, { kind: "transfer", to: "b" }), "done");
+  deepEqual(leadersIn(cluster), ["b", "b.2"]);
+  // The leader goes.
+  await settle(cluster, { kind: "move", shard, from: "b", to: "b.2" });
+  deepEqual(copiesIn(cluster), ["a b.2 c", "a b.2 c"]);
+  await settle(cluster, { kind: "drain", name: "b" });
+  ok(!leadersIn(cluster).includes("b.2"));
+  equal(await refusalOf(cluster, { kind: "remove", name: "b", isForced: false }), "done");
+  equal(namesIn(cluster), "a c");
+  kill(cluster, "b");
+});
+
+Deno.test("No thread joins beside an older member, or beside a witness", long, async () => {
   await using cluster = await threadedCluster({ a: 1 });
+  await start(cluster, [["w"]], { join: "a", role: "witness" });
+  await cluster.run(1_000);
+  await rejects(start(cluster, [["w.2"]]), /only the role data has further threads/);
   await start(cluster, [["b"]], { join: "a", protocolVersion: 12 });
   await cluster.run(1_000);
   await rejects(start(cluster, [["a.2"]]), /b runs an older version/);
+});
+
+Deno.test(
+  "Replicas rise as machines join, each by one move, and all threads lead",
+  long,
+  async () => {
+    await using cluster = await threadedCluster({ a: 2 }, { shardCount: 6 });
+    await spread(cluster);
+    const countMoves = () =>
+      cluster.member().node.cluster.events({ limit: 1_000 })
+        .filter(({ reason }) => reason.includes("nodes have come")).length;
+    for (const name of ["b", "c"]) {
+      const before = countMoves();
+      await start(cluster, [[name]], { join: "a" });
+      await cluster.run(1_200);
+      await start(cluster, [[`${name}.2`]]);
+      await cluster.until(() => countMoves() > before);
+      await settled(cluster);
+      await cluster.run(3_000);
+      equal(countMoves(), before + 1);
+    }
+    for (const name of cluster.members.keys()) equal(servingAt(cluster, name).length, 3, name);
+    await cluster.until(() => new Set(leadersIn(cluster)).size === 6, 20_000);
+  },
+);
+
+Deno.test("A thread is emptied and removed alone", long, async () => {
+  await using cluster = await threadedCluster({ a: 3 }, { shardCount: 3 });
+  await spread(cluster);
+  const remove = { kind: "remove", name: "a.3", isForced: false } as const;
+  match(await refusalOf(cluster, remove), /^last_voter/);
+  await settle(cluster, { kind: "drain", name: "a.3", isEmptying: true });
+  await cluster.until(() => servingAt(cluster, "a.3").length === 0);
+  equal(await refusalOf(cluster, remove), "done");
+  cluster.kill("a.3");
+  equal(namesIn(cluster), "a a.2");
+  deepEqual(await textsAt(cluster), all("first"));
+});
+
+Deno.test("Two machines and a witness go on without either", long, async () => {
+  await using cluster = await threadedCluster({ a: 2, b: 2 }, { shardCount: 2 });
+  await start(cluster, [["w"]], { join: "a", role: "witness" });
+  await spread(cluster);
+  for (const [lost, other] of ["ab", "ba"]) {
+    await cluster.run(2_000);
+    const images = kill(cluster, lost);
+    await cluster.run(3_000);
+    await cluster.member(`${other}.2`).put("key00", lost);
+    await start(cluster, images);
+  }
+});
+
+Deno.test(
+  "A machine that returns empty has lost its threads, unless their folders are there",
+  long,
+  async () => {
+    await using cluster = await threadedCluster({ a: 1, b: 3, c: 1 }, { shardCount: 3 });
+    await spread(cluster);
+    const [, ...threads] = kill(cluster, "b");
+    await cluster.run(3_000);
+    const disk = new SimDisk(new DiskImage());
+    disk.createDirectory(`${dataDirectory}/threads`);
+    await start(cluster, [["b", disk.image.fork()]], { join: "a" });
+    equal(namesIn(cluster), "a b b.2 b.3 c");
+    await start(cluster, threads);
+    await cluster.run(4_000);
+    await settled(cluster);
+    kill(cluster, "b");
+    await cluster.run(3_000);
+    await start(cluster, [["b"]], { join: "a" });
+    equal(namesIn(cluster), "a b c");
+    await cluster.until(() => servingAt(cluster, "b").length === 3);
+  },
+);
+
+Deno.test("A learner replaces a dead machine with its threads", long, async () => {
+  await using cluster = await threadedCluster({ a: 1, b: 2, c: 1 }, { shardCount: 2 });
+  await start(cluster, [["d"]], { join: "a", role: "learner" });
+  await spread(cluster);
+  await settle(cluster, { kind: "set", settings: { autoReplaceAfterMs: 3_000 } });
+  cluster.kill("b.2");
+  await cluster.run(8_000);
+  equal(namesIn(cluster), "a b b.2 c d");
+  cluster.kill("b");
+  await cluster.until(() => namesIn(cluster) === "a c d");
+});
+
+Deno.test("A machine is given up with its threads", long, async () => {
+  await using cluster = await threadedCluster({ a: 2, b: 2, c: 1 }, { shardCount: 2 });
+  await spread(cluster);
+  await settle(cluster, { kind: "rebalance", replicaCount: 2 });
+  ok(servingAt(cluster, "b.2").length > 0);
+  kill(cluster, "b");
+  await cluster.run(4_000);
+  await settle(cluster, { kind: "give_up", names: ["b"] });
+  equal(namesIn(cluster), "a a.2 c");
+  await setAll(cluster, "second");
 });

@@ -4,7 +4,11 @@
  * @module
  */
 import type { DiskImage } from "../../sim/disk_image.ts";
+import { SimDisk } from "../../sim/sim_disk.ts";
+import { dataDirectory } from "../../sim/single_node.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
+import { servingAt, setAll } from "../node/resharded_cluster.ts";
+import { settled } from "../router/placed_cluster.ts";
 import { foundersOf, SimMember } from "./sim_members.ts";
 
 type Given = NonNullable<Parameters<typeof SimMember.open>[3]>;
@@ -49,4 +53,50 @@ export async function start(
 export function kill(cluster: ArchivedCluster, machine: string): [string, DiskImage][] {
   return [...cluster.members.keys()].filter((name) => name.split(".")[0] === machine)
     .map((name) => [name, cluster.kill(name)]);
+}
+
+/** Returns one disk with the folders of all threads of a machine, the first one first. */
+export function oneDisk([[, image], ...others]: readonly [string, DiskImage][]): DiskImage {
+  const target = new SimDisk(image);
+  for (const [name, other] of others) {
+    const source = new SimDisk(other);
+    const copy = (path: string) => {
+      const [from, to] = [
+        dataDirectory + path,
+        `${dataDirectory}/threads/${name.split(".")[1]}${path}`,
+      ];
+      target.createDirectory(to);
+      for (const { name, isDirectory } of source.list(from)) {
+        if (isDirectory) copy(`${path}/${name}`);
+        else {
+          const [read, written] = [
+            source.open(`${from}/${name}`, "read"),
+            target.open(`${to}/${name}`, "create"),
+          ];
+          const bytes = new Uint8Array(read.sizeBytes());
+          read.readSync(bytes, 0);
+          written.writeSync(bytes, 0);
+          read.close();
+          written.close();
+        }
+      }
+    };
+    copy("");
+  }
+  return target.image.fork();
+}
+
+/** Returns the members that serve each shard, as `a b.2 c`. */
+export function copiesIn(cluster: ArchivedCluster): string[] {
+  const copies = [...cluster.members.keys()].sort()
+    .flatMap((name) => servingAt(cluster, name).map((shard) => ({ shard, name })));
+  return [...Map.groupBy(copies, ({ shard }) => shard)].sort(([left], [right]) => left - right)
+    .map(([, some]) => some.map(({ name }) => name).join(" "));
+}
+
+/** Writes the first keys, and waits until the shards are spread. */
+export async function spread(cluster: ArchivedCluster): Promise<void> {
+  await setAll(cluster, "first");
+  await cluster.until(() => copiesIn(cluster).join().includes("."), 5_000);
+  await settled(cluster);
 }

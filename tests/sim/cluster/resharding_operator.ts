@@ -94,12 +94,14 @@ export async function isResharded(members: readonly SimMember[]): Promise<boolea
   const view = await leader?.node?.cluster.view(leader.deadline(500));
   if (shards === undefined || view === undefined) return false;
   const dataNames = view.members.filter(({ role }) => role === "data").map(({ name }) => name);
-  const drainingCount = view.members.filter(({ isDraining }) => isDraining).length;
+  const machines = view.members.filter(({ machine }) => machine === undefined);
+  const dataCount = machines.filter(({ role }) => role === "data").length;
+  const drainingCount = machines.filter(({ isDraining }) => isDraining).length;
   const isSettled = shards.every(({ job, replicas }) => {
     const count = replicas.filter(({ node }) => dataNames.includes(node)).length;
     const { replicaCount = Infinity } = view;
     return job === undefined && replicas.every(({ move }) => move === undefined) &&
-      count <= replicaCount && count >= Math.min(replicaCount, dataNames.length - drainingCount);
+      count <= replicaCount && count >= Math.min(replicaCount, dataCount - drainingCount);
   });
   return isSettled && members.every(({ name, node, setting: { role } }) => {
     const wanted = shards.filter(({ replicas }) =>

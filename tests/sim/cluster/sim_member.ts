@@ -32,6 +32,7 @@ export interface MemberWorld {
   /** Latency of a sound disk. */
   readonly latencyMs: number;
   readonly shardCount: number;
+  readonly replicaCount?: number;
   /** Set if no member speaks an older protocol. */
   readonly isUpgraded?: boolean;
   /** The archive that all members know. */
@@ -53,6 +54,8 @@ export interface MemberWorld {
 export interface MemberSetting {
   readonly name: string;
   readonly role: MemberRole;
+  /** Set for a further thread. */
+  readonly machine?: string;
   /** Says whom to join through; a founder has none. */
   readonly join?: () => string;
   /** Speed of its clock. */
@@ -255,7 +258,7 @@ export class SimMember {
   }
 
   async #open(process: Process): Promise<void> {
-    const { name, role, join } = this.setting;
+    const { name, role, join, machine } = this.setting;
     const { disk, clock, transport } = process;
     // Whoever starts a new one knows where the others are; a restart goes by what it was given once.
     const founders = this.world.founders.map((founder) => ({
@@ -286,13 +289,14 @@ export class SimMember {
       executor: new InlineCompactionExecutor({ disk, clock }),
       options: drawOptions(this.#random, this.world.common),
       layout: { shardCount: this.world.shardCount },
+      replicaCount: this.world.replicaCount,
       archives: this.world.archive === undefined ? [] : [this.world.archive.target()],
       links: this.world.links?.(this, clock),
       cluster: {
         transport,
         founders: join === undefined ? founders : undefined,
         join: join?.(),
-        introduction: () => ({ role, zone: "", peerAddress: this.address, apiUrl: "" }),
+        introduction: () => ({ role, zone: "", peerAddress: this.address, apiUrl: "", machine }),
       },
       onFatal,
     });

@@ -9,6 +9,7 @@ import { packBody } from "../../../../sharding/shard/group_calls.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { drawJob } from "../resharding_operator.ts";
 import type { SimMember } from "../sim_member.ts";
+import { machineFaults } from "./machine_faults.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 import type { Delay, Passing } from "./traffic.ts";
 
@@ -133,6 +134,7 @@ export const aimedFaults = {
     cluster?.run(drawJob(cluster.shardMap, stage.random), member.deadline(500)).catch(() => {});
     await pause(stage, 100);
   },
+  ...machineFaults,
 } satisfies Record<string, AimedFault>;
 
 /** Has the nodes lead the shards in turn. The keepers would take seconds, and no step would cross the network. */

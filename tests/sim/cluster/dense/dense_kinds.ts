@@ -21,6 +21,8 @@ export interface DenseKind {
   readonly lanes: readonly { readonly faults: readonly FaultName[]; readonly quietMsMax: number }[];
   /** Time within which a node that stays up has to answer. */
   readonly requestMs: number;
+  /** Set for three machines or four, with one to four threads each. */
+  readonly hasThreads?: boolean;
 }
 
 const slowness = { faults: ["slow shard", "slow follower", "slow calls"], quietMsMax: 20 } as const;
@@ -154,6 +156,19 @@ export const denseKinds = {
   "placed shards": {
     ...mixed,
     lanes: [...mixed.lanes, { faults: ["place the shards"], quietMsMax: 50 }],
+  },
+  "machines with threads": {
+    ...mixed,
+    hasThreads: true,
+    durationMs: 14_000,
+    beatMs: 250,
+    burstCount: 2,
+    requests: ["put", "change", "change", "create", "get", "list"],
+    lanes: [
+      { faults: ["lose a machine"], quietMsMax: 7_000 },
+      { faults: ["move to another thread"], quietMsMax: 500 },
+      { faults: ["split or merge", "empty a thread", "cancel"], quietMsMax: 3_000 },
+    ],
   },
 } satisfies Record<string, DenseKind>;
 

@@ -9,6 +9,7 @@
  */
 import { ok } from "node:assert/strict";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
+import { threadNames } from "../../../sharding/cluster/threaded_cluster.ts";
 import { PowerLossError, Scheduler } from "../../scheduler.ts";
 import { noClusterNotes } from "../cluster_clients.ts";
 import { judgeCluster } from "../cluster_judge.ts";
@@ -18,6 +19,7 @@ import { SimNetwork } from "../sim_network.ts";
 import { type TellLine, Trace } from "../trace.ts";
 import { aimedFaults, spreadLeaders } from "./aimed_faults.ts";
 import type { DenseKind } from "./dense_kinds.ts";
+import { watchVotes } from "./machine_faults.ts";
 import { requests } from "./requests.ts";
 import { type DenseStage, oneOf, pause } from "./stage.ts";
 import { Traffic } from "./traffic.ts";
@@ -50,6 +52,7 @@ export async function simulateDense(
   const { scheduler, members, notes } = stage;
   try {
     await finish(stage, ready(stage).then(() => spreadLeaders(stage)).then(() => ready(stage)));
+    if (kind.hasThreads) watchVotes(stage);
     const endMs = scheduler.nowMs + kind.durationMs;
     const lanes = kind.lanes.map((lane) => strike(stage, { ...lane, endMs }));
     await finish(stage, Promise.all([ask(stage, { ...kind, endMs }), ...lanes]));
@@ -78,7 +81,8 @@ function begin(
   const traffic = new Traffic();
   network.tap = traffic.tap;
   const notes = noClusterNotes();
-  const founders = ["n1", "n2", "n3"].map((name) => ({ name, address: `${name}:4513` }));
+  const names = ["n1", "n2", "n3", ...kind.hasThreads && random.below(3) === 0 ? ["n4"] : []];
+  const founders = names.map((name) => ({ name, address: `${name}:4513` }));
   const world: MemberWorld = {
     over,
     scheduler,
@@ -89,12 +93,20 @@ function begin(
     common: { retentionMs: 15_000, isNarrow: false },
     latencyMs: 0.2,
     shardCount: 4 + random.below(2),
+    replicaCount: kind.hasThreads ? 3 : undefined,
     isUpgraded: true,
     note,
     onFatal: ({ name }, error) =>
       notes.wrongs.push(`${name} ends itself: ${error instanceof Error ? error.stack : error}`),
   };
   const members = founders.map(({ name }) => new SimMember(world, { name, role: "data", rate: 1 }));
+  for (const { name: machine, address } of kind.hasThreads ? founders : []) {
+    for (const name of threadNames(machine, 1 + random.below(4))) {
+      members.push(
+        new SimMember(world, { name, role: "data", machine, join: () => address, rate: 1 }),
+      );
+    }
+  }
   for (const member of members) member.start();
   const { requestMs } = kind;
   return { scheduler, random: random.fork("stage"), members, traffic, notes, requestMs, note };
