@@ -296,6 +296,10 @@ export class Archiver {
     const { node, target: { target } } = this.#config;
     const { machine: { state }, identity: { nodeId }, clock, logger } = node;
     if (state.members.length === 1) return true;
+    // Until shards are placed, the first threads have all of them at hand.
+    const isThread =
+      state.members.find((member) => member.nodeId === nodeId)?.machine !== undefined;
+    if (isThread && state.shards?.replicaCount === undefined) return false;
     const isTaken = known !== undefined && known.archiverId !== nodeId &&
       await isArchiving(node, known.archiverId, target);
     if (isTaken) {

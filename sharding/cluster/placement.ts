@@ -11,7 +11,7 @@
  * @module
  */
 import type { NodeId } from "../../consensus/mod.ts";
-import { machineOf } from "./machines.ts";
+import { isThread, machineOf } from "./machines.ts";
 import { dataMembers, type PlacedState, type ShardNodes } from "./placement_state.ts";
 
 /** A node that may hold shards. */
@@ -73,19 +73,41 @@ export function leadersOf({ members, shards }: PlacedState): ReadonlyMap<number,
   const usual: (NodeId | undefined)[] = [];
   const counts = new Map<NodeId | undefined, number>();
   const countOf = (nodeId: NodeId | undefined) => counts.get(nodeId) ?? 0;
-  const machines = new Map(members.map((member) => [member.nodeId, machineOf(member)]));
-  const besideOf = (nodeId: NodeId) =>
-    usual.filter((other) => machines.get(other ?? 0) === machines.get(nodeId)).length;
+  const machines = new Map<NodeId | undefined, string>(
+    members.map((member) => [member.nodeId, machineOf(member)]),
+  );
+  const machineCounts = new Map<string | undefined, number>();
+  const besideOf = (nodeId: NodeId | undefined) => machineCounts.get(machines.get(nodeId)) ?? 0;
+  const give = (shard: number, to: NodeId) => {
+    for (const [nodeId, change] of [[usual[shard], -1], [to, 1]] as const) {
+      counts.set(nodeId, countOf(nodeId) + change);
+      machineCounts.set(machines.get(nodeId), besideOf(nodeId) + change);
+    }
+    usual[shard] = to;
+    return true;
+  };
   for (let isDone = false; !isDone;) {
     isDone = true;
     for (const [shard, nodes] of choices.entries()) {
       const from = usual[shard];
       const to = least(nodes, (nodeId) => [countOf(nodeId), besideOf(nodeId)]);
       if (to === undefined || (from !== undefined && countOf(from) <= countOf(to) + 1)) continue;
-      counts.set(from, countOf(from) - 1).set(to, countOf(to) + 1);
-      usual[shard] = to;
+      give(shard, to);
       isDone = false;
     }
+  }
+  // A thread has few shards. So it may have to give one to a thread that gives another one on.
+  const relieve = (from: NodeId, bound: number, seen = new Set([from])): boolean =>
+    usual.some((leader, shard) =>
+      leader === from &&
+      choices[shard].some((to) =>
+        !seen.has(to) && (countOf(to) < bound || relieve(to, bound, seen.add(to))) &&
+        give(shard, to)
+      )
+    );
+  for (let isDone = !members.some(isThread); !isDone;) {
+    const fewest = Math.min(...able.map(countOf));
+    isDone = !able.some((id) => countOf(id) > fewest + 1 && relieve(id, countOf(id) - 1));
   }
   // A shard that was given a leader has counted where it would be: so all others keep their places.
   return new Map(records.flatMap(({ groupId, placement, leaderId = 0 }, shard) => {

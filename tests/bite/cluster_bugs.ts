@@ -271,8 +271,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "recover-quorum makes the survivor lead only the first shard",
     file: "sharding/cluster/recover_quorum.ts",
-    find: "...dataGroupIds(identity).map(",
-    replace: "...dataGroupIds({ ...identity, shardCount: 1 }).map(",
+    find: "[...dataGroupIds(identity),",
+    replace: "[...dataGroupIds({ ...identity, shardCount: 1 }),",
     tests: ["tests/sharding/cluster/recover_quorum_test.ts"],
   },
   {
@@ -453,8 +453,8 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "the last voter with data is removed by force",
     file: "sharding/cluster/admin_commands.ts",
-    find: "command.isForced ? whyLast(parts, nodeId) : whyUnsafeToRemove(parts, nodeId)",
-    replace: "command.isForced ? undefined : whyUnsafeToRemove(parts, nodeId)",
+    find: "command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id)",
+    replace: "command.isForced ? undefined : whyUnsafeToRemove(parts, id)",
     tests: ["tests/sharding/cluster/admin_commands_test.ts"],
   },
 ];

@@ -16,10 +16,56 @@ const keeper = twinOf("sharding/cluster/keeper");
 const placing = twinOf("sharding/cluster/placement");
 const orders = twinOf("sharding/cluster/placement_orders");
 const recovery = twinOf("sharding/cluster/shard_recovery");
+const machines = twinOf("sharding/cluster/machines");
 const balancer = twinOf("sharding/cluster/balancer");
 
 /** Every one of them. */
 export const placementBugs: readonly PlantedBug[] = [
+  {
+    ...placing,
+    name: "a machine takes two copies of a shard",
+    find: "!nodes.some((other) => isSameMachine(node, other))",
+    replace: "!nodes.includes(node)",
+    filter: "one copy at most",
+  },
+  {
+    ...placing,
+    name: "leaders are evened out by single changes only",
+    find: "let isDone = !members.some(isThread);",
+    replace: "let isDone = true;",
+    filter: "a chain of changes",
+  },
+  {
+    ...keeper,
+    name: "two threads of a machine vote during a move",
+    find: "swapSiblings({ voters, learners }, input);",
+    replace: "",
+    filter: "planMembership()",
+  },
+  {
+    ...machines,
+    name: "a leader stays in the way of its sibling",
+    file: keeper.file,
+    find: "&& isInTheWay(inputOf())",
+    replace: "&& false",
+    filter: "Orders for a machine",
+  },
+  {
+    ...machines,
+    name: "the threads of a removed machine stay",
+    file: "sharding/cluster/meta_state.ts",
+    find: "const gone = membersCalled(state.members, name);",
+    replace: "const gone = membersCalled(state.members, name).slice(0, 1);",
+    filter: "Orders for a machine",
+  },
+  {
+    ...machines,
+    name: "a recovery takes the tree of a thread without its log",
+    file: "sharding/cluster/recover_quorum.ts",
+    find: "source.log.entriesOf(groupId, index + 1)",
+    replace: "source.log.entriesOf(groupId, Infinity)",
+    filter: "is recovered with all",
+  },
   {
     ...raft,
     name: "a candidate behind the floor gets a vote",

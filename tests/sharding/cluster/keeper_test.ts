@@ -555,3 +555,42 @@ Deno.test("ClusterKeeper lets no replica go while the one that stays has damage 
     for (const member of members) member.kill();
   }
 });
+
+/** Node 4 is a thread of the machine of node 1. */
+const threadCases: Record<string, [Partial<PlanInput>, voters: number[], learners: number[]]> = {
+  "swaps two threads in one change": [{ placed: { nodes: [2, 3, 4], leaderId: 2 } }, [2, 3, 4], []],
+  "lets a thread wait while its sibling leads": [{ placed: { nodes: [2, 3, 4], leaderId: 1 } }, [
+    1,
+    2,
+    3,
+  ], [4]],
+  "lets a thread wait until the leader has read its replica": [
+    { placed: { nodes: [2, 3, 4], leaderId: 2, isUnread: true } },
+    [1, 2, 3],
+    [4],
+  ],
+  "lets two threads vote if the shard is to be nowhere else": [
+    { placed: { nodes: [4], leaderId: 1 } },
+    [1, 2, 3, 4],
+    [],
+  ],
+  "gives a thread no vote in the meta group": [{ isMeta: true }, [1, 2, 3], [4]],
+};
+
+for (const [about, [given, voters, learners]] of Object.entries(threadCases)) {
+  Deno.test(`planMembership() ${about}`, () => {
+    const membership = { voters: [1, 2, 3], votersOutgoing: [], learners: [4], witnesses: [] };
+    const target = planMembership({
+      members: [...membersTo(3), member(4, { machine: "n1" })],
+      removedIds: [],
+      membership,
+      followers: [1, 2, 3, 4].map((nodeId) =>
+        ({ nodeId, state: "replicate", matchIndex: 9 }) as FollowerStatus
+      ),
+      lastIndex: 9,
+      isMeta: false,
+      ...given,
+    }) ?? membership;
+    deepEqual([target.voters, target.learners], [voters, learners]);
+  });
+}

@@ -7,7 +7,8 @@ import { DiskImage } from "../../sim/disk_image.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
-import type { ArchivedCluster } from "../backup/archive_fixture.ts";
+import { type ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
+import { done, ended, follows, has, PairArchive, standbyOf, url } from "../backup/pair_archive.ts";
 import { all, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
 import { eventsThrough, settle, settled, watchAt } from "../router/placed_cluster.ts";
 import { copiesIn, kill, oneDisk, spread, start, threadedCluster } from "./threaded_cluster.ts";
@@ -29,45 +30,53 @@ async function refusalOf(cluster: ArchivedCluster, command: AdminCommand): Promi
   return outcome.isDone ? "done" : `${outcome.code}: ${outcome.reason}`;
 }
 
-Deno.test("A further thread answers for a shard that is not placed, and gets one after a split", async () => {
-  await using cluster = await threadedCluster({ a: 2 });
-  await setAll(cluster, "none");
-  const watch = await watchAt(cluster, "a.2");
-  await cluster.member("a.2").put("key00", "first");
-  const version = await setAll(cluster, "second");
-  deepEqual(await textsAt(cluster, "a.2"), all("second"));
-  equal((await eventsThrough(cluster, watch, version)).length, 41);
-  watch.close();
-  await start(cluster, kill(cluster, "a"));
-  equal(await cluster.member("a.2").text("key01"), "second");
-  deepEqual(copiesIn(cluster), ["a"]);
-  await settle(cluster, { kind: "split", shard: 1 });
-  await cluster.until(() => copiesIn(cluster).sort().join() === "a,a.2", 6_000);
-});
+Deno.test(
+  "A further thread answers for a shard that is not placed, and gets one after a split",
+  long,
+  async () => {
+    await using cluster = await threadedCluster({ a: 2 });
+    await setAll(cluster, "none");
+    const watch = await watchAt(cluster, "a.2");
+    await cluster.member("a.2").put("key00", "first");
+    const version = await setAll(cluster, "second");
+    deepEqual(await textsAt(cluster, "a.2"), all("second"));
+    equal((await eventsThrough(cluster, watch, version)).length, 41);
+    watch.close();
+    await start(cluster, kill(cluster, "a"));
+    equal(await cluster.member("a.2").text("key01"), "second");
+    deepEqual(copiesIn(cluster), ["a"]);
+    await settle(cluster, { kind: "split", shard: 1 });
+    await cluster.until(() => copiesIn(cluster).sort().join() === "a,a.2", 6_000);
+  },
+);
 
-Deno.test("One machine spreads its shards with the first key, and is recovered with all of them", async () => {
-  await using cluster = await threadedCluster({ a: 3 }, { shardCount: 3 });
-  await cluster.run(3_500);
-  deepEqual(copiesIn(cluster), ["a", "a", "a"]);
-  await spread(cluster);
-  deepEqual(copiesIn(cluster).sort(), ["a", "a.2", "a.3"]);
-  await cluster.world.scheduler.until(cluster.member("a.2").node.flush());
-  await setAll(cluster, "second");
-  const disk = new SimDisk(oneDisk(kill(cluster, "a")));
-  const { scheduler } = cluster.world;
-  const recover = (dataDirectory: string) =>
-    scheduler.until(recoverQuorum({
-      ...{ disk, dataDirectory, clock: new SimClock(scheduler), random: new SeededRandom(1) },
-      ...{ logger: silentLogger, isConfirmed: true },
-    }));
-  await rejects(recover(`${dataDirectory}/threads/2`), /further thread/);
-  equal((await recover(dataDirectory)).groups.length, 4);
-  equal(disk.exists(`${dataDirectory}/threads`), false);
-  await start(cluster, [["a", disk.image.fork()]]);
-  deepEqual(await textsAt(cluster), all("second"));
-  await start(cluster, [["a.2"]]);
-  await spread(cluster);
-});
+Deno.test(
+  "One machine spreads its shards with the first key, and is recovered with all of them",
+  long,
+  async () => {
+    await using cluster = await threadedCluster({ a: 3 }, { shardCount: 3 });
+    await cluster.run(3_500);
+    deepEqual(copiesIn(cluster), ["a", "a", "a"]);
+    await spread(cluster);
+    deepEqual(copiesIn(cluster).sort(), ["a", "a.2", "a.3"]);
+    await cluster.world.scheduler.until(cluster.member("a.2").node.flush());
+    await setAll(cluster, "second");
+    const disk = new SimDisk(oneDisk(kill(cluster, "a")));
+    const { scheduler } = cluster.world;
+    const recover = (dataDirectory: string) =>
+      scheduler.until(recoverQuorum({
+        ...{ disk, dataDirectory, clock: new SimClock(scheduler), random: new SeededRandom(1) },
+        ...{ logger: silentLogger, isConfirmed: true },
+      }));
+    await rejects(recover(`${dataDirectory}/threads/2`), /further thread/);
+    equal((await recover(dataDirectory)).groups.length, 4);
+    equal(disk.exists(`${dataDirectory}/threads`), false);
+    await start(cluster, [["a", disk.image.fork()]]);
+    deepEqual(await textsAt(cluster), all("second"));
+    await start(cluster, [["a.2"]]);
+    await spread(cluster);
+  },
+);
 
 Deno.test("Orders for a machine cover its threads", async () => {
   await using cluster = await threadedCluster({ a: 1, b: 2, c: 1 }, { shardCount: 2 });
@@ -193,3 +202,40 @@ Deno.test("A machine is given up with its threads", long, async () => {
   equal(namesIn(cluster), "a a.2 c");
   await setAll(cluster, "second");
 });
+
+Deno.test("A standby with threads spreads its shards once it is promoted", long, async () => {
+  const pairs = await PairArchive.begun();
+  await pairs.log(3);
+  const openArchive = () => Promise.resolve({ store: pairs.store });
+  const standby = { openArchive, follow: { url, delayMs: 0 } };
+  await using cluster = await threadedCluster({ a: 2 }, { shardCount: 2, standby });
+  const first = cluster.member();
+  await follows(first, pairs);
+  await cluster.run(5_000);
+  deepEqual(copiesIn(cluster), ["a", "a"]);
+  await rejects(cluster.member("a.2").put("x", "1"), { code: "standby" });
+  done(await first.scheduler.until(standbyOf(first).promote(first.soon)));
+  await ended(first);
+  await cluster.until(() => servingAt(cluster, "a.2").length === 1, 5_000);
+  await settled(cluster);
+  await has(cluster.member("a.2"), pairs, pairs.position);
+  await cluster.member("a.2").put("x", "1");
+});
+
+Deno.test(
+  "The first thread ships the log while shards are not placed, and none is lost later",
+  long,
+  async () => {
+    const store = new TestStore();
+    const schedule = { keepMs: 1e9, keepFullCount: 1, bytesPerSecond: 0 };
+    const archives = [{ target, store, everyMs: 1_000, backlogBytesMax: 2 ** 30, schedule }];
+    await using cluster = await threadedCluster({ a: 2, b: 2 }, { shardCount: 2, archives });
+    match((await cluster.shipping()).name, /^[ab]$/);
+    const written = [await cluster.put("one", "1")];
+    await cluster.until(() => copiesIn(cluster).join().includes("."));
+    written.push(await cluster.put("two", "2"));
+    await settled(cluster);
+    await cluster.run(3_000);
+    deepEqual(await store.writes(cluster.state().past), written);
+  },
+);

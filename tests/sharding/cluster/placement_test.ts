@@ -169,6 +169,67 @@ Deno.test("place() spreads 64 shards over 100 nodes that have all of them", () =
   equal(spreadOf(countsOf(ids(100), placed)), 1);
 });
 
+/** Up to four machines with up to four threads, and shards with one copy on some of them. */
+const threadedInputs: fc.Arbitrary<PlacementInput> = fc.array(
+  fc.record({
+    zone: fc.constantFrom("", "a", "b"),
+    threads: fc.array(fc.record({ isAway: rarely, isLeaving: rarely }), {
+      minLength: 1,
+      maxLength: 4,
+    }),
+  }),
+  { minLength: 1, maxLength: 4 },
+).chain((given) => {
+  const machines = given.map(({ zone, threads }, at) =>
+    threads.map((thread, place) => node(4 * at + place + 1, { ...thread, zone, machine: `m${at}` }))
+  );
+  const nodes = fc.subarray(machines, { minLength: 1 }).chain((some) =>
+    fc.tuple(...some.map((threads) => fc.constantFrom(...threads.map(({ nodeId }) => nodeId))))
+  );
+  return fc.record({
+    nodes: fc.constant(machines.flat()),
+    shards: fc.array(nodes).map((all) => all.map((nodes, groupId) => ({ groupId, nodes }))),
+    replicaCount: fc.integer({ min: 1, max: 4 }),
+    isEvened: fc.boolean(),
+  });
+});
+
+Deno.test("place() gives a machine one copy at most, and a shard as many as there are machines", () => {
+  const check = (input: PlacementInput) => {
+    const named = (some: readonly number[]) =>
+      input.nodes.filter(({ nodeId }) => some.includes(nodeId));
+    const countOf = (some: PlacementNode[]) => new Set(some.map(({ machine }) => machine)).size;
+    const takers = input.nodes.filter(({ isAway, isLeaving }) => !isAway && !isLeaving);
+    const placed = place(input);
+    for (const [at, { nodes }] of placed.entries()) {
+      equal(countOf(named(nodes)), nodes.length);
+      const machineCount = countOf([...named(input.shards[at].nodes), ...takers]);
+      equal(nodes.length, Math.min(input.replicaCount, machineCount));
+      for (const { machine, isLeaving } of named(nodes)) {
+        ok(!isLeaving || takers.every((taker) => taker.machine !== machine));
+      }
+    }
+    deepEqual(place({ ...input, shards: placed }), placed);
+  };
+  const nodes = [
+    node(1, { machine: "m", isLeaving: true }),
+    node(2, { machine: "m" }),
+    node(3, { machine: "m" }),
+  ];
+  check({ nodes, shards: [{ groupId: 2, nodes: [1] }], replicaCount: 3, isEvened: false });
+  fc.assert(fc.property(threadedInputs, check));
+});
+
+Deno.test("place() gives the threads of a machine as many shards", () => {
+  fc.assert(fc.property(threadedInputs, (input) => {
+    const nodes = input.nodes.map((one) => ({ ...one, isAway: false, isLeaving: false }));
+    const placed = place({ ...input, nodes, isEvened: true });
+    for (const threads of Map.groupBy(nodes, ({ machine }) => machine).values()) {
+      ok(spreadOf(countsOf(threads.map(({ nodeId }) => nodeId), placed)) <= 1);
+    }
+  }));
+});
+
 function stateOf(
   shards: readonly { nodes?: readonly number[]; leaderId?: number }[],
   members = membersTo(6),
@@ -209,6 +270,21 @@ Deno.test("leadersOf() takes a given leader if it has the shard, and moves no ot
     if (first.nodes.includes(leaderId)) wanted.set(0, leaderId);
     deepEqual(leadersOf(stateOf([{ ...first, leaderId }, ...others])), wanted);
   }));
+});
+
+Deno.test("leadersOf() has each thread lead, also by a chain of changes, and spreads leaders over machines", () => {
+  const members = [
+    member(1),
+    member(2, { machine: "n1" }),
+    member(3),
+    member(4, { machine: "n3" }),
+  ];
+  const leadersFor = (...all: number[][]) => [
+    ...leadersOf(stateOf(all.map((nodes) => ({ nodes })), members)).values(),
+  ];
+  deepEqual(leadersFor([1, 3], [2, 4]), [1, 4]);
+  deepEqual(leadersFor([1, 3], [2, 3], [2, 4], [1]), [3, 2, 4, 1]);
+  deepEqual(leadersFor([2, 4], [1, 3], [2, 3], [1]), [4, 3, 2, 1]);
 });
 
 Deno.test("leadersOf() leaves shards out that are not placed, unless they were given a member", () => {

@@ -25,6 +25,7 @@ export async function threadedCluster(
   await start(
     cluster,
     names.flatMap((name) => threadNames(name, counts[name])).map((one) => [one]),
+    given,
   );
   return cluster;
 }
