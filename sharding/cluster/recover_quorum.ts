@@ -64,6 +64,7 @@ import type { MemberRole } from "./member.ts";
 import { MetaMachine } from "./meta_machine.ts";
 import { memberOfId } from "./meta_state.ts";
 import { firstShards, idsOf, shardIdOf, unplaced } from "./shards_state.ts";
+import { threadDirectory, threadsIn } from "./thread_folders.ts";
 
 /** Dependencies of `recoverQuorum`. */
 export interface RecoverRequest {
@@ -135,10 +136,10 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   const { members } = machine.state;
   const folders = [own];
   const threads = threadsDirectory(dataDirectory);
-  for (const { name, isDirectory } of disk.exists(threads) ? disk.list(threads) : []) {
-    const thread = isDirectory ? readIdentity(disk, `${threads}/${name}`) : undefined;
+  for (const number of threadsIn(request)) {
+    const place = { ...request, dataDirectory: threadDirectory(dataDirectory, number) };
+    const thread = readIdentity(disk, place.dataDirectory);
     if (thread === undefined || !members.some(({ nonce }) => nonce === thread.nonce)) continue;
-    const place = { ...request, dataDirectory: `${threads}/${name}` };
     folders.push(await openFolder(place, { identity: thread, opened }));
   }
   const { role } = memberOfId(machine.state, nodeId) ?? identity;
@@ -236,6 +237,7 @@ async function openFolder(
 ): Promise<Folder> {
   const lock = await lockDataFolder({ disk, logger, dataDirectory: directory });
   opened.defer(() => lock.release());
+  await openFolderKeys({ disk, dataDirectory: directory });
   const file = new IdentityFile(disk, directory, identity);
   const log = await NodeLog.open({
     disk,
