@@ -245,6 +245,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     database: node.database,
     cluster: node.cluster,
     peers: node.peers,
+    threads: threads.all.length === 0 ? undefined : threads.all,
     node: {
       standby: node.standby,
       archives: node.archives,

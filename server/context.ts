@@ -21,6 +21,16 @@ import type {
 import { type Clock, invariant, type Logger } from "../storage/env/mod.ts";
 import type { TrailPlace } from "./access/audit_seals.ts";
 import type { Commons } from "./threads/commons.ts";
+import type { Port } from "./threads/port.ts";
+
+/** A further data thread, as the first one knows it. */
+export interface DataThread {
+  readonly name: string;
+  readonly number: number;
+  readonly port: Port;
+  /** The reason while it is not open. */
+  waiting: string | undefined;
+}
 
 /** Levels of the audit. Each includes those before it. */
 export const auditLevels = ["off", "admin", "writes", "all"] as const;
@@ -100,6 +110,8 @@ export interface AppContext {
   /** Calls to and from the other nodes. */
   readonly peers: PeerChannel;
   readonly node: NodeView;
+  /** The further data threads of the process; absent without any. */
+  readonly threads?: readonly DataThread[];
   readonly clock: Clock;
   readonly logger: Logger;
   readonly config: AppConfig;

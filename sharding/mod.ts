@@ -76,7 +76,9 @@ export {
   tidyThread,
 } from "./cluster/thread_folders.ts";
 export { ShardError, type ShardErrorCode } from "./errors.ts";
-export { checkDataFolder } from "./node/check.ts";
+export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./node/check.ts";
+export { sumOf } from "./node/figures.ts";
+export { joinedReports } from "./node/vacuum.ts";
 export { checkFolderIndexes } from "./node/index_check.ts";
 export {
   type IndexFigures,
@@ -128,7 +130,7 @@ export { type WatchOptions, watchOptionsDefault } from "./shard/watch/queue.ts";
 export { type Declaration, findIndex } from "./shard/declarations.ts";
 export { isUncertain } from "./shard/failures.ts";
 export { untilReplaced } from "./shard/group_calls.ts";
-export type { IndexCheckReport } from "./shard/index/check.ts";
+export { type IndexCheckReport, joinedIndexChecks } from "./shard/index/check.ts";
 export { prefixRange, treeRange, userKeyOf } from "./shard/key_codec.ts";
 export { partitionsOf } from "./shard/local_partitions.ts";
 export { pause } from "./shard/pause.ts";

@@ -16,6 +16,7 @@ import { wholeNumber, withExamples } from "./verb_options.ts";
 interface ClusterOptions {
   readonly nodes: number;
   readonly shards?: number;
+  readonly dataThreads: number;
   readonly basePort: number;
   readonly dataDir: string;
 }
@@ -39,6 +40,7 @@ export function addCluster(program: Command, io: CliIo): void {
     .description("run a cluster on this machine until Ctrl-C, one process per node")
     .option("--nodes <n>", "number of nodes", wholeNumber(1, 9), 3)
     .option("--shards <n>", "number of shards of a new cluster (default 1)", wholeNumber(1, 64))
+    .option("--data-threads <n>", "data threads of each node", wholeNumber(1, portStep - 1), 1)
     .option(
       "--base-port <port>",
       "API port of the first node; the next port is for the other nodes",
@@ -81,9 +83,10 @@ async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
  * Checks that all ports are free. The new nodes would take another node on one of them for a first member, and
  * join its cluster for good.
  */
-function checkPorts({ nodes, basePort }: ClusterOptions): void {
+function checkPorts({ nodes, basePort, dataThreads }: ClusterOptions): void {
   const ports = Array.from({ length: nodes }, (_, index) => basePort + index * portStep);
-  for (const port of ports.flatMap((port) => [port, port + 1])) {
+  const portsFrom = (port: number) => Array.from({ length: 1 + dataThreads }, (_, at) => port + at);
+  for (const port of ports.flatMap(portsFrom)) {
     try {
       Deno.listen({ hostname: "127.0.0.1", port }).close();
     } catch (error) {
@@ -106,7 +109,7 @@ function startNode(io: CliIo, options: ClusterOptions, index: number): LocalNode
       ...["run", "--v8-flags=--max-semi-space-size=8", "-A", "--no-prompt", main, "serve"],
       ...["--name", name, "--listen", `127.0.0.1:${port}`, "--log-level", "warn"],
       ...["--data-dir", `${givenPath(io, options.dataDir)}/${name}`],
-      ...["--cluster", peers.join(",")],
+      ...["--cluster", peers.join(","), "--data-threads", String(options.dataThreads)],
       // A cluster that exists keeps its own.
       ...(options.shards === undefined ? [] : ["--shards", String(options.shards)]),
     ],

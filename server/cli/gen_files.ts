@@ -7,7 +7,7 @@ import { isIP, isIPv4 } from "node:net";
 import { CliError, usageError } from "./cli_error.ts";
 import type { MemberRow } from "./members_verb.ts";
 
-type Member = Pick<MemberRow, "name" | "role" | "zone" | "url">;
+type Member = Pick<MemberRow, "name" | "role" | "zone" | "url" | "threads">;
 
 /** A cluster, as far as other programs have to know it. */
 export interface ClusterShape {
@@ -211,7 +211,14 @@ export function composeFile({ members, shardCount }: ClusterShape): string {
         SHARDS: String(shardCount),
       }
       : { JOIN: `${founders[0].service}:4513` };
-    const settings = { NAME: name, ROLE: role, ...(zone !== "" && { ZONE: zone }), ...way };
+    const threads = node.threads && { DATA_THREADS: String(node.threads.length) };
+    const settings = {
+      NAME: name,
+      ROLE: role,
+      ...(zone !== "" && { ZONE: zone }),
+      ...way,
+      ...threads,
+    };
     return `
   ${service}:
     <<: *node

@@ -41,6 +41,8 @@ export interface MemberRow {
   readonly comingCount?: number;
   readonly peerAddress: string;
   readonly url: string;
+  /** Its data threads, if it has several. */
+  readonly threads?: readonly MemberRow[];
 }
 
 interface EventRow {
@@ -98,6 +100,7 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
     replicas?: number | null;
   };
   const isPlaced = typeof replicas === "number";
+  const isFurther = ({ name }: MemberRow) => !members.some((member) => member.name === name);
   await printTable(
     io,
     [
@@ -113,10 +116,10 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
       "peers",
       "API",
     ],
-    members.map((member) => [
-      member.name,
+    members.flatMap(threadsOf).map((member) => [
+      isFurther(member) ? `└ ${member.name}` : member.name,
       String(member.nodeId),
-      member.role,
+      isFurther(member) ? "thread" : member.role,
       member.draining ? `${member.state}, draining` : member.state,
       ...isPlaced ? [heldShards(member)] : [],
       [ledShards(member.name, shardLeaders), member.name === metaLeader ? "meta" : ""]
@@ -125,11 +128,16 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
       member.lagEntries === null ? "" : String(member.lagEntries),
       member.zone,
       member.peerAddress,
-      member.url,
+      isFurther(member) ? "" : member.url,
     ]),
   );
   // The table is outdated: the cluster goes on without this node.
   if (typeof removed === "string") await io.write(`${removed}: ask another node\n`);
+}
+
+/** Returns the data threads of a member; itself if it has one. */
+export function threadsOf(member: MemberRow): readonly MemberRow[] {
+  return member.threads ?? [member];
 }
 
 /** Returns the number of shards that a member holds, such as `3` or `1, 2 coming`. */
@@ -340,29 +348,37 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
 /** Returns the part of the output that names the leaders. Waits while a leadership is on its way. */
 async function leaderAfter(
   client: ServerCalls,
-  { mayLead }: Order,
+  { mayLead, verb }: Order,
   answer: OrderAnswer,
 ): Promise<string> {
   if (mayLead === undefined) return "";
+  const isTarget = verb === "transfer" || verb === "failover";
   let names: string[] = [];
   for (let waitedMs = 0; waitedMs < leaderMsMax; waitedMs += leaderLookMs) {
     const cluster = await client.json("/v1/cluster").catch(() => undefined);
     // The order was carried out, so no failure to look counts. A removed node knows no leader.
     if (cluster === undefined || typeof cluster.removed === "string") return "";
-    const members = cluster.members as readonly MemberRow[];
+    const machines = cluster.members as readonly MemberRow[];
+    const members = machines.flatMap(threadsOf);
+    // An order may name a thread, or its machine.
+    const isAllowed = (member: MemberRow) => {
+      const machine = machines.find((one) => threadsOf(one).includes(member)) ?? member;
+      const verdicts = [member, machine].map((one) => mayLead(one, answer));
+      return isTarget ? verdicts.includes(true) : !verdicts.includes(false);
+    };
     const shardLeaders = cluster.shardLeaders as readonly (string | null)[];
     // A router knows only the leader of the meta group.
     const known = shardLeaders.length > 0 ? shardLeaders : [cluster.metaLeader];
     const leaders = members.filter(({ name }) => known.includes(name));
     names = leaders.map(({ name }) => name);
     const isWanted = (name: string | null) =>
-      members.some((member) => member.name === name && mayLead(member, answer));
+      members.some((member) => member.name === name && isAllowed(member));
     // A placed shard is only led by one of its nodes.
     const isOver = typeof cluster.replicas === "number"
       ? (await shardsOf(client).catch(() => [])).every(({ leader, replicas }) =>
         isWanted(leader) || !replicas.some(({ node }) => isWanted(node))
       )
-      : !known.includes(null) && leaders.every((member) => mayLead(member, answer));
+      : !known.includes(null) && leaders.every(isAllowed);
     if (isOver) return `; ${leadText(names)}`;
     await new Promise((resolve) => setTimeout(resolve, leaderLookMs));
   }

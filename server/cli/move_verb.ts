@@ -30,6 +30,8 @@ interface Move {
   readonly to: readonly string[];
 }
 
+type Zoned = Record<"name" | "zone", string>;
+
 const lookMs = 200;
 /** Looks after which a node that has not heard of the moves surely has. */
 const lookCountMin = 10;
@@ -80,7 +82,9 @@ export function addMove(program: Command, io: CliIo): void {
 /** Waits until a node that drains has no shard. @throws {CliError} if they stay. */
 export async function untilEmptied(io: CliIo, client: ServerCalls, name: string): Promise<void> {
   const held = async () =>
-    (await shardsOf(client)).filter(({ replicas }) => replicas.some(({ node }) => node === name));
+    (await shardsOf(client)).filter(({ replicas }) =>
+      replicas.some(({ node, machine }) => node === name || machine === name)
+    );
   let left = await held();
   const total = left.length;
   const progress = new Progress(io, { unit: "shards", total });
@@ -169,7 +173,8 @@ async function printMoves(io: CliIo, client: ServerCalls, moves: readonly Move[]
     }),
   );
   if (!shards.some(({ replicas }) => replicas.some(({ zone }) => zone))) return;
-  const members = (await client.json("/v1/cluster")).members as { name: string; zone: string }[];
+  const machines = (await client.json("/v1/cluster")).members as (Zoned & { threads?: Zoned[] })[];
+  const members = machines.flatMap((member) => member.threads ?? member);
   const zoneCountOf = (names: readonly string[]) =>
     new Set(names.map((name) => members.find((member) => member.name === name)?.zone || name)).size;
   for (const { shard, from, to } of moves.filter(({ from, to }) => from.length === to.length)) {

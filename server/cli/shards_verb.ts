@@ -35,6 +35,7 @@ export interface ShardRow {
   readonly putsPerSecond: number | null;
   readonly replicas: readonly {
     readonly node: string;
+    readonly machine?: string;
     readonly zone: string;
     readonly alive: boolean;
     readonly lagMs: number | null;

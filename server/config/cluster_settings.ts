@@ -67,7 +67,10 @@ export function readClusterSetup(config: ServerConfig): ClusterSetup {
 
 /** Returns the peer address of a data thread from that of the first one. @param number From 1. */
 export function threadAddress(first: string, number: number): string {
-  return first.replace(/\d+$/, (port) => port === "0" ? port : String(Number(port) + number - 1));
+  return first.replace(
+    /(?<=:)\d+$/,
+    (port) => port === "0" ? port : String(Number(port) + number - 1),
+  );
 }
 
 function whyNoThreads(config: ServerConfig, setup: ClusterSetup): string | undefined {

@@ -16,7 +16,7 @@ import { fileURLToPath } from "node:url";
 import { bucketVariables, openStore } from "../archive/open_store.ts";
 import { frontSources } from "../threads/front_count.ts";
 import { readArchives } from "./archive_settings.ts";
-import { readClusterSetup } from "./cluster_settings.ts";
+import { readClusterSetup, threadAddress } from "./cluster_settings.ts";
 import { ConfigError, formatValue, type ServerConfig, type Setting } from "./config.ts";
 import { environmentNameOf, flagOf } from "./field.ts";
 import { isLoopback } from "./values.ts";
@@ -113,11 +113,17 @@ export function narrowestCommand(
 
 /** Returns the addresses at which a node listens and finds other members; none if they cannot be known. */
 function peersOf(config: ServerConfig): { addresses?: string[]; note: string } {
-  const { peerListen, founders = [], join } = readClusterSetup(config);
-  const own = [config.word("listen"), peerListen];
+  const { peerListen, peerAdvertise, founders = [], join } = readClusterSetup(config);
+  const count = config.number("dataThreads");
+  // Other first members are taken to have as many threads.
+  const withThreads = (first: string) =>
+    Array.from({ length: count }, (_, at) => threadAddress(first, at + 1));
+  // Threads call each other as peers do, and a port that the system chooses has no name yet.
+  const called = count === 1 ? peerListen : peerAdvertise ?? peerListen.replace(/:0$/, "");
+  const own = [config.word("listen"), ...[peerListen, called].flatMap(withThreads)];
   if (join === undefined) {
     return {
-      addresses: [...own, ...founders.map(({ address }) => address)],
+      addresses: [...own, ...founders.flatMap(({ address }) => withThreads(address))],
       note:
         "Any other member, also one that has joined already, needs its peer address in --allow-net of all nodes. " +
         "So does a member that advertises another address than --cluster has.",

@@ -12,7 +12,7 @@ import type { ClusterView, MemberView, NodeId, ShardView } from "../../sharding/
 import type { AppContext } from "../context.ts";
 
 /** A node with data. */
-export type DataNode = Pick<MemberView, "nodeId" | "name" | "zone">;
+export type DataNode = Pick<MemberView, "nodeId" | "name" | "zone" | "machine">;
 
 const viewMsMax = 250;
 /** Time after which the nodes are asked again for the leaders of their shards. */
@@ -157,7 +157,10 @@ function cheapest(
   return nodes.filter((_, place) => costs[place] === least);
 }
 
-function isUsable({ role, state, isAlive, lagEntries = 0 }: MemberView): boolean {
+function isUsable(member: MemberView): boolean {
+  const { role, state, isAlive, lagEntries = 0, machine, shardCount } = member;
+  // It would only ask others, and cannot read a standby.
+  if (machine !== undefined && shardCount === 0) return false;
   return (role === "data" || role === "learner") && isAlive && state !== "expected" &&
     lagEntries <= lagEntriesMax;
 }

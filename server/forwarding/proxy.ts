@@ -237,7 +237,11 @@ export class Proxy {
       ? this.#nodes.shardOf(keyOf(exchange))
       : undefined;
     const leader = isSpreadable(operation, exchange) ? undefined : this.#nodes.leader(shard);
-    const node = leader ?? await this.#nodes.spread(exchange, shard);
+    const chosen = leader ?? await this.#nodes.spread(exchange, shard);
+    // The first thread speaks for its machine.
+    const node = chosen?.machine !== undefined && exchange.path.startsWith("/v1/admin/")
+      ? cluster.members().find(({ name }) => name === chosen.machine)
+      : chosen;
     if (node === undefined) throw new ShardError("no_leader", "Cannot answer: no node has data");
     if (node.name === nodeName) return undefined;
     const onEnd = this.#nodes.begin(node);

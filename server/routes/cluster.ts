@@ -10,7 +10,9 @@ import {
   type ClusterView,
   groupTitle,
   memberRoles,
+  type MemberView,
   type RecoveryView,
+  sumOf,
 } from "../../sharding/mod.ts";
 import { formatHostPort, parseHostPort } from "../config/values.ts";
 import { RequestError } from "../errors.ts";
@@ -131,7 +133,7 @@ const orders: Readonly<Record<string, Order>> = {
   ),
 };
 
-const memberSchema = objectSchema("Member", {
+const memberProperties = {
   name: "string",
   nodeId: "integer",
   role: role.schema,
@@ -147,6 +149,13 @@ const memberSchema = objectSchema("Member", {
   comingCount: described("integer", "Shards that are on their way to the member"),
   peerAddress: "string",
   url: "string",
+} as const;
+const memberSchema = objectSchema("Member", {
+  ...memberProperties,
+  "threads?": described(
+    listSchema(objectSchema("DataThread", memberProperties)),
+    "Its data threads if it has several, the first one first. Its counts are their sums",
+  ),
 });
 const clusterSchema = objectSchema("Cluster", {
   clusterId: "string",
@@ -307,20 +316,32 @@ function clusterObject(view: ClusterView): object {
       splitWritesPerSecond: view.settings.splitWritesPerSecond ?? 0,
     },
     replicas: view.replicaCount ?? null,
-    members: view.members.map((member) => ({
-      name: member.name,
-      nodeId: member.nodeId,
-      role: member.role,
-      state: member.state,
-      zone: member.zone,
-      alive: member.isAlive,
-      draining: member.isDraining,
-      lagEntries: member.lagEntries ?? null,
-      shardCount: member.shardCount,
-      comingCount: member.comingCount,
-      peerAddress: member.peerAddress,
-      url: member.apiUrl,
-    })),
+    members: view.members.filter(({ machine }) => machine === undefined).map((first) => {
+      const further = view.members.filter(({ machine }) => machine === first.name);
+      if (further.length === 0) return memberObject(first);
+      const byName = new Intl.Collator("en", { numeric: true });
+      const threads = [first, ...further].map(memberObject)
+        .sort((left, right) => byName.compare(left.name, right.name));
+      const { shardCount, comingCount } = sumOf(threads);
+      return { ...threads[0], shardCount, comingCount, threads };
+    }),
+  };
+}
+
+function memberObject(member: MemberView) {
+  return {
+    name: member.name,
+    nodeId: member.nodeId,
+    role: member.role,
+    state: member.state,
+    zone: member.zone,
+    alive: member.isAlive,
+    draining: member.isDraining,
+    lagEntries: member.lagEntries ?? null,
+    shardCount: member.shardCount,
+    comingCount: member.comingCount,
+    peerAddress: member.peerAddress,
+    url: member.apiUrl,
   };
 }
 

@@ -8,6 +8,7 @@ import { type ClusterAdmin, ShardError } from "../../sharding/mod.ts";
 import type { ProblemCode, ProblemDetails } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
+import { machineState } from "../threads/machine.ts";
 import { duration } from "../wire/fields.ts";
 import { objectSchema } from "../wire/schemas.ts";
 
@@ -65,13 +66,16 @@ export const healthRoutes: readonly Route[] = [
     query: { max_lag: duration() },
     answer: objectSchema("Replica", { replica: yes, lagMs: "integer" }),
     problems,
-    handle(exchange, { max_lag: lagMsMax = Infinity }) {
-      const { closing, cluster: { removal, lagMs = Infinity } } = exchange.context;
+    async handle(exchange, { max_lag: lagMsMax = Infinity }) {
+      const { lagMs = Infinity, absence } = await machineState(exchange.context);
+      const { closing, cluster: { removal } } = exchange.context;
       const refuse = (code: ProblemCode, reason: string, details?: ProblemDetails) =>
         exchange.problem(code, `No replica: ${reason}`, { replica: false, ...details });
       if (closing.aborted) return refuse("stopping", "the server is stopping");
       if (removal !== undefined) return refuse("removed", removal);
-      if (lagMs === Infinity) return refuse("no_leader", "this node holds no data, or none yet");
+      if (lagMs === Infinity) {
+        return refuse("no_leader", absence || "this node holds no data, or none yet");
+      }
       const wholeMs = Math.round(lagMs);
       return lagMs > lagMsMax
         ? refuse("no_leader", `the data is ${wholeMs} ms behind`, { lagMs: wholeMs })
@@ -117,10 +121,12 @@ async function answerReady(exchange: Exchange): Promise<Response> {
 }
 
 /** Answers that the node is ready, and what an operator should know nevertheless. */
-function answerYes(exchange: Exchange, lack?: string): Response {
-  const { cluster: { damage, clockProblem }, node: { shortage } } = exchange.context;
+async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
+  const { damage, shortage, absence } = await machineState(exchange.context);
+  const { clockProblem } = exchange.context.cluster;
   const warnings = [
     lack,
+    absence && `A data thread takes no part: ${absence}`,
     damage && `Data is damaged: ${damage}`,
     shortage && `The disk is full: ${shortage}`,
     clockProblem,

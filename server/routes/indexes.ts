@@ -23,6 +23,7 @@ import { RequestError } from "../errors.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
+import { checkMachineIndexes } from "../threads/machine.ts";
 import { boolean, readFields, schemaOf, text, unreadable, type ValuesOf } from "../wire/fields.ts";
 import { keyDetails, keyShown, keyText, prefixDetails } from "../wire/keys.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
@@ -178,7 +179,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
         jobs.start(exchange, {
           kind: "indexCheck",
           parameters: {},
-          run: async () => indexCheckObject(await node.checkIndexes()),
+          run: async () => indexCheckObject(await checkMachineIndexes(context)),
         }),
     }),
   ];

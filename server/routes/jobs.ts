@@ -20,6 +20,7 @@ import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Proxy } from "../forwarding/proxy.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
+import { checkMachine } from "../threads/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 
 const jobKinds = [
@@ -197,10 +198,7 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
         jobs.start(exchange, {
           kind: "check",
           parameters: {},
-          run: (onProgress) =>
-            exchange.context.node.check(({ checkedBytes, totalBytes }) =>
-              onProgress({ doneBytes: checkedBytes, totalBytes })
-            ),
+          run: (onProgress) => checkMachine(exchange.context, onProgress),
         }),
     }),
     route({

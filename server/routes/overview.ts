@@ -7,7 +7,7 @@
  * @module
  */
 import process from "node:process";
-import type { ClusterAdmin, ShardView } from "../../sharding/mod.ts";
+import { type ClusterAdmin, type ShardView, sumOf } from "../../sharding/mod.ts";
 import type { AppContext } from "../context.ts";
 import { archiverOf } from "../forwarding/archivers.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
@@ -65,6 +65,7 @@ const nodeSchema = objectSchema("NodeOverview", {
   putsPerSecond: "number|null",
   cpuRatio: described("number|null", "CPU time as a part of one core"),
   disk: nullable(diskSchema),
+  "threadCount?": described("integer", "Its data threads, if several. The figures are of all"),
 });
 const archiveSchema = objectSchema("ArchiveOverview", {
   target: "string",
@@ -236,7 +237,10 @@ function overviewOf(
 ): object {
   const { cluster, config, node } = context;
   const members = cluster.members().filter(({ isExpected }) => !isExpected);
-  const nodes = members.map((member) => nodeObject(context, member, { shards, told }));
+  const threads = members.map((member) => nodeObject(context, member, { shards, told }));
+  const threadsOf = (name: string) => threads.filter((_, at) => members[at].machine === name);
+  const nodes = threads.filter((_, at) => members[at].machine === undefined)
+    .map((first) => machineObject(first, threadsOf(first.name)));
   const figures = [...told.values()];
   const archives = node.archives.states().map((state) => ({
     target: state.target,
@@ -248,7 +252,8 @@ function overviewOf(
   const voters = nodes.filter(({ role }) => role === "data" || role === "witness");
   const shardVoters = shards.map(({ replicas }) =>
     voters.filter(({ name, role }) =>
-      role === "witness" || replicas.some(({ node, move }) => node === name && move !== "coming")
+      role === "witness" ||
+      replicas.some(({ node, machine = node, move }) => machine === name && move !== "coming")
     )
   );
   const spareCounts = [voters, ...shardVoters].map((group) =>
@@ -276,7 +281,13 @@ function overviewOf(
       undefined,
     );
   const shownLinks = isOperator ? links : links?.map((link) => ({ ...link, detail: undefined }));
-  const facts: ClusterFacts = { nodes, shards, archives, told, links: shownLinks };
+  // A further thread is silent by itself only beside a first one that answers, and has the disk and the clock of that.
+  const judged = nodes.flatMap((first) => [first, ...first.alive ? threadsOf(first.name) : []]);
+  const own = [...told].map(([name, one]) => {
+    const isFirst = nodes.some((first) => first.name === name);
+    return [name, isFirst ? one : { ...one, disk: null, clockProblem: null }] as const;
+  });
+  const facts = { nodes: judged, shards, archives, told: new Map(own), links: shownLinks };
   return {
     node: config.nodeName,
     metaLeader,
@@ -307,6 +318,26 @@ function standbyObject({ node }: AppContext) {
     isRestore: until !== undefined,
     lagMs: position === 0 ? null : Math.round(lagMs),
     delayMs,
+  };
+}
+
+type NodeObject = ReturnType<typeof nodeObject>;
+
+function machineObject(first: NodeObject, further: readonly NodeObject[]): NodeObject {
+  if (further.length === 0) return first;
+  const all = [first, ...further];
+  const sum = <Name extends keyof NodeObject>(name: Name) => {
+    const known = all.map((thread) => thread[name]).filter((value) => value !== null);
+    return (known.length === 0 ? null : sumOf(known)) as NodeObject[Name];
+  };
+  const { totalBytes = null, freeBytes = null } = first.disk ?? {};
+  const disk = sum("disk");
+  return {
+    ...first,
+    ...{ threadCount: all.length, leadsCount: sum("leadsCount"), shardCount: sum("shardCount") },
+    ...{ getsPerSecond: sum("getsPerSecond"), putsPerSecond: sum("putsPerSecond") },
+    lagMs: first.lagMs === null ? null : Math.max(...all.map(({ lagMs }) => lagMs ?? 0)),
+    disk: disk && { ...disk, totalBytes, freeBytes },
   };
 }
 

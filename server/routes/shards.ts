@@ -29,6 +29,7 @@ const shardSchema = objectSchema("Shard", {
   putsPerSecond: described("number|null", "Writes of any kind, over the last seconds"),
   replicas: listSchema(objectSchema("Replica", {
     node: "string",
+    "machine?": described("string", "Set on a further data thread: the node that it belongs to"),
     zone: "string",
     alive: described("boolean", "True if the node that answers is connected to this one"),
     lagMs: described("integer|null", "Time by which the copy may be behind; null where unknown"),
@@ -122,8 +123,9 @@ function shardObject(shard: ShardView): object {
     state,
     sizeBytes: sizeBytes ?? null,
     putsPerSecond: writesPerSecond === undefined ? null : rounded(writesPerSecond),
-    replicas: replicas.map(({ node, zone, isAlive, lagMs, move }) => ({
+    replicas: replicas.map(({ node, machine, zone, isAlive, lagMs, move }) => ({
       node,
+      ...machine && { machine },
       zone,
       alive: isAlive,
       lagMs: lagMs === undefined ? null : Math.round(lagMs),

@@ -17,6 +17,7 @@ import type { RequestServer } from "../middleware/serve.ts";
 import { SharedBody } from "../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../telemetry/metrics.ts";
 import { ProcessSampler } from "../telemetry/process_sampler.ts";
+import { machineState } from "../threads/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 import { productVersion } from "../version.ts";
 import { linksInTime, linkStatistics } from "./links.ts";
@@ -74,15 +75,16 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
         uptimeMs: "number",
         statistics: "object",
       }),
-      handle(exchange) {
+      async handle(exchange) {
         const { config: { nodeName }, node, cluster } = exchange.context;
+        const { lagMs, encryption } = await machineState(exchange.context);
         return exchange.answerObject({
           node: nodeName,
           version: productVersion,
           role: cluster.members().find(({ name }) => name === nodeName)?.role ?? "data",
           leader: cluster.isMetaLeader,
           dataLeader: cluster.isDataLeader,
-          lagMs: cluster.lagMs === undefined ? null : Math.round(cluster.lagMs),
+          lagMs: lagMs === undefined ? null : Math.round(lagMs),
           standby: standbyLag(node),
           archives: node.archives.states().map((archive) => {
             const status = node.archives.status(archive.target);
@@ -93,7 +95,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
               rpoMs: status?.rpoMs ?? null,
             };
           }),
-          encryption: node.encryption(),
+          encryption,
           stopping: closing.aborted,
           removed: cluster.removal ?? null,
           startedAt,
@@ -130,7 +132,8 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
 async function readMetrics(server: RequestServer, sampler: ProcessSampler): Promise<string> {
   const { node, config, clock } = server.context;
   const statistics = node.statistics();
-  const [cluster, links] = await Promise.all([
+  const [{ encryption }, cluster, links] = await Promise.all([
+    machineState(server.context),
     clusterStatistics(server.context),
     linksInTime(server.context, clock.monotonicMs() + viewMsMax),
     server.fronts?.gather(),
@@ -143,7 +146,7 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     buildInfo: { [productVersion]: { [Deno.version.deno]: 1 } },
     valueSizeBytesMax: config.valueSizeBytesMax,
     standby: { lagMs: standbyLag(node)?.lagMs },
-    encryptionBytes: node.encryption().bytesByKeyId,
+    encryptionBytes: encryption.bytesByKeyId,
     http: server.statistics(),
     audit: server.audit.counts,
     ...server.quotas.statistics(),

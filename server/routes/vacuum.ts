@@ -11,6 +11,12 @@ import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import {
+  machineHolders,
+  releaseOnMachine,
+  reportMachine,
+  vacuumMachine,
+} from "../threads/machine.ts";
+import {
   boolean,
   type Field,
   integer,
@@ -89,20 +95,21 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
       others: { 200: objectSchema("Released", { released: { const: true } }) },
       problems: ["not_found", "key_too_large", "refused"],
       async handle(exchange) {
-        const { node, database } = exchange.context;
+        const { context } = exchange;
+        const { node, database } = context;
         const { value } = await exchange.readMessage({ isOptional: true });
         const fields = readFields(vacuumFields, value);
         if (fields.release !== undefined) return release(exchange, { ...fields });
         const { report, ioBytesPerSecond } = fields;
         const prefix = readPrefix(fields.prefix, fields.prefixBase64);
         const shown = prefix === undefined ? {} : prefixDetails(prefix);
-        node.checkVacuum();
+        if (context.threads === undefined) node.checkVacuum();
         if (!report) {
           return jobs.start(exchange, {
             kind: "vacuum",
             parameters: { ...shown, ioBytesPerSecond },
             run(onProgress) {
-              const own = node.vacuum({ prefix, ioBytesPerSecond, onProgress });
+              const own = vacuumMachine(context, { prefix, ioBytesPerSecond, onProgress });
               if (prefix !== undefined || node.encryption().keyId === null) return own;
               return own.then(async (result) => ({
                 ...result,
@@ -118,7 +125,11 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
           kind: "vacuumReport",
           parameters: shown,
           run: async (onProgress) =>
-            vacuumReportObject(await node.vacuumReport({ prefix, onProgress }), database),
+            vacuumReportObject(
+              await reportMachine(context, { prefix, onProgress }),
+              database,
+              context.threads && await machineHolders(context),
+            ),
         });
       },
     }),
@@ -133,7 +144,12 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
         watermark: described(versionstamp, "Oldest readable version of keys without a rule"),
         watermarkTime: time,
       }),
-      handle: (exchange) => exchange.answerObject(holdersObject(exchange.context.database)),
+      async handle(exchange) {
+        const { context } = exchange;
+        return exchange.answerObject(
+          holdersObject(context.database, await machineHolders(context)),
+        );
+      },
     }),
   ];
 }
@@ -150,14 +166,16 @@ export function readPrefix(
   return given === undefined || given === "" ? undefined : checkKey(given);
 }
 
-function release(
+async function release(
   exchange: Exchange,
   { release: id, ...others }: Record<string, unknown>,
-): Response {
+): Promise<Response> {
   const [other] = Object.keys(others);
   if (other !== undefined) throw unreadable({ field: other }, "release is given as well");
   const { database } = exchange.context;
-  if (database.releaseHolder(String(id))) return exchange.answerObject({ released: true });
+  if (await releaseOnMachine(exchange.context, String(id))) {
+    return exchange.answerObject({ released: true });
+  }
   if (!database.holders().some((holder) => holderId(holder) === id)) {
     throw new RequestError("not_found", "Cannot release: there is no holder with that id");
   }
@@ -171,6 +189,7 @@ function release(
 export function vacuumReportObject(
   report: VacuumReport,
   database: Pick<Database, "holders" | "retention">,
+  holders: readonly Holder[] = database.holders(),
 ): Record<string, unknown> {
   const { version, memory, levels, prefixes, totals, sizeBytes, bloat, folderBytes } = report;
   return {
@@ -188,17 +207,18 @@ export function vacuumReportObject(
     bloat,
     folderBytes,
     retention: retentionObject(database.retention(), false),
-    ...holdersObject(database),
+    ...holdersObject(database, holders),
   };
 }
 
 /** Returns all holders, the oldest version first, and the watermark. */
 export function holdersObject(
   database: Pick<Database, "holders" | "retention">,
+  holders: readonly Holder[] = database.holders(),
 ): Record<string, unknown> {
   const { oldestVersion } = database.retention();
   return {
-    holders: database.holders().map(holderObject),
+    holders: holders.map(holderObject),
     watermark: versionstampText(oldestVersion),
     watermarkTime: timeText(oldestVersion),
   };

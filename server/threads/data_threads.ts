@@ -23,6 +23,7 @@ import type { Logger } from "../../storage/env/mod.ts";
 import { type ClusterSetup, threadAddress } from "../config/cluster_settings.ts";
 import { ConfigError, type ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
+import type { DataThread } from "../context.ts";
 import { closePort, errorOf, type PlainError, Port, type PortEnd, portEnds } from "./port.ts";
 
 /** The first message to a thread. Each later one is its end of a port to a front. */
@@ -49,15 +50,6 @@ export interface DataThreadsConfig extends MachineFolder {
   readonly logger: Logger;
   readonly closing: AbortSignal;
   onFatal(error: unknown): void;
-}
-
-/** A further thread. */
-export interface DataThread {
-  readonly name: string;
-  readonly number: number;
-  readonly port: Port;
-  /** The reason while it is not open. */
-  waiting: string | undefined;
 }
 
 const entry = new URL("./data_worker.ts", import.meta.url);
@@ -128,7 +120,7 @@ export class DataThreads {
   /** Has all hand their leaderships over and close, at once. */
   async close(): Promise<void> {
     await Promise.all(
-      this.#threads.splice(0).map(async ({ port, worker }) => {
+      this.#threads.map(async ({ port, worker }) => {
         // One that has failed is told of already.
         await port.call("close").catch((error) => port.isClosed || this.#config.onFatal(error));
         port.close();

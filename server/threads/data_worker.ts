@@ -12,6 +12,7 @@ import { readArchives } from "../config/archive_settings.ts";
 import { ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { type ThreadOpening, threadSettings, type ThreadStart } from "./data_threads.ts";
+import { serveMachine } from "./machine.ts";
 import { plainError, Port, type PortEnd } from "./port.ts";
 
 const scope = globalThis as unknown as Pick<Worker, "onmessage" | "postMessage">;
@@ -61,6 +62,7 @@ function serve(start: ThreadStart): void {
         return undefined;
       });
     }
+    serveMachine(port, assembly.requests.context);
     if (renewed !== undefined) assembly.renew(renewed);
   };
   port.handle("open", (given: ThreadOpening) => opening = open(given));

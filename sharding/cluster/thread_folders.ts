@@ -32,11 +32,12 @@ export function threadDirectory(dataDirectory: string, number: number): string {
   return `${threadsDirectory(dataDirectory)}/${number}`;
 }
 
-/** Returns the numbers of the further threads that have a folder, rising. */
+/** Returns the numbers of the further threads that have data, rising. */
 export function threadsIn({ disk, dataDirectory }: MachineFolder): number[] {
   const directory = threadsDirectory(dataDirectory);
   return (disk.exists(directory) ? disk.list(directory) : [])
     .filter(({ name }) => /^[1-9]\d?$/.test(name)).map(({ name }) => Number(name))
+    .filter((number) => hasData(disk, threadDirectory(dataDirectory, number)))
     .sort((left, right) => left - right);
 }
 
@@ -54,7 +55,7 @@ export function checkThreadCount(folder: MachineFolder, name: string, count: num
     const directory = threadDirectory(dataDirectory, number);
     const identity = identityIn(disk, directory);
     const own = threadName(name, number);
-    if (!hasData(disk, directory) || isRemoved(folder, directory, identity)) continue;
+    if (isRemoved(folder, directory, identity)) continue;
     if (identity !== undefined && identity.nodeName !== own) {
       const found =
         `it belongs to ${identity.nodeName}, and a node with data threads keeps its name`;
@@ -82,9 +83,6 @@ export async function tidyThread(
   const { disk, dataDirectory, logger } = folder;
   const directory = threadDirectory(dataDirectory, number);
   const identity = identityIn(disk, directory);
-  // What a crash has left of the last time.
-  const gone = `${directory}.gone`;
-  disk.removeDirectory(gone);
   if (identity === undefined) return false;
   if (!isRemoved(folder, directory, identity)) {
     if (identity.clusterId === identityIn(disk, dataDirectory)?.clusterId) return false;
@@ -95,6 +93,9 @@ export async function tidyThread(
   // After a removal by force it may have the last copy.
   const hasShards = heldShards(identity).serving.length > 0;
   const keptAs = hasShards ? `${directory}.removed-${identity.nodeId}` : undefined;
+  const gone = `${directory}.gone`;
+  // A crash may have left one.
+  disk.removeDirectory(gone);
   disk.rename(directory, keptAs ?? gone);
   await disk.syncDirectory(threadsDirectory(dataDirectory));
   disk.removeDirectory(gone);

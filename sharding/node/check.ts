@@ -35,6 +35,7 @@ import {
 import { checkFolderKeys } from "../cluster/folder_keys.ts";
 import { readIdentity } from "../cluster/identity.ts";
 import { readMetaFile } from "../cluster/meta_machine.ts";
+import { threadDirectory, threadsIn } from "../cluster/thread_folders.ts";
 import { SharedProgress, sumOf } from "./figures.ts";
 import type { ShardParts } from "./shard.ts";
 
@@ -122,12 +123,33 @@ async function checkTrees(
 }
 
 /**
- * Checks a closed data folder.
+ * Checks a closed data folder, with those of its threads.
  *
  * @throws {StorageError} `io` if a process has it open; `key_missing`.
  * @throws {DiskError} if there is no such folder.
  */
 export async function checkDataFolder(request: FolderCheckRequest): Promise<NodeCheckReport> {
+  const reports: [number, NodeCheckReport][] = [[1, await checkFolder(request)]];
+  for (const number of threadsIn(request)) {
+    const dataDirectory = threadDirectory(request.dataDirectory, number);
+    reports.push([number, await checkFolder({ ...request, dataDirectory })]);
+  }
+  return joinedChecks(reports);
+}
+
+/** Returns the reports of threads, each behind its number, as that of their machine. */
+export function joinedChecks(
+  reports: readonly (readonly [number, NodeCheckReport])[],
+): NodeCheckReport {
+  if (reports.length === 1) return reports[0][1];
+  const problems = reports.flatMap(([number, { problems }]) =>
+    problems.map((one) => number === 1 ? one : { ...one, file: `threads/${number}/${one.file}` })
+  );
+  const sums = sumOf(reports.map(([, report]) => ({ ...report, problems: [] })));
+  return { ...sums, isSound: problems.length === 0, problems };
+}
+
+async function checkFolder(request: FolderCheckRequest): Promise<NodeCheckReport> {
   const { disk, clock, dataDirectory, onProgress } = request;
   const lock = lockForCheck(disk, dataDirectory);
   try {

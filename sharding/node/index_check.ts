@@ -15,6 +15,7 @@ import {
 } from "../../storage/mod.ts";
 import { groupDirectory } from "../cluster/data_folder.ts";
 import { heldShards, readIdentity } from "../cluster/identity.ts";
+import { threadDirectory, threadsIn } from "../cluster/thread_folders.ts";
 import { toShardError } from "../shard/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
 import { spanOf, type SpanReader } from "../shard/index/claim_check.ts";
@@ -57,6 +58,10 @@ export async function checkFolderIndexes(
   try {
     await using opened = new AsyncDisposableStack();
     const shards = await shardsIn(request, opened);
+    for (const number of threadsIn(request)) {
+      const dataDirectory = threadDirectory(request.dataDirectory, number);
+      shards.push(...await shardsIn({ ...request, dataDirectory }, opened));
+    }
     return await checkIndexes(shards.map(({ replica }) => replica), request.clock, (treeKey) => {
       const shard = shards.find(({ has }) => has(treeKey.slice(1)));
       return Promise.resolve(shard && spanOf(shard.replica, treeKey));

@@ -78,6 +78,11 @@ export async function vacuumReport(
     const options = { ...rangeOf(request.prefix), onProgress };
     reports.push(await shards[place].engine.vacuumReport(options));
   }
+  return joinedReports(reports);
+}
+
+/** Returns the reports of several shards or threads as one. */
+export function joinedReports(reports: readonly VacuumReport[]): VacuumReport {
   if (reports.length === 1) return reports[0];
   const sizeBytes = sumOf(reports.map((report) => report.sizeBytes));
   const storedLiveBytes = sumOf(

@@ -28,7 +28,8 @@ import type { NodeProcess } from "./node_process.ts";
 
 /** Options of a run. */
 export interface ChaosOptions
-  extends Pick<ClusterOptions, "directory" | "nodeCount" | "shardCount" | "machines"> {
+  extends
+    Pick<ClusterOptions, "directory" | "nodeCount" | "shardCount" | "threadCount" | "machines"> {
   readonly seed: number;
   readonly clientCount: number;
   /** Pause of a client between two steps. */

@@ -12,6 +12,7 @@ Deno.test({
         seed,
         nodeCount: seed % 3 === 0 ? 5 : 3,
         ...seed % 6 === 0 && { shardCount: 4 },
+        ...seed % 5 === 0 && { shardCount: 4, threadCount: 2 },
         directory: Deno.makeTempDirSync({ prefix: "ankylo_chaos_" }),
         clientCount: 8,
         durationMs: 25_000,

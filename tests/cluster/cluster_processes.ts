@@ -17,6 +17,8 @@ export interface ClusterOptions {
   readonly directory: string;
   readonly nodeCount: number;
   readonly shardCount?: number;
+  /** Data threads of each node. */
+  readonly threadCount?: number;
   /** More arguments of `ankylo serve`, for each. */
   readonly arguments?: readonly string[];
   /** More for one node, by its place from 0. */
@@ -38,6 +40,8 @@ export interface ClusterPicture {
   readonly shardLeaders: readonly (string | null)[];
   readonly members: readonly {
     readonly name: string;
+    readonly nodeId: number;
+    readonly threads?: readonly { readonly nodeId: number }[];
     readonly state: string;
     readonly alive: boolean;
     readonly lagEntries: number | null;
@@ -50,6 +54,8 @@ export class ClusterProcesses {
   readonly #relays: Relay[] = [];
   readonly #places: { host: string; apiPort: number; peerPort: number; address: string }[] = [];
   readonly #options: ClusterOptions;
+  /** The places of data threads and their nodes by their ids, as far as a picture has shown them. */
+  readonly #threadPlaces = new Map<number, number>();
   readonly #retired = new Set<NodeProcess>();
   /** Connections that are cut, by the places of their nodes. */
   readonly cuts: RelayCuts = new Set();
@@ -92,6 +98,7 @@ export class ClusterProcesses {
 
   /** Cuts some ways, such as `1>3`, and mends all others. */
   async cut(ways: readonly string[]): Promise<void> {
+    if (this.#options.threadCount) await Promise.all(this.running.map((one) => this.picture(one)));
     this.cuts.clear();
     for (const way of ways) this.cuts.add(way);
     await this.machines?.lose(ways, 100);
@@ -120,7 +127,12 @@ export class ClusterProcesses {
         signal: AbortSignal.timeout(2_000),
       });
       const body = await response.text();
-      return response.ok ? JSON.parse(body) : undefined;
+      const picture: ClusterPicture | undefined = response.ok ? JSON.parse(body) : undefined;
+      for (const { name, threads = [] } of picture?.members ?? []) {
+        const place = this.nodes.findIndex(({ setting }) => setting.name === name);
+        for (const { nodeId } of threads) this.#threadPlaces.set(nodeId, place);
+      }
+      return picture;
     } catch {
       return undefined;
     }
@@ -154,13 +166,19 @@ export class ClusterProcesses {
   /** Finds ports and an address for one more node. @returns Its place. */
   async #addPlace(): Promise<number> {
     const index = this.#places.length;
-    const { machines, isDirect } = this.#options;
-    const [apiPort, peerPort] = machines === undefined ? freePorts(2) : [4_512, 4_513];
+    const { machines, isDirect, threadCount = 1 } = this.#options;
+    const [apiPort, peerPort] = machines === undefined
+      ? freePorts(1 + threadCount)
+      : [4_512, 4_513];
     const host = machines?.hostOf(index) ?? "127.0.0.1";
-    if (machines === undefined && isDirect !== true) {
-      this.#relays.push(new Relay({ index, peerPort, cuts: this.cuts }));
-    }
-    const address = this.#relays.at(index)?.address ?? `${host}:${peerPort}`;
+    // The threads of a node advertise ports in a row.
+    const ports = machines || isDirect ? [] : threadCount === 1 ? [0] : freePorts(threadCount);
+    const relays = ports.map((port, at) => {
+      const places = this.#threadPlaces;
+      return new Relay({ index, peerPort: peerPort + at, cuts: this.cuts, port, places });
+    });
+    this.#relays.push(...relays);
+    const address = relays.at(0)?.address ?? `${host}:${peerPort}`;
     this.#places.push({ host, apiPort, peerPort, address });
     await machines?.add(index);
     return index;
@@ -168,7 +186,7 @@ export class ClusterProcesses {
 
   #add(index: number, way: readonly string[]): NodeProcess {
     const { host, apiPort, peerPort, address } = this.#places[index];
-    const { directory, machines, hasShim } = this.#options;
+    const { directory, machines, hasShim, threadCount } = this.#options;
     const secretPath = `${directory}/secret`;
     if (machines !== undefined && index === 0) Deno.writeTextFileSync(secretPath, secret);
     const node = new NodeProcess({
@@ -188,6 +206,7 @@ export class ClusterProcesses {
         ...way,
         ...["--peer-advertise", address, "--advertise", `http://${host}:${apiPort}`],
         ...(machines ? ["--access-token", secret, "--cluster-secret-file", secretPath] : []),
+        ...threadCount ? ["--data-threads", String(threadCount)] : [],
         ...this.#options.arguments ?? [],
         ...this.#options.argumentsOf?.(index) ?? [],
       ],

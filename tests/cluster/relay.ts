@@ -12,6 +12,8 @@ import { callerOfHello } from "./hello.ts";
 /** Ways that are cut: `1>3` from the node at place 1 to that at place 3, `1>3 bulk` for one purpose. */
 export type RelayCuts = Set<string>;
 
+type Places = ReadonlyMap<number, number>;
+
 const pollMs = 20;
 const chunkSizeBytes = 65_536;
 
@@ -22,6 +24,7 @@ export class Relay {
   readonly #index: number;
   readonly #peerPort: number;
   readonly #cuts: RelayCuts;
+  readonly #places: Places | undefined;
   readonly #listener: Deno.TcpListener;
   readonly #open = new Set<Deno.TcpConn>();
   /** Each ends a wait for a way to be mended. */
@@ -30,12 +33,18 @@ export class Relay {
   /** Accepted connections. */
   acceptedCount = 0;
 
-  /** @param options.index The place of the node behind it. */
-  constructor(options: { index: number; peerPort: number; cuts: RelayCuts }) {
+  /**
+   * @param options.index The place of the node behind it.
+   * @param options.places Places by the ids of members, where an id is not the place + 1.
+   */
+  constructor(
+    options: { index: number; peerPort: number; cuts: RelayCuts; port?: number; places?: Places },
+  ) {
+    this.#places = options.places;
     this.#index = options.index;
     this.#peerPort = options.peerPort;
     this.#cuts = options.cuts;
-    this.#listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+    this.#listener = Deno.listen({ hostname: "127.0.0.1", port: options.port ?? 0 });
     this.address = `127.0.0.1:${this.#listener.addr.port}`;
     // It ends with the listener.
     this.#accept().catch(() => this.close());
@@ -70,9 +79,11 @@ export class Relay {
       this.#open.add(outbound);
       inbound.setNoDelay(true);
       outbound.setNoDelay(true);
-      const { source, purpose } = caller ?? { source: "", purpose: "ask" };
-      const there = [`${source}>${this.#index}`, `${source}>${this.#index} ${purpose}`];
-      const back = [`${this.#index}>${source}`, `${this.#index}>${source} ${purpose}`];
+      const { purpose = "ask" } = caller ?? {};
+      const source = () => caller ? this.#places?.get(caller.source + 1) ?? caller.source : "";
+      const waysOf = (way: string) => [way, `${way} ${purpose}`];
+      const there = () => waysOf(`${source()}>${this.#index}`);
+      const back = () => waysOf(`${this.#index}>${source()}`);
       await this.#passes(there);
       await writeAll(outbound, hello);
       await Promise.race([
@@ -90,7 +101,7 @@ export class Relay {
     }
   }
 
-  async #pump(source: Deno.TcpConn, target: Deno.TcpConn, ways: string[]): Promise<void> {
+  async #pump(source: Deno.TcpConn, target: Deno.TcpConn, ways: () => string[]): Promise<void> {
     const chunk = new Uint8Array(chunkSizeBytes);
     for (;;) {
       const sizeBytes = await source.read(chunk);
@@ -101,8 +112,8 @@ export class Relay {
   }
 
   /** Resolves once none of its names is cut. */
-  async #passes(ways: readonly string[]): Promise<void> {
-    while (ways.some((way) => this.#cuts.has(way)) && !this.#isClosed) {
+  async #passes(ways: () => readonly string[]): Promise<void> {
+    while (ways().some((way) => this.#cuts.has(way)) && !this.#isClosed) {
       await this.#nap();
     }
   }

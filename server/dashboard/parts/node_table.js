@@ -29,8 +29,9 @@ export function DiskBar({ disk }) {
   return html`<${Bar} parts=${parts} whole=${disk.totalBytes} label=${label} />`;
 }
 
-function describe({ role, zone, draining }) {
-  const words = [role !== "data" && role, zone && `zone ${zone}`, draining && "ready to stop"];
+function describe({ role, zone, draining, threadCount }) {
+  const threads = threadCount && `${threadCount} data threads`;
+  const words = [role !== "data" && role, threads, zone && `zone ${zone}`, draining && "ready to stop"];
   return words.filter(Boolean).map((word) => ` ${word}`).join(",");
 }
 

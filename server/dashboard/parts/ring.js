@@ -50,11 +50,12 @@ function Plates({ shards, nodes, chosen, choose, highlight }) {
   const seam = 0.13, thickness = Math.min(26, 84 / nodes.length);
   const radiusOf = (track) => outermost - track * (thickness + 3);
   const plateOf = (shard) => (copy) => {
-    const outer = radiusOf(nodes.findIndex((node) => node.name === copy.node));
+    const name = copy.machine ?? copy.node;
+    const outer = radiusOf(nodes.findIndex((node) => node.name === name));
     const state = stateOf(shard, copy);
     const inner = outer - thickness * (state === "lagging" ? 0.5 : 1);
     const [from, to] = [shard.start, shard.end].map((hash) => turnOf(hash) * (1 - seam));
-    const kind = `plate ${state} ${highlight && highlight !== copy.node ? "dim" : ""}`;
+    const kind = `plate ${state} ${highlight && highlight !== name ? "dim" : ""}`;
     return html`<path class=${kind} d=${piece(inner, outer, from, to)} />`;
   };
   return html`<g class="plates">

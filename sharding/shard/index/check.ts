@@ -62,6 +62,17 @@ export type CheckedReplica = Pick<
 
 const namedCountMax = 100;
 
+/** Returns the reports of several threads as one. */
+export function joinedIndexChecks(reports: readonly IndexCheckReport[]): IndexCheckReport {
+  return reports.reduce((all, one) => ({
+    shardCount: all.shardCount + one.shardCount,
+    keyCount: all.keyCount + one.keyCount,
+    entryCount: all.entryCount + one.entryCount,
+    faultCount: all.faultCount + one.faultCount,
+    faults: [...all.faults, ...one.faults].slice(0, namedCountMax),
+  }));
+}
+
 /**
  * Compares the indexes of replicas with their keys, one replica after the other. Lets other work run in between.
  *

@@ -1,0 +1,77 @@
+import { deepEqual, equal, match } from "node:assert/strict";
+import type { NodeView } from "../../../server/context.ts";
+import { checkMachine, serveMachine, vacuumMachine } from "../../../server/threads/machine.ts";
+import { Port, portEnds } from "../../../server/threads/port.ts";
+import { ShardError } from "../../../sharding/mod.ts";
+import { harness, idleNode } from "../harness.ts";
+
+/** Returns the applications of two threads, of which the first asks the second. */
+function machine(own: Partial<NodeView> = {}, further: Partial<NodeView> = {}) {
+  const [first, second] = [own, further].map((work) => harness({}, idleNode(work)));
+  const [near, far] = portEnds().map((end) => new Port(end, (error) => first.fatal.push(error)));
+  serveMachine(far, second.server.context);
+  const thread = {
+    name: "node1.2",
+    number: 2,
+    port: near,
+    waiting: undefined as string | undefined,
+  };
+  const context = Object.assign(first.server.context, { threads: [thread] });
+  const ask = async (path: string) => await (await first.send("GET", path)).json();
+  const close = () => [near, far].forEach((port) => port.close());
+  return { first, second, thread, context, ask, [Symbol.dispose]: close };
+}
+
+Deno.test("checkMachine() adds up progress and figures, and names the folder of a problem", async () => {
+  const checkOf = (problems: object[]): NodeView["check"] => (tell) => {
+    tell?.({ checkedBytes: 1, totalBytes: 10 });
+    return Promise.resolve({ isSound: problems.length === 0, tableCount: 2, problems });
+  };
+  using one = machine({ check: checkOf([]) }, { check: checkOf([{ file: "log" }]) });
+  const told: object[] = [];
+  deepEqual(await checkMachine(one.context, (progress) => told.push(progress)), {
+    isSound: false,
+    tableCount: 4,
+    problems: [{ file: "threads/2/log" }],
+  });
+  deepEqual(told.at(-1), { doneBytes: 2, totalBytes: 20 });
+});
+
+Deno.test("vacuumMachine() shares the speed, and needs a shard on any thread", async () => {
+  using one = machine({ vacuum: () => Promise.reject(new ShardError("no_shard", "None")) }, {
+    vacuum: ({ prefix, ioBytesPerSecond }) => Promise.resolve({ prefix, ioBytesPerSecond }),
+  });
+  const found = await vacuumMachine(one.context, { prefix: "a", ioBytesPerSecond: 10 });
+  deepEqual(found, { prefix: "a", ioBytesPerSecond: 5 });
+});
+
+Deno.test("A hold on a further thread is shown and released through the first one", async () => {
+  using one = machine();
+  one.second.database.hold({ kind: "cursor", owner: "ada" });
+  const held = async () =>
+    (await one.ask("/v1/admin/holders")).holders.filter(({ age }: { age: unknown }) =>
+      age !== null
+    );
+  const [{ id }] = await held();
+  match(id, /^node1\.2\/\d+$/);
+  deepEqual(await (await one.first.post("/v1/admin/vacuum", { release: id })).json(), {
+    released: true,
+  });
+  deepEqual(await held(), []);
+});
+
+Deno.test("Probes and status speak for the worst thread", async () => {
+  const keyed = (bytesByKeyId: Record<string, number>) => () => ({ keyId: "new", bytesByKeyId });
+  using one = machine({ encryption: keyed({ new: 1 }) }, {
+    shortage: "no room",
+    encryption: keyed({ new: 2, old: 4 }),
+  });
+  Object.assign(one.first.cluster, { lagMs: 5 });
+  Object.assign(one.second.cluster, { lagMs: 700 });
+  equal((await one.ask("/replica")).lagMs, 700);
+  equal((await one.ask("/readyz")).warning, "The disk is full: no room");
+  deepEqual((await one.ask("/v1/status")).encryption.bytesByKeyId, { new: 3, old: 4 });
+  one.thread.waiting = "it has not joined";
+  equal((await one.ask("/replica")).lagMs, 5);
+  match((await one.ask("/readyz")).warning, /node1\.2: it has not joined/);
+});
