@@ -80,7 +80,7 @@ export class Front {
     this.#commons.aheadMs = -Infinity;
     this.#pass = passRequests(port);
     this.#patternOf = patternFinder(paths.map((path) => ({ path })));
-    const database = new FrontDatabase({ ports, clock });
+    const database = new FrontDatabase({ ports, number, clock });
     this.ready = Promise.all([holdsData && database.ready, this.#told.promise]);
     const cluster: Partial<ClusterAdmin> = Object.assign(this.#cluster, {
       holdsData: true,

@@ -1,15 +1,16 @@
 /**
  * The `Database` of a front: each call goes over a port to a data thread (`served_database.ts`).
  *
- * | call                             | data thread                                                        |
- * | -------------------------------- | ------------------------------------------------------------------ |
- * | holds, reads with one, watches   | the front's own                                                    |
- * | on keys of one shard             | the one that leads it; else one that holds it; else the front's own |
- * | `fresh`, `reach`, and all others | the front's own                                                    |
+ * | call                                              | data thread                                          |
+ * | ------------------------------------------------- | ---------------------------------------------------- |
+ * | on keys of one shard                              | the one that leads it, or holds it; else its own one |
+ * | on keys of several shards                         | the front's own one                                  |
+ * | holds and reads with one, watches, and all others | the first                                            |
  *
- * Each data thread is a whole node, and answers anything. So an old choice is only slower.
+ * Each data thread is a whole node, and answers anything. So an old choice is only slower. The fronts are spread
+ * over the threads that hold a shard: on a standby only the first can read.
  *
- * Invariant: the front's own thread has closed each version that a route may go on to hold without `reach`.
+ * Invariant: the first thread has closed each version that a route may go on to hold without `reach`.
  *
  * @module
  */
@@ -56,8 +57,8 @@ import {
 export interface FrontDatabaseConfig {
   /** One for each data thread. */
   readonly ports: readonly Port[];
-  /** Place of the front's own thread among them; the first by default. */
-  readonly ownIndex?: number;
+  /** The number of the front, which decides about its own thread. */
+  readonly number?: number;
   readonly clock: Clock;
 }
 
@@ -68,10 +69,12 @@ type Answer<Method extends PlainMethod> = Awaited<ReturnType<Database[Method]>>;
 
 /** A {@linkcode Database} over ports. */
 export class FrontDatabase implements AppDatabase {
-  /** Resolves once the own thread has told its state, or has gone. Nothing may be asked before. */
+  /** Resolves once the first thread has told its state, or has gone. Nothing may be asked before. */
   readonly ready: Promise<void>;
   readonly #ports: readonly Port[];
-  readonly #own: Port;
+  readonly #number: number;
+  readonly #first: Port;
+  #own: Port;
   readonly #clock: Clock;
   #time: DatabaseTime = { versionNow: 0, isStill: true, abandoned: undefined };
   #toldAtMs = 0;
@@ -87,22 +90,23 @@ export class FrontDatabase implements AppDatabase {
   #holdCount = 0;
   readonly #watches: FrontWatches;
 
-  constructor({ ports, ownIndex = 0, clock }: FrontDatabaseConfig) {
+  constructor({ ports, number = 0, clock }: FrontDatabaseConfig) {
     const ready = Promise.withResolvers<void>();
     this.ready = ready.promise;
-    this.#ports = [...ports.slice(ownIndex), ...ports.slice(0, ownIndex)];
-    this.#own = ports[ownIndex];
-    this.#own.onClose(ready.resolve);
+    this.#ports = ports;
+    this.#number = number;
+    this.#first = this.#own = ports[0];
+    this.#first.onClose(ready.resolve);
     this.#clock = clock;
-    this.#watches = new FrontWatches(this.#own);
-    this.#own.handle("hold_ended", (id: string) => this.#holds.get(id)?.());
+    this.#watches = new FrontWatches(this.#first);
+    this.#first.handle("hold_ended", (id: string) => this.#holds.get(id)?.());
     for (const port of ports) {
       port.handle("query_step", ([number, sizeBytes]: number[]) => {
         this.#steps.get(number)?.(sizeBytes);
       });
       port.handle("database_state", (state: DatabaseTime & Partial<DatabaseState>) => {
         if (state.standings !== undefined && ports.length > 1) this.#route(port, state.standings);
-        if (port !== this.#own) return;
+        if (port !== this.#first) return;
         this.#time = state;
         this.#toldAtMs = clock.monotonicMs();
         this.#retention = state.retention ?? this.#retention;
@@ -115,7 +119,7 @@ export class FrontDatabase implements AppDatabase {
     return this.#time.abandoned;
   }
 
-  /** Runs on from what the own thread has told. It is behind by the time that the note took, and never falls. */
+  /** Runs on from what the first thread has told. It is behind by the time that the note took, and never falls. */
   get versionNow(): number {
     const { versionNow, isStill } = this.#time;
     if (isStill === true) return versionNow;
@@ -179,11 +183,11 @@ export class FrontDatabase implements AppDatabase {
   }
 
   catalog(options: Options<"catalog">): Promise<Answer<"catalog">> {
-    return this.#call(this.#own, "catalog", [], options);
+    return this.#call(this.#first, "catalog", [], options);
   }
 
   conflicts(...[question, options]: Parameters<Database["conflicts"]>) {
-    return this.#call(this.#own, "conflicts", [question], options);
+    return this.#call(this.#first, "conflicts", [question], options);
   }
 
   run(command: Command, options: Options<"run">): Promise<CommandResult> {
@@ -218,11 +222,11 @@ export class FrontDatabase implements AppDatabase {
   }
 
   fresh(options: Options<"fresh">): Promise<number> {
-    return this.#call(this.#own, "fresh", [], options);
+    return this.#call(this.#first, "fresh", [], options);
   }
 
   reach(version: number, options: Options<"reach">): Promise<void> {
-    return this.#call(this.#own, "reach", [version], options);
+    return this.#call(this.#first, "reach", [version], options);
   }
 
   history(key: string, options: Options<"history">): Promise<Answer<"history">> {
@@ -240,7 +244,7 @@ export class FrontDatabase implements AppDatabase {
     const { onEnded, ...plain } = options;
     const id = String(++this.#holdCount);
     const release = () => {
-      if (this.#holds.delete(id)) this.#own.note("hold_release", id);
+      if (this.#holds.delete(id)) this.#first.note("hold_release", id);
     };
     const hold = { id, version: 0, isEnded: false, release };
     this.#holds.set(id, () => {
@@ -249,7 +253,7 @@ export class FrontDatabase implements AppDatabase {
       onEnded?.();
     });
     try {
-      hold.version = await this.#own.call("hold", [id, holder, plain], { isRead: true });
+      hold.version = await this.#first.call("hold", [id, holder, plain], { isRead: true });
       return hold;
     } catch (error) {
       this.#holds.delete(id);
@@ -278,7 +282,7 @@ export class FrontDatabase implements AppDatabase {
     const port = this.#portOf({ range });
     const page = await this.#call(port, method, [range], options);
     const { hasMore, version } = page as ScanResult;
-    if (hasMore && port !== this.#own && options.snapshot === undefined) {
+    if (hasMore && port !== this.#first && options.snapshot === undefined) {
       await this.reach(version, { deadlineMs: options.deadlineMs, range });
     }
     return page;
@@ -302,7 +306,7 @@ export class FrontDatabase implements AppDatabase {
       snapshot: hold && { id: hold.id, version: hold.version },
     };
     const isRead = method !== "batch";
-    return (hold === undefined ? port : this.#own).call("database", [method, args, asked], {
+    return (hold === undefined ? port : this.#first).call("database", [method, args, asked], {
       isRead,
     });
   }
@@ -321,15 +325,18 @@ export class FrontDatabase implements AppDatabase {
     return other === undefined ? this.#routes.ports[shard] : this.#own;
   }
 
-  /** Chooses the port of each shard anew, by the map that was told last. Among equals the own thread wins. */
+  /** Chooses the port of each shard anew, by the map that was told last. */
   #route(teller: Port, standings: Standings): void {
     this.#standings.set(teller, standings);
     const { shards, rule } = standings;
-    const first = (part: "led" | "held", id: number) =>
-      this.#ports.find((port) => this.#standings.get(port)?.[part].includes(id));
+    const partOf = (port: Port) => this.#standings.get(port);
+    const holders = this.#ports.filter((port) => (partOf(port)?.held.length ?? 0) > 0);
+    this.#own = holders[this.#number % holders.length] ?? this.#first;
+    const having = (part: "led" | "held", id: number) =>
+      holders.find((port) => partOf(port)?.[part].includes(id));
     this.#routes = {
       map: new ShardMap(shards, rule),
-      ports: shards.map(({ id }) => first("led", id) ?? first("held", id) ?? this.#own),
+      ports: shards.map(({ id }) => having("led", id) ?? having("held", id) ?? this.#own),
     };
   }
 }

@@ -60,7 +60,7 @@ export const portBugs: readonly PlantedBug[] = [
   {
     name: "a read with a hold takes the port of its shard",
     file: "server/threads/front_database.ts",
-    find: "(hold?.port ?? port)",
+    find: "(hold === undefined ? port : this.#first)",
     replace: "port",
     tests: ["tests/server/threads/front_database_test.ts"],
   },

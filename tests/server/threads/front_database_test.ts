@@ -222,7 +222,7 @@ Deno.test("FrontDatabase asks the data thread of a shard, and fronts see each ot
   };
   const { clock, scheduler } = cluster.member();
   using front = simFront(["a", "b", "c"].map(threadOf), clock);
-  using other = simFront(["c"].map(threadOf), clock);
+  using other = simFront(["a", "b", "c"].map(threadOf), clock, 1);
   await cluster.run(10);
   const { database } = front;
   const soon = () => cluster.member().soon;
@@ -235,15 +235,17 @@ Deno.test("FrontDatabase asks the data thread of a shard, and fronts see each ot
     database.run({ kind: "transaction", checks: [], mutations: [], reads }, soon());
   equal(await routeOf(database.run(put(first), soon())), "run b");
   equal(await routeOf(reading(first, next)), "run b");
-  equal(await routeOf(reading(first, second)), "run a");
+  equal(await routeOf(reading(first, second)), "run b");
   equal(await routeOf(database.batch([{ op: "delete", key: second }], soon())), "batch c");
   equal(
     await routeOf(database.get(second, { ...soon(), freshness: { kind: "eventual" } })),
     "get c",
   );
-  equal(await routeOf(database.count({}, soon())), "count a");
+  equal(await routeOf(database.count({}, soon())), "count b");
+  equal(await routeOf(other.database.count({}, soon())), "count c");
+  equal(await routeOf(database.fresh(soon())), "fresh a");
 
-  // The own thread can hold the version of a page that another has read.
+  // The first thread can hold the version of a page that another has read.
   for (const key of ["{t}1", "{t}2"]) await routeOf(database.run(put(key), soon()));
   const range = { start: "{t}", end: "{t~" };
   const { version } = await scheduler.until(database.scan(range, { ...soon(), limit: 1 }));
@@ -256,7 +258,9 @@ Deno.test("FrontDatabase asks the data thread of a shard, and fronts see each ot
 
   for (const [writer, reader] of [[front, other], [other, front]]) {
     const written = await scheduler.until(writer.database.run(put(first), soon()));
-    const { value } = await scheduler.until(reader.database.get(first, soon()));
+    const { values: [value] } = await scheduler.until(
+      reader.database.getMany([first, second], soon()),
+    );
     ok(written.outcome === "committed" && written.version === value?.version);
   }
   await moveTo(cluster, 1, "c");

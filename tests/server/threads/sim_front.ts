@@ -8,11 +8,11 @@ import { Port, portEnds } from "../../../server/threads/port.ts";
 import { serveDatabase, type ServedConfig } from "../../../server/threads/served_database.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 
-/** A front. Its own data thread is the first. */
+/** A front. */
 export type SimFront = ReturnType<typeof simFront>;
 
 /** Connects a front. Its database is `ready` once time has passed. */
-export function simFront(threads: readonly ServedConfig[], clock: Clock) {
+export function simFront(threads: readonly ServedConfig[], clock: Clock, number = 0) {
   const open = (end: ConstructorParameters<typeof Port>[0]) =>
     new Port(end, (error) => {
       throw error;
@@ -22,7 +22,7 @@ export function simFront(threads: readonly ServedConfig[], clock: Clock) {
   threads.forEach((thread, index) => serveDatabase(pairs[index][1], thread));
   const close = () => pairs.flat().forEach((port) => port.close());
   return {
-    database: new FrontDatabase({ ports, clock }),
+    database: new FrontDatabase({ ports, number, clock }),
     ports,
     close,
     [Symbol.dispose]: close,
