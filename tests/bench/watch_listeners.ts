@@ -48,7 +48,8 @@ interface Heard {
 async function open(options: ListenOptions, slot: number): Promise<Deno.TcpConn> {
   const connection = await Deno.connect({ hostname: "127.0.0.1", port: options.port });
   const { prefixCount, prefixDigits } = options;
-  const prefix = keyText((slot % prefixCount) * 10 ** prefixDigits).slice(0, -prefixDigits);
+  const key = keyText((slot % prefixCount) * 10 ** prefixDigits);
+  const prefix = key.slice(0, key.length - prefixDigits);
   const request = `GET /v1/watch?prefix=${prefix} HTTP/1.1\r\nHost: localhost\r\n\r\n`;
   await connection.write(new TextEncoder().encode(request));
   // The head and the first progress: the watch is open.
