@@ -243,7 +243,8 @@ export class Port {
         continue;
       }
       try {
-        this.#served[code](message, id);
+        const handler = this.#served[code];
+        handler(message, id);
       } catch (error) {
         this.#fail(id, error);
       }

@@ -87,7 +87,8 @@ export class Ring {
   readonly #name: string;
   readonly #otherName: string;
   #isDue = false;
-  #isWaiting = false;
+  /** Set while the side waits for its bell. Only a broken invariant rejects it, and ends the thread. */
+  #waiting: Promise<void> | undefined;
 
   constructor({ memory, side, id }: PortEnd, listener: RingListener, defer: Defer = setImmediate) {
     const ringOf = (side: number) =>
@@ -136,15 +137,14 @@ export class Ring {
       this.queuedSizeBytes = 0;
       return this.#listener.onClosed();
     }
-    if (this.#isWaiting) return;
+    if (this.#waiting !== undefined) return;
     const waiting = Atomics.waitAsync(this.#own, bell, rung);
     if (!waiting.async) return this.lookSoon();
-    this.#isWaiting = true;
-    waiting.value.then(this.#onBell);
+    this.#waiting = waiting.value.then(this.#onBell);
   }
 
   readonly #onBell = (): void => {
-    this.#isWaiting = false;
+    this.#waiting = undefined;
     this.#look();
   };
 
