@@ -6,7 +6,8 @@
  *
  * @module
  */
-import type { Timer } from "../../storage/env/mod.ts";
+import type { AuditSeal } from "../../sharding/mod.ts";
+import { DiskError, type Timer } from "../../storage/env/mod.ts";
 import type { AppContext } from "../context.ts";
 import type { TrailPlace } from "./audit_seals.ts";
 import type { AuditTrail } from "./audit_trail.ts";
@@ -36,11 +37,19 @@ export class SealKeeper {
     this.#place = place;
     this.#trail = trail;
     if (trail.last !== undefined) this.#plan();
+    // Now: if the size is smaller than before, the first new seal drops the file.
+    const kept = this.#kept;
+    try {
+      if (kept !== undefined && trail.has(kept)) this.#tied = [kept.digest];
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+    }
   }
 
   /** Notes a seal. A trail that grows fast must not drop the one that the cluster has. */
   sealed(isFirstOfFile: boolean): void {
-    if (isFirstOfFile && ++this.#fileCount % 4 === 0) this.#begin();
+    const isDropped = (this.#kept?.line ?? Infinity) < (this.#trail.last?.oldest ?? 0);
+    if (isFirstOfFile && (++this.#fileCount % 4 === 0 || isDropped)) this.#begin();
     else this.#plan();
   }
 
@@ -50,6 +59,12 @@ export class SealKeeper {
     this.#timer?.cancel();
     await this.#keeping;
     if (this.#context.cluster.leaderless === undefined) await this.#keep(lastAskMsMax);
+  }
+
+  /** The last seal of this node that the cluster has. */
+  get #kept(): AuditSeal | undefined {
+    const { seals } = this.#context.cluster.access;
+    return seals.find((seal) => seal.nodeId === this.#place.nodeId && !seal.isBroken);
   }
 
   #plan(): void {
@@ -70,7 +85,7 @@ export class SealKeeper {
     const { cluster, clock, logger } = this.#context;
     const { nodeName: node, nodeId } = this.#place;
     const { last } = this.#trail;
-    const kept = cluster.access.seals.find((seal) => seal.nodeId === nodeId && !seal.isBroken);
+    const kept = this.#kept;
     if (last === undefined || last.seal === kept?.digest || cluster.removal !== undefined) return;
     try {
       const isBroken = kept !== undefined && !this.#tied.includes(kept.digest) &&

@@ -169,6 +169,7 @@ export async function verifyTrail(
   for (const first of files) {
     const bytes = readTrailFile(place, first);
     if (bytes === undefined) {
+      if (trailFiles(place).includes(first)) return report(first, "its name leads to no file");
       // The node has dropped it since the list was made.
       last = undefined;
       continue;
@@ -198,7 +199,8 @@ export async function verifyTrail(
       await clock.yield();
     }
     counts.unsealedCount = line - Math.max(first - 1, last?.line ?? 0);
-    if (start < bytes.length && first !== files.at(-1)) {
+    // An empty file would stand in for the oldest ones.
+    if ((start < bytes.length || start === 0) && first !== files.at(-1)) {
       return report(line + 1 - counts.unsealedCount, "no seal follows it");
     }
   }

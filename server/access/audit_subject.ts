@@ -54,7 +54,7 @@ export function subjectOf(
   const about: Record<string, unknown> = {};
   if (name === "key" || name === "queue") keys[name] = decoded(given);
   // A token that is given in place of its id is not found.
-  else if (open >= 0 && (status < 400 || /^[0-9a-f]{12}$/.test(given) || name === "verb")) {
+  else if (open >= 0 && (status < 400 || /^[0-9a-f]{16}$/.test(given) || name === "verb")) {
     about[name] = decoded(given).slice(0, 128);
   }
   const addTerm = (term: string, value: unknown) => {

@@ -312,3 +312,56 @@ Deno.test("AuditTrail drops the oldest files, and nobody else can", async () => 
   await audited.close();
   equal(await audited.misfit(), placeOf(fourth));
 });
+
+/** Returns a node whose trail has several files. */
+async function severalFiles(): Promise<Audited> {
+  const audited = new Audited({ auditSizeBytesMax: 65_536 });
+  await audited.order(100);
+  await audited.close();
+  equal(await audited.misfit(), undefined);
+  return audited;
+}
+
+Deno.test("verifyTrail() finds an empty file in the place of the oldest ones", async () => {
+  const audited = await severalFiles();
+  audited.disk.remove(audited.paths[1]);
+  audited.edit(audited.paths[0], () => "");
+  equal(await audited.misfit(), "1:1");
+});
+
+Deno.test("verifyTrail() tells a link to nowhere from a file that the node drops meanwhile", async () => {
+  const audited = await severalFiles();
+  const { disk, paths: [oldest] } = audited;
+  const open = disk.open.bind(disk);
+  disk.open = (path, mode) => open(path === oldest ? "/nowhere" : path, mode);
+  equal(await audited.misfit(), "1:1");
+  disk.open = (path, mode) => {
+    if (path === oldest) disk.remove(path);
+    return open(path, mode);
+  };
+  equal(await audited.misfit(), undefined);
+});
+
+Deno.test("SealKeeper sees no break where a smaller size drops the file with the cluster's seal", async () => {
+  const first = new Audited();
+  await first.order(100);
+  await first.close();
+  const second = new Audited({ auditSizeBytesMax: 16_384 }, first);
+  await second.order(1);
+  await second.pass(1_100);
+  equal(second.lines().length, 1);
+  equal(await second.misfit(), undefined);
+  deepEqual(second.app.lines, []);
+});
+
+Deno.test("Audit names the token that somebody was not allowed to revoke", async () => {
+  const audited = new Audited({ tokens });
+  const { send, post, cluster } = audited.app;
+  const rights = [{ prefix: "a/", can: "read" }];
+  const { id } = await (await post("/v1/admin/tokens", { name: "new", rights }, root)).json();
+  const headers = await grant(cluster, { name: "shop" }, { "b/": "write" });
+  await send("DELETE", `/v1/admin/tokens/${id}`, { headers });
+  await audited.close();
+  const { status, about } = audited.lines()[1];
+  deepEqual([status, about], [403, { id }]);
+});
