@@ -99,6 +99,13 @@ async function printKeys(io: CliIo, nodes: KeysByNode): Promise<void> {
   const ids = new Set(
     Object.values(nodes).flatMap((node) => node ? Object.keys(node.bytesByKeyId) : ""),
   );
+  if (ids.size === 1 && new Set(Object.values(nodes).map((node) => node?.fingerprint)).size > 1) {
+    const found = Object.entries(nodes).map(([name, node]) => `${name} ${node?.fingerprint}`);
+    return await io.write(
+      `keep all keys: the key ${[...ids]} has other digits on some nodes (${found.join(", ")}); ` +
+        "put one and the same new line first on all, and keep a copy of each file\n",
+    );
+  }
   await io.write(
     ids.size === 1
       ? `all nodes have all data under the key ${[...ids]}; backups may need older keys\n`

@@ -66,6 +66,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
         ),
         encryption: objectSchema("Encryption", {
           keyId: described("string|null", "Key that encrypts the data of this node"),
+          "fingerprint?": described("string", "Its 8 hex digits, the same on all nodes"),
           bytesByKeyId: described("object", "Log and tables by their key; none is plain text"),
         }),
         stopping: "boolean",

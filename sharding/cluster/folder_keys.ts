@@ -46,7 +46,11 @@ export async function openFolderKeys(folder: Folder): Promise<void> {
   if (disk.keys === undefined) return;
   const identity = unlessUnreadable(() => readIdentity(disk, dataDirectory));
   if (identity === undefined) return;
-  if (isPlainFolder(disk, dataDirectory)) await writeIdentity(disk, dataDirectory, identity);
+  if (isPlainFolder(disk, dataDirectory)) {
+    // A backup that was broken off would keep plain tables until the next one, which begins anew.
+    disk.removeDirectory(`${dataDirectory}/archives`);
+    await writeIdentity(disk, dataDirectory, identity);
+  }
   for (const name of scratchNames) disk.removeDirectory(`${dataDirectory}/${name}`);
 }
 

@@ -12,7 +12,12 @@
  *
  * @module
  */
-import { type CheckProgress, StorageError, type VacuumReport } from "../../storage/mod.ts";
+import {
+  archiveKeyIdOf,
+  type CheckProgress,
+  StorageError,
+  type VacuumReport,
+} from "../../storage/mod.ts";
 import { sumByKeyId } from "../../storage/env/mod.ts";
 import type { PeerChannel } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
@@ -51,6 +56,8 @@ export type { VacuumRequest } from "./vacuum.ts";
 export interface EncryptionView {
   /** The key that encrypts; null without keys. */
   readonly keyId: string | null;
+  /** The 8 hex digits that archives know it by. They tell two keys with one id apart. */
+  readonly fingerprint?: string;
   /** Bytes that are not encrypted stand under `none`. */
   readonly bytesByKeyId: Readonly<Record<string, number>>;
 }
@@ -211,7 +218,12 @@ export class Node {
   encryption(): EncryptionView {
     const { log, trees } = this.#parts;
     const sizes = [log, ...trees].flatMap((part) => Object.entries(part.statistics().bytesByKeyId));
-    return { keyId: this.#config.disk.keys?.firstId ?? null, bytesByKeyId: sumByKeyId(sizes) };
+    const first = this.#config.disk.keys?.list()[0];
+    return {
+      keyId: first?.id ?? null,
+      ...first && { fingerprint: archiveKeyIdOf(first.bytes) },
+      bytesByKeyId: sumByKeyId(sizes),
+    };
   }
 
   /**

@@ -146,3 +146,15 @@ Deno.test("resultPairs() names what VACUUM did, and nothing that it does not tel
     "versions dropped,1,000;their size,2.00 KiB",
   );
 });
+
+Deno.test("vacuum does not take keys with one id and other digits for the same", async () => {
+  const node = { keyId: "k2", bytesByKeyId: { k2: 1 }, isWorking: false, reason: null };
+  const cases = [["0a0a0a0a", /all nodes have all data/], ["0b0b0b0b", /other digits/]] as const;
+  for (const [fingerprint, want] of cases) {
+    const encryption = { a: { ...node, fingerprint: "0a0a0a0a" }, b: { ...node, fingerprint } };
+    await withStub(
+      () => Response.json({ id: "1", state: "done", result: { droppedCount: 1, encryption } }),
+      async (run) => match((await run(["vacuum"])).stdout, want),
+    );
+  }
+});

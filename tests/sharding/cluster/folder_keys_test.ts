@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { checkFolderKeys } from "../../../sharding/cluster/folder_keys.ts";
+import { checkFolderKeys, openFolderKeys } from "../../../sharding/cluster/folder_keys.ts";
 import { writeText } from "../../../sharding/cluster/identity.ts";
 import { checkDataFolder } from "../../../sharding/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
@@ -82,4 +82,25 @@ Deno.test("openFolderKeys() refuses a missing or wrong key by its id, and change
   await rejects(open(disk), { code: "key_missing" });
   disk.keys = ringOf("new", "old");
   checkFolderKeys({ disk, dataDirectory });
+});
+
+Deno.test("openFolderKeys() removes the plain tables of a backup that was broken off, and no later ones", async () => {
+  const disk = await written();
+  disk.keys = ringOf("old");
+  const directory = `${dataDirectory}/archives/0a1b2c3d/backup`;
+  for (const isKept of [false, true]) {
+    disk.createDirectory(directory);
+    await writeText(disk, { directory, name: "0-1.sst", text: "secretKey" });
+    await openFolderKeys({ disk, dataDirectory });
+    equal(disk.exists(directory), isKept);
+  }
+});
+
+Deno.test("Node.encryption() tells two keys with one id apart", async () => {
+  const fingerprints: unknown[] = [];
+  for (const keys of [ringOf("new"), ringOf("new", "old"), forgedRing("new")]) {
+    await using test = await open(Object.assign(new MemoryDisk(), { keys }));
+    fingerprints.push(test.node.encryption().fingerprint);
+  }
+  deepEqual(fingerprints.map((one) => one === fingerprints[0]), [true, true, false]);
 });
