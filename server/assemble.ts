@@ -55,6 +55,7 @@ import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { shortWay } from "./short_way.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
+import { ThreadMeter } from "./telemetry/thread_meter.ts";
 import { commonMemory, Commons } from "./threads/commons.ts";
 import { DataThreads } from "./threads/data_threads.ts";
 import { FrontHost } from "./threads/front_host.ts";
@@ -245,6 +246,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     database: node.database,
     cluster: node.cluster,
     peers: node.peers,
+    meter: new ThreadMeter(clock),
     threads: threads.all.length === 0 ? undefined : threads.all,
     node: {
       standby: node.standby,
@@ -345,6 +347,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     },
     close: async () => {
       protection?.close();
+      context.meter?.close();
       await requests.audit.close();
       await Promise.all([threads.close(), node.close()]);
       caller.close();

@@ -20,6 +20,7 @@ import type {
 } from "../sharding/mod.ts";
 import { type Clock, invariant, type Logger } from "../storage/env/mod.ts";
 import type { TrailPlace } from "./access/audit_seals.ts";
+import type { ThreadMeter } from "./telemetry/thread_meter.ts";
 import type { Commons } from "./threads/commons.ts";
 import type { Port } from "./threads/port.ts";
 
@@ -112,6 +113,8 @@ export interface AppContext {
   readonly node: NodeView;
   /** The further data threads of the process; absent without any. */
   readonly threads?: readonly DataThread[];
+  /** Measures this thread. Absent where the application has no thread of its own. */
+  readonly meter?: ThreadMeter;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly config: AppConfig;

@@ -77,6 +77,14 @@ groups:
           summary: "One sync in a hundred takes {{ $value }} s on {{ $labels.instance }}"
           runbook: deploy/runbooks/slow_node.md
 
+      - alert: AnkyloThreadFull
+        expr: rate(ankylo_thread_cpu_seconds_total[5m]) > 0.8
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The thread {{ $labels.thread }} of {{ $labels.instance }} is full"
+          runbook: deploy/runbooks/slow_node.md
+
       - alert: AnkyloLeaderChangesOften
         expr: max by (group) (changes(ankylo_raft_term[15m])) > 5
         labels: { severity: ticket }

@@ -1,5 +1,6 @@
 /**
- * `ankylo status`: one line for each node of the cluster, and one for each problem.
+ * `ankylo status`: one line for each node of the cluster, for each thread of the node that is asked, and for each
+ * problem.
  *
  * The node that is asked knows who is there and who leads. Version, age and size come from each node
  * itself, if its URL can be reached from here.
@@ -8,12 +9,14 @@
  */
 import type { Command } from "commander";
 import type { EncryptionView } from "../../sharding/mod.ts";
+import type { ThreadView } from "../threads/advice.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { heldShards, ledShards, type MemberRow } from "./members_verb.ts";
 import {
   ageText,
   flatten,
+  grouped,
   printJson,
   printPairs,
   printTable,
@@ -35,6 +38,8 @@ interface NodeStatus {
   readonly uptimeMs: number;
   /** Absent on older versions. */
   readonly encryption?: EncryptionView;
+  readonly threads?: readonly ThreadView[];
+  readonly advice?: string | null;
   readonly statistics: {
     readonly tree?: {
       readonly levels: readonly { readonly sizeBytes: number }[];
@@ -106,6 +111,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       version: found?.version ?? null,
       uptimeMs: found?.uptimeMs ?? null,
       encryption: found?.encryption ?? null,
+      advice: found?.advice ?? null,
       sizeBytes: tree === undefined
         ? null
         : tree.levels.reduce((sum, { sizeBytes }) => sum + sizeBytes, tree.memtableBytes),
@@ -151,12 +157,23 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       node.url,
     ]),
   );
+  for (const thread of asked.threads ?? []) await io.write(`${threadText(thread)}\n`);
+  for (const { name, advice } of nodes) {
+    if (advice !== null) await io.write(`${name}: ${visible(advice)}\n`);
+  }
   for (const { severity, detail } of problems ?? []) {
     await io.write(`${severity}: ${visible(detail)}\n`);
   }
   if (standby) await io.write(`the cluster follows ${standby.from}, and takes no writes\n`);
   if (typeof cluster.removed === "string") await io.write(`${cluster.removed}: ask another node\n`);
   if (options.all === true) await printPairs(io, flatten(status));
+}
+
+function threadText(thread: ThreadView): string {
+  const { name, busyRatio, delayMs, cpuSeconds, requestCount, restartCount } = thread;
+  return `thread ${visible(name)}: ${Math.round(busyRatio * 100)} % busy, delay ${delayMs} ms, ` +
+    `${grouped(cpuSeconds, 1)} s of CPU, requests ${grouped(requestCount)}` +
+    (restartCount ? `, restarts ${restartCount}` : "");
 }
 
 function startingMember({ node: name, role }: NodeStatus): MemberRow {

@@ -18,6 +18,8 @@ import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts"
 import { Proxy } from "../forwarding/proxy.ts";
 import { HotKeys, type HotNames } from "../telemetry/hot_keys.ts";
 import { type RouteFigures, RouteMeter } from "../telemetry/route_meter.ts";
+import type { ThreadLoad } from "../telemetry/thread_meter.ts";
+import type { ThreadView } from "../threads/advice.ts";
 import { readQuery } from "../wire/fields.ts";
 import { negotiate } from "../wire/forms.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
@@ -40,6 +42,8 @@ export interface Figures {
   readonly writeCount: number;
   readonly rateRefusedCount: number;
   readonly gauges: Readonly<Record<string, number>>;
+  /** Since the start of the front. */
+  readonly load: ThreadLoad | undefined;
 }
 
 /** The fronts of a node, for the routes that show all of it. */
@@ -49,6 +53,9 @@ export interface FrontsView {
   /** Resolves once they have told their figures. It does not wait for a busy one. */
   gather(): Promise<void>;
   hot(): Promise<readonly HotNames[]>;
+  hotRatios(): Promise<readonly number[]>;
+  /** Each front that was ever started, with the counts of those that had its number before. */
+  readonly threads: readonly ThreadView[];
 }
 
 /** Serves the requests of one application. */
@@ -168,7 +175,8 @@ export class RequestServer implements ExchangeHost {
 
   /** Gives back what a request has taken, and counts and logs it. */
   #ended(route: Route, exchange: Exchange, response: Response): Response {
-    const { clock, config } = this.context;
+    const { clock, config, meter: thread } = this.context;
+    if (thread !== undefined) thread.requestCount++;
     if (exchange.reservedSizeBytes > 0) this.bodies.release(exchange);
     this.giveBack(exchange);
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
@@ -230,7 +238,7 @@ export class RequestServer implements ExchangeHost {
     const counts = { ...dataCounts, rateRefusedCount: rates.refusedCount };
     this.#meters.clear();
     dataCounts.readCount = dataCounts.writeCount = rates.refusedCount = 0;
-    return { meters, ...counts, gauges: this.#gauges() };
+    return { meters, ...counts, gauges: this.#gauges(), load: this.context.meter?.load() };
   }
 
   /** Counts the figures of a front as those of this thread. */

@@ -17,7 +17,7 @@ import type { RequestServer } from "../middleware/serve.ts";
 import { SharedBody } from "../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../telemetry/metrics.ts";
 import { ProcessSampler } from "../telemetry/process_sampler.ts";
-import { machineState } from "../threads/machine.ts";
+import { machineAdvice, machineLoad, machineState } from "../threads/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 import { productVersion } from "../version.ts";
 import { linksInTime, linkStatistics } from "./links.ts";
@@ -70,6 +70,21 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
           "fingerprint?": described("string", "Its 8 hex digits, the same on all nodes"),
           bytesByKeyId: described("object", "Log and tables by their key; none is plain text"),
         }),
+        threads: listSchema(objectSchema("Thread", {
+          name: "string",
+          kind: { type: "string", enum: ["data", "front"] },
+          cpuSeconds: "number",
+          requestCount: described("integer", "Requests, and operations for fronts"),
+          busyRatio: described("number", "CPU time of the last 5 to 10 s, as a part of one core"),
+          delayMs: described("number", "Longest delay of a timer in that time"),
+          "ledShardCount?": described("integer", "Set on a data thread"),
+          "restartCount?": described("integer", "Set on a front"),
+        })),
+        cores: objectSchema("Cores", {
+          count: described("integer", "Cores that the process may use"),
+          busy: described("number", "Those that it has used in that time"),
+        }),
+        advice: described("string|null", "The thread that is full, and what helps"),
         stopping: "boolean",
         removed: described("string|null", "Reason why the node is no member any more"),
         startedAt: "string",
@@ -78,7 +93,10 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
       }),
       async handle(exchange) {
         const { config: { nodeName }, node, cluster } = exchange.context;
-        const { lagMs, encryption } = await machineState(exchange.context);
+        const [{ lagMs, encryption }, load] = await Promise.all([
+          machineState(exchange.context),
+          machineLoad(server),
+        ]);
         return exchange.answerObject({
           node: nodeName,
           version: productVersion,
@@ -97,11 +115,14 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
             };
           }),
           encryption,
+          threads: load.threads,
+          cores: load.cores,
+          advice: await machineAdvice(server, load) ?? null,
           stopping: closing.aborted,
           removed: cluster.removal ?? null,
           startedAt,
           uptimeMs: Math.round(clock.monotonicMs() - startedAtMs),
-          statistics: node.statistics(),
+          statistics: load.statistics[0][1],
         });
       },
     }),
@@ -132,13 +153,13 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
 
 async function readMetrics(server: RequestServer, sampler: ProcessSampler): Promise<string> {
   const { node, config, clock } = server.context;
-  const statistics = node.statistics();
-  const [{ encryption }, cluster, links] = await Promise.all([
+  const [{ encryption }, cluster, links, load] = await Promise.all([
     machineState(server.context),
     clusterStatistics(server.context),
     linksInTime(server.context, clock.monotonicMs() + viewMsMax),
-    server.fronts?.gather(),
+    machineLoad(server),
   ]);
+  const [[, statistics], ...further] = load.statistics;
   return metricsText({
     ...statistics,
     ...treeStatistics(statistics),
@@ -153,8 +174,15 @@ async function readMetrics(server: RequestServer, sampler: ProcessSampler): Prom
     ...server.quotas.statistics(),
     forwarding: server.proxy.counts,
     archive: archiveStatistics(node.archives),
-    process: sampler.statistics(),
-  });
+    process: { ...sampler.statistics(), coreCount: load.cores.count },
+    thread: Object.fromEntries(load.threads.map((thread) => [thread.name, thread])),
+  }, further.map(([name, figures]) => [name, ownStatistics(figures)]));
+}
+
+/** Returns the statistics of a further data thread, without those that all threads share. */
+function ownStatistics(statistics: TreeStatistics & { readonly disk?: object }): object {
+  const disk = { ...statistics.disk, freeBytes: null, totalBytes: null };
+  return { ...statistics, ...treeStatistics(statistics), disk, certificateEndTime: null };
 }
 
 /** Returns the archive that the cluster follows, and the lag behind the present; null if it follows none. */

@@ -55,6 +55,14 @@ export class HotKeys {
     this.#next = (this.#next + 1) % noteCountMax;
   }
 
+  /** Returns the part of the recent requests that is about the key that is asked for most. */
+  hotRatio(nowMs: number): number {
+    const [key] = this.top(nowMs).keys.at(0) ?? [""];
+    const recent = this.#notes.filter(({ atMs }) => nowMs - atMs < windowMs);
+    // A few notes say nothing.
+    return recent.filter(({ keys }) => keys.includes(key)).length / Math.max(100, recent.length);
+  }
+
   /** Returns the names that clients have asked for most in the last half minute. */
   top(nowMs: number): HotNames {
     const recent = this.#notes.filter(({ atMs }) => nowMs - atMs < windowMs);

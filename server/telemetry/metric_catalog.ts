@@ -57,6 +57,17 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   process_heap_used_bytes: ["gauge", "JavaScript heap in use"],
   process_external_bytes: ["gauge", "Memory of buffers outside the JavaScript heap"],
 
+  thread_cpu_seconds: ["counter", "CPU time of the thread"],
+  thread_busy_ratio: [
+    "gauge",
+    "CPU time of the thread in the last 5 to 10 s, as a part of one core",
+  ],
+  thread_delay_seconds: ["gauge", "Longest delay of a timer of the thread in the last 5 to 10 s"],
+  thread_requests: ["counter", "Requests that the thread has answered, and operations for fronts"],
+  thread_led_shards: ["gauge", "Shards that the data thread leads"],
+  thread_restarts: ["counter", "Times that the front was started anew"],
+  process_cores: ["gauge", "Cores that the process may use"],
+
   forwarding_forwarded: ["counter", "Requests passed on to another node"],
   forwarding_retried: ["counter", "Repeated attempts to pass a request on"],
   forwarding_failed: ["counter", "Requests passed on that no node answered"],
@@ -482,6 +493,7 @@ export const metricLabels: Readonly<Record<string, readonly string[]>> = {
   http_request_duration: ["operation"],
   process_cpu_seconds: ["mode"],
   process_garbage_collection: ["kind"],
+  thread: ["thread"],
   raft_term: ["group"],
   raft_leader: ["group"],
   raft_leader_known: ["group"],

@@ -31,16 +31,22 @@ interface Place {
 /**
  * Returns all finite numbers, truth values and histograms of nested objects as metrics. Texts are
  * left out, and so are lists: nothing bounds their length.
+ *
+ * @param byThread Statistics of further threads, whose metrics get the label `thread`.
  */
-export function metricsText(statistics: object): string {
+export function metricsText(
+  statistics: object,
+  byThread: readonly (readonly [string, object])[] = [],
+): string {
   const families = new Map<string, string>();
+  let threadLabels: string[] = [];
 
   function add(flatName: string, labels: readonly string[], value: number | DurationStatistics) {
     const [kind, help, shortName = flatName] = metricCatalog[flatName] ??
       ["gauge", "No description"];
     const name = `ankylo_${shortName}${kind === "counter" ? "_total" : ""}`;
     const lines = families.get(name) ?? `# HELP ${name} ${help}\n# TYPE ${name} ${kind}\n`;
-    families.set(name, lines + samplesText(name, labels, value));
+    families.set(name, lines + samplesText(name, [...labels, ...threadLabels], value));
   }
 
   function visit(node: object, { path, labels, depth }: Place): void {
@@ -61,6 +67,10 @@ export function metricsText(statistics: object): string {
   }
 
   visit(statistics, { path: "", labels: [], depth: 0 });
+  for (const [thread, more] of byThread) {
+    threadLabels = [`thread=${JSON.stringify(thread)}`];
+    visit(more, { path: "", labels: [], depth: 0 });
+  }
   return [...families.values()].join("");
 }
 

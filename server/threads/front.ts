@@ -40,6 +40,7 @@ export interface FrontConfig {
   /** One for each data thread. The first leads to the main thread. */
   readonly ports: readonly Port[];
   readonly clock: Clock;
+  readonly meter?: AppContext["meter"];
   /** Called when an invariant does not hold. The front must end. */
   onFatal(error: unknown): void;
 }
@@ -71,7 +72,7 @@ export class Front {
   #state: Partial<NodeState & StateNote> = {};
   #told = Promise.withResolvers<void>();
 
-  constructor({ setup, ports, clock, onFatal }: FrontConfig) {
+  constructor({ setup, ports, clock, meter, onFatal }: FrontConfig) {
     const { number, memory, config, paths, holdsData } = setup;
     const port = this.#port = ports[0];
     this.#setup = setup;
@@ -99,6 +100,7 @@ export class Front {
       // The routes of data use no more of these three.
       ...{ cluster, node, peers } as Pick<AppContext, "cluster" | "node" | "peers">,
       clock,
+      meter,
       logger: { log: (...line) => port.note("log", line) },
       config: { ...config, cursorCountMax, readPolicy: "local" },
       commons: this.#commons,
@@ -121,6 +123,7 @@ export class Front {
     for (const route of [...holdsData ? dataRoutes : [], ...dashboardRoutes]) this.#add(route);
     port.handle("state", (note: StateNote) => this.#hear(note));
     port.handle("tell_figures", () => this.tellFigures());
+    port.handle("hot_ratio", () => server.hotKeys.hotRatio(clock.monotonicMs()));
     port.handle("hot", () => server.hotKeys.top(clock.monotonicMs()));
     port.onClose(() => {
       this.#closing.abort();

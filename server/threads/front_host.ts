@@ -21,6 +21,7 @@ import type { AccessToken, AppConfig } from "../context.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import type { Figures, FrontsView, RequestServer } from "../middleware/serve.ts";
 import type { HotNames } from "../telemetry/hot_keys.ts";
+import type { ThreadView } from "./advice.ts";
 import type { Commons } from "./commons.ts";
 import { answerRequests } from "./front_requests.ts";
 import type { Port } from "./port.ts";
@@ -85,6 +86,8 @@ const askMsMax = 400;
 export class FrontHost implements FrontsView {
   readonly fronts = new Map<Port, HostedFront>();
   readonly #config: FrontHostConfig;
+  /** By number. */
+  readonly #threads = new Map<number, ThreadView>();
   #given: readonly AccessToken[];
   #told: Partial<NodeState> = {};
   #toldMap: unknown;
@@ -118,7 +121,18 @@ export class FrontHost implements FrontsView {
     });
     port.handle("log", (line: Parameters<Logger["log"]>) => logger.log(...line));
     port.handle("audit", (ended: Parameters<Audit["saw"]>[0]) => server.audit.saw(ended));
-    port.handle("figures", (figures: Figures) => server.addFigures(front.figures = figures));
+    const { cpuSeconds = 0, requestCount = 0, restartCount = -1 } = this.#threads.get(number) ?? {};
+    const see = (load = { cpuSeconds: 0, requestCount: 0, busyRatio: 0, delayMs: 0 }) =>
+      this.#threads.set(number, {
+        ...{ name: `front${number}`, kind: "front", ...load, restartCount: restartCount + 1 },
+        cpuSeconds: cpuSeconds + load.cpuSeconds,
+        requestCount: requestCount + load.requestCount,
+      });
+    see();
+    port.handle("figures", (figures: Figures) => {
+      server.addFigures(front.figures = figures);
+      see(figures.load);
+    });
     port.handle(
       "order",
       ([command, leftMs]: [AdminCommand, number]) =>
@@ -131,6 +145,7 @@ export class FrontHost implements FrontsView {
     port.note("state", { ...this.#told, ...this.#time(), map: this.#map() } satisfies StateNote);
     port.onClose(() => {
       this.fronts.delete(port);
+      see(front.figures?.load && { ...front.figures.load, busyRatio: 0 });
       commons.release(number);
     });
     return front;
@@ -175,6 +190,14 @@ export class FrontHost implements FrontsView {
 
   get gauges(): readonly Figures["gauges"][] {
     return [...this.fronts.values()].flatMap(({ figures }) => figures ? [figures.gauges] : []);
+  }
+
+  get threads(): readonly ThreadView[] {
+    return [...this.#threads.values()];
+  }
+
+  hotRatios(): Promise<readonly number[]> {
+    return this.#askAll("hot_ratio");
   }
 
   async gather(): Promise<void> {

@@ -7,6 +7,7 @@
  */
 import { SystemClock } from "../../storage/env/mod.ts";
 import { ApiListener, type ListenerTls } from "../api_listener.ts";
+import { ThreadMeter } from "../telemetry/thread_meter.ts";
 import { Front } from "./front.ts";
 import type { FrontSetup } from "./front_host.ts";
 import { Port, type PortEnd } from "./port.ts";
@@ -30,7 +31,7 @@ function run({ setup, ends, address }: FrontStart): void {
   };
   const ports = ends.map((end) => new Port(end, onFatal));
   const [port] = ports;
-  const front = new Front({ setup, ports, clock, onFatal });
+  const front = new Front({ setup, ports, clock, meter: new ThreadMeter(clock), onFatal });
   const { bodies, context: { logger } } = front.server;
   for (const kind of ["error", "unhandledrejection"] as const) {
     globalThis.addEventListener(kind, (event) => {

@@ -16,11 +16,16 @@ import {
 } from "../../sharding/mod.ts";
 import { sumByKeyId } from "../../storage/env/mod.ts";
 import type { AppContext } from "../context.ts";
+import type { RequestServer } from "../middleware/serve.ts";
+import { adviceOf, fullRatio, type ThreadView } from "./advice.ts";
 import type { Port } from "./port.ts";
 
 type Progress = Parameters<NonNullable<VacuumRequest["onProgress"]>>[0];
 type Tell = (progress: Progress) => void;
-type Context = Pick<AppContext, "node" | "cluster" | "database" | "clock" | "config" | "threads">;
+type Context = Pick<
+  AppContext,
+  "node" | "cluster" | "database" | "clock" | "config" | "threads" | "meter"
+>;
 type Work = typeof threadWork;
 type Answer<Name extends keyof Work> = Awaited<ReturnType<Work[Name]>>;
 
@@ -28,6 +33,9 @@ type Answer<Name extends keyof Work> = Awaited<ReturnType<Work[Name]>>;
 const threadWork = {
   state: ({ node, cluster: { lagMs, damage, removal } }: Context, _: undefined) => (
     { lagMs, damage, removal, shortage: node.shortage, encryption: node.encryption() }
+  ),
+  figures: ({ node, meter }: Context, _: undefined) => (
+    { load: meter?.load(), statistics: node.statistics() }
   ),
   holders: ({ database }: Context, _: undefined) => database.holders(),
   release: ({ database }: Context, id: string) => database.releaseHolder(id),
@@ -97,6 +105,31 @@ export async function machineState(context: Context) {
     absence: absent.map(({ name, waiting = "it does not answer" }) => `${name}: ${waiting}`)
       .join("; "),
   };
+}
+
+/** Returns the load of all threads, and the statistics of the data threads by their names, those of this one first. */
+export async function machineLoad({ context, fronts }: RequestServer) {
+  const asked = askThreads(context, "figures", { msMax: stateMsMax });
+  const [told] = await Promise.all([asked, fronts?.gather()]);
+  const data = [...told].flatMap(([name, { load, statistics }], at): ThreadView[] => {
+    const ledShardCount = (statistics as { shards?: { ledCount: number } }).shards?.ledCount ?? 0;
+    return load ? [{ name: at === 0 ? "main" : name, kind: "data", ...load, ledShardCount }] : [];
+  });
+  return {
+    threads: [...data, ...fronts?.threads ?? []],
+    cores: { count: navigator.hardwareConcurrency, busy: context.meter?.busyCores() ?? 0 },
+    statistics: [...told].map(([name, { statistics }]) => [name, statistics] as const),
+  };
+}
+
+/** Returns what helps if a thread is full. */
+export async function machineAdvice(
+  { context, fronts }: RequestServer,
+  { threads, cores }: Awaited<ReturnType<typeof machineLoad>>,
+): Promise<string | undefined> {
+  const isFull = threads.some(({ busyRatio }) => busyRatio >= fullRatio);
+  const hotRatio = Math.max(0, ...isFull ? await fronts?.hotRatios() ?? [] : []);
+  return adviceOf({ threads, cores, hotRatio, holdsData: context.cluster.holdsData });
 }
 
 /** Reads every byte of all threads. */

@@ -78,6 +78,8 @@ export interface DatabaseState extends DatabaseTime {
 export interface ServedConfig {
   readonly database: Database;
   readonly clock: Clock;
+  /** Counts the operations. */
+  readonly meter?: { requestCount: number };
   /** Returns the part that this thread has in each shard. Only needed among several data threads. */
   standings?(): Standings;
 }
@@ -92,7 +94,7 @@ const tellEveryMs = 250;
 
 /** Answers the calls of one front. */
 export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase {
-  const { database, clock } = config;
+  const { database, clock, meter = { requestCount: 0 } } = config;
   const holdOf = serveHolds(port, database);
   serveWatches(port, database);
   const queries = new Set<number>();
@@ -113,6 +115,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   port.onClose(() => timer.cancel());
 
   port.serve(getCode, (question, id) => {
+    meter.requestCount++;
     const key = question.latin1Prefixed();
     const leftMs = readData<number>(question);
     const found = leftMs >= 0 ? database.getNow(key) : undefined;
@@ -122,6 +125,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   });
 
   port.serve(runCode, (question, id) => {
+    meter.requestCount++;
     const command = readData<Command>(question);
     const options = {
       deadlineMs: clock.monotonicMs() + readData<number>(question),
@@ -145,6 +149,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   port.handle("query_end", (number: number) => queries.delete(number));
 
   port.handle("database", async ([method, args, given]: [PlainMethod, unknown[], PortOptions]) => {
+    meter.requestCount++;
     const { deadlineMs: leftMs, snapshot, onStep, refusalOf } = given;
     try {
       const answer = await Reflect.apply(database[method], database, [...args, {

@@ -104,6 +104,8 @@ tests:
         values: "0+300x30"
       - series: 'ankylo_http_requests_total{instance="b",class="2xx",operation="putKey"}'
         values: "0+100x30"
+      - { series: 'ankylo_thread_cpu_seconds_total{instance="a",thread="main"}', values: "0+55x30" }
+      - { series: 'ankylo_thread_cpu_seconds_total{instance="b",thread="main"}', values: "0+40x30" }
       - { series: 'ankylo_certificate_end_time{instance="a",use="api"}', values: "1000000x30" }
       - { series: 'ankylo_certificate_end_time{instance="b",use="api"}', values: "2000000x30" }
       - { series: 'ankylo_archive_rpo_seconds{target="a"}', values: "300x30" }
@@ -127,6 +129,7 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloClockWrong",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloCertificateEnds",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloDiskSlow",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloThreadFull",instance="a",thread="main"}' }
           - { value: 1, labels: '{alertname="AnkyloLeaderChangesOften",group="a"}' }
           - { value: 1, labels: '{alertname="AnkyloRequestsFail",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloArchiveLate",target="a"}' }

@@ -10,6 +10,10 @@ Deno.test("status shows a line for each node, and with --all the figures of the 
       /\n│ n7 +│ voter +│ data, meta │ 0\.1\.0 +│ [^│]+│ [\d.]+ (?:Ki)?B +│ 0 +│ http:/,
     );
     equal(stdout.match(/^[┌│├└]/gm)?.length, 5);
+    match(
+      stdout,
+      /┘\nthread main: \d+ % busy, delay \d+ ms, [\d.,]+ s of CPU, requests [1-9]\d*\n/,
+    );
     match((await run(["status", "--all"])).stdout, /node +│ n7/);
     const { node, nodes } = JSON.parse((await run(["status", "-o", "json"])).stdout);
     deepEqual([node, nodes[0].name, nodes[0].leads], ["n7", "n7", ["data", "meta"]]);
@@ -34,6 +38,22 @@ Deno.test("status shows what the cluster knows of a node that does not answer", 
     const { stdout } = await run(["status"]);
     match(stdout, /│ node1 │ voter +│ +│ +│ +│ +│ 3 +│/);
     match(stdout, /│ node2 │ voter, away │ +│ +│ +│ +│ +│/);
+  });
+});
+
+Deno.test("status names the threads, and the advice", async () => {
+  const load = { busyRatio: 0.93, delayMs: 4, cpuSeconds: 1.25, requestCount: 7, restartCount: 2 };
+  const status = {
+    node: "a",
+    statistics: {},
+    threads: [{ name: "front1", ...load }],
+    advice: "go",
+  };
+  await withStub(() => Response.json({ ...status, members: [], shardLeaders: [] }), async (run) => {
+    match(
+      (await run(["status"])).stdout,
+      /\nthread front1: 93 % busy, delay 4 ms, 1.3 s of CPU, requests 7, restarts 2\na: go\n$/,
+    );
   });
 });
 

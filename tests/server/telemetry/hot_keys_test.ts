@@ -47,3 +47,11 @@ Deno.test("mergedRates() adds up what nodes have seen, most first", () => {
   const merged = mergedRates([[["a", 5], ["b", 4]], [["b", 3], ["c", 1]]]);
   deepEqual(merged, [["b", 7], ["a", 5], ["c", 1]]);
 });
+
+Deno.test("HotKeys.hotRatio() is the part of the busiest key, once there are enough requests", () => {
+  const hot = new HotKeys(() => 0);
+  for (let count = 0; count < 19; count++) hot.saw("a", 0);
+  deepEqual(hot.hotRatio(0), 0.1);
+  for (let count = 0; count < 190; count++) hot.saw(count < 140 ? "a" : `b${count}`, 0);
+  deepEqual([hot.hotRatio(0), hot.hotRatio(30_000)], [0.75, 0]);
+});

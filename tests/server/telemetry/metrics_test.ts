@@ -116,6 +116,7 @@ const seldom: readonly string[] = [
   "ankylo_process_garbage_collection_seconds",
   "ankylo_progress_oldest_held_version",
   "ankylo_standby_lag_seconds",
+  "ankylo_thread_restarts_total",
 ];
 
 async function scrape(server: Server): Promise<ReadonlyMap<string, Family>> {

@@ -1,5 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import type { NodeView } from "../../../server/context.ts";
+import { ThreadMeter } from "../../../server/telemetry/thread_meter.ts";
 import { checkMachine, serveMachine, vacuumMachine } from "../../../server/threads/machine.ts";
 import { Port, portEnds } from "../../../server/threads/port.ts";
 import { ShardError } from "../../../sharding/mod.ts";
@@ -58,6 +59,31 @@ Deno.test("A hold on a further thread is shown and released through the first on
     released: true,
   });
   deepEqual(await held(), []);
+});
+
+Deno.test("Status and metrics show each data thread, and what all share only once", async () => {
+  const figures = (ledCount: number) => () => ({ shards: { ledCount }, disk: { freeBytes: 9 } });
+  using one = machine({ statistics: figures(1) }, { statistics: figures(3) });
+  for (const { server, clock } of [one.first, one.second]) {
+    const share = server === one.first.server ? 0 : 0.9;
+    const startMs = clock.monotonicMs();
+    const cpu = () => ({ thread: share * (clock.monotonicMs() - startMs) / 1_000, process: 0 });
+    Object.assign(server.context, { meter: new ThreadMeter(clock, cpu) });
+    clock.advance(2_000);
+  }
+  await one.second.send("GET", "/livez");
+  const { threads, advice } = await one.ask("/v1/status");
+  const load = { cpuSeconds: 1.8, requestCount: 1, busyRatio: 0.9, delayMs: 0 };
+  deepEqual(threads[1], { name: "node1.2", kind: "data", ...load, ledShardCount: 3 });
+  match(advice, /^node1\.2 is full/);
+  const lines = (await (await one.first.send("GET", "/metrics")).text()).split("\n");
+  deepEqual(lines.filter((line) => /^ankylo_(shards_led|disk_free|thread_cpu)/.test(line)), [
+    "ankylo_shards_led 1",
+    'ankylo_shards_led{thread="node1.2"} 3',
+    "ankylo_disk_free_bytes 9",
+    'ankylo_thread_cpu_seconds_total{thread="main"} 0',
+    'ankylo_thread_cpu_seconds_total{thread="node1.2"} 1.8',
+  ]);
 });
 
 Deno.test("Probes and status speak for the worst thread", async () => {

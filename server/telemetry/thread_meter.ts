@@ -1,0 +1,95 @@
+/**
+ * The load of one thread: its CPU time, its requests, and how busy it was in the last 5 to 10 seconds.
+ *
+ * Limit: a thread that waits for a core uses no CPU. Only its delay shows that other programs take the cores.
+ *
+ * @module
+ */
+import process from "node:process";
+import type { Clock, Timer } from "../../storage/env/mod.ts";
+
+/** The figures of a thread. Plain data. */
+export interface ThreadLoad {
+  readonly cpuSeconds: number;
+  /** Requests that it has answered, and operations that it has done for fronts. */
+  readonly requestCount: number;
+  /** Recent CPU time, as a part of one core. */
+  readonly busyRatio: number;
+  /** Longest recent delay of a timer. */
+  readonly delayMs: number;
+}
+
+/** CPU seconds so far. */
+export interface CpuTimes {
+  readonly thread: number;
+  readonly process: number;
+}
+
+const tickMs = 500;
+const spanMs = 5_000;
+/** Linux tells the time of a thread in steps of 10 ms: a shorter span would say little. */
+const spanMsMin = 1_000;
+
+/** Measures the thread that makes it, until it is closed. */
+export class ThreadMeter {
+  requestCount = 0;
+  readonly #clock: Clock;
+  readonly #readCpu: () => CpuTimes;
+  #cpu: CpuTimes = { thread: 0, process: 0 };
+  /** The starts of the span before, and of this one. */
+  #older;
+  #newer;
+  #timer: Timer;
+
+  constructor(clock: Clock, readCpu: () => CpuTimes = hostCpu) {
+    this.#clock = clock;
+    this.#readCpu = readCpu;
+    this.#older = this.#newer = this.#mark();
+    this.#timer = this.#arm();
+  }
+
+  load(): ThreadLoad {
+    const busyRatio = Math.min(1, this.#recent("thread"));
+    const delayMs = Math.round(Math.max(this.#older.delayMs, this.#newer.delayMs));
+    return { cpuSeconds: this.#cpu.thread, requestCount: this.requestCount, busyRatio, delayMs };
+  }
+
+  /** Returns the cores that the whole process has used lately. */
+  busyCores(): number {
+    return this.#recent("process");
+  }
+
+  close(): void {
+    this.#timer.cancel();
+  }
+
+  #recent(part: keyof CpuTimes): number {
+    const [older, now] = [this.#older, this.#mark()];
+    const passedMs = Math.max(spanMsMin, now.atMs - older.atMs);
+    return Math.round((now[part] - older[part]) * 100_000 / passedMs) / 100;
+  }
+
+  #mark() {
+    const { thread, process } = this.#readCpu();
+    // The runtime reads a file for it, which fails without a free descriptor.
+    this.#cpu = { thread: Math.max(thread, this.#cpu.thread), process };
+    return { ...this.#cpu, atMs: this.#clock.monotonicMs(), delayMs: 0 };
+  }
+
+  #arm(): Timer {
+    const dueMs = this.#clock.monotonicMs() + tickMs;
+    return this.#clock.setTimer(tickMs, () => {
+      const nowMs = this.#clock.monotonicMs();
+      this.#newer.delayMs = Math.max(this.#newer.delayMs, nowMs - dueMs);
+      if (nowMs - this.#newer.atMs >= spanMs) {
+        [this.#older, this.#newer] = [this.#newer, this.#mark()];
+      }
+      this.#timer = this.#arm();
+    });
+  }
+}
+
+function hostCpu(): CpuTimes {
+  const seconds = ({ user, system }: { user: number; system: number }) => (user + system) / 1e6;
+  return { thread: seconds(process.threadCpuUsage()), process: seconds(process.cpuUsage()) };
+}
