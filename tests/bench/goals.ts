@@ -6,6 +6,7 @@
 import {
   couchDb,
   etcdGrpc,
+  noFronts,
   noIndex,
   oneShard,
   tenthOfKeys,
@@ -200,6 +201,15 @@ export const goals: readonly Goal[] = [
     "no key",
     1.12,
   ),
+  ...([["put", 12], ["get", 6]] as const).flatMap(([call, micros]) => [
+    atMost(
+      `data thread's CPU a ${call}, µs`,
+      `cores, ${call}s with fronts: CPU of the data threads`,
+      undefined,
+      micros,
+    ),
+    atLeast(`${call}s/s with fronts`, `cores, ${call}s with fronts: rate`, noFronts, 0.9),
+  ]),
   atMost("openServer, ms", "openServer, first in its process", undefined, 100),
   ...["link", "link, 4 shards"].flatMap((link) => [
     atMost(

@@ -3,8 +3,8 @@
  * [--before FOLDER]`.
  *
  * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, access, encryption, backup and links,
- * separated by commas.
+ * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, access, encryption, backup, links
+ * and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `tests/bench/results/`. Peers that are not installed are left out.
@@ -19,6 +19,7 @@ import { runBackupPart } from "./backup_part.ts";
 import { runBuildPart } from "./build_part.ts";
 import { runClientPart } from "./client_part.ts";
 import { runClusterPart } from "./cluster_part.ts";
+import { runCoresPart } from "./cores_part.ts";
 import { runDropPart } from "./drop_part.ts";
 import { runEncryptionPart } from "./encryption_part.ts";
 import { runExpiryPart } from "./expiry_part.ts";
@@ -71,6 +72,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     encryption: runEncryptionPart,
     links: runLinksPart,
     access: runAccessPart,
+    cores: runCoresPart,
   };
 
 const root = new URL("../../", import.meta.url);

@@ -76,6 +76,7 @@ export function markdownReport(samples: Samples, info: RunInfo): string {
     ...goalTable(samples),
     "",
     ...beforeTable(samples),
+    ...samples.sections.flatMap((section) => [section, ""]),
     "## Figures",
     "",
     ...figureTable(samples),

@@ -28,6 +28,9 @@ export const unencrypted = "unencrypted";
 /** Keys outside the prefixes of a link, beside those inside. */
 export const unlinked = "unlinked";
 
+/** A node of ours without fronts, beside one with some. */
+export const noFronts = "no fronts";
+
 /** Name of CouchDB in the tables. */
 export const couchDb = "CouchDB";
 
@@ -44,6 +47,8 @@ export interface Sample {
 /** Collects figures in the order in which they come. */
 export class Samples {
   readonly all: Sample[] = [];
+  /** Paragraphs and tables of parts that show their figures in their own way, as Markdown. */
+  readonly sections: string[] = [];
 
   /** Adds a figure. */
   add(sample: Sample): void {
