@@ -113,4 +113,32 @@ export const portBugs: readonly PlantedBug[] = [
     replace: "if (isOvertaken && id < 0) return",
     tests: ["tests/server/routes/cursor_leases_test.ts"],
   },
+  {
+    name: "the CPU time of a front begins at 0 when it is started anew",
+    file: "server/threads/front_host.ts",
+    find: "cpuSeconds: cpuSeconds + load.cpuSeconds",
+    replace: "cpuSeconds: load.cpuSeconds",
+    tests: ["tests/server/threads/machine_test.ts"],
+  },
+  {
+    name: "the metrics of a further thread pass for those of the first",
+    file: "server/telemetry/metrics.ts",
+    find: "[...labels, ...threadLabels]",
+    replace: "labels",
+    tests: ["tests/server/threads/machine_test.ts"],
+  },
+  {
+    name: "a thread is as busy as it was since its start",
+    file: "server/telemetry/thread_meter.ts",
+    find: "= [this.#newer, this.#mark()]",
+    replace: "= [this.#older, this.#mark()]",
+    tests: ["tests/server/telemetry/thread_meter_test.ts"],
+  },
+  {
+    name: "more threads are advised for one hot key",
+    file: "server/threads/advice.ts",
+    find: "hotRatio >= 0.5",
+    replace: "hotRatio > 1",
+    tests: ["tests/server/threads/advice_test.ts"],
+  },
 ];

@@ -1,8 +1,11 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import type { NodeView } from "../../../server/context.ts";
 import { ThreadMeter } from "../../../server/telemetry/thread_meter.ts";
+import { commonMemory, Commons } from "../../../server/threads/commons.ts";
+import { FrontHost } from "../../../server/threads/front_host.ts";
 import { checkMachine, serveMachine, vacuumMachine } from "../../../server/threads/machine.ts";
 import { Port, portEnds } from "../../../server/threads/port.ts";
+import { serveDatabase } from "../../../server/threads/served_database.ts";
 import { ShardError } from "../../../sharding/mod.ts";
 import { harness, idleNode } from "../harness.ts";
 
@@ -83,6 +86,25 @@ Deno.test("Status and metrics show each data thread, and what all share only onc
     "ankylo_disk_free_bytes 9",
     'ankylo_thread_cpu_seconds_total{thread="main"} 0',
     'ankylo_thread_cpu_seconds_total{thread="node1.2"} 1.8',
+  ]);
+});
+
+Deno.test("The counts of a front go on when it is started anew", async () => {
+  const { server, app, database, clock, send } = harness();
+  const serve = (port: Port) => serveDatabase(port, { database, clock });
+  const commons = new Commons(commonMemory(1));
+  const host = new FrontHost({ server, commons, app, handle: app.fetch, serve });
+  const load = { cpuSeconds: 2, requestCount: 5, busyRatio: 0.9, delayMs: 1 };
+  for (let life = 0; life < 2; life++) {
+    const [near, far] = portEnds().map((end) => new Port(end, () => {}));
+    host.add(near, 1);
+    for (const name of ["state", "database_state"]) far.handle(name, () => {});
+    await far.call("figures", { ...harness().server.takeFigures(), load });
+    [near, far].forEach((port) => port.close());
+  }
+  const counts = { cpuSeconds: 4, requestCount: 10, restartCount: 1 };
+  deepEqual((await (await send("GET", "/v1/status")).json()).threads, [
+    { name: "front1", kind: "front", ...counts, busyRatio: 0, delayMs: 1 },
   ]);
 });
 
