@@ -118,10 +118,11 @@ async function measure(peer: Peer, load: Load, settings: RunSettings): Promise<R
   // Puts write other keys than those that are read.
   const keys = { firstKey: load === "puts" ? keyCount : 0, keyCount, isFill: false };
   const options = { operation: loads[load], connectionCount, warmUpMs, durationMs, ...keys };
-  const look = async () => ({
-    status: peer.name === "etcd" ? undefined : await statusOf(peer),
-    cpu: cpuSeconds(peer.pid),
-  });
+  const look = async () => {
+    const early = cpuSeconds(peer.pid);
+    const status = peer.name === "etcd" ? undefined : await statusOf(peer);
+    return { status, cpu: (early + cpuSeconds(peer.pid)) / 2 };
+  };
   const startCpu = cpuSeconds(peer.pid);
   const [before, ...results] = await Promise.all([
     new Promise((resolve) => setTimeout(resolve, warmUpMs)).then(look),
@@ -195,7 +196,11 @@ function tables(samples: Samples, splits: readonly Split[]): string[] {
   const table = (head: readonly string[], rows: readonly (readonly unknown[])[]) =>
     [head, head.map(() => "---"), ...rows].map(line).join("\n");
   const keys = Object.keys(columns) as (keyof Row)[];
-  const most = splits.findLast((split) => split !== etcd) ?? fronted;
+  // Threads that wait for a core cost more than they would on a larger machine.
+  const several = splits.filter(([, count]) => count > 1);
+  const most =
+    several.findLast(([fronts, count]) => fronts + count <= coreCount - generatorCount) ??
+      several[0];
   const measured = (["puts", "gets"] as const).map((load) =>
     table(
       [load, ...Object.values(columns).map((column) => column.join(", "))],
