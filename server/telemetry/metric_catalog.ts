@@ -310,7 +310,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "Oldest version in use by a snapshot; absent without one",
   ],
 
-  watch_watches: ["gauge", "Open watches", "watches_open"],
+  watch_watches: ["gauge", "Open watches; those that a front shares count once", "watches_open"],
   watch_laggings: ["gauge", "Watches that read old changes from the tree", "watches_lagging"],
   watch_lag_seconds_max: [
     "gauge",
