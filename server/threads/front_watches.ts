@@ -6,7 +6,7 @@
  * 3. A batch tells all between two positions. A feed of the same keys and wishes that waits between the two is
  *    closed, and its members **join**. So all that keep up soon have one feed.
  * 4. Before a feed is asked, members with a full queue are **left behind** with a new feed at that position. It waits
- *    for them, lags and is reset as any watch.
+ *    for them, lags and is reset like every watch.
  *
  * Invariants:
  *

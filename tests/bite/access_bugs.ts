@@ -183,8 +183,8 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: one token takes all cursors",
     file: "server/routes/cursor_leases.ts",
-    find: "if (!this.#shares.hasRoom(tenant))",
-    replace: "if (!this.#shares.hasRoom(tenant, -Infinity))",
+    find: "this.#shares.hasRoom(tenant)",
+    replace: "this.#shares.hasRoom(tenant, -Infinity)",
     tests: ["tests/server/middleware/shares_test.ts"],
   },
   {

@@ -77,7 +77,7 @@ export const queryBugs: readonly PlantedBug[] = [
   {
     name: "the stream of a query keeps its memory",
     file: "server/routes/range_stream.ts",
-    find: "pieces.end?.();",
+    find: "unanswered.defer(() => pieces.end?.());",
     replace: "",
     tests: routes,
   },

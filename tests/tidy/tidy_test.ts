@@ -54,6 +54,7 @@ const twinReasons: ReadonlyMap<string, string> = new Map([
   ["server/routes/audit.ts", "tests/server/cli/audit_verb_test.ts"],
   ["server/routes/quotas.ts", "tests/server/access/quotas_test.ts"],
   ["server/threads/served_database.ts", "tests/server/threads/front_database_test.ts"],
+  ["server/threads/served_watches.ts", "tests/server/threads/front_watches_test.ts"],
   ["server/wire/schemas.ts", "tests/server/routes/documents_test.ts"],
   ["sharding/links/tree_reads.ts", "tests/sharding/links/reads_test.ts"],
   ["sharding/node/link_data.ts", "tests/sharding/links/holds_test.ts"],

@@ -234,7 +234,7 @@ Deno.test("quiet watches hear of progress, and join by it", async () => {
   equal(front.feedCount(), 1);
 });
 
-Deno.test("a watch of a front is refused as any other, and ends with its client or its port", async () => {
+Deno.test("a watch of a front is refused like every other, and ends with its client or its port", async () => {
   using front = connect({}, { watchCountMax: 2 });
   await rejects(front.open({ from: 2_000_000 }), { code: "version_to_come" });
   const [gone, open] = await front.open({}, { from: 999_999 });
