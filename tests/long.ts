@@ -37,7 +37,10 @@ async function runFile(path: string, seconds: number): Promise<boolean> {
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
     args: ["test", "-A", "--no-check", "--no-prompt", path],
     cwd: root,
-    env: { ANKYLO_TEST_SECONDS: String(seconds) },
+    env: {
+      ANKYLO_TEST_SECONDS: String(seconds),
+      ANKYLO_FRONTS: Deno.env.get("ANKYLO_FRONTS") ?? "0",
+    },
   }).output();
   Deno.stdout.writeSync(stdout);
   Deno.stderr.writeSync(stderr);

@@ -30,17 +30,18 @@ export class AnswerMemory {
   readonly #timeouts: Timeouts;
   readonly #memory: Shares;
   /** Answers beyond a share that could not be refused. They stop their own client, and no other. */
-  readonly #overdrawn = new Shares(Infinity, () => false);
+  readonly #overdrawn: Shares;
 
   /** @param memory Bytes for all large answers together. */
   constructor(
-    context: Pick<AppContext, "clock" | "config">,
+    context: Pick<AppContext, "clock" | "config" | "commons">,
     timeouts: Timeouts,
     memory: Shares,
   ) {
     this.#context = context;
     this.#timeouts = timeouts;
     this.#memory = memory;
+    this.#overdrawn = new Shares(Infinity, () => false, context.commons?.supply());
   }
 
   /** Size of the large answers that clients have not read yet. */

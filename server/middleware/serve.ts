@@ -223,7 +223,15 @@ export class RequestServer implements ExchangeHost {
     for (const [name, value] of this.fronts?.gauges.flatMap(Object.entries) ?? []) {
       gauges[name] += value;
     }
-    return { requests, requestDuration, ...gauges, rateRefusedCount: this.rates.refusedCount };
+    return {
+      requests,
+      requestDuration,
+      ...gauges,
+      bodySizeBytesInFlight: this.bodies.sizeBytesInFlight,
+      answerSizeBytesInFlight: this.answers.sizeBytesInFlight,
+      querySizeBytesInFlight: this.queries.used,
+      rateRefusedCount: this.rates.refusedCount,
+    };
   }
 
   /** True if a request was answered since `takeFigures`. */
@@ -254,12 +262,9 @@ export class RequestServer implements ExchangeHost {
   }
 
   #gauges(): Record<string, number> {
-    const { bodies, answers, timeouts } = this;
+    const { timeouts } = this;
     return {
       requestsInWork: this.#inWorkCount,
-      bodySizeBytesInFlight: bodies.sizeBytesInFlight,
-      answerSizeBytesInFlight: answers.sizeBytesInFlight,
-      querySizeBytesInFlight: this.queries.used,
       cursorsHeld: timeouts.countOf("cursor"),
       streamsOpen: timeouts.countOf("stream"),
       watchesOpen: timeouts.countOf("watch"),

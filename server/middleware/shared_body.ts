@@ -9,6 +9,9 @@
  */
 import { GzipPieces, plainSizeBytesMax } from "./compression.ts";
 
+/** The response whose bytes an answer shares. */
+export const originals: WeakMap<Response, Response> = new WeakMap();
+
 /** A text for many answers with status 200. */
 export class SharedBody {
   readonly #contentType: string;
@@ -29,6 +32,7 @@ export class SharedBody {
   ): Response {
     const gzip = takesGzip && !isHead ? this.#gzip : undefined;
     const response = isHead ? new Response(null) : (gzip ?? this.#plain).clone();
+    if (!isHead) originals.set(response, gzip ?? this.#plain);
     // Only now: the runtime's clone may lose a content type.
     response.headers.append("content-type", this.#contentType);
     if (gzip === undefined) return response;

@@ -40,9 +40,9 @@ export class Shares {
     this.#isShared = isShared;
   }
 
-  /** Sum of what all clients have in this thread. */
+  /** Sum of what all clients have, in all threads. */
   get used(): number {
-    return this.#used;
+    return this.#used + (this.#others?.used() ?? 0);
   }
 
   /** Number of clients that have an entry. */
@@ -52,20 +52,20 @@ export class Shares {
 
   /** Returns the amount that a client has. */
   usedBy(client: string): number {
-    return this.#usedBy.get(client) ?? 0;
+    return (this.#usedBy.get(client) ?? 0) + (this.#others?.used(client) ?? 0);
   }
 
   /** Tells whether an amount is within the share of a client. */
   hasRoom(client: string, amount = 1): boolean {
-    const own = this.#isShared() ? this.#usedBy.get(client) ?? 0 : 0;
-    return own + amount <= this.#max - this.#used - this.#usedByOthers(client);
+    const own = this.#isShared() ? this.usedBy(client) : 0;
+    return own + amount <= this.#max - this.used;
   }
 
   /** Takes an amount for a client. */
   take(client: string, amount = 1): void {
     this.#usedBy.set(client, (this.#usedBy.get(client) ?? 0) + amount);
     this.#used += amount;
-    this.#others?.tell(client, this.usedBy(client), this.#used);
+    this.#others?.tell(client, this.#usedBy.get(client) ?? 0, this.#used);
     if (this.#usedBy.size < this.#sweepCount) return;
     for (const [other, used] of this.#usedBy) if (used === 0) this.#usedBy.delete(other);
     this.#sweepCount = Math.max(sweepCountMin, 2 * this.#usedBy.size);
@@ -80,12 +80,5 @@ export class Shares {
     this.#usedBy.set(client, left);
     this.#used -= amount;
     this.#others?.tell(client, left, this.#used);
-  }
-
-  /** Returns the amount by which other threads narrow the share of a client. */
-  #usedByOthers(client: string): number {
-    const others = this.#others;
-    if (others === undefined) return 0;
-    return others.used() + (this.#isShared() ? others.used(client) : 0);
   }
 }

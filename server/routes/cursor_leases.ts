@@ -104,7 +104,9 @@ export class CursorLeases {
     },
   ): Promise<HeldCursor> {
     const { leaseId, version, range } = token;
-    if (this.#endedIds.has(leaseId)) throw cursorEnded();
+    if (this.#endedIds.has(leaseId) || this.#context.commons?.hasLeaseEnded(leaseId)) {
+      throw cursorEnded();
+    }
     const isHeld = this.#leaseOf(token, callerId)?.hold.version === version;
     if (!isHeld && token.expiresAtMs < this.#nowMs()) throw expired();
     // Also if it is held: the lease of all keys may be that of a list in another shard.
@@ -262,6 +264,7 @@ export class CursorLeases {
     if (lease === undefined) return;
     this.#end(lease);
     this.#endedIds.add(id);
+    this.#context.commons?.endLease(id);
     const [oldest] = this.#endedIds;
     if (this.#endedIds.size > this.#context.config.cursorCountMax) this.#endedIds.delete(oldest);
   }

@@ -3,7 +3,7 @@
  * buckets of rates (`rates.ts`). They lie in shared memory.
  *
  * ```
- * memory   count of changes | a bucket for each cell | for each thread and supply: an amount for each cell
+ * memory   two counts | ended leases | a bucket for each cell | for each thread and supply: an amount for each cell
  * cell     0 stands for all clients; the main thread gives the others to tenants and tokens
  * ```
  *
@@ -18,9 +18,11 @@ import type { OtherThreads } from "../middleware/shares.ts";
 
 /** A name beyond them counts in each thread by itself. Pages that nobody has touched take no memory. */
 const cellCount = 32_768;
-const supplyCount = 6;
+const supplyCount = 7;
 const threadLength = supplyCount * cellCount;
-const headSizeBytes = 128;
+/** Leases that an operator has ended last. */
+const endedCount = 256;
+const headSizeBytes = 128 + 8 * endedCount;
 
 /** Returns the memory for a main thread and its fronts. */
 export function commonMemory(frontCount: number): SharedArrayBuffer {
@@ -36,6 +38,7 @@ export class Commons implements Buckets {
   aheadMs = 0;
   readonly #thread: number;
   readonly #changes: Int32Array;
+  readonly #ended: Float64Array;
   readonly #buckets: Float64Array;
   readonly #amounts: Float64Array;
   #supplyCount = 0;
@@ -45,7 +48,8 @@ export class Commons implements Buckets {
   constructor(memory: SharedArrayBuffer, thread = 0) {
     this.memory = memory;
     this.#thread = thread;
-    this.#changes = new Int32Array(memory, 0, 1);
+    this.#changes = new Int32Array(memory, 0, 2);
+    this.#ended = new Float64Array(memory, 128, endedCount);
     this.#buckets = new Float64Array(memory, headSizeBytes, cellCount);
     this.#amounts = new Float64Array(memory, headSizeBytes + 8 * cellCount);
   }
@@ -72,6 +76,15 @@ export class Commons implements Buckets {
     const cell = this.cells.get(id);
     if (cell !== undefined) this.#buckets[cell] = fullAtMs + this.aheadMs;
     return cell !== undefined;
+  }
+
+  /** Notes that an operator has ended the lease of a cursor. Its next page may reach another thread. */
+  endLease(id: number): void {
+    this.#ended[Atomics.add(this.#changes, 1, 1) & (endedCount - 1)] = id;
+  }
+
+  hasLeaseEnded(id: number): boolean {
+    return id !== 0 && this.#ended.includes(id);
   }
 
   /** Returns the next supply. All threads ask in the same order. */

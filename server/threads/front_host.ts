@@ -164,7 +164,7 @@ export class FrontHost implements FrontsView {
     const given = this.#given;
     if (made !== this.#told.made || given !== this.#told.given) {
       const ids = made.flatMap((token) => [token.tenant, ...ratesOf(token).map(([id]) => id)]);
-      commons.name(new Set([...given.map(({ name }) => name), ...ids]));
+      commons.name(new Set(["", ...given.map(({ name }) => name), ...ids]));
     }
     const state: NodeState = {
       given,

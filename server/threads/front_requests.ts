@@ -12,7 +12,7 @@
 import { isWholeAnswer } from "../forwarding/passed_requests.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
-import { metricsContentType } from "../telemetry/metrics.ts";
+import { originals } from "../middleware/shared_body.ts";
 import type { Port } from "./port.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
@@ -31,6 +31,8 @@ interface Answer {
   readonly headers: [string, string][];
   /** Left out, it comes in pieces. */
   readonly body?: Bytes;
+  /** Names a body that many answers share (`shared_body.ts`). That is sent only if it has changed. */
+  readonly sharedAs?: string;
 }
 
 /** Returns the function by which a front passes requests on. It rejects if the port is full or closed. */
@@ -38,8 +40,7 @@ export function passRequests(
   port: Port,
 ): (request: Request, connection?: Connection) => Promise<Response> {
   const bodies = new PortBodies(port);
-  /** The last metrics, by their coding. Strangers may ask for them, and read none (`shared_body.ts`). */
-  const metrics = new Map<string | null, { readonly body: Bytes; readonly shared: Response }>();
+  const shared = new Map<string, Response>();
   let lastId = 0;
   return async (request, connection) => {
     const { method, url, signal } = request;
@@ -51,18 +52,18 @@ export function passRequests(
     try {
       const address = connection?.remoteAddr.hostname ?? "";
       const head = { id, method, url, headers: [...request.headers], address, hasBody: !!given };
-      const { body, ...init } = await port.call<Answer>("request", head satisfies Question);
-      if (body === undefined) return new Response(bodies.take(id), init);
-      const headers = new Headers(init.headers);
-      if (body.length === 0) return new Response(null, init);
-      if (headers.get("content-type") !== metricsContentType) return new Response(body, init);
-      const coding = headers.get("content-encoding");
-      let last = metrics.get(coding);
-      if (last === undefined || !isSame(last.body, body)) {
-        metrics.set(coding, last = { body, shared: new Response(body) });
+      const answering = port.call<Answer>("request", head satisfies Question);
+      if (signal.aborted) onLeft();
+      const { body, sharedAs, ...init } = await answering;
+      if (sharedAs === undefined) {
+        return new Response(
+          body === undefined ? bodies.take(id) : body.length > 0 ? body : null,
+          init,
+        );
       }
-      const response = last.shared.clone();
-      for (const [name, value] of headers) response.headers.set(name, value);
+      if (body !== undefined) shared.set(sharedAs, new Response(body));
+      const response = shared.get(sharedAs)?.clone() ?? Response.error();
+      for (const [name, value] of init.headers) response.headers.set(name, value);
       return response;
     } finally {
       signal.removeEventListener("abort", onLeft);
@@ -74,6 +75,7 @@ export function passRequests(
 /** Answers the requests that a front passes on. They end with the port, as if their clients had left. */
 export function answerRequests(port: Port, handle: Handler): void {
   const bodies = new PortBodies(port);
+  const sent = new Map<string, Response>();
   const inWork = new Map<number, AbortController>();
   port.handle("request_left", (id: number) => inWork.get(id)?.abort());
   port.onClose(() => inWork.forEach((left) => left.abort()));
@@ -91,7 +93,17 @@ export function answerRequests(port: Port, handle: Handler): void {
       Object.defineProperties(request, { url: { value: url }, method: { value: method } });
       const response = await handle(request, { remoteAddr: { hostname: address } });
       const head = { status: response.status, headers: [...response.headers] };
-      const isWhole = isWholeAnswer(response) && !isHeld(response);
+      const original = originals.get(response);
+      if (original !== undefined) {
+        const { headers } = response;
+        const sharedAs = `${headers.get("content-type")} ${headers.get("content-encoding")}`;
+        if (sent.get(sharedAs) === original) return { ...head, sharedAs };
+        const body = await response.bytes();
+        sent.set(sharedAs, original);
+        return { ...head, sharedAs, body };
+      }
+      // An answer in gzip may be large though it names no length.
+      const isWhole = isWholeAnswer(response) && !response.headers.has("content-encoding");
       if (isWhole || response.body === null) return { ...head, body: await response.bytes() };
       bodies.offer(id, response.body);
       return head;
@@ -99,15 +111,6 @@ export function answerRequests(port: Port, handle: Handler): void {
       inWork.delete(id);
     }
   });
-}
-
-/** Tells whether an answer may be large though it names no length. */
-function isHeld({ headers }: Response): boolean {
-  return headers.has("content-encoding") && headers.get("content-type") !== metricsContentType;
-}
-
-function isSame(left: Bytes, right: Bytes): boolean {
-  return left.length === right.length && left.every((byte, place) => byte === right[place]);
 }
 
 /** The bodies that one side of a port offers and takes, by the ids of their requests. */

@@ -134,7 +134,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "one client takes every place there is",
     file: "server/middleware/shares.ts",
-    find: "this.#isShared() ? this.#usedBy.get(client) ?? 0 : 0",
+    find: "this.#isShared() ? this.usedBy(client) : 0",
     replace: "0",
     tests: ["tests/server/middleware/shares_test.ts"],
   },

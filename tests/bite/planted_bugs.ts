@@ -31,6 +31,7 @@ import { permissionBugs } from "./permission_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
 import { placementBugs } from "./placement_bugs.ts";
 import { plannerBugs } from "./planner_bugs.ts";
+import { frontBugs } from "./front_bugs.ts";
 import { portBugs } from "./port_bugs.ts";
 import { queryBugs } from "./query_bugs.ts";
 import { statisticsBugs } from "./statistics_bugs.ts";
@@ -614,6 +615,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...cipherBugs,
   ...speedBugs,
   ...portBugs,
+  ...frontBugs,
   ...statisticsBugs,
   ...dropBugs,
   ...conflictsBugs,

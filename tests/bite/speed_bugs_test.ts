@@ -1,6 +1,8 @@
 import { testBugs } from "./bite.ts";
+import { frontBugs } from "./front_bugs.ts";
 import { portBugs } from "./port_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";
 
 testBugs("speed", speedBugs);
 testBugs("ports", portBugs);
+testBugs("fronts", frontBugs);

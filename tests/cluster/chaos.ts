@@ -36,6 +36,8 @@ export interface ChaosOptions
   readonly pauseMs?: number;
   readonly durationMs: number;
   readonly hasArchive?: boolean;
+  /** Fronts of each node; none by default. */
+  readonly frontCount?: number;
   /** Moments that are restored in the end, if there is an archive; none by default. */
   readonly momentCount?: number;
   /** Nodes that hold each of several shards; 3 by default. */
@@ -59,18 +61,26 @@ const probeMs = 100;
 export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
   const { seed, directory, nodeCount, shardCount = 1, hasArchive = false, replicaCount = 3 } =
     options;
+  const { frontCount = 0 } = options;
   const momentCount = hasArchive ? options.momentCount ?? 0 : 0;
   const cluster = await ClusterProcesses.start({
     ...options,
     hasShim: true,
     arguments: [
       ...["--memtable-size", String(memtableSizeBytes), "--replicas", String(replicaCount)],
+      ...["--fronts", String(frontCount)],
       ...(hasArchive ? ["--archive", `file://${directory}/archive`] : []),
     ],
   });
   const random = new SeededRandom(seed);
   const isPlaced = shardCount > 1 && nodeCount > replicaCount;
-  const nemesis: Nemesis = { cluster, hasArchive, isPlaced, random: random.fork("nemesis") };
+  const nemesis: Nemesis = {
+    cluster,
+    hasArchive,
+    isPlaced,
+    hasFronts: frontCount > 0,
+    random: random.fork("nemesis"),
+  };
   const notes = noNotes();
   const stage: ChaosStage = { nodes: () => cluster.active, notes, random, isOver: false };
   const watching = new AbortController();

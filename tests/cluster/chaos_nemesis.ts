@@ -18,6 +18,7 @@ export interface Nemesis {
   readonly hasArchive: boolean;
   /** Set if each shard is on some nodes only. */
   readonly isPlaced?: boolean;
+  readonly hasFronts?: boolean;
 }
 
 /** A fault: it begins and lasts. Then `mend` ends what it has left. */
@@ -84,6 +85,14 @@ export const faults: Readonly<Record<string, Fault>> = {
     afflict(nemesis, { nodes: [await nemesis.cluster.leader()], clockOffsetMs: jumpMs(nemesis) }),
   "set a minority's clocks": (nemesis) =>
     afflict(nemesis, { nodes: minority(nemesis), clockOffsetMs: jumpMs(nemesis) }),
+  "end fronts": onlyIf(
+    ({ hasFronts }) => hasFronts === true,
+    (nemesis) =>
+      afflict(nemesis, {
+        nodes: nemesis.cluster.active,
+        frontLifeMs: 300 + nemesis.random.below(2_000),
+      }),
+  ),
   "transfer": async ({ cluster, random }) => {
     const leader = await cluster.leader();
     const [target] = shuffled(random, cluster.active.filter((node) => node !== leader));

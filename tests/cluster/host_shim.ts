@@ -1,5 +1,5 @@
 /**
- * Faults of the clock and the disk of a real node, loaded before it by `deno run --preload`.
+ * Faults of the clock, the disk and the fronts of a real node, loaded before it by `deno run --preload`.
  *
  * They stand in a file beside the data folder, so they outlast the process. The thread of compactions has none.
  *
@@ -50,3 +50,20 @@ DenoDisk.prototype.open = function (path, mode) {
   };
   return file;
 };
+
+const fronts: Worker[] = [];
+let endedAtMs = -Infinity;
+globalThis.Worker = class extends Worker {
+  constructor(module: string | URL, options?: WorkerOptions) {
+    super(module, options);
+    if (options?.name?.startsWith("front")) fronts.push(this);
+  }
+};
+Deno.unrefTimer(setInterval(() => {
+  const { frontLifeMs } = faults;
+  if (frontLifeMs === undefined || performance.now() - endedAtMs < frontLifeMs) return;
+  endedAtMs = performance.now();
+  const front = fronts.shift();
+  front?.terminate();
+  front?.dispatchEvent(new ErrorEvent("error", { message: "a test has ended it" }));
+}, lookMs));

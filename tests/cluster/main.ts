@@ -26,6 +26,7 @@ const program = new Command("deno task chaos")
   .option("--shards <n>", "shards", wholeNumber(1, 64), 1)
   .option("--replicas <n>", "nodes that hold each of several shards", wholeNumber(3, 9), 3)
   .option("--data-threads <n>", "data threads of each node", wholeNumber(2, 8))
+  .option("--fronts <n>", "fronts of each node", wholeNumber(0, 64), 0)
   .option("--clients <n>", "clients", wholeNumber(1), 12)
   .option("--pause <ms>", "pause of a client between two steps", wholeNumber(0), 0)
   .addOption(
@@ -67,6 +68,7 @@ async function main(): Promise<number> {
       nodeCount: options.nodes ?? (seed % 3 === 0 ? 5 : 3),
       shardCount: options.shards,
       threadCount: options.dataThreads,
+      frontCount: options.fronts,
       replicaCount: options.replicas,
       directory: Deno.makeTempDirSync({ dir: temporary, prefix: "chaos_" }),
       clientCount: options.clients,

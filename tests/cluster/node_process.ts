@@ -24,12 +24,14 @@ export interface NodeSetting {
   };
 }
 
-/** Faults of the clock and the disk of a node. */
+/** Faults of the clock, the disk and the fronts of a node. */
 export interface HostFaults {
   readonly clockOffsetMs?: number;
   /** Time that each sync takes longer. */
   readonly syncMs?: number;
   readonly isDiskFull?: boolean;
+  /** While it is set, the oldest front ends at these distances. */
+  readonly frontLifeMs?: number;
 }
 
 /** A node, running or not. */

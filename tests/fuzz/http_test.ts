@@ -10,11 +10,11 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { buildApp } from "../../server/app.ts";
 import { appConfig } from "../../server/context.ts";
 import { packMessage } from "../../server/wire/message_pack.ts";
 import { openScratch } from "../../sharding/mod.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
+import { application } from "../server/application.ts";
 import { type Harness, harness, ways } from "../server/harness.ts";
 import { withNode } from "../server/real_node.ts";
 import { numbersTo, withShare } from "../share.ts";
@@ -268,7 +268,7 @@ async function send(requests: Iterable<Wanted>, statuses: Set<number>): Promise<
   const closing = new AbortController();
   await withNode(async ({ node, clock }) => {
     const fatal: unknown[] = [];
-    const app = buildApp({
+    const { app } = application({
       database: node.database,
       cluster: node.cluster,
       peers: node.peers,

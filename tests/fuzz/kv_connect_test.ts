@@ -5,9 +5,9 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { buildApp } from "../../server/app.ts";
 import { appConfig } from "../../server/context.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
+import { application } from "../server/application.ts";
 import { message, textKey, withKv } from "../server/kv_connect/kv_client.ts";
 import { idleNode } from "../server/harness.ts";
 import { withNode } from "../server/real_node.ts";
@@ -234,7 +234,7 @@ Deno.test(
       const [closing, fatal] = [new AbortController(), [] as unknown[]];
       await withNode(async ({ node, clock }) => {
         const { database, cluster, peers } = node;
-        const app = buildApp({
+        const { app } = application({
           ...{ database, cluster, peers, clock },
           node: idleNode(),
           logger: silentLogger,

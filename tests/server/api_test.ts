@@ -5,11 +5,11 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import type { Hono } from "hono";
-import { buildApp } from "../../server/app.ts";
 import { appConfig } from "../../server/context.ts";
 import { openScratch } from "../../sharding/mod.ts";
 import { silentLogger } from "../../storage/env/mod.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
+import { application } from "./application.ts";
 import { type RealNode, withNode } from "./real_node.ts";
 
 async function withApp(
@@ -18,7 +18,7 @@ async function withApp(
 ): Promise<void> {
   await withNode(async (open) => {
     const closing = new AbortController();
-    const app = buildApp({
+    const { app } = application({
       database: open.node.database,
       cluster: open.node.cluster,
       peers: open.node.peers,

@@ -4,12 +4,11 @@
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
-import { buildApp } from "../../server/app.ts";
 import type { AppContext } from "../../server/context.ts";
-import { RequestServer } from "../../server/middleware/serve.ts";
 import { GroupCalls } from "../../sharding/shard/group_calls.ts";
 import type { ArchivedCluster } from "../sharding/backup/archive_fixture.ts";
 import { placedCluster, unplacedCluster } from "../sharding/router/placed_cluster.ts";
+import { application } from "./application.ts";
 import { harness } from "./harness.ts";
 
 const secondShardGroupId = 3;
@@ -17,8 +16,7 @@ const secondShardGroupId = 3;
 /** Returns a `fetch` that the node `a` answers. The caller lets the time pass. */
 export function fetchOf(cluster: ArchivedCluster, given: Partial<AppContext> = {}): typeof fetch {
   const { node: { database }, clock } = cluster.member();
-  const server = new RequestServer({ ...harness().server.context, database, clock, ...given });
-  const app = buildApp(server.context, server);
+  const { app } = application({ ...harness().server.context, database, clock, ...given });
   return async (input, init) => await app.fetch(new Request(input, init));
 }
 

@@ -3,12 +3,10 @@
  *
  * @module
  */
-import { buildApp } from "../../server/app.ts";
 import { appConfig } from "../../server/context.ts";
-import { RequestServer } from "../../server/middleware/serve.ts";
-import { shortWay } from "../../server/short_way.ts";
 import { silentLogger } from "../../storage/env/mod.ts";
 import { ConflictingCluster } from "../sharding/conflicting_cluster.ts";
+import { application } from "./application.ts";
 import { idleNode, lonePeers } from "./harness.ts";
 import { MemoryCluster } from "./memory_cluster.ts";
 import { withNode } from "./real_node.ts";
@@ -32,7 +30,7 @@ export function withConflicts(test: (app: ConflictingApp) => Promise<void>): Pro
     const idle = idleNode();
     const clusters = [{ name: "west", url: "https://west" }];
     const list = () => Promise.resolve({ name: "east", links: [], clusters, droppedCount: 0 });
-    const server = new RequestServer({
+    const { handle: answer } = application({
       ...{ database, clock, logger: silentLogger, config: appConfig(), closing: closing.signal },
       cluster: new MemoryCluster(),
       peers: lonePeers(clock),
@@ -41,7 +39,6 @@ export function withConflicts(test: (app: ConflictingApp) => Promise<void>): Pro
         throw error;
       },
     });
-    const answer = shortWay(buildApp(server.context, server), server);
     await using listener = Deno.serve({ port: 0, hostname: "127.0.0.1", onListen() {} }, answer);
     const url = `http://127.0.0.1:${listener.addr.port}`;
     const east = new ConflictingCluster(

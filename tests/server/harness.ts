@@ -4,11 +4,7 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import type { Hono } from "hono";
-import { buildApp } from "../../server/app.ts";
 import { type AppConfig, appConfig, type AppContext, type NodeView } from "../../server/context.ts";
-import { RequestServer } from "../../server/middleware/serve.ts";
-import { shortWay } from "../../server/short_way.ts";
 import {
   type ArchiveAdmin,
   type LinkAdmin,
@@ -20,12 +16,12 @@ import {
 import type { Clock, LogFields, Logger, LogLevel } from "../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../consensus/memory_transport.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
+import { type Application, application } from "./application.ts";
 import { ManualClock } from "./manual_clock.ts";
 import { MemoryCluster } from "./memory_cluster.ts";
 import { MemoryDatabase } from "./memory_database.ts";
 
-/** The ways that requests take: all of them through the router where `isShort` is not set. */
-export const ways = { isShort: true };
+export { ways } from "./application.ts";
 
 const connection = { remoteAddr: { hostname: "10.0.0.7" } };
 
@@ -37,9 +33,7 @@ export interface LoggedLine {
 }
 
 /** An application and its surroundings. */
-export interface Harness {
-  readonly app: Hono;
-  readonly server: RequestServer;
+export interface Harness extends Application {
   readonly clock: ManualClock;
   readonly database: MemoryDatabase;
   readonly cluster: MemoryCluster;
@@ -157,7 +151,7 @@ export function harness(
   const logger: Logger = {
     log: (level, event, fields = {}) => void lines.push({ level, event, fields }),
   };
-  const server = new RequestServer({
+  const built = application({
     database,
     cluster,
     peers: lonePeers(clock),
@@ -169,16 +163,19 @@ export function harness(
     closing: closing.signal,
     onFatal: (error) => void fatal.push(error),
   });
-  const app = buildApp(server.context, server);
-  const answer = ways.isShort ? shortWay(app, server) : app.fetch;
+  const advance = clock.advance.bind(clock);
+  clock.advance = (ms) => {
+    advance(ms);
+    built.fronts?.deliver();
+  };
   const send = async (method: string, path: string, init: RequestInit = {}) =>
-    await answer(new Request(`http://127.0.0.1${path}`, { ...init, method }), connection);
+    await built.handle(new Request(`http://127.0.0.1${path}`, { ...init, method }), connection);
   const post = (path: string, body: unknown, headers: Record<string, string> = {}) =>
     send("POST", path, {
       body: JSON.stringify(body),
       headers: { "content-type": "application/json", ...headers },
     });
-  return { app, server, clock, database, cluster, lines, fatal, closing, send, post };
+  return { ...built, clock, database, cluster, lines, fatal, closing, send, post };
 }
 
 /** Puts a text value and returns its versionstamp. */

@@ -1,11 +1,10 @@
 import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
 import { admitCommand } from "../../../server/access/gate.ts";
 import { Rights } from "../../../server/access/rights.ts";
-import { buildApp } from "../../../server/app.ts";
 import type { Exchange } from "../../../server/middleware/exchange.ts";
-import { RequestServer } from "../../../server/middleware/serve.ts";
 import { itemName, itemType, withTerms } from "../../../server/routes/queue_item.ts";
 import type { RightLevel } from "../../../sharding/mod.ts";
+import { application } from "../application.ts";
 import { cli, withNode as withServer } from "../cli/harness.ts";
 import { type Harness, harness, idleNode, noArchives, noLinks, problem } from "../harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
@@ -46,8 +45,7 @@ async function tenancy(rights: Record<string, RightLevel> = shopRights, h = harn
 /** Returns an application over a real database, which remembers batches and stamps keys. */
 function harnessOver({ node: { database }, clock }: RealNode): Harness {
   const h = harness(config);
-  const server = new RequestServer({ ...h.server.context, database, clock });
-  const app = buildApp(server.context, server);
+  const { app } = application({ ...h.server.context, database, clock });
   const send: Harness["send"] = async (method, path, init) =>
     await app.fetch(new Request(`http://127.0.0.1${path}`, { ...init, method }));
   return { ...h, send };

@@ -3,13 +3,11 @@
  *
  * @module
  */
-import { buildApp } from "../../../server/app.ts";
 import { type AppConfig, appConfig } from "../../../server/context.ts";
-import { RequestServer } from "../../../server/middleware/serve.ts";
-import { shortWay } from "../../../server/short_way.ts";
 import type { RightLevel } from "../../../sharding/mod.ts";
 import { latin1Decode, silentLogger } from "../../../storage/env/mod.ts";
 import type { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import { type Application, application } from "../application.ts";
 import { idleNode } from "../harness.ts";
 import { grant } from "./made_tokens.ts";
 
@@ -43,13 +41,13 @@ export interface Answered {
 export class ServedCluster {
   readonly cluster: ArchivedCluster;
   readonly #closing = new AbortController();
-  readonly #doors = new Map<string, ReturnType<typeof shortWay>>();
+  readonly #doors = new Map<string, Application["handle"]>();
 
   constructor(cluster: ArchivedCluster, given: Partial<AppConfig> = {}) {
     this.cluster = cluster;
     const tokens = [{ name: "root", token: "ank_root_secret" }];
     for (const [nodeName, { node, clock }] of cluster.members) {
-      const server = new RequestServer({
+      const { handle } = application({
         ...{ database: node.database, cluster: node.cluster, peers: node.peers, node: idleNode() },
         ...{ clock, logger: silentLogger, closing: this.#closing.signal },
         config: appConfig({ nodeName, tokens, ...given }),
@@ -57,7 +55,7 @@ export class ServedCluster {
           throw error;
         },
       });
-      this.#doors.set(nodeName, shortWay(buildApp(server.context, server), server));
+      this.#doors.set(nodeName, handle);
     }
   }
 

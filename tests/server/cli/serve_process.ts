@@ -22,7 +22,7 @@ export function programCommand(args: readonly string[], folder: string): Deno.Co
       "run",
       "--no-prompt",
       "--allow-net=127.0.0.1",
-      `--allow-read=${folder},./storage`,
+      `--allow-read=${folder},./storage,./server,./sharding,./consensus`,
       `--allow-write=${folder}`,
       "--allow-env=ANKYLO_*",
       "--allow-sys=statfs,osUptime",

@@ -273,8 +273,10 @@ Deno.test("atomic_write refuses a small body that would take much memory", async
 
 Deno.test("atomic_write counts expiries and delays by the clocks of the cluster, not by its own", async () => {
   for (const offsetMs of [-3_600_000, 3_600_000]) {
-    const { app, clock, database } = harness({}, idleNode({ agreedMicros: () => nowMs * 1_000 }));
-    const nowMs: number = Math.floor(clock.wallMicros() / 1_000) + offsetMs;
+    const node = idleNode();
+    const { app, clock, database } = harness({}, node);
+    const nowMs = Math.floor(clock.wallMicros() / 1_000) + offsetMs;
+    node.agreedMicros = () => nowMs * 1_000;
     const versionNow = nowMs * 1_000 + 7;
     Object.defineProperty(database, "versionNow", { value: versionNow });
     const times: (number | undefined)[] = [];

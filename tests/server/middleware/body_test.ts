@@ -79,7 +79,7 @@ Deno.test("a body that came over a listener closed since may be sent again, howe
   const h = harness();
   const [before, after] = [stalled(3), stalled(3)];
   const early = h.send("PUT", "/v1/kv/a", { body: before.body });
-  h.server.bodies.listenerClosedAtMs = h.clock.monotonicMs();
+  for (const { bodies } of h.servers) bodies.listenerClosedAtMs = h.clock.monotonicMs();
   h.clock.advance(1);
   const late = h.send("PUT", "/v1/kv/a", { body: after.body });
   before.stop();

@@ -213,7 +213,8 @@ Deno.test("a lone get is read at once, unless it is remembered or has others bes
   const get = { op: "get", key: "a" };
   const statusOf = async (operations: object[], headers = {}) =>
     (await (await h.post("/v1/batch", { operations }, headers)).json()).results[0].status;
-  equal(await statusOf([get]), 404);
+  // A front has no data to read at once.
+  equal(await statusOf([get]), h.fronts === undefined ? 404 : 200);
   equal(await statusOf([get, get]), 200);
   equal(await statusOf([get], { "idempotency-key": "k" }), 200);
   equal(await statusOf([{ op: "delete", key: "a" }]), 200);

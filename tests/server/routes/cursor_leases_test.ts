@@ -1,6 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { decodeCursor } from "../../../server/wire/cursor_token.ts";
 import { cursorLeaseMs } from "../../../server/wire/limits.ts";
+import { withOneFront } from "../application.ts";
 import { withNode } from "../cli/harness.ts";
 import { harness, idleNode } from "../harness.ts";
 
@@ -12,27 +13,30 @@ Deno.test("CursorLeases ends a token by the clocks of the cluster, not by that o
   equal(decodeCursor(cursor).expiresAtMs, agreedMs + cursorLeaseMs);
 });
 
-Deno.test("CursorLeases keeps its limit while holds take time, and the last lease holds all keys", async () => {
-  const h = harness({ cursorCountMax: 2 });
-  for (const key of ["a1", "a2", "b1", "b2", "c1", "c2"]) {
-    await h.send("PUT", `/v1/kv/${key}`, { body: "1" });
-  }
-  const hold = h.database.hold.bind(h.database);
-  const all = Promise.withResolvers<void>();
-  let askedCount = 0;
-  Object.assign(h.database, {
-    async hold(...asked: Parameters<typeof hold>) {
-      if (++askedCount === 3) all.resolve();
-      await all.promise;
-      return hold(...asked);
-    },
-  });
-  const lists = await Promise.all(
-    [..."abc"].map((prefix) => h.send("GET", `/v1/kv?limit=1&prefix=${prefix}`)),
-  );
-  deepEqual(lists.map(({ status }) => status), [200, 200, 200]);
-  equal(h.database.holders().filter(({ kind }) => kind === "cursor").length, 2);
-});
+Deno.test(
+  "CursorLeases keeps its limit while holds take time, and the last lease holds all keys",
+  withOneFront(async () => {
+    const h = harness({ cursorCountMax: 2 });
+    for (const key of ["a1", "a2", "b1", "b2", "c1", "c2"]) {
+      await h.send("PUT", `/v1/kv/${key}`, { body: "1" });
+    }
+    const hold = h.database.hold.bind(h.database);
+    const all = Promise.withResolvers<void>();
+    let askedCount = 0;
+    Object.assign(h.database, {
+      async hold(...asked: Parameters<typeof hold>) {
+        if (++askedCount === 3) all.resolve();
+        await all.promise;
+        return hold(...asked);
+      },
+    });
+    const lists = await Promise.all(
+      [..."abc"].map((prefix) => h.send("GET", `/v1/kv?limit=1&prefix=${prefix}`)),
+    );
+    deepEqual(lists.map(({ status }) => status), [200, 200, 200]);
+    equal(h.database.holders().filter(({ kind }) => kind === "cursor").length, 2);
+  }),
+);
 
 Deno.test("Lists inside partition keys that nobody ends cannot use up the leases", () =>
   withNode(async (_run, { url }) => {

@@ -1,0 +1,47 @@
+/**
+ * Planted bugs that make several nodes of the fronts of one.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const tests = ["tests/server/threads/front_test.ts"];
+
+/** Every one of them. */
+export const frontBugs: readonly PlantedBug[] = [
+  {
+    name: "a front does not wait for a change that it has not heard of",
+    file: "server/threads/front_host.ts",
+    find: "if (news.length > 0) commons.changeCount++;",
+    replace: "if (news.length > 0) commons.changeCount = 1;",
+    tests,
+  },
+  {
+    name: "each front has a rate of its own",
+    file: "server/middleware/serve.ts",
+    find: "new Rates(clock, commons)",
+    replace: "new Rates(clock)",
+    tests,
+  },
+  {
+    name: "a front that ends keeps its share",
+    file: "server/threads/front_host.ts",
+    find: "      this.fronts.delete(port);\n      commons.release(number);",
+    replace: "      this.fronts.delete(port);",
+    tests,
+  },
+  {
+    name: "a front tells its counts again and again",
+    file: "server/middleware/serve.ts",
+    find: "    this.#meters.clear();\n",
+    replace: "",
+    tests,
+  },
+  {
+    name: "a passed request outlives its client",
+    file: "server/threads/front_requests.ts",
+    find: "inWork.get(id)?.abort()",
+    replace: "inWork.get(id)",
+    tests,
+  },
+];
