@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { decodeCursor } from "../../../server/wire/cursor_token.ts";
 import { cursorLeaseMs } from "../../../server/wire/limits.ts";
-import { withOneFront } from "../application.ts";
+import { withFronts } from "../application.ts";
 import { withNode } from "../cli/harness.ts";
 import { harness, idleNode } from "../harness.ts";
 
@@ -15,7 +15,8 @@ Deno.test("CursorLeases ends a token by the clocks of the cluster, not by that o
 
 Deno.test(
   "CursorLeases keeps its limit while holds take time, and the last lease holds all keys",
-  withOneFront(async () => {
+  // A data thread gives its holds at once.
+  withFronts(0, async () => {
     const h = harness({ cursorCountMax: 2 });
     for (const key of ["a1", "a2", "b1", "b2", "c1", "c2"]) {
       await h.send("PUT", `/v1/kv/${key}`, { body: "1" });
