@@ -1,5 +1,6 @@
 import { deepEqual, equal, notEqual, ok } from "node:assert/strict";
 import { SharedBody } from "../../../server/middleware/shared_body.ts";
+import { ways } from "../application.ts";
 import { spawnServe, withFolder } from "../cli/serve_process.ts";
 import { harness, idleNode } from "../harness.ts";
 
@@ -56,7 +57,9 @@ async function askAndReadNothing(url: string, path: string): Promise<Deno.Conn> 
 Deno.test("SharedBody keeps the answers that strangers do not read out of the memory", async () => {
   await withFolder(async (folder) => {
     await Deno.writeTextFile(`${folder}/tokens`, "secret\n");
-    const serve = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`]);
+    // One connection warms up one front.
+    const fronts = ["--fronts", String(Math.min(1, ways.frontCount))];
+    const serve = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`, ...fronts]);
     const residentBytes = () =>
       1_024 *
       Number(/VmRSS:\s*(\d+)/.exec(Deno.readTextFileSync(`/proc/${serve.child.pid}/status`))?.[1]);

@@ -15,10 +15,6 @@ import { ManualClock } from "../manual_clock.ts";
 const tokens = [{ name: "root", token: "root" }];
 const root = { authorization: "Bearer root" };
 
-function test(name: string, run: () => Promise<void>): void {
-  Deno.test(name, withFronts(3, run));
-}
-
 async function statuses(h: Harness, count: number, headers = {}): Promise<number[]> {
   const found = [];
   while (found.length < count) found.push((await h.send("GET", "/v1/kv/a", { headers })).status);
@@ -34,102 +30,120 @@ Deno.test("autoFrontCount() leaves each data thread a core, and gives it four fr
   deepEqual([2, 3, 8, 16, 64].map((count) => autoFrontCount(count, 4)), [0, 0, 3, 11, 16]);
 });
 
-test("a front that has not heard of a change lets nobody in by the state before it", async () => {
-  const h = harness();
-  ok(h.fronts);
-  h.fronts.isHeld = true;
-  const headers = await grant(h.cluster, { name: "a" }, { "": "read" });
-  const asked = [{}, headers].map((headers) => h.send("GET", "/v1/kv/a", { headers }));
-  await settled();
-  h.fronts.isHeld = false;
-  h.fronts.deliver();
-  deepEqual((await Promise.all(asked)).map(({ status }) => status), [401, 404]);
-});
+Deno.test(
+  "a front that has not heard of a change lets nobody in by the state before it",
+  withFronts(3, async () => {
+    const h = harness();
+    ok(h.fronts);
+    h.fronts.isHeld = true;
+    const headers = await grant(h.cluster, { name: "a" }, { "": "read" });
+    const asked = [{}, headers].map((headers) => h.send("GET", "/v1/kv/a", { headers }));
+    await settled();
+    h.fronts.isHeld = false;
+    h.fronts.deliver();
+    deepEqual((await Promise.all(asked)).map(({ status }) => status), [401, 404]);
+  }),
+);
 
-test("the rate of a token holds for all fronts together, whatever their clocks show", async () => {
-  const h = harness({ tokens });
-  const ahead = Object.assign(new ManualClock(), {
-    monotonicMs: () => h.clock.monotonicMs() + 7e6,
-  });
-  h.fronts?.all[1].port.close();
-  h.fronts?.deliver();
-  h.fronts?.start(2, ahead);
-  const headers = await grant(h.cluster, { name: "a", requestsPerSecond: 4 }, { "": "read" });
-  deepEqual(await statuses(h, 7, headers), [404, 404, 404, 404, 429, 429, 429]);
-  h.clock.advance(750);
-  equal((await h.send("GET", "/v1/token", { headers })).status, 200);
-  deepEqual(await statuses(h, 3, headers), [404, 404, 429]);
-});
-
-test("a front that ends gives back what it has taken, and no counter falls", async () => {
-  const h = harness({ watchCountMax: 2 });
-  equal((await h.send("GET", "/v1/watch")).status, 200);
-  await put(h, "a", "1");
-  const taking = h.send("POST", "/v1/queue/q/take?wait=1m");
-  await settled();
-  await problem(await h.send("GET", "/v1/watch"), 429, "overloaded");
-  for (const [at, { front, port }] of h.fronts?.all.entries() ?? []) {
-    // A thread that has died gives nothing back by itself.
-    front.server.watches.give = () => {};
-    port.close();
+Deno.test(
+  "the rate of a token holds for all fronts together, whatever their clocks show",
+  withFronts(3, async () => {
+    const h = harness({ tokens });
+    const ahead = Object.assign(new ManualClock(), {
+      monotonicMs: () => h.clock.monotonicMs() + 7e6,
+    });
+    h.fronts?.all[1].port.close();
     h.fronts?.deliver();
-    if (at === 0) equal(h.server.watches.used, 1);
-    h.fronts?.start(at + 1);
-  }
-  await problem(await taking, 504, "outcome_unknown");
-  await settled();
-  deepEqual([h.server.watches.used, h.database.watches.size], [0, 0]);
-  match(await (await h.send("GET", "/metrics")).text(), /"putKey",class="2xx"} 1\n/);
-  h.closing.abort();
-});
+    h.fronts?.start(2, ahead);
+    const headers = await grant(h.cluster, { name: "a", requestsPerSecond: 4 }, { "": "read" });
+    deepEqual(await statuses(h, 7, headers), [404, 404, 404, 404, 429, 429, 429]);
+    h.clock.advance(750);
+    equal((await h.send("GET", "/v1/token", { headers })).status, 200);
+    deepEqual(await statuses(h, 3, headers), [404, 404, 429]);
+  }),
+);
 
-test("a request is counted and audited once, with its address, whichever thread answers", async () => {
-  const audited = new Audited({ tokens, auditLevel: "all" });
-  const h = audited.app;
-  await statuses(h, 3, root);
-  await statuses(h, 1);
-  await (await h.send("GET", "/v1/token", { headers: root })).bytes();
-  const metrics = await (await h.send("GET", "/metrics")).text();
-  match(metrics, /"getKey",class="4xx"} 4\n/);
-  match(metrics, /"getToken",class="2xx"} 1\n/);
-  await audited.close();
-  const lines = audited.text(audited.paths[0]).matchAll(
-    /"10.0.0.7","operation":"(\w+)".*"status":(\d+)/g,
-  );
-  deepEqual(
-    [...lines].map(([, operation, status]) => `${operation} ${status}`),
-    ["getKey 404", "getKey 404", "getKey 404", "getKey 401", "getToken 200"],
-  );
-});
+Deno.test(
+  "a front that ends gives back what it has taken, and no counter falls",
+  withFronts(3, async () => {
+    const h = harness({ watchCountMax: 2 });
+    equal((await h.send("GET", "/v1/watch")).status, 200);
+    await put(h, "a", "1");
+    const taking = h.send("POST", "/v1/queue/q/take?wait=1m");
+    await settled();
+    await problem(await h.send("GET", "/v1/watch"), 429, "overloaded");
+    for (const [at, { front, port }] of h.fronts?.all.entries() ?? []) {
+      // A thread that has died gives nothing back by itself.
+      front.server.watches.give = () => {};
+      port.close();
+      h.fronts?.deliver();
+      if (at === 0) equal(h.server.watches.used, 1);
+      h.fronts?.start(at + 1);
+    }
+    await problem(await taking, 504, "outcome_unknown");
+    await settled();
+    deepEqual([h.server.watches.used, h.database.watches.size], [0, 0]);
+    match(await (await h.send("GET", "/metrics")).text(), /"putKey",class="2xx"} 1\n/);
+    h.closing.abort();
+  }),
+);
 
-test("a passed request keeps its host, its path and its method, and ends with its client", async () => {
-  const h = harness();
-  const foreign = new Request("http://evil.example/v1/status");
-  await problem(await h.handle(foreign), 403, "forbidden");
-  await problem(await h.send("PATCH", "/v1/kv/a", { body: "1" }), 405, "method_not_allowed");
-  const leaving = new AbortController();
-  const taking = h.send("POST", "/v1/queue/q/take?wait=1m", { signal: leaving.signal });
-  await settled();
-  equal(h.server.watches.used, 1);
-  leaving.abort();
-  await settled();
-  equal(h.server.watches.used, 0);
-  await taking;
-  h.closing.abort();
-});
+Deno.test(
+  "a request is counted and audited once, with its address, whichever thread answers",
+  withFronts(3, async () => {
+    const audited = new Audited({ tokens, auditLevel: "all" });
+    const h = audited.app;
+    await statuses(h, 3, root);
+    await statuses(h, 1);
+    await (await h.send("GET", "/v1/token", { headers: root })).bytes();
+    const metrics = await (await h.send("GET", "/metrics")).text();
+    match(metrics, /"getKey",class="4xx"} 4\n/);
+    match(metrics, /"getToken",class="2xx"} 1\n/);
+    await audited.close();
+    const lines = audited.text(audited.paths[0]).matchAll(
+      /"10.0.0.7","operation":"(\w+)".*"status":(\d+)/g,
+    );
+    deepEqual(
+      [...lines].map(([, operation, status]) => `${operation} ${status}`),
+      ["getKey 404", "getKey 404", "getKey 404", "getKey 401", "getToken 200"],
+    );
+  }),
+);
 
-test("a cursor that an operator has ended is refused by every front", async () => {
-  const h = harness();
-  for (const key of "ab") await put(h, key, "1");
-  const { cursor } = await (await h.send("GET", "/v1/kv?limit=1")).json();
-  for (const { id, kind } of h.database.holders()) {
-    if (kind === "cursor") h.database.releaseHolder(id);
-  }
-  await settled();
-  for (const _ of "abc") {
-    await problem(await h.send("GET", `/v1/kv?cursor=${cursor}`), 410, "cursor_expired");
-  }
-});
+Deno.test(
+  "a passed request keeps its host, its path and its method, and ends with its client",
+  withFronts(3, async () => {
+    const h = harness();
+    const foreign = new Request("http://evil.example/v1/status");
+    await problem(await h.handle(foreign), 403, "forbidden");
+    await problem(await h.send("PATCH", "/v1/kv/a", { body: "1" }), 405, "method_not_allowed");
+    const leaving = new AbortController();
+    const taking = h.send("POST", "/v1/queue/q/take?wait=1m", { signal: leaving.signal });
+    await settled();
+    equal(h.server.watches.used, 1);
+    leaving.abort();
+    await settled();
+    equal(h.server.watches.used, 0);
+    await taking;
+    h.closing.abort();
+  }),
+);
+
+Deno.test(
+  "a cursor that an operator has ended is refused by every front",
+  withFronts(3, async () => {
+    const h = harness();
+    for (const key of "ab") await put(h, key, "1");
+    const { cursor } = await (await h.send("GET", "/v1/kv?limit=1")).json();
+    for (const { id, kind } of h.database.holders()) {
+      if (kind === "cursor") h.database.releaseHolder(id);
+    }
+    await settled();
+    for (const _ of "abc") {
+      await problem(await h.send("GET", `/v1/kv?cursor=${cursor}`), 410, "cursor_expired");
+    }
+  }),
+);
 
 for (const frontCount of [1, 3]) {
   Deno.test({
