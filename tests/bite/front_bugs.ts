@@ -26,8 +26,8 @@ export const frontBugs: readonly PlantedBug[] = [
   {
     name: "a front that ends keeps its share",
     file: "server/threads/front_host.ts",
-    find: "      this.fronts.delete(port);\n      commons.release(number);",
-    replace: "      this.fronts.delete(port);",
+    find: "      commons.release(number);",
+    replace: "",
     tests,
   },
   {
