@@ -18,7 +18,8 @@
  * A folder that holds only some of the shards is always refused.
  *
  * The shards of further threads count. Within step 1 they are gathered in the folder of the first one, and after step
- * 2 the folder `threads` is put aside.
+ * 2 the folder `threads` is put aside. No node opens the folder meanwhile: one that is a majority by itself would
+ * go on without the shards that are not there yet.
  *
  * @module
  */
@@ -59,12 +60,13 @@ import {
   machineIn,
   type NodeIdentity,
   readIdentity,
+  writeText,
 } from "./identity.ts";
 import type { MemberRole } from "./member.ts";
 import { MetaMachine } from "./meta_machine.ts";
 import { memberOfId } from "./meta_state.ts";
 import { firstShards, idsOf, shardIdOf, unplaced } from "./shards_state.ts";
-import { threadDirectory, threadsIn } from "./thread_folders.ts";
+import { gatheringName, threadDirectory, threadsIn } from "./thread_folders.ts";
 
 /** Dependencies of `recoverQuorum`. */
 export interface RecoverRequest {
@@ -194,6 +196,7 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   }
   const newClusterId = random.bytes(clusterIdSizeBytes).toHex();
   if (gathered.length > 0) {
+    await writeText(disk, { directory: dataDirectory, name: gatheringName, text: "" });
     const serving = held.serving.filter(({ groupId }) => !idsOf(gathered).includes(groupId));
     await file.change({ clusterId: newClusterId, shards: { ...held, serving } });
     for (const one of gathered) await gather(disk, { ...one, target: own });
@@ -215,6 +218,10 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   if (disk.exists(threads)) {
     // The threads join the new cluster with empty folders.
     disk.rename(threads, `${threads}.before-${newClusterId}`);
+    await disk.syncDirectory(dataDirectory);
+  }
+  if (disk.exists(`${dataDirectory}/${gatheringName}`)) {
+    disk.remove(`${dataDirectory}/${gatheringName}`);
     await disk.syncDirectory(dataDirectory);
   }
   return { ...report, newClusterId };

@@ -5,6 +5,7 @@
  *
  *  1. No node starts without a folder that belongs to a member.
  *  2. A folder is deleted only if its member was removed, and it holds no shard.
+ *  3. One with shards stays in its place until its thread has been told that no group needs its vote.
  *
  * @module
  */
@@ -46,6 +47,16 @@ export function isLoneMachine({ disk, dataDirectory }: MachineFolder): boolean {
   const members = membersIn(disk, dataDirectory);
   const known = members.length > 0 ? members : identityIn(disk, dataDirectory)?.founders ?? [];
   return machineCount(known) <= 1;
+}
+
+/** The file that is there while `recoverQuorum` gathers the shards of further threads. */
+export const gatheringName = "GATHERING";
+
+/** Refuses a folder that would go on with a part of its shards. @throws {StorageError} `io`. */
+export function checkGathered({ disk, dataDirectory }: MachineFolder): void {
+  if (!disk.exists(`${dataDirectory}/${gatheringName}`)) return;
+  const found = "`ankylo recover-quorum` was broken off in it; run it again";
+  throw new StorageError("io", `Cannot open ${dataDirectory}: ${found}`);
 }
 
 /** Checks that a start with some threads leaves no member out. Changes nothing. @throws {StorageError} `io`. */
@@ -92,6 +103,7 @@ export async function tidyThread(
   }
   // After a removal by force it may have the last copy.
   const hasShards = heldShards(identity).serving.length > 0;
+  if (hasShards && readRemoval(disk, directory, identity) === undefined) return false;
   const keptAs = hasShards ? `${directory}.removed-${identity.nodeId}` : undefined;
   const gone = `${directory}.gone`;
   // A crash may have left one.

@@ -56,6 +56,7 @@ import {
 import { LogEnds } from "../cluster/log_ends.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { checkReturn } from "../cluster/returning_node.ts";
+import { checkGathered } from "../cluster/thread_folders.ts";
 import { layoutFrom, layoutText, type ShardLayout } from "../cluster/shard_layout.ts";
 import { type NodeOptions, nodeOptions } from "./options.ts";
 import { FormerShards } from "./former_shards.ts";
@@ -144,6 +145,7 @@ export async function openParts(
   const startedMs = clock.monotonicMs();
   const lock = await lockDataFolder(config);
   opened.defer(() => lock.release());
+  checkGathered(config);
   await openFolderKeys(config);
   const stopping: Promise<void>[] = [];
   opened.defer(() => Promise.all(stopping).then(() => {}));

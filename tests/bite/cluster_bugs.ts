@@ -457,4 +457,11 @@ export const clusterBugs: readonly PlantedBug[] = [
     replace: "command.isForced ? undefined : whyUnsafeToRemove(parts, id)",
     tests: ["tests/sharding/cluster/admin_commands_test.ts"],
   },
+  {
+    name: "a removed thread loses its folder while a shard needs its vote",
+    file: "sharding/cluster/thread_folders.ts",
+    find: "if (hasShards && readRemoval(disk, directory, identity) === undefined) return false;",
+    replace: "",
+    tests: ["tests/sharding/cluster/thread_folders_test.ts"],
+  },
 ];

@@ -1,8 +1,10 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { recoverQuorum } from "../../../sharding/cluster/recover_quorum.ts";
+import { tidyThread } from "../../../sharding/cluster/thread_folders.ts";
 import type { AdminCommand } from "../../../sharding/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { isLongRun } from "../../share.ts";
+import { crashed, damages, processKill } from "../../sim/disk_damage.ts";
 import { DiskImage } from "../../sim/disk_image.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
@@ -77,6 +79,60 @@ Deno.test(
     await spread(cluster);
   },
 );
+
+Deno.test(
+  "A thread that is removed keeps its folder while a shard needs its vote",
+  long,
+  async () => {
+    await using cluster = await threadedCluster({ a: 1, b: 2 }, { shardCount: 2 });
+    await spread(cluster);
+    const { node, soon } = cluster.member();
+    const removing = node.cluster.run({ kind: "remove", name: "b", isForced: false }, soon);
+    while (namesIn(cluster, "b") !== "a") await cluster.run(1);
+    await cluster.run(5);
+    const images = kill(cluster, "b");
+    const folder = { disk: new SimDisk(oneDisk(images)), dataDirectory, logger: silentLogger };
+    equal(await tidyThread(folder, 2), false);
+    await cluster.run(3_000);
+    await start(cluster, images);
+    await cluster.world.scheduler.until(removing);
+    await setAll(cluster, "second");
+  },
+);
+
+Deno.test("No node opens a folder in which a crash has ended the gathering", long, async () => {
+  await using cluster = await threadedCluster({ a: 2 }, { shardCount: 2 });
+  await spread(cluster);
+  await cluster.world.scheduler.until(cluster.member("a.2").node.flush());
+  await setAll(cluster, "second");
+  const { scheduler } = cluster.world;
+  // No member has this seed, so the new cluster gets another id.
+  const random = new SeededRandom(1_000);
+  const recover = (disk: SimDisk) =>
+    scheduler.until(recoverQuorum({
+      ...{ disk, dataDirectory, clock: new SimClock(scheduler), random },
+      ...{ logger: silentLogger, isConfirmed: true },
+    }));
+  const image = crashed(oneDisk(kill(cluster, "a")), { damage: processKill, random });
+  const reference = new SimDisk(image.fork(), { keepChanges: true });
+  await recover(reference);
+  for (const [at, change] of reference.changes.entries()) {
+    image.apply(change);
+    const disk = new SimDisk(crashed(image, { damage: damages[at % damages.length], random }));
+    // The machine boots, and starts its service.
+    const left = await start(cluster, [["a", disk.image]]).then(async () => {
+      await cluster.run(1_000);
+      return cluster.kill("a");
+    }, (error) => {
+      match(error.message, /run it again/);
+      return disk.image;
+    });
+    await recover(new SimDisk(left));
+    await start(cluster, [["a", left]]);
+    deepEqual(await textsAt(cluster), all("second"), `behind change ${at + 1}`);
+    cluster.kill("a");
+  }
+});
 
 Deno.test("Orders for a machine cover its threads", async () => {
   await using cluster = await threadedCluster({ a: 1, b: 2, c: 1 }, { shardCount: 2 });

@@ -1,13 +1,18 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
+import { groupDirectory, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
 import {
   loneIdentity,
   type NodeIdentity,
   writeIdentity,
   writeRemoval,
 } from "../../../sharding/cluster/identity.ts";
+import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
+import { emptyMetaState } from "../../../sharding/cluster/meta_state.ts";
 import { plainLayout } from "../../../sharding/cluster/shard_layout.ts";
 import { checkThreadCount, tidyThread } from "../../../sharding/cluster/thread_folders.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
+import { Scheduler } from "../../sim/scheduler.ts";
+import { SimClock } from "../../sim/sim_clock.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 
 const directory = "/data/threads/2";
@@ -49,6 +54,19 @@ Deno.test("tidyThread() deletes only the folder of a removed member without shar
     deepEqual(folder.names(), ["2"]);
     await folder.remove();
     equal(await tidyThread(folder, 2), true);
+    deepEqual(folder.names(), left);
+  }
+});
+
+Deno.test("tidyThread() leaves shards in their place until the thread has heard of its removal", async () => {
+  for (const [fields, left] of [[noShards, []], [{}, ["2"]]] as const) {
+    const folder = await folderWith(fields);
+    const { disk } = folder;
+    const directory = groupDirectory("/data", metaGroupId);
+    disk.createDirectory(directory);
+    const state = { ...emptyMetaState, clusterId: "one", removedIds: [7] };
+    await MetaMachine.begin({ disk, directory, clock: new SimClock(new Scheduler()) }, state);
+    await tidyThread(folder, 2);
     deepEqual(folder.names(), left);
   }
 });
