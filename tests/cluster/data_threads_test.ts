@@ -57,12 +57,9 @@ async function refusesStart(node: NodeProcess, more: readonly string[], reason: 
 
 /** Runs a command line, which must succeed. */
 async function run(node: NodeProcess | undefined, line: string): Promise<string> {
-  const { url, setting } = node ?? {};
-  const environment = {
-    ...url && { ANKYLO_URL: url },
-    ...setting?.token && { ANKYLO_TOKEN: setting.token },
-  };
-  const { exitCode, stdout, stderr } = await cli(wordsOf(line) ?? [], { environment });
+  const environment = { ANKYLO_TOKEN: node?.setting.token ?? "" };
+  const words = [...wordsOf(line) ?? [], ...node ? ["--url", node.url] : []];
+  const { exitCode, stdout, stderr } = await cli(words, { environment });
   equal(exitCode, 0, `${line}: ${stdout}${stderr}`);
   return stdout;
 }
@@ -182,7 +179,8 @@ Deno.test("Threads are added and taken away, and no start leaves data out", long
   // It has had the only copy of a shard.
   Deno.renameSync(`${folder}/2`, `${site.directory}/away`);
   await start(node, threads(2));
-  match(JSON.stringify(await json(node, "/replica")), /a\.2: .*no majority without a\.2/);
+  match(node.lines.join("\n"), /"join_refused","thread":"a\.2".*no majority without a\.2/);
+  ok((await json(node, "/v1/overview")).canWrite === false);
   await node.stop();
   Deno.removeSync(`${folder}/2`, { recursive: true });
   Deno.renameSync(`${site.directory}/away`, `${folder}/2`);
