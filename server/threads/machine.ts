@@ -49,7 +49,7 @@ const threadWork = {
 };
 
 /** Time for which a probe waits for a busy thread. */
-const stateMsMax = 1_000;
+const stateMsMax = 500;
 
 /** Has a further thread answer the first one. */
 export function serveMachine(port: Port, context: Context): void {

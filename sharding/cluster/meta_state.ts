@@ -347,7 +347,7 @@ function join(
   const known = memberOfName(state, who.name);
   if (known !== undefined && !known.isExpected) {
     if (isPlaceOf(known, who)) return done(state, known.nodeId);
-    if (known.nodeId !== replacedId) {
+    if (known.nodeId !== replacedId || known.machine !== who.machine) {
       refused("already_there", `A member of the name ${who.name} is there already`);
     }
   }

@@ -26,6 +26,7 @@ import { mistakeBugs } from "./mistake_bugs.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 import { rightsBugs } from "./rights_bugs.ts";
 import { ruleBugs } from "./rule_bugs.ts";
+import { threadBugs } from "./thread_bugs.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
 import { permissionBugs } from "./permission_bugs.ts";
 import { placedRouterBugs } from "./placed_router_bugs.ts";
@@ -614,6 +615,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...cipherBugs,
   ...speedBugs,
   ...portBugs,
+  ...threadBugs,
   ...statisticsBugs,
   ...dropBugs,
   ...conflictsBugs,

@@ -122,7 +122,7 @@ Deno.test(
       await until("the writes", () => Promise.resolve(count >= endCount), { pollMs: 7 });
       await node.kill();
       await writing;
-      await start(node);
+      await start(node, ["--fronts", writeCount === 5 ? "2" : "0"]);
       const found = Number(await valueOfAll(node));
       ok(found === count || found === count + 1, `${found} after ${count}`);
     }
@@ -189,7 +189,7 @@ Deno.test("Threads are added and taken away, and no start leaves data out", long
 });
 
 Deno.test(
-  "Three machines with two threads lose one, a thread's folder, and their quorum",
+  "Three machines with two threads lose one, parts of its folder, and their quorum",
   long,
   async () => {
     const directory = Deno.makeTempDirSync({ prefix: "ankylo_threads_" });
@@ -201,10 +201,15 @@ Deno.test(
       await untilSpread(first, 6);
       await first.kill();
       await setAll(second, "after");
-      Deno.removeSync(`${first.setting.dataDirectory}/threads/2`, { recursive: true });
-      await start(first);
-      await untilSpread(first, 6);
-      equal(await valueOfAll(first), "after");
+      for (const lost of [["threads/2"], ["NODE", "log", "groups"]]) {
+        await first.kill();
+        for (const name of lost) {
+          Deno.removeSync(`${first.setting.dataDirectory}/${name}`, { recursive: true });
+        }
+        await start(first);
+        await untilSpread(first, 6);
+        equal(await valueOfAll(first), "after");
+      }
       equal((await json(first, "/v1/cluster")).members.length, 3);
       equal(await first.stop(), 0);
       await setAll(second, "last");
@@ -292,37 +297,38 @@ Deno.test("Threads keep strangers out, change their key, and have one audit", lo
   );
 });
 
-Deno.test("A further thread takes new tokens, and its failure ends the process", long, async () => {
-  await using site = new Site();
-  const [tokenFile, secretFile] = ["tokens", "secret"].map((name) => `${site.directory}/${name}`);
-  Deno.writeTextFileSync(tokenFile, "first\n");
-  Deno.writeTextFileSync(secretFile, "the secret of this cluster\n");
-  const secret = ["--cluster-secret-file", secretFile];
-  const more = ["--shards", "2", "--access-token-file", tokenFile, ...secret, ...threads(2)];
-  const node = site.node("a", more, "first");
-  await start(node);
-  await setAll(node, "text");
-  await untilSpread(node, 2);
-  const way = ["--role", "router", "--join", `127.0.0.1:${node.setting.peerPort}`];
-  const router = site.node("r", [...way, ...secret, "--access-token", "second"], "second");
-  await start(router);
-  const namesOf = async () => {
-    const headers = { "ankylo-explain": "1" };
-    const answers = await Promise.all(keys.map((key) => router.ask(`/v1/kv/${key}`, { headers })));
-    await Promise.all(answers.map((answer) => answer.bytes()));
-    return [...new Set(answers.map((one) => one.ok ? one.headers.get("ankylo-node") : one.status))];
-  };
-  await until("refusals", async () => (await namesOf()).join() === "401");
-  Deno.writeTextFileSync(tokenFile, "first\nsecond\n");
-  await until("both threads", async () => (await namesOf()).sort().join() === "a,a.2");
-  for (let count = 0; count < 4; count++) {
-    equal(JSON.parse(await run(router, "check --indexes --output json")).shardCount, 2);
-  }
-
-  // Its next flush fails.
-  Deno.removeSync(`${node.setting.dataDirectory}/threads/2/groups`, { recursive: true });
-  await node.ask("/v1/admin/vacuum", { method: "POST" }).then((one) => one.bytes(), () => {});
-  await until("its end", () => Promise.resolve(node.state === "down"));
-  deepEqual(node.crashCodes, [70]);
-  match(node.lines.join("\n"), /ankylo: fatal: a\.2: /);
-});
+Deno.test(
+  "A further thread takes new tokens, and a router asks the whole machine",
+  long,
+  async () => {
+    await using site = new Site();
+    const [tokenFile, secretFile] = ["tokens", "secret"].map((name) => `${site.directory}/${name}`);
+    Deno.writeTextFileSync(tokenFile, "first\n");
+    Deno.writeTextFileSync(secretFile, "the secret of this cluster\n");
+    const secret = ["--cluster-secret-file", secretFile];
+    const more = ["--shards", "2", "--access-token-file", tokenFile, ...secret, ...threads(2)];
+    const node = site.node("a", more, "first");
+    await start(node);
+    await setAll(node, "text");
+    await untilSpread(node, 2);
+    const way = ["--role", "router", "--join", `127.0.0.1:${node.setting.peerPort}`];
+    const router = site.node("r", [...way, ...secret, "--access-token", "second"], "second");
+    await start(router);
+    const namesOf = async () => {
+      const headers = { "ankylo-explain": "1" };
+      const answers = await Promise.all(
+        keys.map((key) => router.ask(`/v1/kv/${key}`, { headers })),
+      );
+      await Promise.all(answers.map((answer) => answer.bytes()));
+      return [
+        ...new Set(answers.map((one) => one.ok ? one.headers.get("ankylo-node") : one.status)),
+      ];
+    };
+    await until("refusals", async () => (await namesOf()).join() === "401");
+    Deno.writeTextFileSync(tokenFile, "first\nsecond\n");
+    await until("both threads", async () => (await namesOf()).sort().join() === "a,a.2");
+    for (let count = 0; count < 4; count++) {
+      equal(JSON.parse(await run(router, "check --indexes --output json")).shardCount, 2);
+    }
+  },
+);

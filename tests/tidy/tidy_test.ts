@@ -48,7 +48,6 @@ const twinReasons: ReadonlyMap<string, string> = new Map([
   ["server/middleware/serve.ts", "tests/server/app_test.ts"],
   ["server/openapi/document.ts", "tests/server/routes/documents_test.ts"],
   ["server/openapi/page.ts", "tests/server/routes/documents_test.ts"],
-  ["server/threads/data_threads.ts", "tests/cluster/data_threads_test.ts"],
   ["server/threads/data_worker.ts", "tests/cluster/data_threads_test.ts"],
   ["server/threads/data_codec.ts", "tests/server/threads/port_test.ts"],
   ["server/routes/audit.ts", "tests/server/cli/audit_verb_test.ts"],

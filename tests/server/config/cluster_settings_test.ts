@@ -45,6 +45,12 @@ const refused: [Record<string, string>, RegExp][] = [
   [{ cluster: "node1=h:65536" }, /is not NAME=HOST:PORT$/],
   [{ listen: "127.0.0.1:65535" }, /listen=127.0.0.1:65535 .*--peer-listen is missing$/],
   [{ role: "learner" }, /role=learner .*--cluster or --join is missing$/],
+  [{ dataThreads: "2", join: "h:1", role: "learner" }, /only the role data has further/],
+  [{ dataThreads: "2", name: "n".repeat(62) }, /of a thread is too long$/],
+  [{ dataThreads: "3", peerListen: "127.0.0.1:65534" }, /there is no port for node1.3$/],
+  [{ dataThreads: "2", listen: "127.0.0.1:0", peerAdvertise: "h:1" }, /peerListen needs a port/],
+  [{ dataThreads: "2", cluster: "node1=h:1,node1.2=h:9" }, /node1.2 has the name or the port/],
+  [{ dataThreads: "2", cluster: "node1=h:1,b=127.0.0.1:4514" }, /b has the name or the port/],
   [{ heartbeat: "300ms" }, /it is at most half of electionTimeout$/],
 ];
 for (const [flags, want] of refused) {

@@ -35,6 +35,12 @@ Deno.test("narrowestCommand() gives a lone node its folder, its two ports and th
   );
 });
 
+Deno.test("narrowestCommand() gives data threads their ports, and those of other first members", async () => {
+  const { allowed } = await printed("--data-threads 2 --cluster node1=127.0.0.1:4513,b=far:7000");
+  const own = [4512, 4513, 4514].map((port) => `127.0.0.1:${port}`);
+  deepEqual(allowed("net"), [...own, "far:7000", "far:7001"]);
+});
+
 Deno.test("narrowestCommand() lets a node read the file of each field, and write none", async () => {
   const files = configFields.filter(({ name }) =>
     /(File|Cert|Key|Ca)$/.test(name) && name !== "partitionKey"

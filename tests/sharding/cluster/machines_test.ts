@@ -13,6 +13,7 @@ import { type ArchivedCluster, target, TestStore } from "../backup/archive_fixtu
 import { done, ended, follows, has, PairArchive, standbyOf, url } from "../backup/pair_archive.ts";
 import { all, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
 import { eventsThrough, settle, settled, watchAt } from "../router/placed_cluster.ts";
+import { SimMember } from "./sim_members.ts";
 import { copiesIn, kill, oneDisk, spread, start, threadedCluster } from "./threaded_cluster.ts";
 
 const long = { ignore: !isLongRun };
@@ -132,6 +133,15 @@ Deno.test("No node opens a folder in which a crash has ended the gathering", lon
     deepEqual(await textsAt(cluster), all("second"), `behind change ${at + 1}`);
     cluster.kill("a");
   }
+});
+
+Deno.test("No node takes the name of a further thread that is away", long, async () => {
+  await using cluster = await threadedCluster({ a: 2 });
+  await cluster.run(1_000);
+  cluster.kill("a.2");
+  await cluster.run(3_000);
+  const opening = SimMember.open(cluster.world, "a.2", undefined, { join: "a" });
+  await rejects(cluster.world.scheduler.until(opening), /name a\.2 is there already/);
 });
 
 Deno.test("Orders for a machine cover its threads", async () => {
