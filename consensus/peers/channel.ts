@@ -37,8 +37,18 @@ import {
   type FrameItem,
   type Gathering,
   itemKinds,
+  type ItemTarget,
   readFrame,
 } from "./frames.ts";
+import {
+  decodeMany,
+  encodeMany,
+  type Many,
+  ManyGatherer,
+  type ManyHead,
+  manySince,
+  type Part,
+} from "./many.ts";
 import { checkMessage, decodeMessage, encodeMessage, protocolVersionMax } from "./message_codec.ts";
 import type { Lane, PeerAddress, Transport, TransportIdentity } from "./transport.ts";
 
@@ -56,6 +66,11 @@ export interface CallOptions {
   readonly deadlineMs: number;
   /** Chosen by the size of the request unless given. */
   readonly lane?: Lane;
+  /**
+   * Set if it may travel with others of its kind (`many.ts`), behind all else of its turn. Then neither its
+   * body nor that of its answer may change afterwards.
+   */
+  readonly isGathered?: boolean;
 }
 
 /**
@@ -117,6 +132,7 @@ export class PeerChannel {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #gatherer: FrameGatherer;
+  readonly #many = new ManyGatherer((target, many) => this.#addMany(target, many));
   readonly #sentCalls: SentCalls;
   readonly #receivedCalls = new ReceivedCalls();
   readonly #callHandlers = new Map<string, CallHandler>();
@@ -149,6 +165,7 @@ export class PeerChannel {
     this.#gatherer = new FrameGatherer({
       clock,
       versionOf: (target) => Math.min(transport.protocolOf(target), protocolVersionMax),
+      beforeFlush: () => this.#many.flush(),
       send: (frame, gathering) => this.#send(frame, gathering),
     });
   }
@@ -253,7 +270,7 @@ export class PeerChannel {
   /**
    * Calls a node. Its handler runs once at most.
    *
-   * @param body Copied before this returns.
+   * @param body Copied before this returns, unless the call is gathered.
    * @throws {ConsensusError} `unreachable`, `deadline_exceeded`, `stopped`: it was not received;
    * `outcome_unknown`.
    * @throws {PeerCallError} of the handler; `not_implemented` if there is none.
@@ -274,13 +291,12 @@ export class PeerChannel {
     const lane = options.lane ?? laneOf(body.length);
     const { number, promise } = this.#sentCalls.add(target, options.deadlineMs);
     const leftMs = Math.min(Math.ceil(options.deadlineMs - nowMs), callMsMax);
-    this.#gatherer.add({ target, lane, kind: itemKinds.call, callNumber: number }, (out) => {
-      out.u64(this.#sentCalls.incarnation);
-      out.varint(number);
-      out.latin1Prefixed(kind);
-      out.varint(leftMs);
-      out.bytes(body);
-    });
+    const head = { incarnation: this.#sentCalls.incarnation, kind };
+    const part = { number, tag: leftMs, body };
+    const isGathered = options.isGathered === true && lane === "control" &&
+      this.protocolOf(target) >= manySince;
+    if (isGathered) this.#gather(target, head, part);
+    else this.#addCall({ target, lane }, head, part);
     promise.catch(() => this.#counts.failedCallCount++);
     return promise;
   }
@@ -385,17 +401,25 @@ export class PeerChannel {
         checkMessage(message);
         return this.#onRaft(source, groupId, message);
       }
-      case itemKinds.call:
-        return this.#answerCall(source, reader);
-      case itemKinds.answer: {
-        const call = this.#sentCalls.take(source, reader.u64(), reader.varint());
-        return call?.resolve(reader.bytes(reader.remaining).slice());
-      }
-      case itemKinds.failure: {
+      case itemKinds.call: {
         const incarnation = reader.u64();
         const number = reader.varint();
-        const error = decodeCallError(reader.bytes(reader.remaining));
-        return this.#sentCalls.take(source, incarnation, number)?.reject(error);
+        const name = reader.latin1Prefixed();
+        const part = { number, tag: reader.varint(), body: reader.bytes(reader.remaining).slice() };
+        return this.#answerCalls(source, { incarnation, kind: name, parts: [part] });
+      }
+      case itemKinds.runMany:
+        return this.#answerCalls(source, decodeMany(body.slice()));
+      case itemKinds.answer:
+      case itemKinds.failure: {
+        const incarnation = reader.u64();
+        const part = { number: reader.varint(), tag: kind, body: reader.bytes(reader.remaining) };
+        return this.#takeAnswer(source, incarnation, part);
+      }
+      case itemKinds.answerMany: {
+        const { incarnation, parts } = decodeMany(body);
+        for (const part of parts) this.#takeAnswer(source, incarnation, part);
+        return;
       }
       case itemKinds.ping:
         return this.#answerPing(source, reader);
@@ -407,31 +431,78 @@ export class PeerChannel {
     }
   }
 
-  #answerCall(source: NodeId, reader: ByteReader): void {
-    const incarnation = reader.u64();
-    const number = reader.varint();
-    const kind = reader.latin1Prefixed();
-    const deadlineMs = this.#clock.monotonicMs() + reader.varint();
-    const body = reader.bytes(reader.remaining).slice();
-    if (!this.#receivedCalls.isNew(source, incarnation, number)) return;
-    const answer = (itemKind: number, answerBody: Uint8Array) => {
+  /** Has a call or an answer travel with the others of its turn. */
+  #gather(target: NodeId, head: ManyHead, part: Part): void {
+    this.#many.add(target, head, part);
+    this.#gatherer.schedule();
+  }
+
+  #addMany(target: NodeId, many: Many): void {
+    const { parts } = many;
+    const isCall = many.kind !== "";
+    if (parts.length === 1) {
+      return isCall
+        ? this.#addCall({ target, lane: "control" }, many, parts[0])
+        : this.#addAnswer(target, many, parts[0]);
+    }
+    const kind = isCall ? itemKinds.runMany : itemKinds.answerMany;
+    const callNumbers = isCall ? parts.map(({ number }) => number) : undefined;
+    const item = { target, lane: "control", kind, callNumbers } as const;
+    this.#gatherer.add(item, (out) => encodeMany(out, many));
+  }
+
+  #addCall(
+    { target, lane }: Pick<ItemTarget, "target" | "lane">,
+    { incarnation, kind }: ManyHead,
+    { number, tag: leftMs, body }: Part,
+  ): void {
+    this.#gatherer.add({ target, lane, kind: itemKinds.call, callNumbers: [number] }, (out) => {
+      out.u64(incarnation);
+      out.varint(number);
+      out.latin1Prefixed(kind);
+      out.varint(leftMs);
+      out.bytes(body);
+    });
+  }
+
+  #addAnswer(target: NodeId, { incarnation }: ManyHead, { number, tag, body }: Part): void {
+    this.#gatherer.add({ target, lane: laneOf(body.length), kind: tag }, (out) => {
+      out.u64(incarnation);
+      out.varint(number);
+      out.bytes(body);
+    });
+  }
+
+  #takeAnswer(source: NodeId, incarnation: number, { number, tag, body }: Part): void {
+    const error = tag === itemKinds.answer ? undefined : decodeCallError(body);
+    const call = this.#sentCalls.take(source, incarnation, number);
+    if (error === undefined) call?.resolve(body.slice());
+    else call?.reject(error);
+  }
+
+  /** Runs calls in their order, and answers each when it is done. */
+  #answerCalls(source: NodeId, { incarnation, kind, parts }: Many): void {
+    const nowMs = this.#clock.monotonicMs();
+    const head = { incarnation, kind: "" };
+    const isMany = parts.length > 1;
+    const answer = (part: Part) => {
       if (this.#isClosed || !this.#connected.has(source)) return;
-      const item = { target: source, lane: laneOf(answerBody.length), kind: itemKind };
-      this.#gatherer.add(item, (out) => {
-        out.u64(incarnation);
-        out.varint(number);
-        out.bytes(answerBody);
-      });
+      if (isMany && laneOf(part.body.length) === "control") this.#gather(source, head, part);
+      else this.#addAnswer(source, head, part);
     };
-    attempt(() => this.#handlerOf(this.#callHandlers, kind)(source, body, { deadlineMs })).then(
-      (answerBody) => answer(itemKinds.answer, answerBody),
-      (error) => {
-        if (!(error instanceof PeerCallError)) {
-          this.#logger.log("error", "peer_call_failed", { source, kind, reason: String(error) });
-        }
-        answer(itemKinds.failure, encodeCallError(error));
-      },
-    );
+    for (const { number, tag: leftMs, body } of parts) {
+      if (!this.#receivedCalls.isNew(source, incarnation, number)) continue;
+      const options = { deadlineMs: nowMs + leftMs };
+      attempt(() => this.#handlerOf(this.#callHandlers, kind)(source, body, options)).then(
+        (answerBody) => answer({ number, tag: itemKinds.answer, body: answerBody }),
+        (error) => {
+          if (!(error instanceof PeerCallError)) {
+            this.#logger.log("error", "peer_call_failed", { source, kind, reason: String(error) });
+          }
+          answer({ number, tag: itemKinds.failure, body: encodeCallError(error) });
+        },
+      );
+    }
   }
 
   async #answerAsk(request: Uint8Array): Promise<Uint8Array> {

@@ -10,6 +10,7 @@
  * 4 failure identity of the call | code, text, details (calls.ts)
  * 5 ping    u64 microseconds of the sender's monotonic clock; nothing from older nodes
  * 6 pong    the same | u64 wall clock | u64 time of the cluster, 0 for none; nothing to older nodes
+ * 7 run_many, 8 answer_many  many calls of one kind, and many answers (many.ts); since version 13
  * identity  u64 incarnation of the caller | varint number
  * ```
  *
@@ -33,6 +34,8 @@ export const itemKinds = {
   failure: 4,
   ping: 5,
   pong: 6,
+  runMany: 7,
+  answerMany: 8,
 } as const;
 
 /** Size from which on an item takes the bulk lane. */
@@ -65,13 +68,15 @@ export interface ItemTarget {
   readonly lane: Lane;
   readonly kind: number;
   /** Set for calls only. */
-  readonly callNumber?: number;
+  readonly callNumbers?: readonly number[];
 }
 
 /** Dependencies of a {@linkcode FrameGatherer}. */
 export interface FrameGathererConfig {
   readonly clock: Clock;
   versionOf(target: NodeId): number;
+  /** Is called before the frames of a turn leave. It may add items. */
+  beforeFlush?(): void;
   /** Sends a frame. The frame is valid during the call only. */
   send(frame: Uint8Array, gathering: Gathering): void;
 }
@@ -103,13 +108,22 @@ export class FrameGatherer {
     const lengthAt = out.reserve(4);
     write(out, version);
     out.u32At(lengthAt, out.length - lengthAt - 4);
-    if (item.callNumber !== undefined) gathering.callNumbers.push(item.callNumber);
+    if (item.callNumbers !== undefined) gathering.callNumbers.push(...item.callNumbers);
     if (out.length >= frameSizeBytesMax) this.#send(gathering);
-    else this.#schedule();
+    else this.schedule();
+  }
+
+  /** Has the frames leave at the end of this turn. */
+  schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#config.clock.defer(() => this.flush());
   }
 
   /** Sends all gathered items now. */
   flush(): void {
+    this.#config.beforeFlush?.();
+    this.#isScheduled = false;
     for (const gathering of this.#waiting.control.values()) this.#send(gathering);
     for (const gathering of this.#waiting.bulk.values()) this.#send(gathering);
   }
@@ -123,15 +137,6 @@ export class FrameGatherer {
     }
     if (gathering.out.length === 0) gathering.version = this.#config.versionOf(target);
     return gathering;
-  }
-
-  #schedule(): void {
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    this.#config.clock.defer(() => {
-      this.#isScheduled = false;
-      this.flush();
-    });
   }
 
   #send(gathering: OpenGathering): void {

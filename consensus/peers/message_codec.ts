@@ -11,8 +11,8 @@
  * (`sharding/shard/commands/mutation.ts`), since 7 splits and merges, since 8 restores
  * that renew times to live, since 9 shards that only some nodes hold, since 10 splits that resume
  * and deletions of ranges that outlast expiries, since 11 indexes and partitions, since 12 links, and
- * since 13 tokens in the meta group and further data threads. Versions before 3 are refused: their
- * calls have no identity.
+ * since 13 tokens in the meta group, further data threads and calls of many (`many.ts`). Versions
+ * before 3 are refused: their calls have no identity.
  *
  * @module
  */

@@ -157,7 +157,7 @@ export class HolderCalls {
 }
 
 function kindOf<Question, Answer>(name: string): CallKind<Question, Answer> {
-  return { name, question: packed(), answer: packed(), isForMembers: true };
+  return { name, question: packed(), answer: packed(), isForMembers: true, isGathered: true };
 }
 
 /** Returns a codec whose results the caller may keep. */

@@ -24,7 +24,7 @@ import {
   PeerCallError,
   type PeerChannel,
 } from "../../consensus/mod.ts";
-import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";
+import { ByteReader, type Clock, writePooled } from "../../storage/env/mod.ts";
 import { toCallError } from "./failures.ts";
 import { type CallEffect, retry } from "./retry.ts";
 
@@ -56,6 +56,8 @@ export interface CallKind<Question, Answer> {
   readonly answer: Codec<Answer>;
   /** Set if members that do not lead the group answer too. */
   readonly isForMembers?: boolean;
+  /** Set if the calls of a turn travel to their node as one. The bytes of an answer must never change. */
+  readonly isGathered?: boolean;
 }
 
 /** A question to a group. */
@@ -169,14 +171,16 @@ export class GroupCalls {
   async atNode<Question, Answer>(
     nodeId: NodeId,
     { kind, group, question }: GroupCall<Question, Answer>,
-    options: { readonly deadlineMs: number },
+    { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<Answer> {
     const bytes = kind.question.encode(question);
-    const body = new ByteWriter(bytes.length + 8);
-    body.varint(group.groupId);
-    body.bytes(bytes);
+    const body = writePooled((out) => {
+      out.varint(group.groupId);
+      out.bytes(bytes);
+    });
     const { channel } = this.#config;
-    return kind.answer.decode(await channel.call(nodeId, kind.name, body.view(), options));
+    const options = { deadlineMs, isGathered: kind.isGathered };
+    return kind.answer.decode(await channel.call(nodeId, kind.name, body, options));
   }
 
   /** Repeats a call to other nodes; see `retry.ts`. */

@@ -9,6 +9,7 @@
  *
  * A command on the leader goes straight into the gathering batch. Elsewhere it is encoded once and
  * sent to the leader, which reads ahead what the command will read and proposes the same bytes.
+ * The commands of one turn for one node travel as one `run_many` (`consensus/peers/many.ts`).
  *
  * Among several shards, a reader waits for the writes of its keys that are on their way. Otherwise it
  * could miss a write with a lower version than one that somebody has seen in another shard.
@@ -24,7 +25,7 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, type Clock, writePooled } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../../consensus/mod.ts";
 import { ShardError } from "../errors.ts";
 import { decodeCommand, encodeCommand, footprint, freesRoom } from "./command.ts";
@@ -163,14 +164,14 @@ const mismatch = 0;
 
 const runKind: CallKind<Uint8Array, AppliedResult> = {
   name: "run",
+  isGathered: true,
   question: { encode: (command) => command, decode: (bytes) => bytes },
   answer: {
-    encode(result) {
-      const out = new ByteWriter(32);
-      if (result.outcome === "request_mismatch") out.u8(mismatch);
-      else encodeResult(out, result);
-      return out.copy();
-    },
+    encode: (result) =>
+      writePooled((out) => {
+        if (result.outcome === "request_mismatch") out.u8(mismatch);
+        else encodeResult(out, result);
+      }),
     decode: (bytes) =>
       bytes.length === 1 && bytes[0] === mismatch
         ? { outcome: "request_mismatch" }
@@ -659,11 +660,10 @@ function send(
   { calls, group }: LeaderWay,
   options: LeaderCallOptions,
 ): Promise<AppliedResult> {
-  const out = new ByteWriter(512);
-  offer.encode(out);
+  const question = writePooled((out) => offer.encode(out));
   // A transaction holds keys elsewhere: it begins anew once another node leads, and does not wait.
   const effect = offer.isStep === true ? "idempotent" : options.effect;
-  const call = { kind: runKind, group, question: out.view() };
+  const call = { kind: runKind, group, question };
   return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
 }
 

@@ -275,3 +275,25 @@ export class ByteReader {
     return at;
   }
 }
+
+const poolSizeBytes = 16_384;
+/** Room with which a pool is still worth writing into. */
+const poolRoomBytesMin = 1_024;
+let pool = new ByteWriter(poolSizeBytes);
+
+/**
+ * Returns the bytes that a function appends. They never change, but share their memory with others and keep
+ * it: for bytes that live briefly. A buffer of their own would cost more than writing them.
+ *
+ * @param write Must not call this function.
+ */
+export function writePooled(write: (out: ByteWriter) => void): Uint8Array {
+  const out = pool;
+  const start = out.length;
+  try {
+    write(out);
+    return out.buffer.subarray(start, out.length);
+  } finally {
+    if (out.length > poolSizeBytes - poolRoomBytesMin) pool = new ByteWriter(poolSizeBytes);
+  }
+}

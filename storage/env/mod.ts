@@ -15,6 +15,7 @@ export {
   MalformedBytesError,
   setU64,
   UnknownFormatError,
+  writePooled,
 } from "./bytes.ts";
 export type { Clock, Timer } from "./clock.ts";
 export { SystemClock } from "./clock_system.ts";

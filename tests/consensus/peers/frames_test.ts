@@ -40,7 +40,7 @@ Deno.test("FrameGatherer sends one frame a turn to each target and lane", async 
   for (const byte of [1, 2, 3]) {
     found.add({ target: 5, lane: "control", kind: itemKinds.ping }, (out) => out.u8(byte));
   }
-  found.add({ target: 6, lane: "bulk", kind: itemKinds.call, callNumber: 9 }, () => {});
+  found.add({ target: 6, lane: "bulk", kind: itemKinds.call, callNumbers: [9] }, () => {});
   equal(sent.length, 0);
   await turn();
   deepEqual(sent.map(({ target, lane, callNumbers }) => [target, lane, callNumbers]), [

@@ -1,5 +1,6 @@
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError, type ConsensusErrorCode } from "../../../consensus/mod.ts";
+import { itemKinds, readFrame } from "../../../consensus/peers/frames.ts";
 import {
   decodeCommand,
   encodeCommand,
@@ -131,6 +132,26 @@ Deno.test("Leader.run() proposes a command here, behind its probe, or at the nod
   deepEqual(first.applied, ["a", "b"]);
   deepEqual(second.leader.counts, { forwardedCount: 1, servedCount: 0, retriedCount: 0 });
   deepEqual(first.leader.counts, { forwardedCount: 0, servedCount: 1, retriedCount: 0 });
+});
+
+Deno.test("Leader.run() sends the commands of a turn as one run_many, and repeats only the one that was dropped", async () => {
+  await using given = await open();
+  const { fixture, members: [first, second], put } = given;
+  const transport = fixture.hub.nodes.get("n2");
+  ok(transport !== undefined);
+  const send = transport.send.bind(transport);
+  const kinds: number[] = [];
+  transport.send = (target, frame, lane) => {
+    readFrame(frame, ({ kind }) => kinds.push(kind));
+    return send(target, frame, lane);
+  };
+  let count = 0;
+  first.before = () => ++count === 2 ? fails("proposal_dropped")() : undefined;
+  const results = await Promise.all(["a", "b", "c"].map((key) => put(2, key)));
+  deepEqual(results, [committed(1), committed(3), committed(2)]);
+  deepEqual(first.applied, ["a", "c", "b"]);
+  deepEqual(kinds, [itemKinds.runMany, itemKinds.call]);
+  equal(second.leader.counts.retriedCount, 1);
 });
 
 Deno.test("Leader.run() carries every result, a request that came with another command too", async () => {

@@ -8,6 +8,7 @@ import {
   latin1Decode,
   latin1Encode,
   MalformedBytesError,
+  writePooled,
 } from "../../../storage/env/mod.ts";
 
 const latin1 = fc.uint8Array({ maxLength: 300 }).map((bytes) => String.fromCharCode(...bytes));
@@ -136,4 +137,15 @@ Deno.test("latin1 text keeps every byte value", () => {
   const target = new Uint8Array(4);
   equal(latin1Encode("\u00ffa", target, 1), 3);
   deepEqual([...target], [0, 255, 97, 0]);
+});
+
+Deno.test("writePooled() returns bytes that stay as they are, whatever is written later", () => {
+  const sizes = [0, 10, 9_000, 9_000, 3, 100_000, 7, 5_000, 5_000, 5_000, 5_000, 1];
+  const wanted = sizes.map((size, at) => new Uint8Array(size).fill(at + 1));
+  const written = wanted.map((bytes) => {
+    throws(() => writePooled((out) => [out.u8(255), out.truncate(Infinity)]), InvariantError);
+    return writePooled((out) => out.bytes(bytes));
+  });
+  deepEqual(written, wanted);
+  equal(written[6].buffer.byteLength < 100_000, true, "the memory of large bytes is not kept");
 });

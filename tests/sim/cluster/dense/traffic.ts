@@ -6,6 +6,7 @@
  */
 import type { NodeId } from "../../../../consensus/mod.ts";
 import { type FrameItem, itemKinds, readFrame } from "../../../../consensus/peers/frames.ts";
+import { decodeMany, encodeMany } from "../../../../consensus/peers/many.ts";
 import { decodeMessage } from "../../../../consensus/peers/message_codec.ts";
 import { decodeCommand } from "../../../../sharding/shard/command.ts";
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
@@ -47,18 +48,42 @@ export class Traffic {
   readonly tap: Tap = (frame, way) => {
     const frames = new Map<number, ByteWriter>();
     readFrame(frame, (item) => {
-      const message = this.#read(item, way);
-      let lateMs = 0;
-      for (const delay of this.#delays) lateMs = Math.max(lateMs, delay(message));
-      const out = frames.get(lateMs) ?? new ByteWriter(frame.length);
-      frames.set(lateMs, out);
-      if (out.length === 0) out.u8(item.version);
-      out.u8(item.kind);
-      out.u32(item.body.length);
-      out.bytes(item.body);
+      for (const [lateMs, body] of this.#cut(item, way)) {
+        const out = frames.get(lateMs) ?? new ByteWriter(frame.length);
+        frames.set(lateMs, out);
+        if (out.length === 0) out.u8(item.version);
+        out.u8(item.kind);
+        out.u32(body.length);
+        out.bytes(body);
+      }
     });
     return [...frames].map(([lateMs, out]) => ({ frame: out.view(), lateMs }));
   };
+
+  /** Returns the body of an item with its delay. The parts of an item of many may each have their own. */
+  #cut(item: FrameItem, way: Way): (readonly [lateMs: number, body: Uint8Array])[] {
+    if (item.kind !== itemKinds.runMany && item.kind !== itemKinds.answerMany) {
+      return [[this.#lateMs(this.#read(item, way)), item.body]];
+    }
+    const many = decodeMany(item.body);
+    const byDelay = Map.groupBy(many.parts, ({ number, body }) => {
+      const call = `${many.incarnation} ${number}`;
+      return this.#lateMs(
+        item.kind === itemKinds.runMany
+          ? this.#called(call, way, subjectOf(many.kind, new ByteReader(body)))
+          : this.#answered(call, way),
+      );
+    });
+    return [...byDelay].map(([lateMs, parts]) => {
+      const out = new ByteWriter();
+      encodeMany(out, { ...many, parts });
+      return [lateMs, out.view()];
+    });
+  }
+
+  #lateMs(message: Passing): number {
+    return Math.max(0, ...[...this.#delays].map((delay) => delay(message)));
+  }
 
   #read({ kind, body, version }: FrameItem, { source, target }: Way): Passing {
     const reader = new ByteReader(body);
@@ -71,11 +96,17 @@ export class Traffic {
       return { source, target, form: "raft", name, groupId };
     }
     const call = `${reader.u64()} ${reader.varint()}`;
-    if (kind === itemKinds.call) {
-      const subject = subjectOf(reader);
-      this.#open.set(`${source} ${target} ${call}`, subject);
-      return { source, target, form: "call", ...subject };
-    }
+    if (kind !== itemKinds.call) return this.#answered(call, { source, target });
+    const [name, _leftMs] = [reader.latin1Prefixed(), reader.varint()];
+    return this.#called(call, { source, target }, subjectOf(name, reader));
+  }
+
+  #called(call: string, { source, target }: Way, subject: Subject): Passing {
+    this.#open.set(`${source} ${target} ${call}`, subject);
+    return { source, target, form: "call", ...subject };
+  }
+
+  #answered(call: string, { source, target }: Way): Passing {
     const id = `${target} ${source} ${call}`;
     const subject = this.#open.get(id) ?? noSubject;
     this.#open.delete(id);
@@ -83,11 +114,10 @@ export class Traffic {
   }
 }
 
-/** Reads a call from behind its identity. */
-function subjectOf(reader: ByteReader): Subject {
-  const name = reader.latin1Prefixed();
+/** Reads the body of a call. */
+function subjectOf(name: string, reader: ByteReader): Subject {
   if (!groupCalls.has(name)) return { name, groupId: 0 };
-  const [_leftMs, groupId] = [reader.varint(), reader.varint()];
+  const groupId = reader.varint();
   if (name !== "run") return { name, groupId };
   const bytes = reader.bytes(reader.remaining);
   return { name: decodeCommand(bytes, 0, bytes.length).command.kind, groupId };
