@@ -81,6 +81,11 @@ export class Fronts {
       Array.from({ length: config.count }, (_, at) => this.#start(config, at + 1, 0)),
     );
     this.#retire();
+    // Its socket closes a moment later, and would reset a client that comes at once. Its requests may last.
+    const late = Promise.withResolvers<void>();
+    const timer = setTimeout(late.resolve, beatMs);
+    await Promise.race([Promise.allSettled(this.#retired), late.promise]);
+    clearTimeout(timer);
   }
 
   /** As `ApiListener.renew`. */
