@@ -99,6 +99,8 @@ class NodeServer implements Server {
   #listener: ApiListener | Fronts | undefined;
   /** Reason why the node does not answer yet. */
   #waiting = "it opens its data";
+  /** Set once the listeners are those that stay. */
+  #handle: Assembly["handle"] | undefined;
   #isFatal = false;
   /** The secrets in use. */
   #credentials: Credentials | undefined;
@@ -221,6 +223,7 @@ class NodeServer implements Server {
     const isUseless = config.word("fronts") === "auto" && !server.context.cluster.holdsData;
     const fronts = isUseless ? 0 : frontCount;
     if (listener instanceof Fronts && host !== undefined) {
+      this.#waiting = "it starts its fronts";
       const moreEnds = () => threads.connect();
       await listener.start({ count: fronts, host, server, moreEnds }).catch(async (error) => {
         this.#closing.abort();
@@ -228,6 +231,7 @@ class NodeServer implements Server {
         throw error;
       });
     }
+    this.#handle = this.#assembly.handle;
     followTokenFile(config, {
       clock,
       logger,
@@ -269,7 +273,7 @@ class NodeServer implements Server {
   }
 
   #answer(request: Request, connection?: Connection): Response | Promise<Response> {
-    return this.#assembly?.handle(request, connection) ?? answerStarting(request, this.#waiting);
+    return this.#handle?.(request, connection) ?? answerStarting(request, this.#waiting);
   }
 
   async #stop(): Promise<void> {

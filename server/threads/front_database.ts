@@ -42,7 +42,7 @@ import { type Clock, invariant, InvariantError } from "../../storage/env/mod.ts"
 import type { AppDatabase } from "../context.ts";
 import { readData, writeData } from "./data_codec.ts";
 import { FrontWatches } from "./front_watches.ts";
-import { errorOf, type PlainError, plainError, type Port } from "./port.ts";
+import { asRead, errorOf, type PlainError, plainError, type Port } from "./port.ts";
 import {
   type DatabaseState,
   type DatabaseTime,
@@ -107,6 +107,7 @@ export class FrontDatabase implements AppDatabase {
       port.handle("database_state", (state: DatabaseTime & Partial<DatabaseState>) => {
         if (state.standings !== undefined && ports.length > 1) this.#route(port, state.standings);
         if (port !== this.#first) return;
+        if (state.versionNow < this.#time.versionNow) this.#versionNow = 0;
         this.#time = state;
         this.#toldAtMs = clock.monotonicMs();
         this.#retention = state.retention ?? this.#retention;
@@ -119,7 +120,7 @@ export class FrontDatabase implements AppDatabase {
     return this.#time.abandoned;
   }
 
-  /** Runs on from what the first thread has told. It is behind by the time that the note took, and never falls. */
+  /** Runs on from what the first thread has told. It is behind by the time that the note took, and falls only with it. */
   get versionNow(): number {
     const { versionNow, isStill } = this.#time;
     if (isStill === true) return versionNow;
@@ -140,7 +141,7 @@ export class FrontDatabase implements AppDatabase {
         writeData(out, this.#leftMs(deadlineMs));
       },
       readFound,
-      true,
+      asRead,
     );
   }
 

@@ -13,7 +13,7 @@ import { isWholeAnswer } from "../forwarding/passed_requests.ts";
 import type { Connection } from "../middleware/exchange.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import { originals } from "../middleware/shared_body.ts";
-import type { Port } from "./port.ts";
+import { asUrgent, type Port } from "./port.ts";
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -140,7 +140,7 @@ class PortBodies {
   take(id: number): ReadableStream<Bytes> {
     return new ReadableStream({
       pull: async (controller) => {
-        const piece = await this.#port.call<Bytes | undefined>("body_read", id);
+        const piece = await this.#port.call<Bytes | undefined>("body_read", id, asUrgent);
         if (piece === undefined) controller.close();
         // A copy: the host takes over the buffer of each piece.
         else controller.enqueue(piece.slice());

@@ -25,7 +25,7 @@ import {
 } from "../../sharding/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
 import { writeData } from "./data_codec.ts";
-import type { Port } from "./port.ts";
+import { asRead, type Port } from "./port.ts";
 import { nextCode, readReport, Recent, sizeOf, type WatchReport } from "./served_watches.ts";
 
 /** Bounds of the queues of a front. */
@@ -111,7 +111,7 @@ export class FrontWatches {
       nextCode,
       (out) => writeData(out, feed.number),
       (answer) => readReport(answer, this.#received),
-      true,
+      asRead,
     );
     feed.isAsked = false;
     if (feed.members.size > 0) this.#take(feed, report);

@@ -16,7 +16,7 @@ import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../api_l
 import type { RequestServer } from "../middleware/serve.ts";
 import type { FrontHost } from "./front_host.ts";
 import type { FrontStart } from "./front_worker.ts";
-import { closePort, Port, type PortEnd, portEnds } from "./port.ts";
+import { asUrgent, closePort, Port, type PortEnd, portEnds } from "./port.ts";
 
 /** The module of a front's thread. */
 export const frontModule: URL = new URL("./front_worker.ts", import.meta.url);
@@ -228,7 +228,10 @@ export class Fronts {
     host.tell();
     for (const running of this.#running) {
       if (!running.isListening) continue;
-      running.port.call("tell_figures").then(() => running.silentCount = 0, () => {});
+      running.port.call("tell_figures", undefined, asUrgent).then(
+        () => running.silentCount = 0,
+        () => {},
+      );
       if (++running.silentCount <= silentCountMax) continue;
       server.context.onFatal(new Error(`A front has hung for ${silentCountMax} seconds`));
     }
@@ -236,10 +239,12 @@ export class Fronts {
 
   /** Calls all fronts. One that ends meanwhile is no failure. */
   async #askAll(name: string, data?: unknown): Promise<void> {
-    await Promise.all([...this.#running].map(({ port }) =>
-      port.call(name, data).catch((error) => {
-        if (!port.isClosed) throw error;
-      })
-    ));
+    await Promise.all(
+      [...this.#running].map(({ port }) =>
+        port.call(name, data, asUrgent).catch((error) => {
+          if (!port.isClosed) throw error;
+        })
+      ),
+    );
   }
 }

@@ -1,6 +1,6 @@
 /**
  * A port: calls and notes between two threads, or within one. All that is sent in one turn travels as one
- * message of a ring, in order.
+ * message of a ring, in order; from 1 MiB on as several.
  *
  * ```
  * item       u8 code | varint id of the call, 0 for a note | content
@@ -13,8 +13,8 @@
  * Invariants:
  *
  *  1. A call is handled at most once. If the port fails it with `stopped` or `overloaded`, it had no effect.
- *  2. Memory is bounded: a full port refuses calls, answers are bounded by their calls, and a port that is sent
- *     too many notes while it is full closes.
+ *  2. Memory is bounded: a full port refuses calls, answers are bounded by their calls, and a full port closes if
+ *     notes come faster than they leave.
  *
  * @module
  */
@@ -36,6 +36,21 @@ const fullSizeBytes = 64 * 1_048_576;
 /** Bytes of this size go from their owner into the ring, without a copy in between. */
 const lentSizeBytesMin = 16_384;
 const keptSizeBytesMax = 262_144;
+/** A message is read whole, and each view of it keeps all of it in memory. */
+const messageSizeBytesTarget = 1_048_576;
+
+/** Options of a call. */
+export interface CallOptions {
+  /** Set if the call has no effect: it fails with `stopped` however the port closes. */
+  readonly isRead?: boolean;
+  /** Set if a full port must take it too. Its sender sees to it that there are few. */
+  readonly isUrgent?: boolean;
+}
+
+/** Options of a call that has no effect. */
+export const asRead: CallOptions = { isRead: true };
+/** Options of a call that no load may refuse. */
+export const asUrgent: CallOptions = { isUrgent: true };
 
 interface OpenCall {
   resolve(answer: unknown): void;
@@ -61,8 +76,8 @@ export class Port {
   #drained: PromiseWithResolvers<void> | undefined;
   #out = new MessageWriter();
   #lastId = 0;
-  /** Bytes of the notes that were sent while the port was full. */
-  #excessBytes = 0;
+  /** The ring has made up for the notes that were sent to a full port once it has written so many bytes. */
+  #owedSizeBytes = 0;
   #isClosed = false;
 
   /**
@@ -95,7 +110,12 @@ export class Port {
 
   /** True while the other side is far behind. A sender of many notes waits for `drained` then. */
   get isFull(): boolean {
-    return this.#ring.queuedSizeBytes + this.#out.sizeBytes >= fullSizeBytes;
+    return this.unsentSizeBytes >= fullSizeBytes;
+  }
+
+  /** Bytes that have not left this thread yet. */
+  get unsentSizeBytes(): number {
+    return this.#ring.queuedSizeBytes + this.#out.sizeBytes;
   }
 
   /** Sets the handler of the calls and notes of a name. They reach it in the order of their sending. */
@@ -106,21 +126,23 @@ export class Port {
   /**
    * Calls a handler of the other side, and rejects with its error.
    *
-   * @param options.isRead Set if the call has no effect: it fails with `stopped` however the port closes.
    * @throws {ShardError} `stopped`, `overloaded`; `outcome_unknown` if the port closes before the answer.
    */
-  call<Answer>(name: string, data?: unknown, options?: { isRead?: boolean }): Promise<Answer> {
+  call<Answer>(name: string, data?: unknown, options?: CallOptions): Promise<Answer> {
     const write = (out: ByteWriter) => writeNamed(out, name, data);
-    return this.ask(namedCode, write, readData<Answer>, options?.isRead);
+    return this.ask(namedCode, write, readData<Answer>, options);
   }
 
   /** Calls a handler of the other side, and wants no answer. Does nothing on a closed port. */
   note(name: string, data?: unknown): void {
     const { isFull } = this;
-    const before = this.#out.sizeBytes;
+    const ring = this.#ring;
+    const before = ring.writtenSizeBytes + this.unsentSizeBytes;
     this.#add(namedCode, 0, (out) => writeNamed(out, name, data), undefined);
-    if (isFull) this.#excessBytes += this.#out.sizeBytes - before;
-    if (this.#excessBytes >= fullSizeBytes) this.close();
+    if (!isFull) return;
+    const sizeBytes = ring.writtenSizeBytes + this.unsentSizeBytes - before;
+    this.#owedSizeBytes = Math.max(this.#owedSizeBytes, ring.writtenSizeBytes) + sizeBytes;
+    if (this.#owedSizeBytes - ring.writtenSizeBytes >= fullSizeBytes) this.close();
   }
 
   /** Makes a hot call, which is bytes in both directions. It fails as `call` does. */
@@ -128,11 +150,13 @@ export class Port {
     code: number,
     write: (out: ByteWriter) => void,
     read: (answer: ByteReader) => Answer,
-    isRead = false,
+    { isRead = false, isUrgent = false }: CallOptions = {},
   ): Promise<Answer> {
     return new Promise((resolve, reject) => {
       if (this.#isClosed) throw threadEnded();
-      if (this.isFull) throw new ShardError("overloaded", "Cannot ask a thread that is far behind");
+      if (this.isFull && !isUrgent) {
+        throw new ShardError("overloaded", "Cannot ask a thread that is far behind");
+      }
       const id = this.#lastId = this.#lastId % 0x3fffffff + 1;
       this.#add(code, id, write, undefined);
       this.#open.set(id, { resolve, reject, read, isRead });
@@ -195,7 +219,6 @@ export class Port {
   }
 
   #tellDrained(): void {
-    this.#excessBytes = 0;
     if (!this.#isDrained) return;
     this.#drained?.resolve();
     this.#drained = undefined;
@@ -209,6 +232,7 @@ export class Port {
   /** Adds an item to the message of this turn. A hot path: the content comes without a closure. */
   #add<T>(code: number, id: number, write: (out: ByteWriter, content: T) => void, content: T) {
     if (this.#isClosed) return;
+    if (this.#out.sizeBytes >= messageSizeBytesTarget) this.#flush();
     const out = this.#out;
     const start = out.length;
     if (out.isEmpty) this.#defer(this.#flush);

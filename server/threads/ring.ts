@@ -73,6 +73,8 @@ export interface RingListener {
 export class Ring {
   /** Bytes that wait for room. */
   queuedSizeBytes = 0;
+  /** Bytes that have ever gone into the ring. */
+  writtenSizeBytes = 0;
   readonly #listener: RingListener;
   readonly #defer: Defer;
   readonly #own: Int32Array;
@@ -175,6 +177,7 @@ export class Ring {
       this.queuedSizeBytes -= sizeBytes;
     }
     queue.splice(0, doneCount);
+    this.writtenSizeBytes += position - start | 0;
     Atomics.store(this.#own, written, position);
     if (position !== start) this.#wakeOther();
     if (this.queuedSizeBytes > 0) return;

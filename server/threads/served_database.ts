@@ -15,6 +15,7 @@
  */
 import {
   type AbandonedSpan,
+  type BatchOperation,
   type BatchOperationResult,
   type Command,
   type Database,
@@ -91,6 +92,9 @@ export interface ServedDatabase {
 }
 
 const tellEveryMs = 250;
+/** As much as the answers may take that wait for their clients. */
+const unsentSizeBytesMax = 256 * 1_048_576;
+const smallSizeBytesMax = 65_536;
 
 /** Answers the calls of one front. */
 export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase {
@@ -114,14 +118,28 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   tellOften();
   port.onClose(() => timer.cancel());
 
+  /** Refuses the answer to a read. A front counts only those that have reached it. */
+  const checkRoom = () => {
+    if (port.unsentSizeBytes < unsentSizeBytesMax) return;
+    throw new ShardError("overloaded", "Cannot answer: too many answers wait to be read");
+  };
+  const writeGet = (out: ByteWriter, found: GetResult) => {
+    if ((found.value?.bytes.length ?? 0) > smallSizeBytesMax) checkRoom();
+    writeFound(out, found);
+  };
+  const writeReads = (out: ByteWriter, result: unknown) => {
+    checkRoom();
+    writeData(out, result);
+  };
+
   port.serve(getCode, (question, id) => {
     meter.requestCount++;
     const key = question.latin1Prefixed();
     const leftMs = readData<number>(question);
     const found = leftMs >= 0 ? database.getNow(key) : undefined;
-    if (found !== undefined) return port.answer(id, writeFound, found);
+    if (found !== undefined) return port.answer(id, writeGet, found);
     const deadlineMs = clock.monotonicMs() + leftMs;
-    port.answerLater(id, writeFound, database.get(key, { deadlineMs }));
+    port.answerLater(id, writeGet, database.get(key, { deadlineMs }));
   });
 
   port.serve(runCode, (question, id) => {
@@ -134,7 +152,8 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
       request: readData<RequestIdentity | undefined>(question),
       refusalOf: refusing(readData(question)),
     };
-    port.answerLater(id, writeData, database.run(command, options));
+    const isRead = command.kind === "transaction" && command.mutations.length === 0;
+    port.answerLater(id, isRead ? writeReads : writeData, database.run(command, options));
   });
 
   const stepsOf = (number: number) => {
@@ -159,6 +178,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
         onStep: onStep === undefined ? undefined : stepsOf(onStep),
         refusalOf: refusalOf && refusingByName(refusalOf),
       }]);
+      if (isRefusable(method, args)) checkRoom();
       return method === "batch" ? answer.map(plainResult) : answer;
     } finally {
       if (onStep !== undefined) queries.delete(onStep);
@@ -168,6 +188,13 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     }
   });
   return { tell };
+}
+
+/** Tells whether a call changes nothing, and may have a large answer. */
+function isRefusable(method: PlainMethod, [first]: readonly unknown[]): boolean {
+  return method === "batch"
+    ? (first as readonly BatchOperation[]).every(({ op }) => op === "get")
+    : method !== "fresh" && method !== "reach";
 }
 
 /** Names the command of one operation by all that a quota looks at: its kind and its key. */

@@ -22,6 +22,22 @@ export const portBugs: readonly PlantedBug[] = [
     tests: ["tests/server/threads/ring_test.ts"],
   },
   {
+    name: "a port sends all answers of a turn as one message",
+    file: "server/threads/port.ts",
+    find: "this.#out.sizeBytes >= messageSizeBytesTarget",
+    replace: "this.#out.sizeBytes < -messageSizeBytesTarget",
+    filter: "cuts a large turn",
+    tests: ["tests/server/threads/port_test.ts"],
+  },
+  {
+    name: "a full port refuses the question whether its front lives",
+    file: "server/threads/port.ts",
+    find: "this.isFull && !isUrgent",
+    replace: "this.isFull",
+    filter: "urgent call",
+    tests: ["tests/server/threads/port_test.ts"],
+  },
+  {
     name: "a port says of a lost write that it had no effect",
     file: "server/threads/port.ts",
     find: "reject(isRead ? threadEnded()",

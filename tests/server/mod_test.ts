@@ -2,8 +2,10 @@ import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
+import { Port } from "../../server/threads/port.ts";
 import { type Certificates, certificates, hasOpenssl } from "../certificates.ts";
 import { until } from "../cluster/cluster_life.ts";
+import { isLongRun } from "../share.ts";
 import { smallNode, withNode } from "./cli/harness.ts";
 import { withFolder } from "./cli/serve_process.ts";
 
@@ -297,3 +299,74 @@ Deno.test("a server follows its token file by itself, and warns once of a broken
     }
   });
 });
+
+const withWorkers = { ignore: !isLongRun || Deno.build.os !== "linux" };
+
+/** Returns a node with fronts, in this process. */
+async function unstarted(fronts = "1") {
+  const dataDir = await Deno.makeTempDir();
+  const addresses = { listen: "127.0.0.1:0", peerListen: "127.0.0.1:0" };
+  const flags = { dataDir, ...addresses, logLevel: "error", fronts };
+  const server = createServer({ config: readConfig({ flags }) });
+  const end = () => server.stop().finally(() => Deno.remove(dataDir, { recursive: true }));
+  return { server, [Symbol.asyncDispose]: end };
+}
+
+Deno.test("createServer() answers 503 until its fronts listen", withWorkers, async () => {
+  await using node = await unstarted();
+  const statuses = new Set<number>();
+  let isStarted = false;
+  const starting = node.server.start().finally(() => isStarted = true);
+  while (!isStarted) {
+    statuses.add((await node.server.fetch(new Request("http://localhost/v1/kv/a"))).status);
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
+  await starting;
+  deepEqual([...statuses], [503]);
+});
+
+Deno.test("createServer() hears and stops fronts whose ports are full", withWorkers, async () => {
+  await using node = await unstarted();
+  await node.server.start();
+  const before = Object.getOwnPropertyDescriptors(Port.prototype);
+  const beat = Promise.withResolvers<unknown>();
+  Object.defineProperties(Port.prototype, {
+    isFull: { get: () => true },
+    call: {
+      value(this: Port, ...args: Parameters<Port["call"]>) {
+        const answer = before.call.value?.apply(this, args);
+        if (args[0] === "tell_figures") beat.resolve(answer);
+        return answer;
+      },
+    },
+  });
+  try {
+    await beat.promise.finally(() => node.server.stop());
+  } finally {
+    Object.defineProperties(Port.prototype, before);
+  }
+});
+
+Deno.test(
+  "createServer() serves without the fronts of auto if they cannot start",
+  withWorkers,
+  async () => {
+    const { Worker } = globalThis;
+    using undo = new DisposableStack();
+    undo.defer(() => Object.assign(globalThis, { Worker }));
+    undo.defer(() => Reflect.deleteProperty(navigator, "hardwareConcurrency"));
+    Object.defineProperty(navigator, "hardwareConcurrency", { value: 3, configurable: true });
+    // As in a compiled program that has left their module out.
+    globalThis.Worker = class extends Worker {
+      constructor(module: string | URL, options?: WorkerOptions) {
+        super(String(module).replace("front_worker", "missing"), options);
+      }
+    };
+    await using refused = await unstarted("1");
+    await rejects(refused.server.start(), /Cannot start front 1/);
+    await using node = await unstarted("auto");
+    await node.server.start();
+    const put = await fetch(`${node.server.url}/v1/kv/a`, { method: "PUT", body: "1" });
+    match(await put.text(), /versionstamp/);
+  },
+);

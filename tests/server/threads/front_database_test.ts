@@ -149,6 +149,46 @@ Deno.test("FrontDatabase knows time, abandoned versions and retention without a 
   equal(database.versionNow, versionNow);
 });
 
+Deno.test("FrontDatabase.versionNow comes back with a clock that was ahead", async () => {
+  using front = await open();
+  const { database, data, clock, scheduler } = front;
+  for (const jumpMs of [86_400_000, -86_400_000]) {
+    clock.jump(jumpMs);
+    await scheduler.run(300);
+    equal(database.versionNow, data.versionNow);
+  }
+});
+
+Deno.test("FrontDatabase is refused large reads while 256 MiB wait to cross, and no write", async () => {
+  const value = { bytes: new Uint8Array(100_000), contentType: "", version: 1, expiresAt: 2 };
+  const found = { value, version: 1 };
+  const outcomes = new Map<string, unknown>();
+  using front = await open(() => ({
+    getNow: (key) => key === "large" ? found : { value: undefined, version: 1 },
+    batch: () => Promise.resolve([]),
+  }));
+  const { database, until, within, served: [port] } = front;
+  Object.defineProperty(port, "unsentSizeBytes", { value: 256 * 1_048_576 });
+  const reading = { kind: "transaction", checks: [], mutations: [], reads: ["a"] } as const;
+  for (
+    const [name, call] of Object.entries<() => Promise<unknown>>({
+      large: () => database.get("large", within(50)),
+      scan: () => database.scan({}, { ...within(50), limit: 1 }),
+      gets: () => database.batch([{ op: "get", key: "a" }], within(50)),
+      reads: () => database.run(reading, within(50)),
+      small: () => database.get("a", within(50)),
+      fresh: () => database.fresh(within(50)),
+      put: () => database.run(put("a"), within(50)),
+      writes: () =>
+        database.batch([{ op: "get", key: "a" }, { op: "delete", key: "a" }], within(50)),
+    })
+  ) await until(call()).catch((error) => outcomes.set(name, error.code));
+  deepStrictEqual(
+    [...outcomes],
+    ["large", "scan", "gets", "reads"].map((name) => [name, "overloaded"]),
+  );
+});
+
 Deno.test("FrontDatabase.hold() holds on the data thread, until it or an operator or the front ends it", async () => {
   using front = await open();
   const { database, data, until, within, scheduler } = front;

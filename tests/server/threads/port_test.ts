@@ -107,3 +107,36 @@ Deno.test("Port reaches a Worker, with messages that are larger than its ring", 
   worker.terminate();
   port.close();
 });
+
+Deno.test("Port cuts a large turn into messages, so that no answer keeps all the others in memory", async () => {
+  using ports = pair();
+  const value = new Uint8Array(600_000);
+  ports.far.handle("get", () => value);
+  const found = await Promise.all(
+    Array.from({ length: 10 }, () => ports.near.call<Uint8Array>("get")),
+  );
+  ok(found.every(({ length, buffer }) => length === 600_000 && buffer.byteLength < 2_000_000));
+});
+
+Deno.test("Port takes an urgent call while it is full", async () => {
+  using ports = pair();
+  Object.defineProperty(ports.near, "isFull", { value: true });
+  await rejects(ports.near.call("echo", 1), { code: "overloaded" });
+  equal(await ports.near.call("echo", 2, { isUrgent: true }), 2);
+});
+
+Deno.test("Port stays open while it is full for long, if its notes get through", () => {
+  const due: (() => void)[] = [];
+  const [near, far] = portEnds().map((end) => new Port(end, () => {}, (run) => due.push(run)));
+  Object.defineProperty(near, "isFull", { value: true });
+  let heardCount = 0;
+  far.handle("bytes", () => heardCount++);
+  const bytes = new Uint8Array(1_048_576);
+  for (let count = 0; count < 70; count++) {
+    near.note("bytes", bytes);
+    for (const run of due.splice(0)) run();
+    while (heardCount < count - 3 && due.length > 0) due.shift()?.();
+  }
+  ok(!near.isClosed);
+  near.close();
+});

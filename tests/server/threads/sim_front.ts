@@ -24,6 +24,7 @@ export function simFront(threads: readonly ServedConfig[], clock: Clock, number 
   return {
     database: new FrontDatabase({ ports, number, clock }),
     ports,
+    served: pairs.map(([, far]) => far),
     close,
     [Symbol.dispose]: close,
   };
