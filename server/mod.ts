@@ -219,13 +219,16 @@ class NodeServer implements Server {
       throw error;
     }
     const { clock, logger, renew, requests: server, frontHost: host, threads } = this.#assembly;
+    const isAuto = config.word("fronts") === "auto";
     // A router or a witness would pass all requests to its main thread.
-    const isUseless = config.word("fronts") === "auto" && !server.context.cluster.holdsData;
+    const isUseless = isAuto && !server.context.cluster.holdsData;
     const fronts = isUseless ? 0 : frontCount;
     if (listener instanceof Fronts && host !== undefined) {
       this.#waiting = "it starts its fronts";
       const moreEnds = () => threads.connect();
       await listener.start({ count: fronts, host, server, moreEnds }).catch(async (error) => {
+        // Nobody has asked for them. The log has the reason, and the main thread stands in.
+        if (isAuto) return;
         this.#closing.abort();
         await this.#close();
         throw error;
