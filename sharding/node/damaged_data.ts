@@ -266,8 +266,9 @@ function addressesOfOthers(
     // This file may be the damaged one.
     if (!(error instanceof StorageError)) throw error;
   }
-  const others = members.filter(({ name, peerAddress }) =>
-    name !== identity.nodeName && peerAddress !== ""
+  // Its own further threads start only after it.
+  const others = members.filter(({ name, machine, peerAddress }) =>
+    name !== identity.nodeName && machine !== identity.nodeName && peerAddress !== ""
   );
   return [...new Set(others.map(({ peerAddress }) => peerAddress))];
 }

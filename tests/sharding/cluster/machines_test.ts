@@ -144,6 +144,14 @@ Deno.test("No node takes the name of a further thread that is away", long, async
   await rejects(cluster.world.scheduler.until(opening), /name a\.2 is there already/);
 });
 
+Deno.test("A lone machine does not wait for its threads to replace damaged data", async () => {
+  await using cluster = await threadedCluster({ a: 2 });
+  await cluster.run(500);
+  const [[, image]] = kill(cluster, "a");
+  new SimDisk(image).removeDirectory(`${dataDirectory}/log`);
+  await rejects(start(cluster, [["a", image]]), /No other member is known that has this data/);
+});
+
 Deno.test("Orders for a machine cover its threads", async () => {
   await using cluster = await threadedCluster({ a: 1, b: 2, c: 1 }, { shardCount: 2 });
   await spread(cluster);
