@@ -6,7 +6,6 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import fc from "fast-check";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import type {
   BatchOperation,
@@ -29,6 +28,7 @@ import { SimNode } from "../sim/single_node.ts";
 import { numbersTo, withShare } from "../share.ts";
 import { step, tableOptions } from "./database_steps.ts";
 import type { ScanStep, Step } from "./database_steps.ts";
+import * as fc from "../fast_check.ts";
 
 /** A batch that was answered. */
 interface SentBatch {

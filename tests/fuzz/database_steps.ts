@@ -3,9 +3,9 @@
  *
  * @module
  */
-import fc from "fast-check";
 import type { BatchOperation, Command } from "../../sharding/shard/database.ts";
 import type { TableOptions } from "../../storage/options.ts";
+import * as fc from "../fast_check.ts";
 
 /** One call. */
 export type Step =

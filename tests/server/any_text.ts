@@ -3,7 +3,7 @@
  *
  * @module
  */
-import fc from "fast-check";
+import * as fc from "../fast_check.ts";
 
 const surrogates = { first: 0xd800, count: 0x800 };
 

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import fc from "fast-check";
 import type {
   Check,
   Command,
@@ -16,6 +15,7 @@ import type {
   StoredValue,
 } from "../../sharding/shard/database.ts";
 import type { UpkeepCommand } from "../../sharding/shard/command.ts";
+import * as fc from "../fast_check.ts";
 
 /** Few keys, so that commands meet; a high byte and a prefix of another among them. */
 export const someKey: fc.Arbitrary<string> = fc.constantFrom(

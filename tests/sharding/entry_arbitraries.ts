@@ -3,9 +3,9 @@
  *
  * @module
  */
-import fc from "fast-check";
 import { command, requestIdentity, someKey, upkeepCommand } from "./arbitraries.ts";
 import type { DraftCommand } from "./entry_building.ts";
+import * as fc from "../fast_check.ts";
 
 type Drafts = DraftCommand[];
 

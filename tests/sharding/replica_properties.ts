@@ -4,7 +4,6 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import fc from "fast-check";
 import type { KeyRange, RetentionTerm, SnapshotHold } from "../../sharding/shard/database.ts";
 import { readEntryHeader } from "../../sharding/shard/entry_header.ts";
 import { ShardError } from "../../sharding/errors.ts";
@@ -13,6 +12,7 @@ import type { RuleHorizon } from "../../sharding/shard/retention_rules.ts";
 import { horizonOver } from "../../storage/mod.ts";
 import { DrivenReplica, SetClock } from "./driven_replica.ts";
 import { putText } from "./entry_building.ts";
+import * as fc from "../fast_check.ts";
 
 const holder = { kind: "read", owner: "test" } as const;
 const put = putText("a", "1");

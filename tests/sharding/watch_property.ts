@@ -4,10 +4,10 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import type { KeyRange, Watch, WatchBatch } from "../../sharding/shard/database.ts";
 import { prefixRange } from "../../sharding/shard/key_codec.ts";
 import { eventText, settle, WatchFixture } from "./watch_fixture.ts";
+import * as fc from "../fast_check.ts";
 
 const ranges: readonly KeyRange[] = [
   {},

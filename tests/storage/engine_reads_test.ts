@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { EntryKind, versionMax } from "../../storage/cursor.ts";
 import type { Engine } from "../../storage/engine.ts";
@@ -27,6 +26,7 @@ import {
   indexKey,
   RetentionModel,
 } from "./retention_model.ts";
+import * as fc from "../fast_check.ts";
 
 const prefixes = ["ka", "kab", "kb"] as const;
 const prefixArbitrary = fc.constantFrom(...prefixes);

@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { EntryKind, versionMax } from "../../storage/cursor.ts";
 import type { EngineConfig } from "../../storage/tree.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
@@ -23,6 +22,7 @@ import {
   textAt,
   tinyOptions,
 } from "./engine_fixture.ts";
+import * as fc from "../fast_check.ts";
 
 const keyArbitrary = fc.integer({ min: 0, max: 30 }).map((n) => `k${String(n).padStart(2, "0")}`);
 const writeArbitrary = fc.record({

@@ -1,4 +1,3 @@
-import * as fc from "fast-check";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import {
   decodeChunk,
@@ -15,6 +14,7 @@ import {
   snapshotOptionsDefault,
 } from "../../../consensus/group/snapshot_wire.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import * as fc from "../../fast_check.ts";
 
 const answer = {
   transferId: 7,

@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import type { LogRecord } from "../../../consensus/log/record.ts";
 import {
@@ -13,6 +12,7 @@ import {
 import { encodeMembership } from "../../../consensus/raft/membership.ts";
 import { frameHeaderSizeBytes, startFrame } from "../../../storage/log/mod.ts";
 import { placedEntry } from "../log_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const nodes = fc.uniqueArray(fc.integer({ min: 1, max: 300 }), { maxLength: 9 })
   .map((ids) => ids.sort((left, right) => left - right));

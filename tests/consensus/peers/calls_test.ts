@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import fc from "fast-check";
 import {
   decodeCallError,
   encodeCallError,
@@ -11,6 +10,7 @@ import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { isError } from "../../suites/transport_suite.ts";
+import * as fc from "../../fast_check.ts";
 
 function sentCalls(incarnation = 7) {
   const scheduler = new Scheduler();

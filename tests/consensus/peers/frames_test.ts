@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   FrameGatherer,
   type FrameItem,
@@ -10,6 +9,7 @@ import {
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
+import * as fc from "../../fast_check.ts";
 
 function gatherer(version = { of: 2 }) {
   const scheduler = new Scheduler();

@@ -1,5 +1,4 @@
 import { deepEqual, equal, notDeepEqual, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   type Challenge,
   commonVersion,
@@ -16,6 +15,7 @@ import {
   provenBytes,
 } from "../../../consensus/peers/handshake.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import * as fc from "../../fast_check.ts";
 
 const hello: Hello = {
   nodeId: 1,

@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { decodeMessage, encodeMessage } from "../../../consensus/peers/message_codec.ts";
 import type { Message } from "../../../consensus/raft/message.ts";
 import type { Entry, EntryKind } from "../../../consensus/raft/types.ts";
 import { ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
+import * as fc from "../../fast_check.ts";
 
 const number = fc.oneof(fc.nat(300), fc.maxSafeNat());
 const entry: fc.Arbitrary<Entry> = fc.record({

@@ -1,6 +1,6 @@
 import { deepEqual, equal, fail, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { rawField, readImportLine } from "../../../server/cli/import_line.ts";
+import * as fc from "../../fast_check.ts";
 
 const nowMicros = Date.parse("2026-11-23T08:00:00Z") * 1_000;
 

@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   keyBehind,
   keyBytes,
@@ -9,6 +8,7 @@ import {
 } from "../../../server/cli/key_argument.ts";
 import { percentDecode } from "../../../server/wire/url.ts";
 import { anyText } from "../any_text.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("keyPath() survives a URL parser and decodes to the key's bytes", () => {
   const segment = fc.constantFrom(".", "..", "", "a", "%2e", "ä", "\0", "?", "#", "\\");

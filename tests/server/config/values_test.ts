@@ -1,5 +1,4 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import {
   formatDuration,
   formatHostPort,
@@ -9,6 +8,7 @@ import {
   parseHostPort,
   parseSize,
 } from "../../../server/config/values.ts";
+import * as fc from "../../fast_check.ts";
 
 const durations = [
   { text: "500ms", want: 500 },

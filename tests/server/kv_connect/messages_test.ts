@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   pingFrame,
   rangesAnswer,
@@ -11,6 +10,7 @@ import {
   writeAnswer,
 } from "../../../server/kv_connect/messages.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import * as fc from "../../fast_check.ts";
 
 const hex = (text: string) => Uint8Array.fromHex(text.replaceAll(" ", ""));
 

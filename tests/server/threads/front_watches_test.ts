@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import fc from "fast-check";
 import { FrontWatches, type QueueOptions } from "../../../server/threads/front_watches.ts";
 import { Port, portEnds } from "../../../server/threads/port.ts";
 import { Ring } from "../../../server/threads/ring.ts";
@@ -16,6 +15,7 @@ import {
 import { numbersTo, withShare } from "../../share.ts";
 import { isInRange } from "../../sharding/shard/watch/in_range.ts";
 import { eventText, settle, WatchFixture } from "../../sharding/watch_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 /** A front's watches over a hub. A message travels only when the test lets it. */
 function connect(queues: Partial<QueueOptions> = {}, options: Partial<WatchOptions> = {}) {

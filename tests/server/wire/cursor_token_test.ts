@@ -2,8 +2,8 @@
  * @module
  */
 import { deepEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { decodeCursor, encodeCursor } from "../../../server/wire/cursor_token.ts";
+import * as fc from "../../fast_check.ts";
 
 const key = fc.uint8Array({ maxLength: 40 }).map((bytes) => String.fromCharCode(...bytes));
 const bound = fc.option(key, { nil: undefined });

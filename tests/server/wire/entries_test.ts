@@ -2,7 +2,6 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import { valueForm } from "../../../sharding/mod.ts";
 import {
   contentJson,
@@ -10,6 +9,7 @@ import {
   entryJson,
   entryObject,
 } from "../../../server/wire/entries.ts";
+import * as fc from "../../fast_check.ts";
 
 const bytes = fc.uint8Array({ maxLength: 20 });
 const types = fc.constantFrom("application/json", "text/plain", "image/png", 'a/b;c="d"');

@@ -2,7 +2,6 @@
  * @module
  */
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { bytesOfText } from "../../../sharding/mod.ts";
 import {
   checkKey,
@@ -13,6 +12,7 @@ import {
   readKey,
 } from "../../../server/wire/keys.ts";
 import { anyText } from "../any_text.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("keyText() undoes bytesOfText() for every well-formed text", () => {
   fc.assert(fc.property(anyText(), (text) => {

@@ -2,8 +2,8 @@
  * @module
  */
 import { deepEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { packMessage, unpackMessage } from "../../../server/wire/message_pack.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("unpackMessage() undoes packMessage() for all that JSON can say", () => {
   fc.assert(fc.property(fc.json(), (text) => {

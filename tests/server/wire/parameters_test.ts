@@ -2,8 +2,8 @@
  * @module
  */
 import { equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { readRange } from "../../../server/wire/parameters.ts";
+import * as fc from "../../fast_check.ts";
 
 // A small alphabet, so that keys and bounds meet.
 const key = fc.array(fc.constantFrom("\0", "a", "b", "\xfe", "\xff"), { maxLength: 4 })

@@ -1,7 +1,6 @@
 /**
  * @module
  */
-import fc from "fast-check";
 import { deepEqual, equal } from "node:assert/strict";
 import {
   durationText,
@@ -15,6 +14,7 @@ import {
   versionNever,
   versionstampText,
 } from "../../../server/wire/times.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("versionstampText() is 16 digits of the version and four zeros", () => {
   equal(versionstampText(0), "00000000000000000000");

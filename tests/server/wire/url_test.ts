@@ -2,8 +2,8 @@
  * @module
  */
 import { deepEqual, equal, notEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { hasDotSegment, percentDecode, splitUrl } from "../../../server/wire/url.ts";
+import * as fc from "../../fast_check.ts";
 
 const urls: [string, string, string, string][] = [
   ["http://h:1/a/b?c=d", "http://h:1", "/a/b", "c=d"],

@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   applyMeta,
   emptyMetaState,
@@ -11,6 +10,7 @@ import {
 import { memberRoles } from "../../../sharding/cluster/member.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
 import { membersTo, nodesIn, placedCluster } from "./placement_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const made: MetaState = applyMeta(emptyMetaState, {
   kind: "create",

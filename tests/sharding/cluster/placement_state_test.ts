@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import fc from "fast-check";
 import {
   floorOf,
   keeps,
@@ -13,6 +12,7 @@ import { plainLayout } from "../../../sharding/cluster/shard_layout.ts";
 import { firstShards, type ShardsState, stepOf } from "../../../sharding/cluster/shards_state.ts";
 import { member } from "./member_fixture.ts";
 import { membersTo } from "./placement_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 type Move = Extract<PlacementChange, { step: "move" }>;
 

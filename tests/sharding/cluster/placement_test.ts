@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import fc from "fast-check";
 import {
   leadersOf,
   place,
@@ -9,6 +8,7 @@ import {
 import type { PlacedState } from "../../../sharding/cluster/placement_state.ts";
 import { member } from "./member_fixture.ts";
 import { membersTo } from "./placement_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const ids = (count: number) => Array.from({ length: count }, (_, at) => at + 1);
 const rarely = fc.nat(4).map((number) => number === 4);

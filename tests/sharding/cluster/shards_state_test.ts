@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import fc from "fast-check";
 import { plainLayout } from "../../../sharding/cluster/shard_layout.ts";
 import {
   firstShards,
@@ -15,6 +14,7 @@ import {
   withShardsChange,
 } from "../../../sharding/cluster/shards_state.ts";
 import { hashOfKey } from "../../../sharding/shard/shard_map.ts";
+import * as fc from "../../fast_check.ts";
 
 const founders = { voters: [1], votersOutgoing: [], learners: [], witnesses: [] };
 const layout = { ...plainLayout, shardCount: 3 };

@@ -1,11 +1,11 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { MergedStore } from "../../../sharding/router/merged_store.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "../../../sharding/shard/key_codec.ts";
 import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import type { StoreCursor } from "../../../sharding/shard/replica_store.ts";
 import { EntryKind } from "../../../storage/mod.ts";
 import { ModelStore } from "../model_store.ts";
+import * as fc from "../../fast_check.ts";
 
 const bytes = Uint8Array.of(0, 1);
 

@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import fc from "fast-check";
 import type {
   Command,
   CommandResult,
@@ -12,6 +11,7 @@ import { ShardMap } from "../../../sharding/shard/shard_map.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { TestCluster } from "../test_cluster.ts";
 import { TestNode } from "../test_node.ts";
+import * as fc from "../../fast_check.ts";
 
 const shardCount = 4;
 const map = new ShardMap(shardCount, { kind: "tag" });

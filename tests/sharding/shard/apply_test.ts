@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { asClientResult } from "../../../sharding/shard/command_result.ts";
 import { Applier } from "../../../sharding/shard/apply.ts";
@@ -21,6 +20,7 @@ import {
   transaction,
 } from "../entry_building.ts";
 import { ModelStore } from "../model_store.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("Applier.apply() gives command i the version base + i and shows it to the next", () => {
   const store = new AppliedStore();

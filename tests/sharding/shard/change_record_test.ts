@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   type ChangeCommit,
   ChangeKind,
@@ -10,6 +9,7 @@ import {
 import { InvariantError } from "../../../storage/env/mod.ts";
 import { anyKey } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
+import * as fc from "../../fast_check.ts";
 
 interface Record {
   readonly treeKey: string;

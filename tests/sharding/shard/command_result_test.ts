@@ -1,5 +1,4 @@
 import { deepEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import type { CommandResult } from "../../../sharding/shard/database.ts";
 import { decodeResult, encodeResult } from "../../../sharding/shard/command_result.ts";
 import {
@@ -10,6 +9,7 @@ import {
 } from "../../../storage/env/mod.ts";
 import { rememberedResult } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
+import * as fc from "../../fast_check.ts";
 
 function encoded(result: CommandResult): Uint8Array {
   const out = new ByteWriter();

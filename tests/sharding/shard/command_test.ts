@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   commandNames,
   decodeCommand,
@@ -24,6 +23,7 @@ import { survivesDamage } from "../codec_properties.ts";
 import { asLeader } from "../entry_arbitraries.ts";
 import { identity } from "../entry_building.ts";
 import { RecordingStore } from "../recording_store.ts";
+import * as fc from "../../fast_check.ts";
 
 const defaults = { valueSizeBytesMax: 1_000 };
 

@@ -1,5 +1,4 @@
 import { deepEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   entryHeaderSizeBytes,
   readEntryHeader,
@@ -7,6 +6,7 @@ import {
 } from "../../../sharding/shard/entry_header.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { survivesDamage } from "../codec_properties.ts";
+import * as fc from "../../fast_check.ts";
 
 const header = fc.record({
   base: fc.maxSafeNat(),

@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { ChangeKind } from "../../../sharding/shard/change_record.ts";
 import {
   expiryTreeKey,
@@ -13,6 +12,7 @@ import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { AppliedStore, putLiving } from "../applied_store.ts";
 import { anyKey } from "../arbitraries.ts";
 import { putText } from "../entry_building.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("expiryTreeKey() is the tag, the due big-endian and the user key", () => {
   equal(expiryTreeKey(0x0102_0304_0506, "ab"), "e\x00\x00\x01\x02\x03\x04\x05\x06ab");

@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { withJournaled } from "../../../sharding/shard/catalog_journal.ts";
 import { footprint } from "../../../sharding/shard/command.ts";
 import type { Command } from "../../../sharding/shard/database.ts";
@@ -12,6 +11,7 @@ import { buildEntry, identity, putText, transaction } from "../entry_building.ts
 import { ModelStore } from "../model_store.ts";
 import { RecordingStore } from "../recording_store.ts";
 import { setLinks, settingsOf } from "./link/fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const value = { bytes: new Uint8Array(0), contentType: "a/b" };
 const cases: { name: string; command: Command; want: string[]; first: string }[] = [

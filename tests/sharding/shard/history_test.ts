@@ -1,5 +1,4 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import fc from "fast-check";
 import type { Command, HistoryOptions, KeyHistory } from "../../../sharding/shard/database.ts";
 import { readHistory } from "../../../sharding/shard/history.ts";
 import { WriterTexts } from "../../../sharding/shard/value.ts";
@@ -8,6 +7,7 @@ import { EntryKind } from "../../../storage/mod.ts";
 import { AppliedStore, putLiving } from "../applied_store.ts";
 import { buildEntry, putText } from "../entry_building.ts";
 import { TestNode } from "../test_node.ts";
+import * as fc from "../../fast_check.ts";
 
 /** A clock on which every look takes two milliseconds. */
 class SlowClock extends SystemClock {

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import {
   decodeUserKey,
@@ -15,6 +14,7 @@ import {
   MalformedBytesError,
 } from "../../../storage/env/mod.ts";
 import { anyKey } from "../arbitraries.ts";
+import * as fc from "../../fast_check.ts";
 
 const keys = [
   { name: "one byte", key: "\0" },

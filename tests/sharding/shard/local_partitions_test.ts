@@ -1,8 +1,8 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import type { Database } from "../../../sharding/mod.ts";
 import { partitionsOf } from "../../../sharding/shard/local_partitions.ts";
 import { localPartitionOf, type Partitioning, partitionUnits } from "../../../storage/mod.ts";
+import * as fc from "../../fast_check.ts";
 
 /** Walks the partitions of some keys under `e/`, and counts the keys that it gets. */
 async function walk(unit: Partitioning["unit"], rests: readonly string[]) {

@@ -1,11 +1,11 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import type { Footprint } from "../../../sharding/shard/footprint.ts";
 import { stampedKey } from "../../../sharding/shard/key_codec.ts";
 import { LockKind, Locks } from "../../../sharding/shard/locks.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import { ModelStore } from "../model_store.ts";
 import { isInRange } from "./watch/in_range.ts";
+import * as fc from "../../fast_check.ts";
 
 const key = fc.constantFrom("a", "b", "c", "d");
 const keySet = fc.uniqueArray(key, { maxLength: 3 });

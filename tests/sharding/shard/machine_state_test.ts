@@ -1,9 +1,9 @@
 import { deepEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { nothingFollowed } from "../../../sharding/shard/following.ts";
 import { decodeMachineState, encodeMachineState } from "../../../sharding/shard/machine_state.ts";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { survivesDamage } from "../codec_properties.ts";
+import * as fc from "../../fast_check.ts";
 
 const nothingMore = { abandoned: undefined, following: undefined };
 const machineState = fc.record({

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import type { ImportCommand, UpkeepCommand } from "../../../sharding/shard/command.ts";
 import type { Command, RetentionTerm } from "../../../sharding/shard/database.ts";
@@ -21,6 +20,7 @@ import {
   horizonsPassNoHold,
   watermarkKeepsPromises,
 } from "../replica_properties.ts";
+import * as fc from "../../fast_check.ts";
 
 const put = putText("a", "1");
 const holder = { kind: "read", owner: "test" } as const;

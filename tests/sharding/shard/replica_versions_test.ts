@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { Replica } from "../../../sharding/shard/replica.ts";
 import { ReplicaVersions } from "../../../sharding/shard/replica_versions.ts";
 import { VersionClock } from "../../../storage/mod.ts";
@@ -7,6 +6,7 @@ import { appliedNothing } from "../../../storage/applied_state.ts";
 import { SetClock } from "../driven_replica.ts";
 import { buildEntry, putText } from "../entry_building.ts";
 import { ModelEngine } from "../model_engine.ts";
+import * as fc from "../../fast_check.ts";
 
 function fixture() {
   const clock = new SetClock();

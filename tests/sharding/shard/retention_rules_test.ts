@@ -1,5 +1,4 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import {
   ruleCountMax,
   withAdvancedRules,
@@ -11,6 +10,7 @@ import type { RetentionTerm } from "../../../sharding/shard/database.ts";
 import { horizonOf, type Horizons } from "../../../storage/mod.ts";
 import { noHorizons } from "../../../storage/mvcc/retention.ts";
 import { checkHorizonsFollow } from "../../../storage/mvcc/retention.ts";
+import * as fc from "../../fast_check.ts";
 
 const week: RetentionTerm = { kind: "duration", retentionMicros: 1_000 };
 const three: RetentionTerm = { kind: "versions", versionCount: 3 };

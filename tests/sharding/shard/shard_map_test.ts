@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import fc from "fast-check";
 import { prefixRange, stampedKey } from "../../../sharding/shard/key_codec.ts";
 import {
   hashOf,
@@ -8,6 +7,7 @@ import {
   ShardMap,
 } from "../../../sharding/shard/shard_map.ts";
 import { isInRange } from "./watch/in_range.ts";
+import * as fc from "../../fast_check.ts";
 
 const tag: PartitionKeyRule = { kind: "tag" };
 

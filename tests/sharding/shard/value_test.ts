@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import {
   decodeTombstone,
@@ -20,6 +19,7 @@ import {
 import { ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import { livingValue } from "../arbitraries.ts";
 import { survivesDamage } from "../codec_properties.ts";
+import * as fc from "../../fast_check.ts";
 
 function encoded(contentType: string, bytes: Uint8Array): Uint8Array {
   const out = new ByteWriter();

@@ -1,5 +1,4 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import * as fc from "fast-check";
 import { dropPast, expireArchive } from "../../../storage/backup/expire.ts";
 import { FolderStore } from "../../../storage/backup/folder_store.ts";
 import { type Backup, encodeManifest } from "../../../storage/backup/manifest.ts";
@@ -12,6 +11,7 @@ import { FaultyStore } from "../../faulty_store.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { MemoryDisk } from "../memory_disk.ts";
+import * as fc from "../../fast_check.ts";
 
 const past = "past-00000001";
 const folder = `${past}/`;

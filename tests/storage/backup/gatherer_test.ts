@@ -1,5 +1,4 @@
 import { deepEqual, equal } from "node:assert/strict";
-import * as fc from "fast-check";
 import { followRoute } from "../../../storage/backup/archive_route.ts";
 import { Gatherer } from "../../../storage/backup/gatherer.ts";
 import { backUpNewer } from "../../../storage/backup/newer_backup.ts";
@@ -8,6 +7,7 @@ import { PieceMerge } from "../../../storage/backup/piece_merge.ts";
 import type { PieceWrite } from "../../../storage/backup/piece_table.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { drain, folder, inOrder, newestOf, TestArchive, textOf, write } from "./archive_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 /** A clock whose time a test moves. */
 class MovedClock extends SystemClock {

@@ -1,9 +1,9 @@
 import { deepEqual, equal } from "node:assert/strict";
-import * as fc from "fast-check";
 import { fetchPiece } from "../../../storage/backup/fetched_piece.ts";
 import { type MergeStep, PieceMerge, runCountMax } from "../../../storage/backup/piece_merge.ts";
 import type { PieceWrite } from "../../../storage/backup/piece_table.ts";
 import { drain, inOrder, newestOf, TestArchive, textOf, write } from "./archive_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const writes = fc.array(
   fc.record({

@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import * as fc from "fast-check";
 import {
   findRoute,
   parsePieceName,
@@ -9,6 +8,7 @@ import {
   piecesIn,
   versionName,
 } from "../../../storage/backup/piece.ts";
+import * as fc from "../../fast_check.ts";
 
 const log = (from: number, to: number): Piece => ({ folder: "p/", from, to, job: undefined });
 const backup = (from: number, to: number): Piece => ({ folder: "p/", from, to, job: "a1" });

@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
-import * as fc from "fast-check";
 import { findRoute, type Piece } from "../../../storage/backup/piece.ts";
 import { gapsOf, reachOf } from "../../../storage/backup/reach.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("reachOf() has each version to which a route leads, and no other", () => {
   const piece = fc.tuple(fc.nat(12), fc.integer({ min: 1, max: 5 }), fc.boolean())

@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import * as fc from "fast-check";
 import { FolderStore } from "../../../storage/backup/folder_store.ts";
 import { openScratch } from "../../../storage/backup/scratch.ts";
 import { buildTrees } from "../../../storage/backup/tree_builder.ts";
@@ -22,6 +21,7 @@ import {
   textOf,
   write,
 } from "./archive_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const expiryFlag = 0x40;
 const options = treeOptions({ ...tinyOptions, table: { ...tinyOptions.table, expiryFlag } });

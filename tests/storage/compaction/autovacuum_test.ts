@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, ok } from "node:assert/strict";
 import {
   autovacuumThreshold,
@@ -18,6 +17,7 @@ import { noHorizons } from "../../../storage/mvcc/retention.ts";
 import { levelCount, treeOptions } from "../../../storage/options.ts";
 import { countRule, timeRule } from "../mvcc/rule_fixture.ts";
 import { deathsOf, levelsAfter, stateOf, tableOf } from "../table_meta_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const at = (userVersion: number): Horizons => ({ ...noHorizons, userVersion });
 

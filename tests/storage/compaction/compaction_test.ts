@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import {
   compact,
@@ -29,6 +28,7 @@ import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { jobOf } from "./job_fixture.ts";
 import type { MemoryDisk } from "../memory_disk.ts";
+import * as fc from "../../fast_check.ts";
 
 /** A pacer that lets every merge go on at once. */
 function noPacer(): IoPacer {

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, ok } from "node:assert/strict";
 import {
   compactionDebtBytes,
@@ -11,6 +10,7 @@ import {
 } from "../../../storage/compaction/picker.ts";
 import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
 import { levelCount, treeOptions } from "../../../storage/options.ts";
+import * as fc from "../../fast_check.ts";
 
 const options = treeOptions({ level0FileCountCompact: 3, level1SizeBytesMax: 1_024 });
 

@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
-import * as fc from "fast-check";
 import { type RunCursor, RunMerge } from "../../../storage/compaction/run_merge.ts";
+import * as fc from "../../fast_check.ts";
 
 /** A sorted run in memory. */
 class ListRun implements RunCursor {

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { CompactionJob } from "../../../storage/compaction/compaction.ts";
 import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
@@ -29,6 +28,7 @@ import type { MemoryDisk } from "../memory_disk.ts";
 import { countRule, timeRule } from "../mvcc/rule_fixture.ts";
 import { expiringOptions, expiringText, indexKey } from "../retention_model.ts";
 import { deathsOf, levelsAfter, stateOf, tableOf } from "../table_meta_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 /** Nothing is merged but what is urgent or asked for. */
 const options = treeOptions({

@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   ByteReader,
   ByteWriter,
@@ -10,6 +9,7 @@ import {
   MalformedBytesError,
   writePooled,
 } from "../../../storage/env/mod.ts";
+import * as fc from "../../fast_check.ts";
 
 const latin1 = fc.uint8Array({ maxLength: 300 }).map((bytes) => String.fromCharCode(...bytes));
 

@@ -1,5 +1,4 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import fc from "fast-check";
 import {
   alignFrame,
   frameHeaderSizeBytes,
@@ -9,6 +8,7 @@ import {
   parseFrameHeader,
   sealFrame,
 } from "../../../storage/log/log_format.ts";
+import * as fc from "../../fast_check.ts";
 
 const fileSizeBytes = 2 ** 40;
 

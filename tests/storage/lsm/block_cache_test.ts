@@ -1,10 +1,10 @@
 import { equal, ok, strictEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { EntryKind } from "../../../storage/cursor.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import { BlockCache } from "../../../storage/lsm/block_cache.ts";
 import { BlockBuilder } from "../../../storage/lsm/block_builder.ts";
 import { Block } from "../../../storage/lsm/block_reader.ts";
+import * as fc from "../../fast_check.ts";
 
 function block(valueSizeBytes: number): Block {
   const builder = new BlockBuilder({ restartInterval: 16, capacityBytes: 64 });

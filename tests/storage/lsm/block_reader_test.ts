@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { EntryKind } from "../../../storage/cursor.ts";
 import { StorageError } from "../../../storage/errors.ts";
 import { BlockBuilder } from "../../../storage/lsm/block_builder.ts";
@@ -13,6 +12,7 @@ import {
   expectWalkEquals,
   stepsArbitrary,
 } from "./table_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const place = { path: "data/000007.sst", offset: 4_096 };
 

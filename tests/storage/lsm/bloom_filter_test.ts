@@ -1,8 +1,8 @@
 import { equal, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { MalformedBytesError } from "../../../storage/env/mod.ts";
 import { BloomFilter, BloomFilterBuilder } from "../../../storage/lsm/bloom_filter.ts";
 import { keyArbitrary } from "./table_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 async function filterBytes(keys: readonly string[], bitsPerKey: number): Promise<Uint8Array> {
   const builder = new BloomFilterBuilder(bitsPerKey);

@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { EntryKind } from "../../../storage/cursor.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import {
@@ -10,6 +9,7 @@ import {
   encodeSketches,
 } from "../../../storage/lsm/death_sketch.ts";
 import type { DeathSketch } from "../../../storage/lsm/death_sketch.ts";
+import * as fc from "../../fast_check.ts";
 
 const { value, tombstone } = EntryKind;
 

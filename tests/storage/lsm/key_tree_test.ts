@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import { KeyTree } from "../../../storage/lsm/key_tree.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("KeyTree finds exactly the added keys, and links its leaves in order", () => {
   fc.assert(

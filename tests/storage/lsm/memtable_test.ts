@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import type { Cursor } from "../../../storage/cursor.ts";
 import { EntryKind, versionMax } from "../../../storage/cursor.ts";
 import { InvariantError, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { Memtable } from "../../../storage/lsm/memtable.ts";
+import * as fc from "../../fast_check.ts";
 
 function put(memtable: Memtable, key: string, version: number, value?: string): void {
   const bytes = latin1Bytes(value ?? "");

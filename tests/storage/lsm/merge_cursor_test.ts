@@ -1,10 +1,10 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import type { Cursor } from "../../../storage/cursor.ts";
 import { EntryKind } from "../../../storage/cursor.ts";
 import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { Memtable } from "../../../storage/lsm/memtable.ts";
 import { MergeCursor } from "../../../storage/lsm/merge_cursor.ts";
+import * as fc from "../../fast_check.ts";
 
 interface Entry {
   readonly key: string;

@@ -1,5 +1,4 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import { EntryKind, versionMax } from "../../../storage/cursor.ts";
 import { BlockCache } from "../../../storage/lsm/block_cache.ts";
 import { SstableCursor } from "../../../storage/lsm/sstable_cursor.ts";
@@ -17,6 +16,7 @@ import {
 } from "./table_fixture.ts";
 import { MemoryDisk } from "../memory_disk.ts";
 import { writeTables } from "./tables_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const optionsArbitrary = fc.record({
   blockSizeBytes: fc.constantFrom(128, 200, 4_096),

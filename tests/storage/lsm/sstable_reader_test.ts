@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { EntryKind } from "../../../storage/cursor.ts";
 import { latin1Decode } from "../../../storage/env/mod.ts";
@@ -19,6 +18,7 @@ import {
   targetsOf,
   writeTable,
 } from "./table_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 function getFrom(reader: SstableReader, key: string, version: number): ModelEntry | undefined {
   const found = reader.get(key, version);

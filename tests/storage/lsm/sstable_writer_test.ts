@@ -1,5 +1,4 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { EntryKind } from "../../../storage/cursor.ts";
 import type { Disk, DiskFile } from "../../../storage/env/mod.ts";
 import { DiskError, InvariantError } from "../../../storage/env/mod.ts";
@@ -13,6 +12,7 @@ import {
   smallTableOptions,
   writeTable,
 } from "./table_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const noBytes = new Uint8Array(0);
 

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import fc from "fast-check";
 import { deepEqual, equal } from "node:assert/strict";
 import { type Cursor, EntryKind } from "../../../storage/cursor.ts";
 import { type Disk, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
@@ -14,6 +13,7 @@ import { SstableWriter } from "../../../storage/lsm/sstable_writer.ts";
 import { tableFileName, type TableMeta } from "../../../storage/lsm/table_footer.ts";
 import type { TableOptions } from "../../../storage/options.ts";
 import { MemoryDisk } from "../memory_disk.ts";
+import * as fc from "../../fast_check.ts";
 
 /** One entry, its value as a latin1 string. */
 export interface ModelEntry {

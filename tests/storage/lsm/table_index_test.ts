@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import { TableIndex, TableIndexBuilder } from "../../../storage/lsm/table_index.ts";
 import { compareEntries, entriesArbitrary, targetsOf } from "./table_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 interface Place {
   readonly key: string;

@@ -1,4 +1,3 @@
-import fc from "fast-check";
 import { deepEqual, doesNotThrow, equal, throws } from "node:assert/strict";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import type { Horizons, RetentionRule } from "../../../storage/key_space.ts";
@@ -17,6 +16,7 @@ import {
   withCounts,
 } from "../../../storage/mvcc/retention.ts";
 import { countRule, retiredRule, timeRule } from "./rule_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const horizons: Horizons = {
   ...noHorizons,

@@ -1,10 +1,10 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import { EntryKind } from "../../../storage/cursor.ts";
 import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { Memtable } from "../../../storage/lsm/memtable.ts";
 import { VisibleCursor } from "../../../storage/mvcc/visible_cursor.ts";
 import { drain, EngineModel } from "../engine_fixture.ts";
+import * as fc from "../../fast_check.ts";
 
 const writeArbitrary = fc.record({
   key: fc.constantFrom("a", "b", "c", "d", "e", "f"),

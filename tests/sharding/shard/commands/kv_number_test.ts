@@ -1,12 +1,12 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { deserialize, serialize } from "node:v8";
-import fc from "fast-check";
 import {
   changedNumber,
   contentTypeU64,
   contentTypeV8,
   type KvValue,
 } from "../../../../sharding/shard/commands/kv_number.ts";
+import * as fc from "../../../fast_check.ts";
 
 type Plain = number | bigint | string | { readonly u64: bigint };
 

@@ -1,5 +1,4 @@
 import { deepEqual, throws } from "node:assert/strict";
-import fc from "fast-check";
 import { encodeCommand } from "../../../../sharding/shard/command.ts";
 import { asClientResult, type CommandResult } from "../../../../sharding/shard/command_result.ts";
 import {
@@ -13,6 +12,7 @@ import { ByteReader, ByteWriter, MalformedBytesError } from "../../../../storage
 import { AppliedStore } from "../../applied_store.ts";
 import { command } from "../../arbitraries.ts";
 import { draftValueSizeBytesMax, putText } from "../../entry_building.ts";
+import * as fc from "../../../fast_check.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
 

@@ -1,5 +1,4 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import {
   encodeFieldValue,
   entriesOf,
@@ -8,6 +7,7 @@ import {
 } from "../../../../sharding/shard/index/entries.ts";
 import { compareValues, finite } from "../../../../sharding/shard/query/fields.ts";
 import { type DeclaredIndex, indexedKeyOf } from "../../../../storage/mod.ts";
+import * as fc from "../../../fast_check.ts";
 
 const indexOf = (fields: string): DeclaredIndex => ({
   ...{ version: 0x0102, prefix: "k", fields, isUnique: false },

@@ -1,6 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { deserialize, serialize, Serializer } from "node:v8";
-import fc from "fast-check";
 import {
   fieldsOfV8,
   jsonDepthMax,
@@ -8,6 +7,7 @@ import {
   v8OfJson,
 } from "../../../../sharding/shard/query/v8_values.ts";
 import { latin1Bytes } from "../../../../storage/env/mod.ts";
+import * as fc from "../../../fast_check.ts";
 
 /** Values as `JSON.parse` makes them. */
 const values = fc.jsonValue({ maxDepth: 4, stringUnit: "binary" })

@@ -1,9 +1,9 @@
 import { deepEqual, equal } from "node:assert/strict";
-import fc from "fast-check";
 import type { KeyRange } from "../../../../sharding/shard/database.ts";
 import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
 import { type Watchers, WatchIndex } from "../../../../sharding/shard/watch/key_index.ts";
 import { isInRange } from "./in_range.ts";
+import * as fc from "../../../fast_check.ts";
 
 const key = fc.string({
   unit: fc.constantFrom("a", "b", "\0", "\xff"),
