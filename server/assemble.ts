@@ -312,7 +312,12 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       auditSizeBytesMax: config.number("auditSizeMax"),
       readPolicy: config.word("readPolicy") as ReadPolicy,
       zone: setup.zone,
-      archiveTerms: Object.fromEntries(archives.map(({ target, schedule }) => [target, schedule])),
+      // Fronts get a copy, so it is plain data: a schedule has functions.
+      archiveTerms: Object.fromEntries(
+        archives.map((
+          { target, schedule: { keepMs, keepFullCount } },
+        ) => [target, { keepMs, keepFullCount }]),
+      ),
     }),
   };
   const requests = new RequestServer(context);

@@ -92,6 +92,11 @@ test("Fronts start anew after a failure, and the main thread stands in meanwhile
   match(await ask(`${url}/metrics`), /"putKey",class="2xx"} 1\n/);
 });
 
+test("Fronts start on a node with an archive", async (start, folder) => {
+  const url = await urlOf(start(["--fronts", "1", "--archive", `file://${folder}/archive`]));
+  match(await ask(`${url}/v1/kv/a`, { method: "PUT", body: "1" }), /versionstamp/);
+});
+
 test("Fronts end the process if one hangs", async (start) => {
   const node = start(["--fronts", "1"]);
   await ask(`${await urlOf(node)}/v1/kv/spin`);
