@@ -60,6 +60,10 @@ export function narrowestCommand(
   const hasFronts = config.word("fronts") !== "0";
   const file = configPath === undefined ? [] : [resolve(configPath)];
   const written = [...pathsOf("DIR"), ...foldersOf(archives)];
+  // A data thread also loads the file with the version.
+  const threadSources = isPacked
+    ? [dataThread]
+    : [...frontSources(), resolve(main, "../../deno.json")];
   const read = [
     ...written,
     ...foldersOf(places),
@@ -68,7 +72,7 @@ export function narrowestCommand(
     isPacked ? thread : dirname(dirname(thread)),
     // Also under `auto`: the command may run on another machine.
     ...hasFronts ? frontSources() : [],
-    ...config.number("dataThreads") > 1 ? isPacked ? [dataThread] : frontSources() : [],
+    ...config.number("dataThreads") > 1 ? threadSources : [],
   ];
   const buckets = places.flatMap(({ address }) => address ?? []);
   const { addresses, note } = peersOf(config);

@@ -8,6 +8,7 @@ import { wordsOf } from "../../server/cli/shell_verb.ts";
 import { freePorts } from "../free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
 import { isLongRun } from "../share.ts";
+import { whenProtected } from "./chaos_judge.ts";
 import { until } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 import { NodeProcess } from "./node_process.ts";
@@ -240,6 +241,7 @@ Deno.test("A machine with threads is backed up, followed and restored", long, as
   await start(node);
   await setAll(node, "first");
   await untilSpread(node, 2);
+  await whenProtected(node);
   await run(node, "backup full");
   const standby = site.node("s", ["--shards", "2", "--follow", url, ...threads(2)]);
   await start(standby);

@@ -214,7 +214,7 @@ const services = [
 Deno.test("the service and the image have the printed permissions of a node that joins and has archives", async () => {
   for (const { path, home, data, forVerbs } of services) {
     const { command } = await printed(
-      `--data-dir ${data} --listen 0.0.0.0:4512 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
+      `--data-dir ${data} --listen 0.0.0.0:4512 --data-threads 2 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
     );
     const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
       .replace(/AWS_[\w,]+/, "AWS_*").replaceAll(",/backup", `,/backup${forVerbs}`);

@@ -211,6 +211,17 @@ Deno.test({
     }),
 });
 
+Deno.test({
+  name: "a node with data threads runs by the printed command",
+  ignore: !isLongRun,
+  fn: () =>
+    withFolder(async (folder) => {
+      const flags = `--data-dir ${folder}/a --listen 127.0.0.1:${freePorts(3)[0]} --data-threads 2`;
+      await using node = await start(flags.split(" "));
+      await until(async () => (await node.run("members", "none")).stdout.includes("node1.2"));
+    }),
+});
+
 function shell(command: string): Deno.Command {
   const args = ["-c", `exec "$0" ${command.slice("deno ".length)}`, Deno.execPath()];
   return new Deno.Command("sh", {
