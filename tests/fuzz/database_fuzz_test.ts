@@ -144,7 +144,12 @@ class Pair {
       equal(storedLine(key, found.value), lineOf(key, this.#model.get(key, at)));
     } catch (error) {
       const isVacuumed = error instanceof ShardError && error.code === "version_vacuumed";
-      if (!isVacuumed || at >= history.oldestVersion) throw error;
+      if (!isVacuumed) throw error;
+      // Calls of a front take turns, in which the node may move its horizon.
+      const { oldestVersion } = this.#front === undefined
+        ? history
+        : await this.#scheduler.until(database.history(key, options));
+      if (at >= oldestVersion) throw error;
     }
   }
 

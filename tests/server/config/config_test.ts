@@ -21,6 +21,7 @@ function sample(field: ConfigField): string {
     return formatValue(field, smallest + 16 <= largest ? smallest + 16 : smallest);
   }
   if (field.name === "partitionKey") return "segments=2";
+  if (field.name === "fronts") return "2";
   if (field.name === "cluster") return "node1=h:1,node2=h:2";
   return ["advertise", "corsOrigin"].includes(field.name) ? "http://a:1" : "sample";
 }
