@@ -60,7 +60,7 @@ export function serveMachine(port: Port, context: Context): void {
 }
 
 /** Returns the answers of the open threads by their names, that of this one first. */
-export async function askThreads<Name extends keyof Work>(
+async function askThreads<Name extends keyof Work>(
   context: Context,
   name: Name,
   { data, onProgress, msMax }: {

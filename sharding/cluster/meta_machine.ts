@@ -3,6 +3,7 @@
  *
  * ```
  * STATE   JSON line: {"format":1,"index","term","checksum","state"}
+ *         format 2 is the same, with made tokens or further threads
  *         with encryption: {"format":3,"checksum","encrypted":"<that line, in base64>"}
  * entry   u64 microseconds since the Unix epoch (the header) | each command as JSON
  * ```
@@ -49,8 +50,7 @@ export interface MetaMachineConfig {
 
 const fileName = "STATE";
 const fileFormat = 1;
-/** The same, of a cluster that has made tokens. A program that knows no rights would let everybody in.
- * Also of one with further threads, which that program would let vote. */
+/** The same, with made tokens or further threads. An older program would let everybody in, or let threads vote. */
 const closedFormat = 2;
 const encryptedFormat = 3;
 const headerSizeBytes = 8;
