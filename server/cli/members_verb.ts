@@ -122,7 +122,7 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
       isFurther(member) ? "thread" : member.role,
       member.draining ? `${member.state}, draining` : member.state,
       ...isPlaced ? [heldShards(member)] : [],
-      [ledShards(member.name, shardLeaders), member.name === metaLeader ? "meta" : ""]
+      [ledShards([member], shardLeaders), member.name === metaLeader ? "meta" : ""]
         .filter((text) => text !== "").join(", "),
       member.alive ? "yes" : "no",
       member.lagEntries === null ? "" : String(member.lagEntries),
@@ -148,8 +148,11 @@ export function heldShards(
 }
 
 /** Returns `data` for the only shard, and `2 of 4 shards` for some of several. */
-export function ledShards(name: string, leaders: readonly (string | null)[]): string {
-  const count = leaders.filter((leader) => leader === name).length;
+export function ledShards(
+  threads: readonly MemberRow[],
+  leaders: readonly (string | null)[],
+): string {
+  const count = leaders.filter((leader) => threads.some(({ name }) => name === leader)).length;
   if (count === 0) return "";
   return leaders.length === 1 ? "data" : `${count} of ${leaders.length} shards`;
 }

@@ -9,10 +9,10 @@
  */
 import type { Command } from "commander";
 import type { EncryptionView } from "../../sharding/mod.ts";
-import type { ThreadView } from "../threads/advice.ts";
+import { sizeOf, type ThreadView, type TreeSize } from "../threads/advice.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { heldShards, ledShards, type MemberRow } from "./members_verb.ts";
+import { heldShards, ledShards, type MemberRow, threadsOf } from "./members_verb.ts";
 import {
   ageText,
   flatten,
@@ -40,12 +40,7 @@ interface NodeStatus {
   readonly encryption?: EncryptionView;
   readonly threads?: readonly ThreadView[];
   readonly advice?: string | null;
-  readonly statistics: {
-    readonly tree?: {
-      readonly levels: readonly { readonly sizeBytes: number }[];
-      readonly memtableBytes: number;
-    };
-  };
+  readonly statistics: { readonly tree?: TreeSize };
 }
 
 /** The used part of `/v1/cluster`. */
@@ -93,7 +88,6 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       : alive
       ? await statusAt(io, options, url)
       : undefined;
-    const tree = found?.statistics.tree;
     return {
       name,
       url,
@@ -104,7 +98,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       shardCount,
       comingCount,
       leads: [
-        ledShards(name, cluster.shardLeaders),
+        ledShards(threadsOf(member), cluster.shardLeaders),
         name === cluster.metaLeader ? "meta" : "",
       ].filter((text) => text !== ""),
       lagEntries,
@@ -112,9 +106,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       uptimeMs: found?.uptimeMs ?? null,
       encryption: found?.encryption ?? null,
       advice: found?.advice ?? null,
-      sizeBytes: tree === undefined
-        ? null
-        : tree.levels.reduce((sum, { sizeBytes }) => sum + sizeBytes, tree.memtableBytes),
+      sizeBytes: found === undefined ? null : dataSizeBytes(found),
     };
   }));
   const { problems, standby }: Overview = await client.json("/v1/overview").catch((error) => {
@@ -167,6 +159,14 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   if (standby) await io.write(`the cluster follows ${standby.from}, and takes no writes\n`);
   if (typeof cluster.removed === "string") await io.write(`${cluster.removed}: ask another node\n`);
   if (options.all === true) await printPairs(io, flatten(status));
+}
+
+/** Returns the size of the data of all threads; null without data. */
+function dataSizeBytes({ threads = [], statistics: { tree } }: NodeStatus): number | null {
+  const sizes = threads.flatMap(({ sizeBytes }) => sizeBytes ?? []);
+  if (sizes.length > 0) return sizes.reduce((sum, size) => sum + size);
+  // An older version tells of no threads.
+  return tree === undefined ? null : sizeOf(tree);
 }
 
 function threadText(thread: ThreadView): string {

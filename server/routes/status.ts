@@ -78,6 +78,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
           busyRatio: described("number", "CPU time of the last 5 to 10 s, as a part of one core"),
           delayMs: described("number", "Longest delay of a timer in that time"),
           "ledShardCount?": described("integer", "Set on a data thread"),
+          "sizeBytes?": described("integer", "Tables and memtables of a data thread with a shard"),
           "restartCount?": described("integer", "Set on a front"),
         })),
         cores: objectSchema("Cores", {

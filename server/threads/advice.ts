@@ -12,6 +12,8 @@ export interface ThreadView extends ThreadLoad {
   readonly kind: "data" | "front";
   /** Only of a data thread. */
   readonly ledShardCount?: number;
+  /** Set on a data thread that has a shard. */
+  readonly sizeBytes?: number;
   /** Only of a front. */
   readonly restartCount?: number;
 }
@@ -55,4 +57,15 @@ export function adviceOf({ threads, cores, holdsData, hotRatio }: MachineLoad): 
   if (full.ledShardCount !== 1) return `${full.name} is full: ${more}`;
   const hasRoom = data.some(({ busyRatio }) => busyRatio < fullRatio / 2);
   return `${full.name} is full with one shard: run ankylo split${hasRoom ? "" : `, and ${more}`}`;
+}
+
+/** The part of a thread's statistics that tells the size of its data. */
+export interface TreeSize {
+  readonly levels: readonly { readonly sizeBytes: number }[];
+  readonly memtableBytes: number;
+}
+
+/** Returns the bytes in tables and memtables. */
+export function sizeOf({ levels, memtableBytes }: TreeSize): number {
+  return levels.reduce((sum, { sizeBytes }) => sum + sizeBytes, memtableBytes);
 }

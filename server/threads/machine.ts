@@ -17,7 +17,7 @@ import {
 import { sumByKeyId } from "../../storage/env/mod.ts";
 import type { AppContext } from "../context.ts";
 import type { RequestServer } from "../middleware/serve.ts";
-import { adviceOf, fullRatio, type ThreadView } from "./advice.ts";
+import { adviceOf, fullRatio, sizeOf, type ThreadView, type TreeSize } from "./advice.ts";
 import type { Port } from "./port.ts";
 
 type Progress = Parameters<NonNullable<VacuumRequest["onProgress"]>>[0];
@@ -112,8 +112,9 @@ export async function machineLoad({ context, fronts }: RequestServer) {
   const asked = askThreads(context, "figures", { msMax: stateMsMax });
   const [told] = await Promise.all([asked, fronts?.gather()]);
   const data = [...told].flatMap(([name, { load, statistics }], at): ThreadView[] => {
-    const ledShardCount = (statistics as { shards?: { ledCount: number } }).shards?.ledCount ?? 0;
-    return load ? [{ name: at === 0 ? "main" : name, kind: "data", ...load, ledShardCount }] : [];
+    const { shards, tree } = statistics as { shards?: { ledCount: number }; tree?: TreeSize };
+    const held = { ledShardCount: shards?.ledCount ?? 0, ...tree && { sizeBytes: sizeOf(tree) } };
+    return load ? [{ name: at === 0 ? "main" : name, kind: "data", ...load, ...held }] : [];
   });
   return {
     threads: [...data, ...fronts?.threads ?? []],

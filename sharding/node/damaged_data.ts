@@ -60,6 +60,8 @@ export interface DamagedNode extends DamagedFolder {
   readonly channel: PeerChannel;
   /** The node's own peer address. */
   readonly peerAddress: string;
+  /** Set for a further thread. */
+  readonly machine?: string;
   /** Peer addresses from the configuration. */
   readonly addresses: readonly string[];
   /** Aborted when the node stops. */
@@ -137,10 +139,14 @@ export async function giveDataUp(
     ? `no member answers that knows ${nodeName}`
     : await askToBeSpared(node, identity, options);
   if (identity === undefined || why !== undefined) {
+    // A thread has to ask even on a lone machine: it may hold no shard.
+    const advice = node.machine === undefined
+      ? "Start a majority of the other members first; if they are lost for good, this may be the last copy"
+      : "If other machines have this thread's shards, start them first. If not, put back what is " +
+        "missing or damaged, or restore a backup";
     throw new ConsensusError(
       "corruption",
-      `Cannot replace the damaged data of ${dataDirectory}: ${why}. Start a majority of the other ` +
-        `members first; if they are lost for good, this may be the last copy. ${damage.message}`,
+      `Cannot replace the damaged data of ${dataDirectory}: ${why}. ${advice}. ${damage.message}`,
       { cause: damage },
     );
   }

@@ -541,8 +541,8 @@ async function openSound(given: NodeConfig, setting: Setting): Promise<Held> {
     if (cluster === undefined) throw withAdvice(error);
     const { closing } = cluster;
     const addresses = configuredAddresses(cluster);
-    const { peerAddress } = cluster.introduction();
-    const node = { ...config, channel, addresses, peerAddress, closing };
+    const { peerAddress, machine } = cluster.introduction();
+    const node = { ...config, channel, addresses, peerAddress, machine, closing };
     const damage = await giveDataUp(node, error);
     return { ...await openHeld(config, setting, channel), damage };
   }

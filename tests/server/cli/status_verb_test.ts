@@ -57,6 +57,20 @@ Deno.test("status names the threads, and the advice", async () => {
   });
 });
 
+Deno.test("status counts the leaders and the data of all threads of a node", async () => {
+  const first = { name: "a", state: "voter", alive: true, lagEntries: 0, url: "" };
+  const members = [{ ...first, threads: [first, { ...first, name: "a.2" }] }];
+  const threads = [{ name: "main", sizeBytes: 100 }, { name: "a.2", sizeBytes: 20 }, { name: "f" }];
+  const statistics = { tree: { levels: [], memtableBytes: 100 } };
+  const answer = { node: "a", statistics, threads, members, shardLeaders: ["a", "a.2", "b.2"] };
+  await withStub(() => Response.json(answer), async (run) => {
+    const { nodes: [{ leads, sizeBytes }] } = JSON.parse(
+      (await run(["status", "-o", "json"])).stdout,
+    );
+    deepEqual([leads, sizeBytes], [["2 of 3 shards"], 120]);
+  });
+});
+
 Deno.test("status takes the token from flag or environment", async () => {
   await withNode(async (run) => {
     match((await run(["status"])).stderr, /^ankylo: unauthorized: /);

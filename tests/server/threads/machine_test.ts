@@ -65,7 +65,12 @@ Deno.test("A hold on a further thread is shown and released through the first on
 });
 
 Deno.test("Status and metrics show each data thread, and what all share only once", async () => {
-  const figures = (ledCount: number) => () => ({ shards: { ledCount }, disk: { freeBytes: 9 } });
+  const tree = { levels: [{ sizeBytes: 20 }, { sizeBytes: 300 }], memtableBytes: 1 };
+  const figures = (ledCount: number) => () => ({
+    shards: { ledCount },
+    disk: { freeBytes: 9 },
+    tree,
+  });
   using one = machine({ statistics: figures(1) }, { statistics: figures(3) });
   for (const { server, clock } of [one.first, one.second]) {
     const share = server === one.first.server ? 0 : 0.9;
@@ -77,7 +82,13 @@ Deno.test("Status and metrics show each data thread, and what all share only onc
   await one.second.send("GET", "/livez");
   const { threads, advice } = await one.ask("/v1/status");
   const load = { cpuSeconds: 1.8, requestCount: 1, busyRatio: 0.9, delayMs: 0 };
-  deepEqual(threads[1], { name: "node1.2", kind: "data", ...load, ledShardCount: 3 });
+  deepEqual(threads[1], {
+    name: "node1.2",
+    kind: "data",
+    ...load,
+    ledShardCount: 3,
+    sizeBytes: 321,
+  });
   match(advice, /^node1\.2 is full/);
   const lines = (await (await one.first.send("GET", "/metrics")).text()).split("\n");
   deepEqual(lines.filter((line) => /^ankylo_(shards_led|disk_free|thread_cpu)/.test(line)), [

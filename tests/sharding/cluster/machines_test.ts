@@ -152,6 +152,14 @@ Deno.test("A lone machine does not wait for its threads to replace damaged data"
   await rejects(start(cluster, [["a", image]]), /No other member is known that has this data/);
 });
 
+Deno.test("A damaged thread with the only copy of a shard tells the ways out", long, async () => {
+  await using cluster = await threadedCluster({ a: 2 }, { shardCount: 2 });
+  await spread(cluster);
+  const image = cluster.kill("a.2");
+  new SimDisk(image).removeDirectory(`${dataDirectory}/log`);
+  await rejects(start(cluster, [["a.2", image]]), /If not, put back what is missing or damaged/);
+});
+
 Deno.test("Orders for a machine cover its threads", async () => {
   await using cluster = await threadedCluster({ a: 1, b: 2, c: 1 }, { shardCount: 2 });
   await spread(cluster);
