@@ -229,7 +229,10 @@ export class AuditTrail {
       this.last = sealOf(line);
       this.#file = { first, sizeBytes: sizeBytes + block.length + line.length };
       this.#nextLine += this.#marks.length / 2 + 1;
-      [this.#block, this.#marks, this.#hash] = [new ByteWriter(), [], createHash("sha256")];
+      // Under load the next block is as large: it need not grow again.
+      if (4 * block.length > this.#block.buffer.length) this.#block.clear();
+      else this.#block = new ByteWriter();
+      [this.#marks, this.#hash] = [[], createHash("sha256")];
       [this.#writtenBytes, this.#isTrimmed] = [0, true];
       onSeal(sizeBytes === 0);
       for (const old of dropped) disk.remove(trailPath(this.#config, old));
