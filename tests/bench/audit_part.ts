@@ -1,41 +1,39 @@
 /**
- * The cost of `--audit writes`: puts on two nodes, one with it and one with the default, in turns.
+ * The cost of `--audit writes`: puts in turns with a node that has the default, where they get no line.
  *
  * @module
  */
-import { runMeteredLoad } from "./load_process.ts";
-import { type Peer, startPeer } from "./peers.ts";
+import { AnkyloNode } from "./ankylo_node.ts";
+import { addLoad, runMeteredLoad } from "./load_process.ts";
 import { valueSizeBytes } from "./protocols.ts";
-import type { RunSettings, Samples } from "./samples.ts";
+import { type RunSettings, type Samples, unaudited } from "./samples.ts";
 
 /** Measures puts with and without a line for each. */
 export async function runAuditPart(settings: RunSettings, samples: Samples): Promise<void> {
-  const peers = new Map<string, Peer>();
+  const { directory, loadedKeyCount: keyCount, warmUpMs, loadMs: durationMs } = settings;
+  const operation = { kind: "put", valueSizeBytes } as const;
+  const nodes: AnkyloNode[] = [];
   try {
-    for (const level of ["admin", "writes"]) {
-      const options = { arguments: ["--audit", level] };
-      peers.set(level, await startPeer("ankylo", `${settings.directory}/audit-${level}`, options));
+    nodes.push(await AnkyloNode.start(`${directory}/audited`, ["--audit", "writes"]));
+    nodes.push(await AnkyloNode.start(`${directory}/unaudited`, []));
+    for (const node of nodes) {
+      await node.fill({ firstKey: 0, keyCount, valueSizeBytes });
+      await node.settle();
     }
     for (let repetition = 1; repetition <= settings.repetitionCount; repetition++) {
-      for (const [level, peer] of peers) {
-        const { perSecond, perCpuSecond } = await runMeteredLoad(peer, {
-          operation: { kind: "put", valueSizeBytes },
-          connectionCount: 64,
-          firstKey: 0,
-          keyCount: settings.loadedKeyCount,
-          isFill: false,
-          warmUpMs: settings.warmUpMs,
-          durationMs: settings.loadMs,
+      for (const node of repetition % 2 === 1 ? nodes : nodes.toReversed()) {
+        const result = await runMeteredLoad(node.peer, {
+          ...{ operation, connectionCount: 64, firstKey: 0, keyCount },
+          ...{ isFill: false, warmUpMs, durationMs },
         });
-        const label = `puts with --audit ${level}`;
-        const add = (metric: string, value: number) =>
-          samples.add({ metric: `${label}: ${metric}`, system: "ankylo", value, unit: "1/s" });
-        add("rate", perSecond);
-        add("per CPU-second of the server", perCpuSecond);
-        settings.onStep(`${repetition}: ${label}: ${Math.round(perSecond)}/s`);
+        // Its compactions must not run in the turn of the other.
+        await node.settle();
+        const system = node === nodes[0] ? "ankylo" : unaudited;
+        const line = addLoad(samples, result, { load: "puts, audited", system });
+        settings.onStep(`${repetition}: ${line}`);
       }
     }
   } finally {
-    for (const peer of peers.values()) await peer.kill();
+    for (const node of nodes) await node.remove();
   }
 }

@@ -25,6 +25,9 @@ export const noIndex = "no index";
 /** A node of ours without keys, beside one that encrypts. */
 export const unencrypted = "unencrypted";
 
+/** A node of ours with the default audit, beside one with `--audit writes`. */
+export const unaudited = "unaudited";
+
 /** Keys outside the prefixes of a link, beside those inside. */
 export const unlinked = "unlinked";
 
