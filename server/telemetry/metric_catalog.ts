@@ -65,6 +65,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   thread_delay_seconds: ["gauge", "Longest delay of a timer of the thread in the last 5 to 10 s"],
   thread_requests: ["counter", "Requests that the thread has answered, and operations for fronts"],
   thread_led_shards: ["gauge", "Shards that the data thread leads"],
+  thread_size_bytes: ["gauge", "Tables and memtables of the data thread"],
   thread_restarts: ["counter", "Times that the front was started anew"],
   process_cores: ["gauge", "Cores that the process may use"],
 
