@@ -10,6 +10,9 @@ import type { Exchange } from "../middleware/exchange.ts";
 import { forwardedHeader } from "./passed_requests.ts";
 import type { Proxy } from "./proxy.ts";
 
+/** Time that is left for the answer where no node has become the archiver. */
+const graceMs = 1_000;
+
 /** Finds the archivers, and passes requests on to them. */
 export class Archivers {
   readonly #proxy: Proxy;
@@ -30,6 +33,8 @@ export class Archivers {
     answer: (archive: ArchiveState) => Response | Promise<Response>,
   ): Promise<Response> {
     const { context } = exchange;
+    // Right after a start nobody has the place yet.
+    await context.node.archives.claimed({ deadlineMs: exchange.deadlineMs - graceMs });
     const archive = chosen(context, target);
     if (isHere(context, archive)) return await answer(archive);
     const name = archiverOf(context, archive) ?? "a removed node";

@@ -96,10 +96,13 @@ export interface ArchiveAdmin {
   status(target: string): ArchiveStatus | undefined;
   /** Returns the store of an archive that this node may work for. */
   store(target: string): ObjectStore | undefined;
+  /** Resolves once each archive that this node may work for has an archiver, or at the deadline. */
+  claimed(options: { readonly deadlineMs: number }): Promise<void>;
   /**
-   * Runs a job. If one of its kind runs already, its result counts.
+   * Runs a job. If one of its kind runs already, its result counts. After a start it waits until the archive is
+   * compared with the cluster.
    *
-   * @throws {ShardError} `not_archiver`. @throws {ArchiveError}
+   * @throws {ShardError} `not_archiver`; `overloaded` if it cannot be compared. @throws {ArchiveError}
    */
   run(
     target: string,

@@ -8,9 +8,10 @@
  */
 import { type ObjectStore, windowMicros } from "../../storage/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
-import type { ArchiveState } from "../cluster/archive_state.ts";
+import { archiveOf, type ArchiveState } from "../cluster/archive_state.ts";
 import type { AdminOutcome } from "../cluster/member.ts";
 import { ShardError } from "../errors.ts";
+import { pause } from "../shard/pause.ts";
 import type { ArchiveAdmin, ArchiveJobKind, ArchiveStatus, JobProgress } from "./archive_admin.ts";
 import { type ArchiveTarget, isAnyFull, newestOf } from "./archive_work.ts";
 import {
@@ -36,6 +37,9 @@ export interface ArchivesConfig extends ArchivingNode {
 const backlogBytesDefault = 8 * 1_073_741_824;
 const lookMs = 5_000;
 const proposalMsMax = 5_000;
+/** Time in which an archive is watched and compared after a start of all nodes. */
+const comparedMsMax = 180_000;
+const pauseMs = 50;
 
 /** An {@linkcode ArchiveAdmin} over this node's archivers. */
 export class Archives implements ArchiveAdmin {
@@ -44,7 +48,7 @@ export class Archives implements ArchiveAdmin {
   readonly #archivers: ReadonlyMap<string, { archiver: Archiver; store: ObjectStore }>;
   #timer: Timer | undefined;
   #looking: Promise<void> | undefined;
-  #isStopped = false;
+  readonly #stopping = new AbortController();
 
   constructor(config: ArchivesConfig) {
     const { targets, machine: { state }, placed, clock, time } = config;
@@ -84,7 +88,7 @@ export class Archives implements ArchiveAdmin {
 
   /** Stops. Resolves within moments, whatever the stores do. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
+    this.#stopping.abort();
     this.#timer?.cancel();
     await Promise.all([...this.#archivers.values()].map(({ archiver }) => archiver.stop()));
     await this.#looking;
@@ -110,14 +114,34 @@ export class Archives implements ArchiveAdmin {
     return this.#archivers.get(target)?.store;
   }
 
+  claimed({ deadlineMs }: { readonly deadlineMs: number }): Promise<void> {
+    const { identity: { nodeId }, isStandby } = this.#config;
+    const isClaimed = (target: string) =>
+      this.#archivers.get(target)?.archiver.work !== undefined ||
+      (archiveOf(this.states(), target)?.archiverId ?? nodeId) !== nodeId;
+    const targets = [...this.#archivers.keys()];
+    return this.#until(() => isStandby?.() === true || targets.every(isClaimed), deadlineMs);
+  }
+
   async run(
     target: string,
     kind: ArchiveJobKind,
     onProgress?: (progress: JobProgress) => void,
   ): Promise<object> {
-    const { jobs } = this.#workOn(target);
+    if (this.#workOn(target).jobs === undefined) {
+      // Between two pasts there is no work for a moment.
+      const isOver = () => {
+        const work = this.#archivers.get(target)?.archiver.work;
+        if (work !== undefined) {
+          return work.jobs !== undefined || work.shipping.figures.phase === "waiting";
+        }
+        return archiveOf(this.states(), target)?.archiverId !== this.#config.identity.nodeId;
+      };
+      await this.#until(isOver, this.#config.clock.monotonicMs() + comparedMsMax);
+    }
+    const { jobs, shipping } = this.#workOn(target);
     if (jobs !== undefined) return await jobs.run(kind, onProgress);
-    const reason = "its archive is not compared with the cluster yet";
+    const reason = shipping.figures.waiting ?? "its archive is not compared with the cluster yet";
     throw new ShardError("overloaded", `Cannot run a job for ${target} now: ${reason}`);
   }
 
@@ -174,6 +198,15 @@ export class Archives implements ArchiveAdmin {
     throw new ShardError("not_archiver", `Cannot do this here: another node ships to ${target}`);
   }
 
+  /** Waits for a condition, but not beyond a deadline or the stop. */
+  async #until(isSo: () => boolean, deadlineMs: number): Promise<void> {
+    const { clock } = this.#config;
+    const { signal } = this.#stopping;
+    while (!isSo() && !signal.aborted && clock.monotonicMs() < deadlineMs) {
+      await pause(pauseMs, { clock, signal });
+    }
+  }
+
   /** Never rejects. */
   async #tidy(): Promise<void> {
     try {
@@ -185,7 +218,7 @@ export class Archives implements ArchiveAdmin {
   }
 
   #arm(): void {
-    if (this.#isStopped) return;
+    if (this.#stopping.signal.aborted) return;
     this.#timer = this.#config.clock.setTimer(lookMs, () => {
       this.#looking = this.#look().finally(() => this.#arm());
     });
@@ -207,7 +240,8 @@ export class Archives implements ArchiveAdmin {
         const deadlineMs = clock.monotonicMs() + proposalMsMax;
         await this.#forget(archive, "too much was written since", { deadlineMs });
       } catch (error) {
-        if (!this.#isStopped) logger.log("info", "archive_kept", { reason: String(error) });
+        if (this.#stopping.signal.aborted) return;
+        logger.log("info", "archive_kept", { reason: String(error) });
       }
     }
   }

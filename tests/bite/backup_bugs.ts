@@ -388,4 +388,11 @@ export const backupBugs: readonly PlantedBug[] = [
     replace: "(version ?? await",
     tests: ["tests/sharding/backup/archives_test.ts"],
   },
+  {
+    name: "a backup right after a start is refused",
+    file: "sharding/backup/archives.ts",
+    find: "monotonicMs() + comparedMsMax",
+    replace: "monotonicMs()",
+    tests: ["tests/sharding/backup/archives_test.ts"],
+  },
 ];

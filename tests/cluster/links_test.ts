@@ -250,9 +250,6 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
   async "a restored cluster waits for resume, and gets back what it had lost"(site) {
     const archive = `file://${site.folder}/archive`;
     const [east, west] = await site.linked("--archive", archive);
-    await until("the archive", async () => {
-      return (await (await east.ask("/v1/admin/archive")).json()).archives.length > 0;
-    });
     await run(east, "backup full");
     await put(east, "kept", "1");
     await run(east, "restore-point create before");

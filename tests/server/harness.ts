@@ -82,6 +82,7 @@ export function noArchives(work: Partial<ArchiveAdmin> = {}): ArchiveAdmin {
     states: () => [],
     status: () => undefined,
     store: () => undefined,
+    claimed: () => Promise.resolve(),
     run: nobody,
     archived: nobody,
     forget: nobody,

@@ -38,3 +38,14 @@ Deno.test("A request about an archive whose node is away may be sent again", asy
   const response = await given.app.request("http://localhost/v1/admin/restore-points");
   equal((await problem(response, 503, "no_leader")).retryable, true);
 });
+
+Deno.test("A request about an archive waits for its first archiver", async () => {
+  const states: ReturnType<typeof archiveState>[] = [];
+  const archives = noArchives({
+    states: () => states,
+    claimed: () => Promise.resolve().then(() => void states.push(archiveState({ archiverId: 3 }))),
+  });
+  await using given = await Forwarding.open(() => Response.json({ target }), { archives });
+  const response = await given.app.request("http://localhost/v1/admin/backups");
+  deepEqual(await response.json(), { target });
+});

@@ -1,4 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
+import { ArchiveError } from "../../../storage/mod.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { ArchivedCluster, target } from "./archive_fixture.ts";
 
@@ -67,4 +68,30 @@ Deno.test("Archives.archived() waits for each answered write, though the caller'
   const written = [await cluster.put("a", "1"), await cluster.put("b", "2")];
   await scheduler.until(node.archives.archived(target, { ...cluster.member().soon, version }));
   deepEqual(await cluster.store.writes(past), written);
+});
+
+Deno.test("Archives runs a backup that is asked for right after a first start, and after a start of all nodes", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  for (const isFirst of [true, false]) {
+    await cluster.start([["a", isFirst ? undefined : cluster.kill("a")]]);
+    const { node: { archives }, scheduler, soon } = cluster.member();
+    await scheduler.until(archives.claimed(soon));
+    if (!isFirst) equal(cluster.figures().phase, "watching");
+    await scheduler.until(archives.run(target, "full"), 200_000);
+    equal(cluster.figures().isProtected, true);
+    await cluster.put("a", "1");
+  }
+});
+
+Deno.test("Archives.run() says so if the store is away before the archive is compared", async () => {
+  await using cluster = ArchivedCluster.closed(["a"]);
+  cluster.store.beforePut = () =>
+    Promise.reject(new ArchiveError("store_unavailable", "unplugged"));
+  await cluster.start([["a", undefined]]);
+  const { node: { archives }, scheduler, soon } = cluster.member();
+  await scheduler.until(archives.claimed(soon));
+  await rejects(
+    scheduler.until(archives.run(target, "full"), 30_000),
+    /does not take it.*unplugged/,
+  );
 });
