@@ -143,6 +143,7 @@ for (const isTls of fewOf(1, [false, true])) {
       // The listener finds no descriptor for these.
       const { hostname, port } = splitAddress(address);
       const early = await Promise.all([1, 2, 3].map(() => Deno.connect({ hostname, port })));
+      child.kill("SIGHUP");
       equal((await lines.read()).value, "free\n");
       for (const connection of early) connection.close();
       let isAccepted = false;

@@ -344,7 +344,8 @@ Deno.test("a commit of Deno KV is checked by the keys that the cluster has for i
 Deno.test("GET /v1/hot is cut to the keys and prefixes that may be read", async () => {
   const { send, asRoot } = await tenancy({ "shop/": "read", "news/1": "read" });
   for (const key of ["shop/1", "news/1", "secret/1", "secret/1"]) {
-    for (let count = 0; count < 100; count++) await asRoot("GET", `/v1/kv/${key}`);
+    // A key needs three notes of one front, and up to 19 requests lie between two. There may be three fronts.
+    for (let count = 0; count < 3 * 19 * 3; count++) await asRoot("GET", `/v1/kv/${key}`);
   }
   const answer = await send("GET", "/v1/hot?limit=2");
   equal(answer.headers.get("ankylo-cut"), "true");

@@ -46,8 +46,14 @@ Deno.test("ankylo lock ends its command when the lock is lost", () =>
     for await (const { type } of db.watch({ prefix: "lock/" }, { from: "0".repeat(20) })) {
       if (type === "set") break;
     }
-    await db.delete("lock/nightly");
-    const { exitCode, stderr } = await running;
+    // After a late answer the verb takes the lock once more, before it runs the command.
+    let hasEnded = false;
+    const ending = running.finally(() => hasEnded = true);
+    while (!hasEnded) {
+      await db.delete("lock/nightly");
+      await new Promise((resolve) => setTimeout(resolve, 50));
+    }
+    const { exitCode, stderr } = await ending;
     equal(exitCode, 1);
     match(stderr, /^ankylo: lock_lost: Cannot go on with sleep: the lock nightly was lost/);
   }));
