@@ -16,7 +16,7 @@ import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { SealKeeper } from "./audit_keeper.ts";
 import { refusals } from "./audit_notes.ts";
-import { json, subjectOf } from "./audit_subject.ts";
+import { escaped, json, subjectOf } from "./audit_subject.ts";
 import { AuditTrail } from "./audit_trail.ts";
 
 /** Places in `auditLevels`. A request gets a line if the rank of its route is not above that of the node. */
@@ -71,6 +71,8 @@ export class Audit {
   #floodTimer: Timer | undefined;
   /** The beginning of the last line. Under load the next one has the same. */
   #head = { ms: 0, time: "", id: "", address: "", route: {}, text: "" };
+  /** The part of the last line between its subject and its request id. */
+  #tail = { status: 0, text: "" };
 
   constructor(context: AppContext) {
     const { trailPlace: place, clock, logger, config } = context;
@@ -87,6 +89,14 @@ export class Audit {
 
   get counts(): AuditTrail["counts"] {
     return this.#trail?.counts ?? { lineCount: 0, lostCount: 0 };
+  }
+
+  /** Looks at a new request. At its end the runtime takes much longer to tell its address. */
+  began(route: Route, exchange: Exchange): void {
+    const { auditRank } = exchange;
+    if (auditRank > ranks.admin && rankOf(route) <= auditRank) {
+      exchange.address = addressOf(exchange);
+    }
   }
 
   /** Looks at a request that may need a line, before its answer leaves. */
@@ -146,7 +156,11 @@ export class Audit {
       const text = [`{"time":"${head.time}"`, from, `"operation":"${route.operation}"`].join();
       this.#head = { ms, time: head.time, id, address, route, text };
     }
-    return `${this.#head.text}${fields},"status":${status},"requestId":${json(requestId)}}\n`;
+    if (status !== this.#tail.status) {
+      this.#tail = { status, text: ["", `"status":${status}`, `"requestId":"`].join() };
+    }
+    // A line costs by the number of its parts, not by its bytes.
+    return `${this.#head.text}${fields}${this.#tail.text}${escaped(requestId)}"}\n`;
   }
 
   #allowanceOf({ caller: { tenant } }: Exchange, status: number): Allowance {
@@ -201,9 +215,9 @@ function plainOf({ route, exchange, rank, status, address = addressOf(exchange) 
 }
 
 /** Returns the address of the client; empty without one. */
-function addressOf({ connection }: Exchange): string {
+function addressOf({ address, connection }: Exchange): string {
   try {
-    return connection?.remoteAddr.hostname ?? "";
+    return address ?? connection?.remoteAddr.hostname ?? "";
   } catch {
     // The runtime has let go of a request that its client has left.
     return "";

@@ -38,6 +38,11 @@ export function json(value: unknown): string {
   );
 }
 
+/** Returns a text as it stands between the quotes of {@linkcode json}. */
+export function escaped(text: string): string {
+  return plain.test(text) ? text : json(text).slice(1, -1);
+}
+
 /** Returns the subject of a request that has ended. */
 export function subjectOf(
   route: Route,

@@ -131,6 +131,8 @@ export class Exchange {
   readonly connection: Connection | undefined;
   /** The rank of the audit on the node that the client has called. What follows is noted for it. */
   auditRank = 0;
+  /** That of the client, if the audit has asked for it early. */
+  address: string | undefined;
   touched: Touched | undefined;
   /** The bodies of request and answer, where they are objects. */
   asked: unknown;

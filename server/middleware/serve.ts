@@ -154,6 +154,7 @@ export class RequestServer implements ExchangeHost {
     }
     const exchange = new Exchange(this, request, connection);
     exchange.auditRank = request instanceof PassedRequest ? request.auditRank : this.audit.rank;
+    this.audit.began(route, exchange);
     this.#inWorkCount++;
     let answer: Response | Promise<Response>;
     try {

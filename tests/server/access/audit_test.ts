@@ -1,4 +1,5 @@
 import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
+import { keyRoutes } from "../../../server/routes/key.ts";
 import { emptyAccess, withAccess } from "../../../sharding/cluster/access_state.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { Audited } from "./audit_fixture.ts";
@@ -71,6 +72,26 @@ Deno.test("Audit names keys, ranges and terms, and no value or secret", async ()
   ]);
   deepEqual(lines.at(-1), { token: "root", about: { name: "new", rights, id: made.id }, status });
   equal(lines.length, 13);
+});
+
+Deno.test("Audit asks for the address of a write once, at its beginning, and not for that of a read", async () => {
+  const audited = new Audited({ auditLevel: "writes" });
+  let askedCount = 0;
+  const connection = {
+    get remoteAddr() {
+      askedCount++;
+      return { hostname: address };
+    },
+  };
+  for (const method of ["GET", "DELETE"]) {
+    const route = keyRoutes.find((route) => route.method === method)!;
+    const request = new Request("http://localhost/v1/kv/a", { method });
+    const answering = audited.app.server.serve(route, request, connection);
+    equal(askedCount, method === "GET" ? 0 : 1);
+    await (await answering).bytes();
+  }
+  await audited.close();
+  deepEqual([askedCount, audited.lines().map((line) => line.address)], [1, [address]]);
 });
 
 Deno.test("Audit tells of the refused part of a batch at the level admin, and bounds its lists", async () => {
