@@ -41,6 +41,8 @@ export interface AuditProblem {
 /** The result of {@linkcode verifyTrail}. */
 export interface AuditReport {
   readonly fileCount: number;
+  /** The oldest line that is there; null for none. The seal of the cluster covers its number and its time. */
+  readonly beginning: { readonly line: number; readonly time: string } | null;
   readonly sealedCount: number;
   /** Lines behind the last seal. */
   readonly unsealedCount: number;
@@ -150,6 +152,7 @@ export async function verifyTrail(
   );
   const counts = { fileCount: files.length, sealedCount: 0, unsealedCount: 0 };
   let vouchedLine: number | null = null;
+  let beginning: AuditReport["beginning"] = null;
   let last: Seal | undefined;
   const isFormer = (kept: AuditSeal) => kept.nodeId !== place.nodeId && kept.trail !== last?.trail;
   const report = (line?: number, reason = ""): AuditReport => {
@@ -157,6 +160,7 @@ export async function verifyTrail(
     const file = first === undefined ? "" : trailPath(place, first);
     return {
       ...counts,
+      beginning,
       vouchedLine,
       formerTrails: own.filter(isFormer).map(({ nodeId, line }) => ({ nodeId, lineCount: line })),
       problem: line === undefined
@@ -182,6 +186,7 @@ export async function verifyTrail(
       end += text.length;
       const seal = sealOf(text);
       line++;
+      if (line === first && last === undefined) beginning = { line, time: timeOf(text) };
       if (seal === undefined) continue;
       const digest = createHash("sha256").update(bytes.subarray(start, end - sealEndSizeBytes));
       const from = Math.max(first, (last?.line ?? 0) + 1);
@@ -220,6 +225,16 @@ export async function verifyTrail(
     return report(files[0], `nothing ties it to the cluster: ${reason} last`);
   }
   return report(files[0], `it or a later one was written anew: ${reason} with another seal`);
+}
+
+/** Tells whether a trail that fits has all its lines from a time on. Any seal can claim that older ones had to go. */
+export function reaches({ beginning }: AuditReport, sinceMs: number): boolean {
+  return beginning === null || beginning.line === 1 || Date.parse(beginning.time) < sinceMs;
+}
+
+/** Returns the time of a line; empty if it has none. */
+function timeOf(line: Uint8Array): string {
+  return /^\{"time":"([\d:.TZ-]{24})"/.exec(decoder.decode(line))?.[1] ?? "";
 }
 
 /** Returns the first line that its mark does not fit, and the reason. @param from The number of the first line. */

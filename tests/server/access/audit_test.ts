@@ -84,7 +84,7 @@ Deno.test("Audit asks for the address of a write once, at its beginning, and not
     },
   };
   for (const method of ["GET", "DELETE"]) {
-    const route = keyRoutes.find((route) => route.method === method)!;
+    const [route] = keyRoutes.filter((route) => route.method === method);
     const request = new Request("http://localhost/v1/kv/a", { method });
     const answering = audited.app.server.serve(route, request, connection);
     equal(askedCount, method === "GET" ? 0 : 1);

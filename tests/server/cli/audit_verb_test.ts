@@ -1,6 +1,11 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { reaches } from "../../../server/access/audit_seals.ts";
 import { createServer, readConfig, type Server } from "../../../server/mod.ts";
-import { silentLogger } from "../../../storage/env/mod.ts";
+import { loneIdentity, writeIdentity } from "../../../sharding/cluster/identity.ts";
+import { plainLayout } from "../../../sharding/cluster/shard_layout.ts";
+import { DenoDisk, silentLogger } from "../../../storage/env/mod.ts";
+import { Audited } from "../access/audit_fixture.ts";
 import { cli, smallNode } from "./harness.ts";
 import { withFolder } from "./serve_process.ts";
 
@@ -78,4 +83,47 @@ Deno.test("audit verify confirms the trail of a router, and finds a change and a
     Deno.removeSync(`${folder}/n1/audit`, { recursive: true });
     match((await offline()).stderr, /damage_found: .*there is no file/);
     match((await cli(["audit", "verify", "--data-dir", folder])).stderr, /no data folder/);
+  }));
+
+Deno.test("audit verify --reach finds that the oldest files are gone, though a forged seal excuses it", () =>
+  withFolder(async (folder) => {
+    const audited = new Audited({ auditSizeBytesMax: 65_536 });
+    await audited.order(50);
+    await audited.pass(1_000);
+    await audited.order(50, 51);
+    await audited.close();
+    const kept = { clusterId: "c", seals: audited.app.cluster.access.seals };
+    const identity = loneIdentity("node1", { clusterId: "c", nonce: "c", layout: plainLayout });
+    await writeIdentity(new DenoDisk(), folder, identity);
+    const listen = { hostname: "127.0.0.1", port: 0, onListen() {} };
+    await using other = Deno.serve(listen, () => Response.json(kept));
+    const verify = (...more: string[]) => {
+      Deno.mkdirSync(`${folder}/audit`);
+      for (const path of audited.paths) {
+        Deno.writeTextFileSync(path.replace("/data", folder), audited.text(path));
+      }
+      const url = `http://127.0.0.1:${other.addr.port}`;
+      return cli(["audit", "verify", "--data-dir", folder, "--url", url, ...more])
+        .finally(() => Deno.removeSync(`${folder}/audit`, { recursive: true }));
+    };
+    const whole = await verify("--reach", "36500d");
+    equal(whole.exitCode, 0, whole.stderr);
+    match(whole.stdout, /begins with.* line 1, of 2026-\S+Z /);
+
+    const [newest] = audited.paths.slice(-1);
+    for (const path of audited.paths.slice(0, -1)) audited.disk.remove(path);
+    const oldest = parseInt(newest.slice(-22));
+    const lines = audited.text(newest).trimEnd().split("\n").map((line) => JSON.parse(line));
+    const { seal: after, ...last } = lines.at(-1);
+    const head = JSON.stringify({ ...last, line: last.line + 1, oldest, after, marks: "" })
+      .slice(0, -1);
+    const digest = createHash("sha256").update(head).digest("hex");
+    audited.edit(newest, (text) => `${text}${head},"seal":"${digest}"}\n`);
+    const told = new RegExp(`line ${oldest}, of ${lines[0].time}; the lines before it are gone`);
+    const [plain, strict] = [await verify(), await verify("--reach", "36500d")];
+    deepEqual([plain.exitCode, strict.exitCode], [0, 1]);
+    match(plain.stdout, told);
+    match(strict.stderr, told);
+    const [report, firstMs] = [await audited.verify(), Date.parse(lines[0].time)];
+    deepEqual([reaches(report, firstMs), reaches(report, firstMs + 1)], [false, true]);
   }));
