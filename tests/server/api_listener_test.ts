@@ -55,10 +55,16 @@ for (const [name, leave] of Object.entries(names)) {
       equal(await put(node, "a", { body: new Uint8Array(10) }), 200);
       const free = descriptorCountMax - descriptorCount(node);
       const connections = await crowd(node, free - leave);
-      for (let at = 0; at < 30; at++) {
+      let isDropped = false;
+      const ends = connections.map((connection) =>
+        connection.read(new Uint8Array(1)).catch(() => {}).then(() => isDropped = true)
+      );
+      // The node looks ten times a second. A fast machine makes more than thirty writes in between.
+      for (let at = 0; at < 30 || (!isDropped && at < 3_000); at++) {
         equal(await put(node, `k${at}`, { body: new Uint8Array(50_000) }), 200);
       }
       for (const connection of connections) connection.close();
+      await Promise.all(ends);
       node.child.kill("SIGTERM");
       const { code, stderr } = await node.finish();
       equal(code, 0, stderr);

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
+import { until } from "../cluster/cluster_life.ts";
 import { runProgram, spawnFailing, spawnServe, withFolder } from "./cli/serve_process.ts";
 
 Deno.test("main.ts prints version and help without permissions", async () => {
@@ -130,7 +131,7 @@ Deno.test("a second signal ends the process at once", async () => {
     const head =
       "PUT /v1/kv/a HTTP/1.1\r\nhost: localhost\r\nankylo-timeout: 60s\r\ncontent-length: 9\r\n\r\n1";
     await connection.write(new TextEncoder().encode(head));
-    await (await fetch(`${serve.url}/livez`)).body?.cancel();
+    await untilInWork(serve.url, 1);
     serve.child.kill("SIGTERM");
     let isReady = true;
     while (isReady) {
@@ -162,8 +163,7 @@ Deno.test("SIGTERM answers 503 stopping to a body that is still arriving", async
       await connection.write(new TextEncoder().encode(head));
       answers.push(new Response(connection.readable).text());
     }
-    // The node answers requests in turn, so it has begun with these.
-    await (await fetch(`${serve.url}/livez`)).body?.cancel();
+    await untilInWork(serve.url, answers.length);
     serve.child.kill("SIGTERM");
     for (const answer of await Promise.all(answers)) {
       match(answer, /^HTTP\/1\.1 503 .*"code":"stopping".*"retryable":true/s);
@@ -232,6 +232,15 @@ Deno.test("a second node on the same folder or port is refused in one line", asy
     equal((await serve.finish()).code, 0);
   });
 });
+
+/** Waits until a node has begun with so many requests. The answer to a later one may come from another front. */
+function untilInWork(url: string, count: number): Promise<void> {
+  return until(`${count} requests in work`, async () => {
+    const metrics = await (await fetch(`${url}/metrics`)).text();
+    // The request for the metrics is one more.
+    return Number(/^ankylo_http_requests_in_work (\d+)/m.exec(metrics)?.[1]) > count;
+  });
+}
 
 async function drain(reader: ReadableStreamDefaultReader<Uint8Array> | undefined): Promise<void> {
   try {

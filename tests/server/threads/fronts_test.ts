@@ -121,9 +121,17 @@ test("Fronts all take a new certificate and new tokens", async (start, folder) =
   const ca = await write("new");
   node.signal("SIGHUP");
   await until("the reload", () => Promise.resolve(/"tls":true/.test(node.lines.join())));
-  for (let count = 0; count < 20; count++) {
-    match(await ask(`${url}/v1/kv/a`, { headers: { authorization: "Bearer new" } }, [ca]), /404/);
-  }
+  // A socket with the old certificate closes a moment after the new one listens.
+  await until("30 answers in a row", async () => {
+    for (let count = 0; count < 30; count++) {
+      const answer = await ask(`${url}/v1/kv/a`, { headers: { authorization: "Bearer new" } }, [
+        ca,
+      ]);
+      if (answer === "") return false;
+      match(answer, /404/);
+    }
+    return true;
+  });
 }, !hasOpenssl);
 
 test(
