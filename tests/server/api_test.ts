@@ -5,41 +5,8 @@
  */
 import { deepEqual, equal } from "node:assert/strict";
 import type { Hono } from "hono";
-import { appConfig } from "../../server/context.ts";
-import { openScratch } from "../../sharding/mod.ts";
-import { silentLogger } from "../../storage/env/mod.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
-import { application } from "./application.ts";
-import { type RealNode, withNode } from "./real_node.ts";
-
-async function withApp(
-  disk: MemoryDisk,
-  use: (app: Hono, open: RealNode) => Promise<void>,
-): Promise<void> {
-  await withNode(async (open) => {
-    const closing = new AbortController();
-    const { app } = application({
-      database: open.node.database,
-      cluster: open.node.cluster,
-      peers: open.node.peers,
-      node: Object.assign(open.node, {
-        scratch: () => openScratch({ disk, directory: "/scratch" }),
-      }),
-      clock: open.clock,
-      logger: silentLogger,
-      config: appConfig(),
-      closing: closing.signal,
-      onFatal(error) {
-        throw error;
-      },
-    });
-    try {
-      await use(app, open);
-    } finally {
-      closing.abort();
-    }
-  }, disk);
-}
+import { withApp } from "./real_node.ts";
 
 Deno.test("values, conditions, lists and a cursor work over a node, and outlive a restart", async () => {
   const disk = new MemoryDisk();

@@ -35,9 +35,9 @@ export function withFronts(count: number, test: () => Promise<void>): () => Prom
   };
 }
 
-/** Returns a test that counts what each front has for itself: leases, feeds, turns. It runs with one at most. */
-export function withOneFront(test: () => Promise<void>): () => Promise<void> {
-  return withFronts(Math.min(1, ways.frontCount), test);
+/** Returns the number of threads that serve data. Requests go to them in turns, and each has its own cursors and turns. */
+export function servingCount(): number {
+  return Math.max(1, ways.frontCount);
 }
 
 /** Builds an application. */

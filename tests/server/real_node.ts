@@ -3,10 +3,13 @@
  *
  * @module
  */
-import { Node } from "../../sharding/mod.ts";
+import type { Hono } from "hono";
+import { appConfig } from "../../server/context.ts";
+import { Node, openScratch } from "../../sharding/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";
+import { application } from "./application.ts";
 
 /** A node with its adapters. */
 export interface RealNode {
@@ -19,6 +22,7 @@ export interface RealNode {
 export async function withNode(
   use: (open: RealNode) => Promise<void>,
   disk: MemoryDisk = new MemoryDisk(),
+  shardCount?: number,
 ): Promise<void> {
   const clock = new SystemClock();
   const node = await Node.open({
@@ -29,6 +33,7 @@ export async function withNode(
     dataDirectory: "/data",
     executor: new InlineCompactionExecutor({ disk, clock }),
     nodeName: "node1",
+    layout: shardCount === undefined ? {} : { shardCount },
     onFatal(error) {
       throw error;
     },
@@ -38,4 +43,39 @@ export async function withNode(
   } finally {
     await node.close();
   }
+}
+
+/** Opens a node with its application, calls `use`, and closes both. */
+export async function withApp(
+  disk: MemoryDisk,
+  use: (app: Hono, open: RealNode) => Promise<void>,
+  shardCount?: number,
+): Promise<void> {
+  await withNode(
+    async (open) => {
+      const closing = new AbortController();
+      const { app } = application({
+        database: open.node.database,
+        cluster: open.node.cluster,
+        peers: open.node.peers,
+        node: Object.assign(open.node, {
+          scratch: () => openScratch({ disk, directory: "/scratch" }),
+        }),
+        clock: open.clock,
+        logger: silentLogger,
+        config: appConfig(),
+        closing: closing.signal,
+        onFatal(error) {
+          throw error;
+        },
+      });
+      try {
+        await use(app, open);
+      } finally {
+        closing.abort();
+      }
+    },
+    disk,
+    shardCount,
+  );
 }

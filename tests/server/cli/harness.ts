@@ -7,6 +7,7 @@ import { silentLogger } from "../../../storage/env/mod.ts";
 import type { CliIo } from "../../../server/cli/cli_io.ts";
 import { runCli } from "../../../server/cli/program.ts";
 import { createServer, readConfig, type Server } from "../../../server/mod.ts";
+import { ways } from "../application.ts";
 
 /** Output and exit code of a verb. */
 export interface CliOutcome {
@@ -80,10 +81,13 @@ export async function withNode(
   flags: Readonly<Record<string, unknown>> = {},
 ): Promise<void> {
   const folder = await Deno.makeTempDir({ prefix: "ankylo_cli_" });
+  // A node with a logger of its own could have none.
+  const hasFronts = ways.frontCount > 0;
+  const fronts = hasFronts ? { fronts: String(ways.frontCount), logLevel: "error" } : {};
   const config = readConfig({
-    flags: { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode, ...flags },
+    flags: { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode, ...fronts, ...flags },
   });
-  const server = createServer({ config, parts: { logger: silentLogger } });
+  const server = createServer({ config, parts: hasFronts ? undefined : { logger: silentLogger } });
   try {
     await server.start();
     await test(

@@ -5,7 +5,6 @@
  * @module
  */
 import type { Hono } from "hono";
-import { buildApp } from "../../../server/app.ts";
 import { type AppConfig, appConfig } from "../../../server/context.ts";
 import { PassedRequests } from "../../../server/forwarding/passed_requests.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
@@ -13,6 +12,7 @@ import type { ArchiveAdmin, PeerChannel } from "../../../sharding/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
+import { application } from "../application.ts";
 import { idleNode, noArchives } from "../harness.ts";
 import { memberView, MemoryCluster } from "../memory_cluster.ts";
 import { MemoryDatabase } from "../memory_database.ts";
@@ -101,7 +101,7 @@ export class Forwarding {
   }
 
   #buildApp(peers: PeerChannel, { config, archives = noArchives() }: Given): Hono {
-    return buildApp({
+    return application({
       database: new MemoryDatabase(this.clock),
       cluster: this.cluster,
       peers,
@@ -113,7 +113,7 @@ export class Forwarding {
       onFatal(error) {
         throw error;
       },
-    });
+    }).app;
   }
 }
 

@@ -1,11 +1,11 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { buildApp } from "../../../server/app.ts";
 import { appConfig } from "../../../server/context.ts";
 import type { PeerChannel } from "../../../sharding/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
 import { grant } from "../access/made_tokens.ts";
+import { application } from "../application.ts";
 import { idleNode, problem } from "../harness.ts";
 import { memberView, MemoryCluster } from "../memory_cluster.ts";
 import { MemoryDatabase } from "../memory_database.ts";
@@ -26,7 +26,7 @@ async function openPair() {
     cluster.holdsData = holdsData;
     cluster.shown = [memberView("node1", { role: "router" }), memberView("node2")];
     cluster.lead(2);
-    const app = buildApp({
+    const { app } = application({
       database,
       cluster,
       peers,

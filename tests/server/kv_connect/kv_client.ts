@@ -4,24 +4,35 @@
  * @module
  */
 import type { Server } from "../../../server/mod.ts";
+import { MemoryDisk } from "../../storage/memory_disk.ts";
+import { ways } from "../application.ts";
 import { withNode } from "../cli/harness.ts";
+import { withApp } from "../real_node.ts";
 
 /** The token that all clients of the tests name. */
 export const accessToken = "kv-test-token";
 
 /** Runs a test with a database that `Deno.openKv(url)` has opened on a node of its own. */
 export async function withKv(
-  test: (kv: Deno.Kv, server: Server) => Promise<void>,
-  options: { readonly path?: string; readonly flags?: Readonly<Record<string, unknown>> } = {},
+  test: (kv: Deno.Kv, server: Pick<Server, "url">) => Promise<void>,
+  { path = "", flags }: { readonly path?: string; readonly flags?: { readonly shards: number } } =
+    {},
 ): Promise<void> {
-  await withNode(async (_run, server) => {
-    const kv = await openKv(server.url + (options.path ?? ""));
+  const use = async (url: string) => {
+    const kv = await openKv(url + path);
     try {
-      await test(kv, server);
+      await test(kv, { url });
     } finally {
       kv.close();
     }
-  }, options.flags);
+  };
+  if (ways.frontCount === 0) return await withNode((_run, { url }) => use(url), flags);
+  // Fronts in this thread: each Worker would take longer to start than the test takes.
+  let listener: Deno.HttpServer<Deno.NetAddr> | undefined;
+  await withApp(new MemoryDisk(), (app) => {
+    listener = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, app.fetch);
+    return use(`http://127.0.0.1:${listener.addr.port}`);
+  }, flags?.shards).finally(() => listener?.shutdown());
 }
 
 /** Opens a database. Deno takes the token from the environment. */

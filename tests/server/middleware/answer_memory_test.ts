@@ -8,7 +8,7 @@ import { appConfig } from "../../../server/context.ts";
 import { AnswerMemory, answerSizeBytesSmall } from "../../../server/middleware/answer_memory.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
-import { withOneFront } from "../application.ts";
+import { servingCount } from "../application.ts";
 import { harness, problem } from "../harness.ts";
 import { ManualClock } from "../manual_clock.ts";
 
@@ -96,32 +96,36 @@ Deno.test("a write whose answer is large is never refused once it has happened",
   equal((await h.post("/v1/txn", { reads: ["large"] })).status, 200);
 });
 
-Deno.test(
-  "batches and transactions that come at once hold no memory without a bound",
-  withOneFront(async () => {
-    const get = { op: "get", key: "large" };
-    const cases = [
-      ["/v1/batch", { operations: [get, { op: "get", key: "a" }] }, "refused"],
-      ["/v1/txn", { reads: ["large"] }, "refused"],
-      ["/v1/batch", { operations: [{ op: "delete", key: "a" }, get] }, "cut"],
-      ["/v1/txn", { mutations: [{ op: "delete", key: "a" }], reads: ["large"] }, "cut"],
-    ] as const;
-    for (const [target, body, end] of cases) {
-      const h = harness({ answerSizeBytesInFlightMax: 1.5 * size });
-      await h.send("PUT", path, {
-        body: "x".repeat(size),
-        headers: { "content-type": "text/plain" },
-      });
-      const answers = await Promise.all(Array.from({ length: 6 }, () => h.post(target, body)));
-      const heldCount = Math.floor(h.server.answers.sizeBytesInFlight / size);
-      const ends = await Promise.all(
-        answers.map((answer) =>
-          answer.bytes().then(() => answer.ok ? "whole" : "refused", () => "cut")
-        ),
-      );
-      const wholeCount = end === "cut" ? 3 : 2;
-      deepEqual(ends, ends.map((_, place) => place < wholeCount ? "whole" : end));
-      deepEqual([heldCount, h.server.answers.sizeBytesInFlight], [wholeCount, 0]);
-    }
-  }),
-);
+Deno.test("batches and transactions that come at once hold no memory without a bound", async () => {
+  const get = { op: "get", key: "large" };
+  const cases = [
+    ["/v1/batch", { operations: [get, { op: "get", key: "a" }] }, "refused"],
+    ["/v1/txn", { reads: ["large"] }, "refused"],
+    ["/v1/batch", { operations: [{ op: "delete", key: "a" }, get] }, "cut"],
+    ["/v1/txn", { mutations: [{ op: "delete", key: "a" }], reads: ["large"] }, "cut"],
+  ] as const;
+  for (const [target, body, end] of cases) {
+    const h = harness({ answerSizeBytesInFlightMax: 1.5 * size });
+    await h.send("PUT", path, {
+      body: "x".repeat(size),
+      headers: { "content-type": "text/plain" },
+    });
+    const answers = await Promise.all(Array.from({ length: 6 }, () => h.post(target, body)));
+    const heldCount = Math.floor(h.server.answers.sizeBytesInFlight / size);
+    const ends = await Promise.all(
+      answers.map((answer) =>
+        answer.bytes().then(() => answer.ok ? "whole" : "refused", () => "cut")
+      ),
+    );
+    const wholeCount = end === "cut" ? 3 : 2;
+    // The requests of one thread come together, in their order.
+    const served = ends.keys().toArray().sort((left, right) =>
+      left % servingCount() - right % servingCount()
+    );
+    deepEqual(
+      served.map((place) => ends[place]),
+      ends.map((_, place) => place < wholeCount ? "whole" : end),
+    );
+    deepEqual([heldCount, h.server.answers.sizeBytesInFlight], [wholeCount, 0]);
+  }
+});

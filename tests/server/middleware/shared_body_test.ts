@@ -57,7 +57,7 @@ async function askAndReadNothing(url: string, path: string): Promise<Deno.Conn> 
 Deno.test("SharedBody keeps the answers that strangers do not read out of the memory", async () => {
   await withFolder(async (folder) => {
     await Deno.writeTextFile(`${folder}/tokens`, "secret\n");
-    // One connection warms up one front.
+    // Not three: the system chooses the front of a connection, and the first use of each takes memory.
     const fronts = ["--fronts", String(Math.min(1, ways.frontCount))];
     const serve = await spawnServe(folder, ["--access-token-file", `${folder}/tokens`, ...fronts]);
     const residentBytes = () =>

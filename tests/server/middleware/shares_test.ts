@@ -7,7 +7,7 @@ import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { until } from "../../cluster/cluster_life.ts";
 import { withShare } from "../../share.ts";
-import { withOneFront } from "../application.ts";
+import { servingCount } from "../application.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withNode } from "../cli/harness.ts";
 import { type Harness, harness, problem } from "../harness.ts";
@@ -127,26 +127,33 @@ Deno.test("the tokens of a tenant have one share, also of the reads and workers 
   await Promise.all([...waiting, other.body?.cancel()]);
 });
 
-Deno.test(
-  "open cursors of one token leave room for another's, and its idle ones give way",
-  withOneFront(async () => {
-    const h = harness({ tokens, cursorCountMax: 4 });
-    for (const key of "ab") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
-    const list = (headers: Record<string, string>, query = "limit=1") =>
-      h.send("GET", `/v1/kv?${query}`, { headers });
-    const { cursor } = await (await list(alice)).json();
-    equal((await list(alice)).status, 200);
-    await problem(await list(alice), 429, "overloaded");
-    equal((await list(alice, `cursor=${cursor}`)).status, 200);
-    equal((await list(alice)).status, 200);
-    equal((await list(bob)).status, 200);
-    h.clock.advance(5_000);
-    const statuses = [];
-    for (let count = 0; count < 3; count++) statuses.push((await list(alice)).status);
-    deepEqual(statuses, [200, 200, 429]);
-    deepEqual(["alice", "bob"].map((name) => h.servers.at(-1)?.cursors.usedBy(name)), [2, 1]);
-  }),
-);
+Deno.test("open cursors of one token leave room for another's, and its idle ones give way", async () => {
+  const h = harness({ tokens, cursorCountMax: 4 * servingCount() });
+  for (const key of "ab") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
+  /** Lists once on each thread that serves data. Returns their cursors. */
+  const list = async (headers: Record<string, string>, status: number, cursors?: string[]) => {
+    const found: string[] = [];
+    while (found.length < servingCount()) {
+      const query = cursors === undefined ? "limit=1" : `cursor=${cursors[found.length]}`;
+      const answer = await h.send("GET", `/v1/kv?${query}`, { headers });
+      if (status === 429) await problem(answer.clone(), 429, "overloaded");
+      equal(answer.status, status);
+      found.push((await answer.json()).cursor);
+    }
+    return found;
+  };
+  const cursors = await list(alice, 200);
+  await list(alice, 200);
+  await list(alice, 429);
+  await list(alice, 200, cursors);
+  await list(alice, 200);
+  await list(bob, 200);
+  h.clock.advance(5_000);
+  for (const status of [200, 200, 429]) await list(alice, status);
+  for (const server of h.servers.slice(-servingCount())) {
+    deepEqual(["alice", "bob"].map((name) => server.cursors.usedBy(name)), [2, 1]);
+  }
+});
 
 Deno.test("unread answers to the writes of one token stop no reads of another", async () => {
   const h = harness({ tokens, answerSizeBytesInFlightMax: 2_000_000 });

@@ -15,7 +15,7 @@ Deno.test("CursorLeases ends a token by the clocks of the cluster, not by that o
 
 Deno.test(
   "CursorLeases keeps its limit while holds take time, and the last lease holds all keys",
-  // A data thread gives its holds at once.
+  // No fronts: the test delays holds in the database, and a data thread gives them at once.
   withFronts(0, async () => {
     const h = harness({ cursorCountMax: 2 });
     for (const key of ["a1", "a2", "b1", "b2", "c1", "c2"]) {

@@ -4,11 +4,10 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { buildApp } from "../../../server/app.ts";
-import { RequestServer } from "../../../server/middleware/serve.ts";
 import { hourMicros, TestNode } from "../../sharding/test_node.ts";
 import { keysIn } from "../../sharding/router/placed_cluster.ts";
 import { clientOf, withLostShard } from "../cluster_client.ts";
+import { application } from "../application.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { itemName, newSerial, withTerms } from "../../../server/routes/queue_item.ts";
@@ -100,8 +99,7 @@ Deno.test("workers that wait end with their clients and the server", async () =>
 
 Deno.test("workers of several nodes get each item once", async () => {
   const h = harness();
-  const other = new RequestServer(h.server.context);
-  const app = buildApp(other.context, other);
+  const { app } = application(h.server.context);
   const second = {
     send: async (method: string, path: string) =>
       await app.fetch(new Request(`http://127.0.0.1${path}`, { method })),
@@ -157,8 +155,7 @@ function harnessOver({ database, clock }: TestNode): Harness {
   // No deadline passes, however slow the machine is.
   const ahead = new ManualClock();
   ahead.advance(clock.monotonicMs() + 24 * hourMicros / 1_000);
-  const server = new RequestServer({ ...h.server.context, database, clock: ahead });
-  const app = buildApp(server.context, server);
+  const { app } = application({ ...h.server.context, database, clock: ahead });
   const send: Harness["send"] = async (method, path, init) =>
     await app.fetch(new Request(`http://127.0.0.1${path}`, { ...init, method }));
   return { ...h, send };

@@ -9,7 +9,7 @@ import { unpackMessage } from "../../../server/wire/message_pack.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { keysIn, placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
-import { application, withOneFront } from "../application.ts";
+import { application, servingCount } from "../application.ts";
 import { clientOf } from "../cluster_client.ts";
 import { type Harness, harness, idleNode, lonePeers, problem, put } from "../harness.ts";
 
@@ -25,6 +25,12 @@ async function list(h: Harness, query: string) {
   const response = await h.send("GET", `/v1/kv?${query}`);
   equal(response.status, 200, query);
   return await response.json();
+}
+
+/** Begins the same list on each thread that serves data. Returns the last page. */
+async function listOnEach(h: Harness, query: string) {
+  for (let count = 1; count < servingCount(); count++) await list(h, query);
+  return await list(h, query);
 }
 
 const keysOf = (page: { entries: { key: string }[] }) => page.entries.map((entry) => entry.key);
@@ -79,27 +85,27 @@ Deno.test("a prefix of 0xff bytes has no end", async () => {
 });
 
 for (const reverse of [false, true]) {
-  Deno.test(
-    `every page of a cursor sees one version, reverse=${reverse}`,
-    withOneFront(async () => {
-      const h = await filled(7);
-      const first = await list(h, `limit=3&reverse=${reverse}`);
-      await put(h, "k0005", "changed");
-      await put(h, "k00055", "new");
-      await h.send("DELETE", "/v1/kv/k0001");
-      // The cursor remembers the limit.
-      const second = await list(h, `cursor=${first.cursor}`);
-      const third = await list(h, `limit=2&reverse=${reverse}&cursor=${second.cursor}`);
-      const entries = [...first.entries, ...second.entries, ...third.entries];
-      const want = Array.from({ length: 7 }, (_, index) => `v${index}`);
-      deepEqual(entries.map((entry) => entry.value), reverse ? want.reverse() : want);
-      deepEqual(
-        [first.versionstamp, second.versionstamp, third.cursor],
-        [third.versionstamp, third.versionstamp, null],
-      );
-      equal(h.database.holds.size, 0, "the last page lets the version go");
-    }),
-  );
+  Deno.test(`every page of a cursor sees one version, reverse=${reverse}`, async () => {
+    const h = await filled(7);
+    const first = await list(h, `limit=3&reverse=${reverse}`);
+    await put(h, "k0005", "changed");
+    await put(h, "k00055", "new");
+    await h.send("DELETE", "/v1/kv/k0001");
+    // The cursor remembers the limit.
+    const second = await list(h, `cursor=${first.cursor}`);
+    const third = await list(h, `limit=2&reverse=${reverse}&cursor=${second.cursor}`);
+    const entries = [...first.entries, ...second.entries, ...third.entries];
+    const want = Array.from({ length: 7 }, (_, index) => `v${index}`);
+    deepEqual(entries.map((entry) => entry.value), reverse ? want.reverse() : want);
+    deepEqual(
+      [first.versionstamp, second.versionstamp, third.cursor],
+      [third.versionstamp, third.versionstamp, null],
+    );
+    // Its turns bring each page to another front, and those of earlier pages wait for their time.
+    equal(h.database.holds.size, servingCount() - 1, "the last page lets the version go");
+    h.clock.advance(61_000);
+    equal(h.database.holds.size, 0);
+  });
 }
 
 Deno.test("a limit has bounds, and 100 is the default", async () => {
@@ -114,23 +120,20 @@ Deno.test("a limit has bounds, and 100 is the default", async () => {
   }
 });
 
-Deno.test(
-  "a cursor releases its version 60 s after its last page, and is 410 then",
-  withOneFront(async () => {
-    const h = await filled(5);
-    const first = await list(h, "limit=1");
-    equal(h.database.holds.size, 1);
-    h.clock.advance(59_000);
-    const second = await list(h, `limit=1&cursor=${first.cursor}`);
-    h.clock.advance(59_000);
-    equal(h.database.holds.size, 1, "the second page put it off");
-    h.clock.advance(3_000);
-    equal(h.database.holds.size, 0);
-    const late = await h.send("GET", `/v1/kv?cursor=${second.cursor}`);
-    await problem(late, 410, "cursor_expired");
-    equal(h.clock.timerCount, 3, "only those that measure the process are left");
-  }),
-);
+Deno.test("a cursor releases its version 60 s after its last page, and is 410 then", async () => {
+  const h = await filled(5);
+  const first = await list(h, "limit=1");
+  equal(h.database.holds.size, 1);
+  h.clock.advance(59_000);
+  const second = await list(h, `limit=1&cursor=${first.cursor}`);
+  h.clock.advance(59_000);
+  equal(h.database.holds.size, 1, "the second page put it off");
+  h.clock.advance(3_000);
+  equal(h.database.holds.size, 0);
+  const late = await h.send("GET", `/v1/kv?cursor=${second.cursor}`);
+  await problem(late, 410, "cursor_expired");
+  equal(h.clock.timerCount, 3, "only those that measure the process are left");
+});
 
 Deno.test("a cursor outlives a restart while its version is kept", async () => {
   const h = await filled(5);
@@ -178,29 +181,26 @@ Deno.test("a cursor is refused where it is damaged or made for another range", a
   equal((await list(h, `prefix=k&limit=9&cursor=${cursor}`)).entries.length, 4);
 });
 
-Deno.test(
-  "a list beyond the limit of cursors shares an older one, and still sees its own version",
-  withOneFront(async () => {
-    const h = await filled(4, { cursorCountMax: 2 });
-    for (let count = 0; count < 5; count++) await list(h, "limit=1&prefix=k");
-    await put(h, "k0003", "seen");
-    const { cursor, versionstamp } = await list(h, "limit=1&prefix=k");
-    equal(h.database.holds.size, 2);
-    await put(h, "k0003", "too late");
-    const second = await list(h, `limit=1&cursor=${cursor}`);
-    const last = await list(h, `limit=9&cursor=${second.cursor}`);
-    equal(last.versionstamp, versionstamp);
-    equal(last.entries.at(-1).value, "seen");
-    equal(h.database.holds.size, 2, "others may share the hold");
-    h.clock.advance(61_000);
-    equal(h.database.holds.size, 0);
-    await problem(
-      await h.send("GET", `/v1/kv?cursor=${second.cursor}`),
-      410,
-      "cursor_expired",
-    );
-  }),
-);
+Deno.test("a list beyond the limit of cursors shares an older one, and still sees its own version", async () => {
+  const h = await filled(4, { cursorCountMax: 2 * servingCount() });
+  for (let count = 0; count < 5; count++) await listOnEach(h, "limit=1&prefix=k");
+  await put(h, "k0003", "seen");
+  const { cursor, versionstamp } = await list(h, "limit=1&prefix=k");
+  equal(h.database.holds.size, 2 * servingCount());
+  await put(h, "k0003", "too late");
+  const second = await list(h, `limit=1&cursor=${cursor}`);
+  const last = await list(h, `limit=9&cursor=${second.cursor}`);
+  equal(last.versionstamp, versionstamp);
+  equal(last.entries.at(-1).value, "seen");
+  equal(h.database.holds.size, 2 * servingCount(), "others may share the hold");
+  h.clock.advance(61_000);
+  equal(h.database.holds.size, 0);
+  await problem(
+    await h.send("GET", `/v1/kv?cursor=${second.cursor}`),
+    410,
+    "cursor_expired",
+  );
+});
 
 Deno.test("count_only counts", async () => {
   const h = await filled(5);
@@ -332,54 +332,49 @@ Deno.test("a cursor whose version an operator has released stays 410", async () 
   equal(h.database.holds.size, 0);
 });
 
-Deno.test(
-  "a page whose version is released during the read is 410",
-  withOneFront(async () => {
-    const h = await filled(5);
-    const { cursor } = await list(h, "limit=1");
-    const scan = h.database.scan.bind(h.database);
-    h.database.scan = (range, options) => {
-      const [hold] = h.database.holds;
-      h.database.releaseHolder(hold.id);
-      return scan(range, options);
-    };
-    await problem(await h.send("GET", `/v1/kv?cursor=${cursor}`), 410, "cursor_expired");
-  }),
-);
+Deno.test("a page whose version is released during the read is 410", async () => {
+  const h = await filled(5);
+  const { cursor } = await list(h, "limit=1");
+  const scan = h.database.scan.bind(h.database);
+  h.database.scan = (range, options) => {
+    for (const { id } of [...h.database.holds]) h.database.releaseHolder(id);
+    return scan(range, options);
+  };
+  await problem(await h.send("GET", `/v1/kv?cursor=${cursor}`), 410, "cursor_expired");
+});
 
-Deno.test(
-  "a cursor holds its range only, and the last possible one holds all keys",
-  withOneFront(async () => {
-    const h = await filled(5, { cursorCountMax: 2 });
-    await list(h, "limit=1&prefix=k&end=k0003");
-    await list(h, "limit=1&prefix=k");
-    deepEqual([...h.database.holds].map(({ range }) => range), [{ start: "k", end: "k0003" }, {}]);
-    await put(h, "l1", "x");
-    await put(h, "l2", "x");
-    const { cursor } = await list(h, "limit=1&prefix=l");
-    equal(h.database.holds.size, 2, "it shares the one of all keys");
-    deepEqual(keysOf(await list(h, `cursor=${cursor}`)), ["l2"]);
-  }),
-);
+Deno.test("a cursor holds its range only, and the last possible one holds all keys", async () => {
+  const h = await filled(5, { cursorCountMax: 2 * servingCount() });
+  await listOnEach(h, "limit=1&prefix=k&end=k0003");
+  await listOnEach(h, "limit=1&prefix=k");
+  deepEqual(
+    [...h.database.holds].map(({ range }) => range),
+    [{ start: "k", end: "k0003" }, {}].flatMap((range) => Array(servingCount()).fill(range)),
+  );
+  await put(h, "l1", "x");
+  await put(h, "l2", "x");
+  const { cursor } = await list(h, "limit=1&prefix=l");
+  equal(h.database.holds.size, 2 * servingCount(), "it shares the one of all keys");
+  deepEqual(keysOf(await list(h, `cursor=${cursor}`)), ["l2"]);
+});
 
-Deno.test(
-  "a list older than the cursor of all keys shares an older one",
-  withOneFront(async () => {
-    const h = await filled(4, { cursorCountMax: 2 });
-    const { versionstamp } = await list(h, "limit=1&prefix=k");
-    await put(h, "k0001", "too late");
-    await list(h, "limit=1&prefix=k");
-    const { cursor } = await list(h, `limit=1&prefix=k&at=${versionstamp}`);
-    equal(h.database.holds.size, 2);
-    h.clock.advance(59_000);
-    const second = await list(h, `limit=1&cursor=${cursor}`);
-    h.clock.advance(59_000);
-    equal((await list(h, `cursor=${second.cursor}`)).versionstamp, versionstamp);
-    deepEqual([...h.database.holds].map(({ version }) => versionstampText(version)), [
-      versionstamp,
-    ]);
-  }),
-);
+Deno.test("a list older than the cursor of all keys shares an older one", async () => {
+  const h = await filled(4, { cursorCountMax: 2 * servingCount() });
+  const { versionstamp } = await listOnEach(h, "limit=1&prefix=k");
+  await put(h, "k0001", "too late");
+  await listOnEach(h, "limit=1&prefix=k");
+  const { cursor } = await list(h, `limit=1&prefix=k&at=${versionstamp}`);
+  equal(h.database.holds.size, 2 * servingCount());
+  h.clock.advance(59_000);
+  const second = await list(h, `limit=1&cursor=${cursor}`);
+  h.clock.advance(59_000);
+  equal((await list(h, `cursor=${second.cursor}`)).versionstamp, versionstamp);
+  // Only the threads of the last two pages still hold anything.
+  deepEqual(
+    [...h.database.holds].map(({ version }) => versionstampText(version)),
+    Array(Math.min(2, servingCount())).fill(versionstamp),
+  );
+});
 
 Deno.test("the last possible cursor holds its range where all keys cannot be held", async () => {
   const h = await filled(0, { cursorCountMax: 1 });

@@ -7,7 +7,7 @@ import { deepEqual, equal, match, notEqual } from "node:assert/strict";
 import { restMsMin, turnCountMax } from "../../../server/middleware/stream_pacer.ts";
 import { eventBytes, progressText, resetText } from "../../../server/routes/watch_stream.ts";
 import type { WatchEvent } from "../../../sharding/mod.ts";
-import { withOneFront } from "../application.ts";
+import { servingCount } from "../application.ts";
 import { Listener, pace, watching } from "../event_listener.ts";
 import { harness, put } from "../harness.ts";
 
@@ -37,25 +37,22 @@ Deno.test("a busy watch gathers events while it waits for its turn", async () =>
   equal((await next).split("event: set").length - 1, 3);
 });
 
-Deno.test(
-  "a commit that very many watches wait for goes to some at once, to others in turn",
-  withOneFront(async () => {
-    const h = harness();
-    let toldCount = 0;
-    const count = turnCountMax + 5;
-    for (let index = 0; index < count; index++) {
-      const reader = (await h.send("GET", "/v1/watch")).body?.getReader();
-      await reader?.read();
-      reader?.read().then(() => toldCount++, () => {});
-    }
-    await put(h, "a", "1");
-    for (let turn = 0; turn < 50; turn++) await Promise.resolve();
-    equal(toldCount, turnCountMax);
-    h.clock.advance(restMsMin);
-    for (let turn = 0; turn < 50; turn++) await Promise.resolve();
-    equal(toldCount, count);
-  }),
-);
+Deno.test("a commit that very many watches wait for goes to some at once, to others in turn", async () => {
+  const h = harness();
+  let toldCount = 0;
+  const count = (turnCountMax + 5) * servingCount();
+  for (let index = 0; index < count; index++) {
+    const reader = (await h.send("GET", "/v1/watch")).body?.getReader();
+    await reader?.read();
+    reader?.read().then(() => toldCount++, () => {});
+  }
+  await put(h, "a", "1");
+  for (let turn = 0; turn < 50; turn++) await Promise.resolve();
+  equal(toldCount, turnCountMax * servingCount());
+  h.clock.advance(restMsMin);
+  for (let turn = 0; turn < 50; turn++) await Promise.resolve();
+  equal(toldCount, count);
+});
 
 Deno.test("a client that asks for two pieces at once gets one after the other", async () => {
   const h = harness();
@@ -90,26 +87,23 @@ Deno.test("a watch with large events does not wait for a turn", async () => {
   match(new TextDecoder().decode((await next)?.value), /"key":"b"/);
 });
 
-Deno.test(
-  "a client that does not read gets a reset, a client without events does not",
-  withOneFront(async () => {
-    const h = harness({ streamIdleMs: 5_000 });
-    const idle = await watching(h, "?prefix=z");
-    const waiting = idle.next();
-    const slow = await h.send("GET", "/v1/watch");
-    await put(h, "a", "1");
-    h.clock.advance(6_000);
-    equal(h.database.watches.size, 1);
-    const listener = new Listener(h, slow);
-    const told = await listener.take(3);
-    deepEqual(told.map((one) => one?.event), [undefined, "progress", "reset"]);
-    equal(told[2]?.data?.reason, "too_slow");
-    equal(told[2]?.data?.resume, told[1]?.id);
-    equal(await listener.next(), undefined);
-    await put(h, "z", "1");
-    equal((await waiting)?.event, "set");
-  }),
-);
+Deno.test("a client that does not read gets a reset, a client without events does not", async () => {
+  const h = harness({ streamIdleMs: 5_000 });
+  const idle = await watching(h, "?prefix=z");
+  const waiting = idle.next();
+  const slow = await h.send("GET", "/v1/watch");
+  await put(h, "a", "1");
+  h.clock.advance(6_000);
+  equal(h.database.watches.size, 1);
+  const listener = new Listener(h, slow);
+  const told = await listener.take(3);
+  deepEqual(told.map((one) => one?.event), [undefined, "progress", "reset"]);
+  equal(told[2]?.data?.reason, "too_slow");
+  equal(told[2]?.data?.resume, told[1]?.id);
+  equal(await listener.next(), undefined);
+  await put(h, "z", "1");
+  equal((await waiting)?.event, "set");
+});
 
 Deno.test("a watch whose version an operator releases ends with a reset", async () => {
   const h = harness();

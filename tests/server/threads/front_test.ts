@@ -150,7 +150,7 @@ for (const frontCount of [1, 3]) {
     name: `the tests of the routes pass with fronts: ${frontCount}`,
     ignore: !isLongRun,
     async fn() {
-      const folders = ["routes", "middleware", "access", "kv_connect"];
+      const folders = ["routes", "middleware", "access", "forwarding", "kv_connect"];
       const files = ["app", "api", "api_listener", "main"].map((name) => `${name}_test.ts`);
       const paths = [...folders, ...files].map((name) => `tests/server/${name}`);
       const { success, stdout } = await new Deno.Command(Deno.execPath(), {
