@@ -17,6 +17,7 @@ Deno.test("a read that may be stale goes to any node, with all that this client 
 });
 
 Deno.test("a client begins a new session once it has told that a restore has undone the old one", async () => {
+  using _ = steppedTime();
   const asked: (string | null)[] = [];
   const problem = { status: 410, code: "version_abandoned", header: "Ankylo-Session" };
   const fetch = (_url: string | URL | Request, init?: RequestInit) => {
@@ -163,6 +164,15 @@ Deno.test("calls that fail together move on to the next node together", async ()
   equal(asked.length, 8);
 });
 
+Deno.test("a short program does not look for the leader", async () => {
+  using _ = steppedTime();
+  const { asked, fetch } = recorded(memory(), { withSearch: true });
+  await using db = connect("http://test", { fetch });
+  await db.set("a", 1);
+  await db.get("a");
+  deepEqual(asked.filter(({ url }) => url.endsWith("/v1/cluster")), []);
+});
+
 /** Lets a minute pass for the client at once, and asks it something. */
 async function askLater(db: Client): Promise<void> {
   const { now } = performance;
@@ -208,7 +218,7 @@ for (const { name, url, clusterId = "1", token, isAsked } of leaders) {
         dataLeader: "node2",
         members: [{ name: "node1", url: null }, { name: "node2", url }],
       }));
-    });
+    }, { withSearch: true });
     await using db = connect(own, { fetch, token });
     await askLater(db);
     asked.length = 0;

@@ -8,10 +8,17 @@ import { memory } from "../../client/memory.ts";
 /** A busy machine may need longer than a program would wait. */
 export const patient = { timeout: "2m" } as const;
 
-/** Returns a `fetch` that writes down what is asked, before `inner` answers. */
-export function recorded(inner: typeof fetch = memory()) {
+/**
+ * Returns a `fetch` that writes down what is asked, before `inner` answers.
+ *
+ * A client looks for the leader once it is a second old, as on a busy machine. That is left out, unless it is wanted.
+ */
+export function recorded(inner: typeof fetch = memory(), { withSearch = false } = {}) {
   const asked: { url: string; body: string; headers: Headers }[] = [];
   const send: typeof fetch = (input, init) => {
+    if (!withSearch && String(input).endsWith("/v1/cluster")) {
+      return Promise.resolve(new Response(null, { status: 404 }));
+    }
     const headers = new Headers(init?.headers);
     asked.push({ url: String(input), body: String(init?.body ?? ""), headers });
     return inner(input, init);
