@@ -7,7 +7,7 @@
  * lease, for example after a restart, gets a new one while its version is still readable, unless an
  * operator has ended the lease.
  *
- * Where there are several tenants, each has a share of the leases. Beyond it a new list takes the place of one of its
+ * Among several tenants, each has a share of the leases. Beyond it a new list takes the place of one of its
  * own that nobody has read on for a while, or is refused.
  *
  * Invariants:

@@ -53,7 +53,12 @@ const prefixSizeBytesMax = 256;
 
 /** Returns a field for a duration in milliseconds, whose `limit` is in seconds. */
 function limitedTime(smallestMs: number, largestMs: number): Field<number> {
-  return { ...time(smallestMs, largestMs), limit: largestMs / 1_000 };
+  const short = time(0, smallestMs);
+  return {
+    ...time(smallestMs, largestMs),
+    limit: largestMs / 1_000,
+    otherLimitOf: (given) => short.parse(given) === undefined ? undefined : smallestMs / 1_000,
+  };
 }
 
 const rightFields = {

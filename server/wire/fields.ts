@@ -27,6 +27,8 @@ export interface Field<Value = unknown> {
   readonly schema: JsonSchema;
   /** Limit that the rule names, as a number for programs. */
   readonly limit?: number;
+  /** Returns the limit for a value that breaks another one than `limit`. */
+  otherLimitOf?(given: unknown): number | undefined;
   readonly isRequired?: true;
   /** Set for a parameter that may come several times. `parse` gets the list of all. */
   readonly isRepeated?: true;
@@ -61,7 +63,9 @@ export function unreadable(place: Place, reason: string): RequestError {
 }
 
 /** Returns the error for a value that breaks the rule of its field. */
-export function ruleBroken(place: Place, { rule, limit }: Field): RequestError {
+export function ruleBroken(place: Place, field: Field, given?: unknown): RequestError {
+  const { rule } = field;
+  const limit = field.otherLimitOf?.(given) ?? field.limit;
   const [name] = Object.values(place);
   const details = limit === undefined ? place : { ...place, limit };
   return new RequestError("invalid_request", `Cannot read ${name}: it must be ${rule}`, details);
@@ -86,8 +90,9 @@ export function readFields<Shape extends Fields>(
   const values: Record<string, unknown> = {};
   for (const name in object) {
     if (!Object.hasOwn(shape, name)) throw unreadable(placeOf(name), "there is no such field");
-    const value = shape[name].parse((object as Record<string, unknown>)[name]);
-    if (value === undefined) throw ruleBroken(placeOf(name), shape[name]);
+    const given = (object as Record<string, unknown>)[name];
+    const value = shape[name].parse(given);
+    if (value === undefined) throw ruleBroken(placeOf(name), shape[name], given);
     values[name] = value;
   }
   for (const name in shape) {
