@@ -151,6 +151,8 @@ const configDefault = {
   bodySizeBytesInFlightMax: 256 * mebibyte,
   /** Large answers in memory at once: sixteen of the largest pages. */
   answerSizeBytesInFlightMax: 256 * mebibyte,
+  /** Values that requests in work may read at once, where there are several tenants: four of the largest batches. */
+  readSizeBytesInFlightMax: 256 * mebibyte,
   /** Results of queries under way in memory at once. */
   querySizeBytesInFlightMax: 256 * mebibyte,
   /** Entries that a page, a count or the groups of a query may examine. */

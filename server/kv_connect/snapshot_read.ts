@@ -40,7 +40,11 @@ export const readCall: Call = async (exchange) => {
   return async () => {
     exchange.countOperations(ranges.length);
     exchange.admitAnswer();
-    const found = await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges);
+    const count = ranges.reduce((sum, { limit }) => sum + limit, 0);
+    const found = await exchange.inTurn(
+      { count, sizeBytesMax: answerSizeBytesMax },
+      async () => await readKeys(exchange, kv, ranges) ?? await scanAll(exchange, kv, ranges),
+    );
     return rangesAnswer(found);
   };
 };

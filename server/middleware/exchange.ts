@@ -14,7 +14,7 @@ import {
   type KeyRange,
 } from "../../sharding/mod.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
-import { type Caller, stranger } from "../access/caller.ts";
+import { type Caller, stranger, tokenEnded } from "../access/caller.ts";
 import type { Quotas } from "../access/quotas.ts";
 import type { Rates } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
@@ -49,6 +49,7 @@ import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
 import type { BodyLimits, BodyReader } from "./body.ts";
 import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
+import type { ReadTurns } from "./read_turns.ts";
 import type { SharedBody } from "./shared_body.ts";
 import type { Shares } from "./shares.ts";
 import type { Timeouts } from "./timeouts.ts";
@@ -58,6 +59,8 @@ export interface ExchangeHost {
   readonly context: AppContext;
   readonly bodies: BodyReader;
   readonly answers: AnswerMemory;
+  readonly reads: ReadTurns;
+  readonly authenticator: { readonly isShared: boolean };
   readonly streams: Shares;
   readonly watches: Shares;
   /** Bytes for the results of queries under way. */
@@ -317,6 +320,27 @@ export class Exchange {
    */
   admitAnswer(): void {
     this.#host.answers.admit(this.caller.tenant);
+  }
+
+  /**
+   * Does work that reads up to `count` values, and `sizeBytesMax` of them. Among several tenants it needs a turn.
+   *
+   * @throws {RequestError} `overloaded`, `unauthorized`: then the work has not begun.
+   */
+  inTurn<Result>(
+    { count, sizeBytesMax }: { readonly count: number; readonly sizeBytesMax: number },
+    work: () => Promise<Result>,
+  ): Promise<Result> {
+    const { reads, authenticator } = this.#host;
+    if (count <= 1 || !authenticator.isShared) return work();
+    const { caller, deadlineMs, context: { config } } = this;
+    const sizeBytes = Math.min(count * config.valueSizeBytesMax, sizeBytesMax);
+    return reads.run({ tenant: caller.tenant, sizeBytes, deadlineMs }, () => {
+      // Both may have changed while it has waited.
+      if (caller.isEnded === true) throw tokenEnded();
+      this.admitAnswer();
+      return work();
+    });
   }
 
   /**

@@ -26,6 +26,7 @@ import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
 import { AnswerMemory } from "./answer_memory.ts";
 import { BodyReader } from "./body.ts";
 import { PageGuard } from "./page_guard.ts";
+import { ReadTurns } from "./read_turns.ts";
 import { Shares } from "./shares.ts";
 import { type Connection, Exchange, type ExchangeHost } from "./exchange.ts";
 import type { Route } from "./route.ts";
@@ -64,6 +65,7 @@ export class RequestServer implements ExchangeHost {
   readonly timeouts: Timeouts;
   readonly bodies: BodyReader;
   readonly answers: AnswerMemory;
+  readonly reads: ReadTurns;
   readonly streams: Shares;
   readonly watches: Shares;
   readonly queries: Shares;
@@ -108,6 +110,7 @@ export class RequestServer implements ExchangeHost {
     this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax));
     const answerMemory = share(config.answerSizeBytesInFlightMax);
     this.answers = new AnswerMemory(context, this.timeouts, answerMemory);
+    this.reads = new ReadTurns(context, share(config.readSizeBytesInFlightMax));
     const requests = new PassedRequests({
       context,
       timeouts: this.timeouts,

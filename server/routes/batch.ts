@@ -106,7 +106,8 @@ export const batchRoutes: readonly Route[] = [route({
       content: [form],
       body: bytes,
     }));
-    if (operations.some(({ op }) => op === "get")) exchange.admitAnswer();
+    const count = operations.filter(({ op }) => op === "get").length;
+    if (count > 0) exchange.admitAnswer();
     const freshness = exchange.freshness(query);
     // A lone call of the client: one get needs no snapshot.
     const isLoneGet = operations.length === 1 && operations[0].op === "get" &&
@@ -115,15 +116,19 @@ export const batchRoutes: readonly Route[] = [route({
     if (found !== undefined) {
       return answerResults(exchange, asked, [{ kind: "read", result: found }]);
     }
-    const results = await database.batch(operations, {
-      deadlineMs,
-      writer: caller.id,
-      request,
-      freshness,
-      refusalOf: exchange.quotas.refusalOf,
-    });
+    const results = await exchange.inTurn(
+      { count, sizeBytesMax: batchAnswerSizeBytesMax },
+      () =>
+        database.batch(operations, {
+          deadlineMs,
+          writer: caller.id,
+          request,
+          freshness,
+          refusalOf: exchange.quotas.refusalOf,
+        }),
+    );
     // Others may have taken the room meanwhile.
-    if (results.length > 0 && operations.every(({ op }) => op === "get")) exchange.admitAnswer();
+    if (count > 0 && count === operations.length) exchange.admitAnswer();
     // Then nothing has run.
     if (results.length > 0 && results.every(isMismatch)) {
       throw refusalOf({ outcome: "request_mismatch" });

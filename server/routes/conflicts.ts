@@ -150,10 +150,14 @@ export const conflictRoutes: readonly Route[] = [
         : { start: key, end: `${key}\0` };
       const freshness = exchange.freshness(query);
       exchange.admitAnswer();
-      const { conflicts, hasMore, version } = await readsOf(exchange).conflicts(
-        { range, after, limit, sizeBytesMax: pageSizeBytesMax },
-        { deadlineMs: exchange.deadlineMs, freshness },
-      );
+      const { conflicts, hasMore, version } = await exchange.inTurn({
+        count: limit,
+        sizeBytesMax: pageSizeBytesMax,
+      }, () =>
+        readsOf(exchange).conflicts(
+          { range, after, limit, sizeBytesMax: pageSizeBytesMax },
+          { deadlineMs: exchange.deadlineMs, freshness },
+        ));
       exchange.sawVersion(version, range);
       const cursor = hasMore ? idOf(conflicts[conflicts.length - 1]) : null;
       if (exchange.form === "msgpack") {

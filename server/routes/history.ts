@@ -31,7 +31,11 @@ import {
   ttl,
 } from "../wire/fields.ts";
 import { keyDetails, keyText } from "../wire/keys.ts";
-import { historyVersionCountDefault, historyVersionCountMax } from "../wire/limits.ts";
+import {
+  historyVersionCountDefault,
+  historyVersionCountMax,
+  pageSizeBytesMax,
+} from "../wire/limits.ts";
 import { freshnessQuery } from "../wire/parameters.ts";
 import {
   described,
@@ -93,13 +97,17 @@ export const historyRoutes: readonly Route[] = [
       const { limit = historyVersionCountDefault, cursor: before, values = true, exact } = query;
       const freshness = exchange.freshness(query);
       exchange.admitAnswer();
-      const history = await exchange.context.database.history(key, {
-        deadlineMs: exchange.deadlineMs,
-        freshness,
-        limit,
-        before,
-        withoutValues: !values,
-      });
+      const history = await exchange.inTurn(
+        { count: limit, sizeBytesMax: pageSizeBytesMax },
+        () =>
+          exchange.context.database.history(key, {
+            deadlineMs: exchange.deadlineMs,
+            freshness,
+            limit,
+            before,
+            withoutValues: !values,
+          }),
+      );
       exchange.sawVersion(history.version, key);
       if (history.versions.length === 0 && before === undefined) {
         const detail = "Cannot show the history: no version of the key is kept";

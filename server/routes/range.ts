@@ -40,6 +40,7 @@ import { escapedBytes, keyDetails, prefixDetails } from "../wire/keys.ts";
 import {
   pageEntryCountDefault,
   pageEntryCountMax,
+  pageSizeBytesMax,
   rangeDeleteKeyCountMax,
 } from "../wire/limits.ts";
 import { pageJson } from "../wire/page_json.ts";
@@ -467,15 +468,16 @@ async function scan(
   try {
     const page = hasQuery(request)
       ? await queryPage(exchange, request, { snapshot })
-      : await readsOf(exchange).scan(range, {
-        deadlineMs,
-        limit,
-        reverse: isReverse,
-        keysOnly: isKeysOnly,
-        snapshot,
-        at,
-        freshness,
-      });
+      : await exchange.inTurn({ count: limit, sizeBytesMax: pageSizeBytesMax }, () =>
+        readsOf(exchange).scan(range, {
+          deadlineMs,
+          limit,
+          reverse: isReverse,
+          keysOnly: isKeysOnly,
+          snapshot,
+          at,
+          freshness,
+        }));
     exchange.sawVersion(page.version, range);
     return page;
   } catch (error) {

@@ -21,6 +21,7 @@ import {
 } from "../wire/fields.ts";
 import { checkKey, keyFields, plainBytes, readKey } from "../wire/keys.ts";
 import {
+  batchAnswerSizeBytesMax,
   transactionCheckCountMax,
   transactionMutationCountMax,
   transactionReadCountMax,
@@ -100,10 +101,10 @@ export const transactionRoutes: readonly Route[] = [route({
       content: [form],
       body: bytes,
     }));
-    const { version, reads, numbers } = await runCommand(exchange, command, {
-      request,
-      label: fields.label,
-    });
+    const { version, reads, numbers } = await exchange.inTurn(
+      { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
+      () => runCommand(exchange, command, { request, label: fields.label }),
+    );
     // Others may have taken the room meanwhile.
     if (reads.length > 0 && command.mutations.length === 0) exchange.admitAnswer();
     const results = numbers && resultsOf(command.mutations, numbers);

@@ -18,7 +18,7 @@ import type { OtherThreads } from "../middleware/shares.ts";
 
 /** A name beyond them counts in each thread by itself. Pages that nobody has touched take no memory. */
 const cellCount = 32_768;
-const supplyCount = 7;
+const supplyCount = 8;
 const threadLength = supplyCount * cellCount;
 /** Leases that an operator has ended last. */
 const endedCount = 256;

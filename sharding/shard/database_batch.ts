@@ -40,8 +40,8 @@ const inFlightCountMax = 1_024;
  */
 const inFlightSizeBytesMax = 16_777_216;
 
-/** Size that a touch counts as. It writes a value again, whose size is not known here. */
-const touchSizeBytes = 262_144;
+/** Size that a touch or a get counts as. Each takes a whole value, whose size is not known here. */
+const unknownSizeBytes = 262_144;
 
 /** Longest time for which the other operations wait for the first. */
 const firstMsMax = 10_000;
@@ -184,7 +184,10 @@ async function readOne(
   }
 }
 
-/** Starts operations in order. A bounded number and size of them is undecided at a time. */
+/**
+ * Starts operations in order. A bounded number and size of them is undecided at a time. No get starts once those
+ * before it have read more than a batch may.
+ */
 async function runInOrder(
   indexes: readonly number[],
   operations: readonly BatchOperation[],
@@ -193,12 +196,13 @@ async function runInOrder(
   const pending: { readonly settled: Promise<void>; readonly sizeBytes: number }[] = [];
   let oldest = 0;
   let sizeBytesInFlight = 0;
+  let readSizeBytes = 0;
   for (const index of indexes) {
     const operation = operations[index];
     const sizeBytes = operation.op === "set"
       ? operation.value.bytes.length
-      : operation.op === "touch"
-      ? touchSizeBytes
+      : operation.op === "touch" || operation.op === "get"
+      ? unknownSizeBytes
       : 0;
     while (
       pending.length - oldest >= inFlightCountMax ||
@@ -208,9 +212,14 @@ async function runInOrder(
       sizeBytesInFlight -= pending[oldest].sizeBytes;
       oldest++;
     }
+    if (operation.op === "get" && readSizeBytes > readsSizeBytesMax) {
+      target.results[index] = { kind: "failed", error: answerFull() };
+      continue;
+    }
     sizeBytesInFlight += sizeBytes;
     const settled = target.run(index).then((result) => {
       target.results[index] = result;
+      if (result.kind === "read") readSizeBytes += result.result.value?.bytes.length ?? 0;
     });
     pending.push({ settled, sizeBytes });
   }
@@ -268,6 +277,10 @@ function complete(results: Results): readonly BatchOperationResult[] {
     if (result === undefined) throw new InvariantError("Every operation of a batch is decided");
     return result;
   });
+}
+
+function answerFull(): ShardError {
+  return new ShardError("overloaded", "Cannot read the value: the answer is full, ask again");
 }
 
 function readsTooLarge(): ShardError {

@@ -195,6 +195,27 @@ export const accessBugs: readonly PlantedBug[] = [
     tests: ["tests/server/middleware/shares_test.ts"],
   },
   {
+    name: "fair use: reads in work count against no share",
+    file: "server/middleware/read_turns.ts",
+    find: "!this.#memory.hasRoom(tenant, sizeBytes)",
+    replace: "false",
+    tests: ["tests/server/middleware/read_turns_test.ts"],
+  },
+  {
+    name: "fair use: a batch that has waited runs with a revoked token",
+    file: "server/middleware/exchange.ts",
+    find: "if (caller.isEnded === true) throw tokenEnded();",
+    replace: "",
+    tests: ["tests/server/middleware/read_turns_test.ts"],
+  },
+  {
+    name: "fair use: the gets behind a write of their key read without a bound",
+    file: "sharding/shard/database_batch.ts",
+    find: "readSizeBytes > readsSizeBytesMax",
+    replace: "false",
+    tests: ["tests/sharding/shard/database_batch_test.ts"],
+  },
+  {
     name: "fair use: a router counts a batch as one operation",
     file: "server/forwarding/proxy.ts",
     find: "if (body !== null && exchange.hasRate) {",

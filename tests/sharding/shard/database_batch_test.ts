@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -342,6 +342,23 @@ Deno.test("runBatch() has few touches wait at a time, since each writes a whole 
     propose,
   });
   equal(waitingCountMax, 64);
+});
+
+Deno.test("runBatch() proposes no more gets once they have read too much, and goes on to write", async () => {
+  const { target, proposed } = recorder();
+  const found = { ...value, bytes: new Uint8Array(1_048_576), version: 1, expiresAt: undefined };
+  const propose = async (command: Command, given: WriteOptions) => ({
+    ...await target.propose(command, given),
+    reads: [found],
+  });
+  const set = { op: "set", key: "a", value } as const;
+  const operations = [set, ...Array(1_000).fill({ op: "get", key: "a" }), set];
+  const results = await runBatch(operations, options, { ...target, propose });
+  // The 65 that pass the bound, and 64 at most that were on their way.
+  ok(proposed.length <= 2 + 65 + 64, String(proposed.length));
+  deepEqual([results[65].kind, results[1_001].kind], ["read", "write"]);
+  const last = results[1_000];
+  equal(last.kind === "failed" && (last.error as ShardError).code, "overloaded");
 });
 
 Deno.test("LocalDatabase.batch() runs the others though the shard of the first has no leader", async () => {

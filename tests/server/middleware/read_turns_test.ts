@@ -1,0 +1,188 @@
+/**
+ * Turns for requests that read many values, on each route that has them.
+ *
+ * @module
+ */
+import { deepEqual, equal, rejects } from "node:assert/strict";
+import { setImmediate } from "node:timers";
+import { ReadTurns } from "../../../server/middleware/read_turns.ts";
+import { Shares } from "../../../server/middleware/shares.ts";
+import { grant } from "../access/made_tokens.ts";
+import { withFronts, withOneFront } from "../application.ts";
+import { type Harness, harness, problem } from "../harness.ts";
+import { message } from "../kv_connect/kv_client.ts";
+import { ManualClock } from "../manual_clock.ts";
+
+type Who = Record<string, string>;
+
+const tokens = [{ name: "alice", token: "a" }, { name: "bob", token: "b" }];
+const alice = { authorization: "Bearer a" };
+const bob = { authorization: "Bearer b" };
+const keys = Array.from({ length: 100 }, (_, index) => `k${index}`);
+const gets = keys.map((key) => ({ op: "get", key }));
+const write = { op: "set", key: "written", value: 1 };
+
+/** Lets requests get to where they wait. Nothing here takes real time. */
+async function settled(): Promise<void> {
+  for (let turn = 0; turn < 10; turn++) await new Promise((resolve) => setImmediate(resolve));
+}
+
+/** Holds up the calls of a method of the database until `open` is called, and counts them. */
+function heldUp(h: Harness, method: "batch" | "run" | "scan" | "history" | "conflicts") {
+  const { promise, resolve: open } = Promise.withResolvers<void>();
+  const calls = { count: 0, open };
+  const real = h.database[method];
+  Reflect.set(h.database, method, async (...args: unknown[]) => {
+    calls.count++;
+    await promise;
+    return await Reflect.apply(real, h.database, args);
+  });
+  return calls;
+}
+
+function batch(h: Harness, who: Who): Promise<Response> {
+  return h.post("/v1/batch", { operations: [...gets, write] }, who);
+}
+
+async function statusesOf(answers: readonly Promise<Response>[]): Promise<Set<number>> {
+  return new Set((await Promise.all(answers)).map(({ status }) => status));
+}
+
+Deno.test("ReadTurns begins work in its order, as room comes back, also after a failure", async () => {
+  const memory = new Shares(10, () => false);
+  const clock = new ManualClock();
+  const turns = new ReadTurns({ clock, onFatal() {} }, memory);
+  const begun: PromiseWithResolvers<void>[] = [];
+  const runs = [6, 6, 1, 20].map((sizeBytes) =>
+    turns.run({ tenant: "a", sizeBytes, deadlineMs: clock.monotonicMs() + 1 }, () => {
+      begun.push(Promise.withResolvers());
+      return begun[begun.length - 1].promise;
+    })
+  );
+  const state = () => settled().then(() => [begun.length, memory.used]);
+  deepEqual(await state(), [1, 6]);
+  begun[0].reject(new Error("planted"));
+  await rejects(runs[0], /planted/);
+  deepEqual(await state(), [3, 7]);
+  for (const { resolve } of begun) resolve();
+  deepEqual(await state(), [4, 20]);
+  begun[3].resolve();
+  deepEqual(await state(), [4, 0]);
+  equal(clock.timerCount, 0);
+});
+
+const cases = [
+  { name: "batches", method: "batch", turnCount: 2, send: batch },
+  {
+    name: "transactions",
+    method: "run",
+    turnCount: 2,
+    send: (h: Harness, who: Who) => h.post("/v1/txn", { reads: keys, mutations: [write] }, who),
+  },
+  {
+    name: "lists of Deno KV",
+    method: "scan",
+    turnCount: 2,
+    send: (h: Harness, headers: Who) =>
+      h.send("POST", "/v2/snapshot_read", {
+        body: message([1, message([2, "\xff"], [3, 100])]),
+        headers,
+      }),
+  },
+  ...([["scan", "kv"], ["history", "history/a"], ["conflicts", "conflicts"]] as const).map((
+    [method, path],
+  ) => ({
+    name: `pages of /v1/${path}`,
+    method,
+    turnCount: 8,
+    send: (h: Harness, headers: Who) => h.send("GET", `/v1/${path}`, { headers }),
+  })),
+] as const;
+
+for (const { name, method, turnCount, send } of cases) {
+  Deno.test(
+    `${name} of one tenant wait beyond its share, and those of another do not`,
+    withOneFront(async () => {
+      const h = harness({ tokens });
+      await h.send("PUT", "/v1/kv/a", { body: "1", headers: bob });
+      const calls = heldUp(h, method);
+      const answers = Array.from({ length: 30 }, () => send(h, alice));
+      await settled();
+      equal(calls.count, turnCount);
+      answers.push(send(h, bob));
+      await settled();
+      equal(calls.count, turnCount + 1);
+      calls.open();
+      deepEqual(await statusesOf(answers), new Set([200]));
+    }),
+  );
+}
+
+Deno.test(
+  "the fronts of a node count turns together, and none waits for another",
+  withFronts(3, async () => {
+    const h = harness({ tokens });
+    const calls = heldUp(h, "batch");
+    const answers = Array.from({ length: 30 }, () => batch(h, alice));
+    await settled();
+    equal(calls.count, 3);
+    calls.open();
+    deepEqual(await statusesOf(answers), new Set([200]));
+  }),
+);
+
+Deno.test("small batches have many turns, and a lone get or a lone tenant needs none", async () => {
+  const cases = [[tokens, 4, 30], [tokens, 1, 200], [tokens.slice(0, 1), 100, 30]] as const;
+  for (const [tokens, getCount, count] of cases) {
+    const h = harness({ tokens });
+    const calls = heldUp(h, "batch");
+    const body = { operations: gets.slice(0, getCount) };
+    const answers = Array.from({ length: count }, () => h.post("/v1/batch", body, alice));
+    await settled();
+    equal(calls.count, count);
+    calls.open();
+    deepEqual(await statusesOf(answers), new Set([200]));
+  }
+});
+
+Deno.test(
+  "a batch does nothing if its time or its token ends before its turn",
+  withOneFront(async () => {
+    const h = harness({ tokens });
+    const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
+    const calls = heldUp(h, "batch");
+    const first = [batch(h, shop), batch(h, shop)];
+    await settled();
+    const late = batch(h, { ...shop, "ankylo-timeout": "100ms" });
+    const revoked = batch(h, shop);
+    await settled();
+    h.clock.advance(100);
+    await problem(await late, 429, "overloaded");
+    const change = { step: "revoke", id: "shop", withMade: false } as const;
+    await h.cluster.run({ kind: "access", change });
+    await problem(await batch(h, shop), 401, "unauthorized");
+    calls.open();
+    await Promise.all(first);
+    await problem(await revoked, 401, "unauthorized");
+    equal(calls.count, 2);
+  }),
+);
+
+Deno.test(
+  "batches that wait are refused, and write nothing, while their tenant reads no answers",
+  withOneFront(async () => {
+    const limits = { readSizeBytesInFlightMax: 1, answerSizeBytesInFlightMax: 1 };
+    const h = harness({ tokens, ...limits });
+    await h.send("PUT", "/v1/kv/k0", { body: new Uint8Array(600_000), headers: bob });
+    const calls = heldUp(h, "batch");
+    const answers = Array.from({ length: 3 }, () => batch(h, alice));
+    await settled();
+    h.clock.yield = () => new Promise((resolve) => setImmediate(resolve));
+    calls.open();
+    const [unread, ...others] = await Promise.all(answers);
+    for (const other of others) await problem(other, 429, "overloaded");
+    equal(calls.count, 1);
+    await unread.body?.cancel();
+    await settled();
+  }),
+);
