@@ -11,6 +11,7 @@ import { parseArgs } from "node:util";
 import { crc32 } from "node:zlib";
 import { SeededRandom } from "../storage/env/mod.ts";
 import { commit } from "./share.ts";
+import { testFiles } from "./together.ts";
 
 const root = new URL("../", import.meta.url).pathname;
 const encoder = new TextEncoder();
@@ -21,16 +22,6 @@ function print(text: string): void {
 
 /** Long tests import one of these: the share of time, or the planted bugs, which take a share. */
 const longImport = /\/(share|bite)\.ts"/;
-
-/** Returns the test files below a folder that have long tests. */
-function longFiles(folder: string): string[] {
-  return [...Deno.readDirSync(root + folder)].flatMap(({ name, isDirectory }) => {
-    const path = `${folder}/${name}`;
-    if (isDirectory) return longFiles(path);
-    const isTest = name.endsWith("_test.ts");
-    return isTest && longImport.test(Deno.readTextFileSync(root + path)) ? [path] : [];
-  });
-}
 
 /** Runs the tests of a file and prints what they print. */
 async function runFile(path: string, seconds: number): Promise<boolean> {
@@ -50,7 +41,9 @@ async function runFile(path: string, seconds: number): Promise<boolean> {
 if (import.meta.main) {
   const { values } = parseArgs({ options: { minutes: { type: "string", default: "Infinity" } } });
   const random = new SeededRandom(crc32(commit()));
-  const left = longFiles("tests").sort();
+  const left = testFiles("tests").filter((path) =>
+    longImport.test(Deno.readTextFileSync(root + path))
+  );
   const endMs = performance.now() + Number(values.minutes) * 60_000;
   const laneCount = availableParallelism();
   const failed: string[] = [];

@@ -27,6 +27,14 @@ export const isWholeRun = environment.seconds === Infinity;
 const startMs = performance.now();
 let testCount = 0;
 let drawCount = 0;
+let loadingPath: string | undefined;
+let commitId: string | undefined;
+
+/** Notes that the next test file of an isolate is loaded, so that it draws its rows as it would alone. */
+export function beginFile(path: string): void {
+  loadingPath = path;
+  drawCount = 0;
+}
 
 /** The cases that one run of a long test takes. */
 export class Share {
@@ -75,6 +83,7 @@ export function withShare(
   test: (share: Share, context: Deno.TestContext) => void | Promise<void>,
 ): (context: Deno.TestContext) => Promise<void> {
   const place = ++testCount;
+  const loadedPath = loadingPath;
   return async (context) => {
     const { name, origin } = context;
     const endMs = startMs + environment.seconds * 1_000 * place / testCount;
@@ -83,7 +92,7 @@ export function withShare(
       await test(share, context);
     } catch (error) {
       if (share.caseNumber === 0) throw error;
-      const path = origin.slice(new URL("../", import.meta.url).href.length);
+      const path = loadedPath ?? origin.slice(new URL("../", import.meta.url).href.length);
       const command = `deno test -A ${path} --filter ${JSON.stringify(name)}`;
       throw new Error(
         `Case ${share.caseNumber} failed. Again: ANKYLO_TEST_CASE=${share.caseNumber} ${command}`,
@@ -120,6 +129,10 @@ export function combinations<Choice extends object>(
 
 /** Returns the id of the commit that is checked out; an empty text outside of a repository. */
 export function commit(): string {
+  return commitId ??= readCommit();
+}
+
+function readCommit(): string {
   const command = new Deno.Command("git", { args: ["rev-parse", "HEAD"], stderr: "null" });
   try {
     return new TextDecoder().decode(command.outputSync().stdout).trim();
