@@ -154,12 +154,17 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
       await withCluster({ nodeCount: 3 }, async (cluster) => {
         const [first, second] = cluster.nodes;
         let count = 0;
-        const writeUntil = (shardIds: string) =>
-          until(`shards ${shardIds}`, async () => {
+        // A split that begins anew, as after an election, takes other ids.
+        let ids: number[] = [];
+        const writeUntil = (shardCount: number) =>
+          until(`${shardCount} shards`, async () => {
             await put(cluster.nodes[count % 3], `k${count}`, `v${count++}`);
             const answer = await fetch(`${second.url}/v1/shards`);
             const { shards }: { shards: { id: number }[] } = await answer.json();
-            return shards.map(({ id }) => id).join() === shardIds;
+            const isNew = shards.every(({ id }) => id > Math.max(1, ...ids));
+            if (!isNew || shards.length !== shardCount) return false;
+            ids = shards.map(({ id }) => id);
+            return true;
           }, { pollMs: 1 });
         const begin = (verb: string, body: object) =>
           until(
@@ -167,12 +172,12 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
             () => administer(first, verb, body).then(() => true, () => false),
           );
         await begin("split", { shard: 1 });
-        await writeUntil("2,3");
+        await writeUntil(2);
         await second.kill();
         second.start();
         await second.whenReady();
-        await begin("merge", { shard: 2, with: 3 });
-        await writeUntil("4");
+        await begin("merge", { shard: ids[0], with: ids[1] });
+        await writeUntil(1);
         for (let index = 0; index < count; index++) {
           equal(await get(second, `k${index}`), `v${index}`);
         }
