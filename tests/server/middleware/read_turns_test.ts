@@ -8,7 +8,7 @@ import { setImmediate } from "node:timers";
 import { ReadTurns } from "../../../server/middleware/read_turns.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { grant } from "../access/made_tokens.ts";
-import { withFronts, withOneFront } from "../application.ts";
+import { servingCount, withFronts } from "../application.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { message } from "../kv_connect/kv_client.ts";
 import { ManualClock } from "../manual_clock.ts";
@@ -100,22 +100,20 @@ const cases = [
 ] as const;
 
 for (const { name, method, turnCount, send } of cases) {
-  Deno.test(
-    `${name} of one tenant wait beyond its share, and those of another do not`,
-    withOneFront(async () => {
-      const h = harness({ tokens });
-      await h.send("PUT", "/v1/kv/a", { body: "1", headers: bob });
-      const calls = heldUp(h, method);
-      const answers = Array.from({ length: 30 }, () => send(h, alice));
-      await settled();
-      equal(calls.count, turnCount);
-      answers.push(send(h, bob));
-      await settled();
-      equal(calls.count, turnCount + 1);
-      calls.open();
-      deepEqual(await statusesOf(answers), new Set([200]));
-    }),
-  );
+  Deno.test(`${name} of one tenant wait beyond its share, and those of another do not`, async () => {
+    const h = harness({ tokens });
+    await h.send("PUT", "/v1/kv/a", { body: "1", headers: bob });
+    const calls = heldUp(h, method);
+    const answers = Array.from({ length: 30 }, () => send(h, alice));
+    await settled();
+    const begunCount = Math.max(turnCount, servingCount());
+    equal(calls.count, begunCount);
+    answers.push(send(h, bob));
+    await settled();
+    equal(calls.count, begunCount + 1);
+    calls.open();
+    deepEqual(await statusesOf(answers), new Set([200]));
+  });
 }
 
 Deno.test(
@@ -145,44 +143,39 @@ Deno.test("small batches have many turns, and a lone get or a lone tenant needs 
   }
 });
 
-Deno.test(
-  "a batch does nothing if its time or its token ends before its turn",
-  withOneFront(async () => {
-    const h = harness({ tokens });
-    const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
-    const calls = heldUp(h, "batch");
-    const first = [batch(h, shop), batch(h, shop)];
-    await settled();
-    const late = batch(h, { ...shop, "ankylo-timeout": "100ms" });
-    const revoked = batch(h, shop);
-    await settled();
-    h.clock.advance(100);
-    await problem(await late, 429, "overloaded");
-    const change = { step: "revoke", id: "shop", withMade: false } as const;
-    await h.cluster.run({ kind: "access", change });
-    await problem(await batch(h, shop), 401, "unauthorized");
-    calls.open();
-    await Promise.all(first);
-    await problem(await revoked, 401, "unauthorized");
-    equal(calls.count, 2);
-  }),
-);
+Deno.test("a batch does nothing if its time or its token ends before its turn", async () => {
+  const h = harness({ tokens });
+  const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
+  const calls = heldUp(h, "batch");
+  const first = Array.from({ length: Math.max(2, servingCount()) }, () => batch(h, shop));
+  await settled();
+  const late = batch(h, { ...shop, "ankylo-timeout": "100ms" });
+  const revoked = batch(h, shop);
+  await settled();
+  h.clock.advance(100);
+  await problem(await late, 429, "overloaded");
+  const change = { step: "revoke", id: "shop", withMade: false } as const;
+  await h.cluster.run({ kind: "access", change });
+  await problem(await batch(h, shop), 401, "unauthorized");
+  calls.open();
+  await Promise.all(first);
+  await problem(await revoked, 401, "unauthorized");
+  equal(calls.count, first.length);
+});
 
-Deno.test(
-  "batches that wait are refused, and write nothing, while their tenant reads no answers",
-  withOneFront(async () => {
-    const limits = { readSizeBytesInFlightMax: 1, answerSizeBytesInFlightMax: 1 };
-    const h = harness({ tokens, ...limits });
-    await h.send("PUT", "/v1/kv/k0", { body: new Uint8Array(600_000), headers: bob });
-    const calls = heldUp(h, "batch");
-    const answers = Array.from({ length: 3 }, () => batch(h, alice));
-    await settled();
-    h.clock.yield = () => new Promise((resolve) => setImmediate(resolve));
-    calls.open();
-    const [unread, ...others] = await Promise.all(answers);
-    for (const other of others) await problem(other, 429, "overloaded");
-    equal(calls.count, 1);
-    await unread.body?.cancel();
-    await settled();
-  }),
-);
+Deno.test("batches that wait are refused, and write nothing, while their tenant reads no answers", async () => {
+  const limits = { readSizeBytesInFlightMax: 1, answerSizeBytesInFlightMax: 1 };
+  const h = harness({ tokens, ...limits });
+  await h.send("PUT", "/v1/kv/k0", { body: new Uint8Array(600_000), headers: bob });
+  const calls = heldUp(h, "batch");
+  const first = Array.from({ length: servingCount() }, () => batch(h, alice));
+  await settled();
+  const waiting = Array.from({ length: 6 }, () => batch(h, alice));
+  await settled();
+  h.clock.yield = () => new Promise((resolve) => setImmediate(resolve));
+  calls.open();
+  for (const answer of waiting) await problem(await answer, 429, "overloaded");
+  equal(calls.count, first.length);
+  for (const { body } of await Promise.all(first)) await body?.cancel().catch(() => undefined);
+  await settled();
+});
