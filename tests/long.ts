@@ -1,8 +1,9 @@
 /**
  * `deno task long [--minutes M]`: the long tests (`share.ts`), file after file on all cores.
  *
- * All files together have M minutes, whatever is added later: each gets an equal part of the time that is
- * left. The commit draws their order. Without `--minutes` every test runs all of its cases.
+ * All files together have M minutes: each gets an equal part of the time that is left, and a second at
+ * least, so that none is left out. The commit draws their order. Without `--minutes` every test runs all
+ * of its cases.
  *
  * @module
  */
@@ -52,8 +53,7 @@ if (import.meta.main) {
       const leftSeconds = (endMs - performance.now()) / 1_000;
       const seconds = leftSeconds * Math.min(1, laneCount / left.length);
       const [path] = left.splice(random.below(left.length), 1);
-      if (seconds <= 0) print(`No time is left for ${path}`);
-      else if (!await runFile(path, seconds)) failed.push(path);
+      if (!await runFile(path, Math.max(1, seconds))) failed.push(path);
     }
   }));
   for (const path of failed) print(`FAILED ${path}`);
