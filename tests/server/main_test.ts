@@ -124,29 +124,28 @@ Deno.test("a failed sync ends the process with 70, and acknowledges nothing", as
 
 Deno.test("a second signal ends the process at once", async () => {
   await withFolder(async (folder) => {
-    const serve = await spawnServe(folder, ["--stop-timeout", "60s"]);
-    const { hostname, port } = new URL(serve.url);
-    using connection = await Deno.connect({ hostname, port: Number(port) });
-    // A body that never comes to its end keeps the request in flight.
-    const head =
-      "PUT /v1/kv/a HTTP/1.1\r\nhost: localhost\r\nankylo-timeout: 60s\r\ncontent-length: 9\r\n\r\n1";
-    await connection.write(new TextEncoder().encode(head));
-    await untilInWork(serve.url, 1);
-    serve.child.kill("SIGTERM");
-    let isReady = true;
-    while (isReady) {
-      isReady = await fetch(`${serve.url}/readyz`)
-        .then(async (response) => (await response.body?.cancel(), response.ok), () => false);
-    }
-    const finished = serve.finish();
-    let isRunning = true;
-    finished.then(() => isRunning = false, () => {});
+    const { child, url, finish } = await spawnFailing(folder, `${folder}/broken`);
+    // Only a disk that hangs makes a stop last. A body that never ends holds it up for 2 s.
+    Deno.writeTextFileSync(`${folder}/next`, "hang");
+    Deno.renameSync(`${folder}/next`, `${folder}/broken`);
+    const headers = { "ankylo-timeout": "60s" };
+    const put = fetch(`${url}/v1/kv/a`, { method: "PUT", body: "1", headers })
+      .then((answer) => answer.text()).catch(() => {});
+    await untilInWork(url, 1);
+    const hasEnded = (signal: Deno.Signal) => {
+      try {
+        child.kill(signal);
+        return false;
+      } catch {
+        return true;
+      }
+    };
+    child.kill("SIGTERM");
     // A signal within a moment counts as the first one.
-    while (isRunning) {
-      serve.child.kill("SIGINT");
-      await fetch(`${serve.url}/livez`).catch(() => {});
-    }
-    equal((await finished).code, 130);
+    await until("the end", () => Promise.resolve(hasEnded("SIGINT")))
+      .finally(() => hasEnded("SIGKILL"));
+    equal((await finish()).code, 130);
+    await put;
   });
 });
 

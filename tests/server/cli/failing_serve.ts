@@ -1,5 +1,6 @@
 /**
- * A process like `ankylo serve`, over a disk whose syncs fail once a file called `broken` is there.
+ * A process like `ankylo serve`, over a disk whose syncs fail once a file called `broken` is there. If that file
+ * says `hang`, they never end.
  *
  * Arguments: the data folder, and the path of that file.
  *
@@ -17,10 +18,11 @@ class FailingDisk extends DenoDisk {
   override open(path: string, mode: OpenMode): DiskFile {
     const file = super.open(path, mode);
     const sync = file.sync.bind(file);
-    file.sync = () =>
-      this.exists(brokenPath)
-        ? Promise.reject(new DiskError("io", `Cannot sync ${path}: it broke`))
-        : sync();
+    file.sync = () => {
+      if (!this.exists(brokenPath)) return sync();
+      if (Deno.readTextFileSync(brokenPath) === "hang") return new Promise(() => {});
+      return Promise.reject(new DiskError("io", `Cannot sync ${path}: it broke`));
+    };
     return file;
   }
 }
