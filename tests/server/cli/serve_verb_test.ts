@@ -100,10 +100,21 @@ Deno.test("runServer() stops at SIGHUP if its terminal is gone", async () => {
       },
       write: () => Promise.resolve(ready.resolve()),
     };
+    // A real signal would reach the tests that run beside this one, and end their `ankylo lock`.
+    const listeners = new Map<Deno.Signal, () => void>();
+    const { addSignalListener, removeSignalListener } = Deno;
+    using undo = new DisposableStack();
+    undo.defer(() => Object.assign(Deno, { addSignalListener, removeSignalListener }));
+    Object.assign(Deno, {
+      addSignalListener: listeners.set.bind(listeners),
+      removeSignalListener: listeners.delete.bind(listeners),
+    });
     const running = runServer({ config, io: terminal, parts: { logger: silentLogger } });
     await ready.promise;
     isThere = false;
-    Deno.kill(Deno.pid, "SIGHUP");
+    const hangUp = listeners.get("SIGHUP");
+    ok(hangUp);
+    hangUp();
     equal(await running, 0);
   });
 });
