@@ -5,7 +5,7 @@
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { autoFrontCount } from "../../../server/threads/front_count.ts";
-import { isLongRun } from "../../share.ts";
+import { isLongRun, withShare } from "../../share.ts";
 import { Audited } from "../access/audit_fixture.ts";
 import { grant } from "../access/made_tokens.ts";
 import { withFronts } from "../application.ts";
@@ -145,20 +145,38 @@ Deno.test(
   }),
 );
 
-for (const frontCount of [1, 3]) {
-  Deno.test({
-    name: `the tests of the routes pass with fronts: ${frontCount}`,
-    ignore: !isLongRun,
-    async fn() {
-      const folders = ["routes", "middleware", "access", "forwarding", "kv_connect"];
-      const files = ["app", "api", "api_listener", "main"].map((name) => `${name}_test.ts`);
-      const paths = [...folders, ...files].map((name) => `tests/server/${name}`);
-      const { success, stdout } = await new Deno.Command(Deno.execPath(), {
-        args: ["test", "-A", "--no-check", "--no-prompt", ...paths],
-        cwd: new URL("../../../", import.meta.url),
-        env: { ANKYLO_FRONTS: String(frontCount), ANKYLO_TEST_SECONDS: "0", ANKYLO_TEST_CASE: "0" },
-      }).output();
-      ok(success, new TextDecoder().decode(stdout).slice(-8_000));
+/** Runs test files with fronts. A failure shows the command, and all output but the tests that have passed. */
+async function passWithFronts(count: number, paths: readonly string[]): Promise<void> {
+  const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
+    args: ["test", "-A", "--no-check", "--no-prompt", ...paths],
+    cwd: new URL("../../../", import.meta.url),
+    env: {
+      ANKYLO_FRONTS: String(count),
+      ANKYLO_TEST_SECONDS: "0",
+      ANKYLO_TEST_CASE: "0",
+      NO_COLOR: "1",
+      // Else glibc clears the shared memory of each application, of which a test touches a few pages.
+      MALLOC_MMAP_THRESHOLD_: String(4 * 2 ** 20),
     },
-  });
+  }).output();
+  const [output, errors] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
+  const left = output.replaceAll(/^.* \.\.\. (ok|ignored) \(.*\n/gm, "");
+  const command = `ANKYLO_FRONTS=${count} deno test -A ${paths.join(" ")}`;
+  ok(success, `Again: ${command}\n${errors}\n${left}`);
 }
+
+for (const count of [1, 3]) {
+  Deno.test(
+    `the tests of the routes pass with fronts: ${count}`,
+    { ignore: !isLongRun },
+    () => passWithFronts(count, ["tests/server/threads/route_tests.ts"]),
+  );
+}
+
+Deno.test(
+  "the tests of the process and its listener pass with fronts",
+  withShare(isLongRun ? 1 : 0, async (share) => {
+    const paths = ["tests/server/main_test.ts", "tests/server/api_listener_test.ts"];
+    for (const count of share.of([1, 3])) await passWithFronts(count, paths);
+  }),
+);

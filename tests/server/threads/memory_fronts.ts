@@ -14,6 +14,16 @@ import { serveDatabase } from "../../../server/threads/served_database.ts";
 import type { Database } from "../../../sharding/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 
+const openFronts: MemoryFronts[] = [];
+
+/** Ends all fronts of this isolate. An open port keeps its application and all its data in memory. */
+export function closeMemoryFronts(): void {
+  for (const fronts of openFronts.splice(0)) {
+    for (const { port } of fronts.all) port.close();
+    fronts.deliver();
+  }
+}
+
 /** The fronts of an application. */
 export class MemoryFronts {
   readonly host: FrontHost;
@@ -36,6 +46,7 @@ export class MemoryFronts {
     const serve = (port: Port) =>
       serveDatabase(port, { database: database as Database, clock: quiet });
     this.#server = server;
+    openFronts.push(this);
     this.host = new FrontHost({ server, commons, app, handle, serve });
     for (let number = 1; number <= commons.frontCount; number++) this.start(number);
     closing.addEventListener("abort", () => this.deliver());

@@ -1,0 +1,19 @@
+/**
+ * The tests of all routes in one isolate. `front_test.ts` runs them with fronts:
+ *
+ * ```
+ * ANKYLO_FRONTS=3 deno test -A tests/server/threads/route_tests.ts
+ * ```
+ *
+ * @module
+ */
+import { loadTests, testFiles } from "../../together.ts";
+import { closeMemoryFronts } from "./memory_fronts.ts";
+
+Deno.test.afterEach(closeMemoryFronts);
+
+const folders = ["routes", "middleware", "access", "forwarding", "kv_connect"];
+await loadTests([
+  ...folders.flatMap((folder) => testFiles(`tests/server/${folder}`)),
+  ...["app", "api"].map((name) => `tests/server/${name}_test.ts`),
+]);
