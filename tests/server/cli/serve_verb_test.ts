@@ -112,9 +112,9 @@ Deno.test("runServer() stops at SIGHUP if its terminal is gone", async () => {
     const running = runServer({ config, io: terminal, parts: { logger: silentLogger } });
     await ready.promise;
     isThere = false;
-    const hangUp = listeners.get("SIGHUP");
-    ok(hangUp);
-    hangUp();
+    const onHangUp = listeners.get("SIGHUP");
+    ok(onHangUp);
+    onHangUp();
     equal(await running, 0);
   });
 });
