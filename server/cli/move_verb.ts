@@ -35,8 +35,8 @@ type Zoned = Record<"name" | "zone", string>;
 const lookMs = 200;
 /** Looks after which a node that has not heard of the moves surely has. */
 const lookCountMin = 10;
-/** Looks after which the cluster has surely begun the moves that it can make by itself. */
-const idleLookCountMax = 25;
+/** Looks after which the cluster has surely begun its own moves. It waits up to 11 s for threads that arrive. */
+const idleLookCountMax = 60;
 const safeReplicaCount = 3;
 
 export function addMove(program: Command, io: CliIo): void {

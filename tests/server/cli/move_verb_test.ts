@@ -84,13 +84,14 @@ Deno.test("move and rebalance send nothing if they are used wrongly", async () =
 
 Deno.test("drain --shards waits until the node has none", async () => {
   using _ = shortPauses();
-  const shown = showing(before, during, after);
+  // Right after a start of threads, no move begins for 11 s.
+  const shown = showing(...Array(55).fill(before), during, after);
   const answer = (request: { method: string; path: string }) =>
     request.path === "/v1/cluster" ? Response.json({ removed: "" }) : shown(request);
   await withStub(answer, async (run, sent) => {
     equal((await run(["drain", "n1", "--shards"])).stdout, "done\n");
     deepEqual(JSON.parse(sent[0].body), { name: "n1", shards: true });
-    equal(sent.filter(({ path }) => path === "/v1/shards").length, 3);
+    equal(sent.filter(({ path }) => path === "/v1/shards").length, 57);
   });
 });
 
