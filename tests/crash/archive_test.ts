@@ -30,7 +30,7 @@ async function write(
 async function nameMoment(server: ServerProcess, name: string): Promise<void> {
   for (;;) {
     const url = `${server.url}/v1/admin/restore-points?name=${name}`;
-    const response = await fetch(url, { method: "POST" });
+    const response = await fetch(url, { method: "POST", headers: { "ankylo-timeout": "1m" } });
     const text = await response.text();
     if (response.status === 200) return;
     ok([404, 409, 422, 503].includes(response.status), `${response.status} ${text}`);

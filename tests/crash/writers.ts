@@ -1,6 +1,6 @@
 /**
  * Writers that note which writes were acknowledged. Each owns its keys, so that after a crash a key holds
- * the last acknowledged value or the one that was on its way.
+ * the last acknowledged value, or a later one whose outcome is not known.
  *
  * @module
  */
@@ -12,11 +12,6 @@ export const smallTree: readonly string[] = [
   ...["--memtable-size", "64KiB", "--memory-budget", "2MiB", "--block-size", "1KiB"],
 ];
 
-interface KeyState {
-  acknowledged: string | undefined;
-  onItsWay: string | undefined;
-}
-
 /** Options of one run of the writers. */
 export interface WritersOptions {
   /** Makes the keys differ from those of other rounds. */
@@ -27,17 +22,19 @@ export interface WritersOptions {
 
 /** Writers and the answers they got. */
 export class Writers {
-  readonly #keys = new Map<string, KeyState>();
+  /** The values that each key may have, the acknowledged one first. Undefined stands for none. */
+  readonly #keys = new Map<string, (string | undefined)[]>();
   /** Acknowledged writes, in the order of the answers. */
   readonly acknowledged: { readonly key: string; readonly value: string }[] = [];
   /** Statuses of all answers. */
   readonly statuses = new Set<number>();
   #isOver = false;
 
-  /** Resolves after `count` more acknowledged writes, or once the disk is full. */
+  /** Resolves after `count` more acknowledged writes, or once the disk is full. @throws if no writer is left. */
   async until(count: number): Promise<void> {
     const wanted = this.acknowledged.length + count;
     while (this.acknowledged.length < wanted && !this.statuses.has(507)) {
+      ok(!this.#isOver, "All writers have lost their connections");
       await new Promise((resolve) => setTimeout(resolve, 1));
     }
   }
@@ -59,24 +56,23 @@ export class Writers {
       }
     });
     await Promise.all(writers);
+    this.#isOver = true;
   }
 
   /** Reads every key back and compares. */
   async check(server: ServerProcess): Promise<void> {
-    for (const [key, state] of this.#keys) {
+    for (const [key, possible] of this.#keys) {
       const found = await get(server, key);
-      const isRight = found === state.acknowledged || found === state.onItsWay;
-      ok(isRight, `${key} is ${found}, acknowledged was ${state.acknowledged}`);
+      ok(possible.includes(found), `${key} is ${found}, acknowledged was ${possible[0]}`);
       // A value that was read once must be there the next time too.
-      this.#keys.set(key, { acknowledged: found, onItsWay: undefined });
+      this.#keys.set(key, [found]);
     }
   }
 
   /** @returns False if the connection broke. */
   async #write(server: ServerProcess, key: string, value: string): Promise<boolean> {
-    const state = this.#keys.get(key) ?? { acknowledged: undefined, onItsWay: undefined };
-    this.#keys.set(key, state);
-    state.onItsWay = value;
+    const before = this.#keys.get(key) ?? [undefined];
+    this.#keys.set(key, [...before, value]);
     let status: number;
     try {
       status = await put(server, key, value);
@@ -85,12 +81,9 @@ export class Writers {
       return false;
     }
     this.statuses.add(status);
-    if (status === 200) {
-      state.acknowledged = value;
-      this.acknowledged.push({ key, value });
-    }
+    if (status === 200) this.acknowledged.push({ key, value });
     // 504 leaves the outcome open; after every other refusal nothing was applied.
-    if (status !== 504) state.onItsWay = undefined;
+    if (status !== 504) this.#keys.set(key, status === 200 ? [value] : before);
     return true;
   }
 }
