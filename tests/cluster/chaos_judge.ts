@@ -200,7 +200,9 @@ async function readAll(node: NodeProcess, query: string): Promise<Page["entries"
 }
 
 async function readPage(node: NodeProcess, query: string): Promise<Page> {
-  const response = await node.ask(`/v1/kv?${query}`, { headers: { "ankylo-timeout": "30s" } });
+  const ask = () => node.ask(`/v1/kv?${query}`, { headers: { "ankylo-timeout": "30s" } });
+  // A front may come back seconds after its fault. The main thread then closes its own connections.
+  const response = await ask().catch(ask);
   const body = await response.text();
   equal(response.status, 200, body);
   return JSON.parse(body);

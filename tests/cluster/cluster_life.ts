@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { equal } from "node:assert/strict";
+import { AssertionError, equal } from "node:assert/strict";
 import type { ClusterPicture } from "./cluster_processes.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
 import type { NodeProcess } from "./node_process.ts";
@@ -19,6 +19,17 @@ export async function until(
     if (performance.now() > endMs) throw new Error(`Cannot wait longer for ${what}`);
     await new Promise((resolve) => setTimeout(resolve, pollMs));
   }
+}
+
+/** Repeats assertions about a view that leaves out whoever is slow to tell. @throws the last failure. */
+export async function untilHolds(check: () => void | Promise<void>): Promise<void> {
+  let failure: unknown;
+  await until("a view", () =>
+    Promise.try(check).then(() => true, (error) => {
+      failure = error;
+      if (error instanceof AssertionError) return false;
+      throw error;
+    })).catch(() => Promise.reject(failure));
 }
 
 /** Writes a value through a node; tried again while the node says that nothing was applied. */
@@ -39,7 +50,9 @@ export async function get(
   key: string,
   query = "",
 ): Promise<string | undefined> {
-  const response = await fetch(`${node.url}/v1/kv/${key}${query}`);
+  // On a busy machine an election may outlast the usual deadline.
+  const headers = { "ankylo-timeout": "30s" };
+  const response = await fetch(`${node.url}/v1/kv/${key}${query}`, { headers });
   const text = await response.text();
   if (response.status === 404) return undefined;
   equal(response.status, 200, text);
@@ -68,14 +81,23 @@ export function untilState(
   );
 }
 
-/** Has an administrator's verb done. @throws where it is refused. */
+/** Has an administrator's verb done, also over an election or another change. @throws where it is refused. */
 export async function administer(node: NodeProcess, verb: string, body: unknown): Promise<void> {
-  const response = await fetch(`${node.url}/v1/admin/cluster/${verb}`, {
-    method: "POST",
-    body: JSON.stringify(body),
-    headers: { "content-type": "application/json", "ankylo-timeout": "20s" },
+  let mayBeDone = false;
+  await until(`the order to ${verb}`, async () => {
+    const response = await fetch(`${node.url}/v1/admin/cluster/${verb}`, {
+      method: "POST",
+      body: JSON.stringify(body),
+      headers: { "content-type": "application/json", "ankylo-timeout": "20s" },
+    });
+    const { code, detail } = await response.json();
+    mayBeDone ||= code === "outcome_unknown";
+    if (["no_leader", "outcome_unknown", "changing"].includes(code)) return false;
+    // A second one is refused, if the first was done. The caller waits for its effect.
+    const isSecond = mayBeDone && ["refused", "not_found"].includes(code);
+    if (!isSecond) equal(response.status, 200, `${code}: ${detail}`);
+    return true;
   });
-  equal(response.status, 200, await response.text());
 }
 
 /** Returns the kinds of all events so far, oldest first. */

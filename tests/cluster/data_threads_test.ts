@@ -9,7 +9,7 @@ import { freePorts } from "../free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
 import { isLongRun } from "../share.ts";
 import { whenProtected } from "./chaos_judge.ts";
-import { until } from "./cluster_life.ts";
+import { until, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 import { NodeProcess } from "./node_process.ts";
 
@@ -54,6 +54,11 @@ async function refusesStart(node: NodeProcess, more: readonly string[], reason: 
   await until("its end", () => Promise.resolve(node.state === "down"));
   match(node.lines.join("\n"), reason);
   equal(node.crashCodes.pop(), 1);
+}
+
+/** The log has another pipe than the line `ready`, and may come after it. */
+function untilLogged(node: NodeProcess, wanted: RegExp): Promise<void> {
+  return untilHolds(() => match(node.lines.join("\n"), wanted));
 }
 
 /** Runs a command line, which must succeed. */
@@ -130,12 +135,11 @@ Deno.test(
     match(await run(node, "members"), /a .* data [^]*└ a\.2 .* thread [^]*└ a\.3 [^]*└ a\.4 /);
     const { members } = await json(node, "/v1/cluster");
     deepEqual([members.length, members[0].shardCount, members[0].threads.length], [1, 4, 4]);
-    const { nodes: [own, ...others], problems } = await json(node, "/v1/overview");
-    deepEqual([own.threadCount, own.shardCount, own.leadsCount, others], [4, 4, 4, []]);
-    ok(
-      problems.every(({ code }: { code: string }) => code === "disk_filling") &&
-        problems.length < 2,
-    );
+    await untilHolds(async () => {
+      const { nodes: [own, ...others], problems } = await json(node, "/v1/overview");
+      deepEqual([own.threadCount, own.shardCount, own.leadsCount, others], [4, 4, 4, []]);
+      match(problems.map(({ code }: { code: string }) => code).join(), /^(disk_filling)?$/);
+    });
     match(await run(node, "gen compose"), /ANKYLO_DATA_THREADS: "4"/);
     await run(node, "vacuum");
     equal(JSON.parse(await run(node, "check --indexes --output json")).shardCount, 4);
@@ -170,6 +174,7 @@ Deno.test("Threads are added and taken away, and no start leaves data out", long
   await start(node, threads(3));
   await run(node, "drain a.3 --shards");
   await run(node, "remove a.3");
+  await untilLogged(node, /"node_removed","thread":"a\.3"/);
   await until("a replica", async () => (await json(node, "/replica")).replica);
   await node.stop();
   await start(node, threads(2));
@@ -180,7 +185,7 @@ Deno.test("Threads are added and taken away, and no start leaves data out", long
   // It has had the only copy of a shard.
   Deno.renameSync(`${folder}/2`, `${site.directory}/away`);
   await start(node, threads(2));
-  match(node.lines.join("\n"), /"join_refused","thread":"a\.2".*no majority without a\.2/);
+  await untilLogged(node, /"join_refused","thread":"a\.2".*no majority without a\.2/);
   ok((await json(node, "/v1/overview")).canWrite === false);
   await node.stop();
   Deno.removeSync(`${folder}/2`, { recursive: true });
@@ -278,10 +283,7 @@ Deno.test("Threads keep strangers out, change their key, and have one audit", lo
   await untilSpread(node, 2);
   const stranger = site.node("b", ["--join", `127.0.0.1:${node.setting.peerPort + 1}`]);
   stranger.start();
-  await until(
-    "a refusal",
-    () => Promise.resolve(stranger.lines.some((line) => /secret/.test(line))),
-  );
+  await untilLogged(stranger, /secret/);
   await stranger.kill();
   equal((await json(node, "/v1/cluster")).members.length, 1);
   await node.stop();

@@ -10,7 +10,7 @@ import { wordsOf } from "../../server/cli/shell_verb.ts";
 import { freePorts } from "../free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
 import { isLongRun } from "../share.ts";
-import { get, put, until } from "./cluster_life.ts";
+import { get, put, until, untilHolds } from "./cluster_life.ts";
 import { ClusterProcesses } from "./cluster_processes.ts";
 import { NodeProcess } from "./node_process.ts";
 
@@ -249,7 +249,7 @@ Deno.test({
       // So few tables come that no merge begins by itself. The witness has entries that nobody has flushed.
       for (const node of nodes.slice(0, 2)) await run(node, "vacuum");
       await roll(newLine + oldLine, [nodes[1]]);
-      match(await run(nodes[0], "status"), /n2 .*the-former-key \d/);
+      await untilHolds(async () => match(await run(nodes[0], "status"), /n2 .*the-former-key \d/));
       // Too early: the tables have the old key.
       const [, early] = nodes;
       const hashes = () =>

@@ -12,7 +12,7 @@ import { runCommand } from "../command_process.ts";
 import { freePorts } from "../free_ports.ts";
 import { cli } from "../server/cli/harness.ts";
 import { isLongRun, withShare } from "../share.ts";
-import { get, put, until } from "./cluster_life.ts";
+import { get, put, until, untilHolds } from "./cluster_life.ts";
 import { NodeProcess } from "./node_process.ts";
 
 /** The processes and the folder of one test. */
@@ -185,7 +185,7 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
     await untilLink(east, /^refused certificate/);
     await run(east, `link set west --ca ${authority}`);
     await untilLink(east, /^refused token/);
-    match(await run(east, "status"), /The link to west is refused/);
+    await untilHolds(async () => match(await run(east, "status"), /The link to west is refused/));
     await run(east, `link set west --peer-token-file ${tokens}`);
     await runCommand("put", "a", "1", "--url", url, "--tls-ca", authority, "--token", "s3cr3t");
     await untilHas(east, "a", "1");

@@ -15,6 +15,8 @@ export interface ApiOptions {
   readonly token?: string;
   /** The whole header, for another kind of server. */
   readonly authorization?: string;
+  /** Time for each request, as in `1m`; the node's default if left out. */
+  readonly timeout?: string;
 }
 
 /** Options of a request. */
@@ -69,9 +71,12 @@ export class Api {
   readonly url: string;
   readonly #headers: Readonly<Record<string, string>>;
 
-  constructor({ url, token, authorization = token && `Bearer ${token}` }: ApiOptions) {
+  constructor({ url, token, authorization = token && `Bearer ${token}`, timeout }: ApiOptions) {
     this.url = url;
-    this.#headers = authorization === undefined ? {} : { authorization };
+    this.#headers = {
+      ...authorization && { authorization },
+      ...timeout && { "ankylo-timeout": timeout },
+    };
   }
 
   /** Sends a request, whatever it is answered. */

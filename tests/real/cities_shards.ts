@@ -79,7 +79,7 @@ export async function runCitiesOnShards(
         const { country } = all[Math.max(0, versions.size - 1)];
         const prefix = `city/${country}/`;
         const before = [...versions.keys()].filter((key) => key.startsWith(prefix));
-        const keys = (await new Api(other).list(prefix, { limit: 500 })).map(({ key }) => key);
+        const keys = (await patient(other).list(prefix, { limit: 500 })).map(({ key }) => key);
         const listed = new Set(keys);
         equal(listed.size, keys.length, `${prefix} has a key twice`);
         equal(before.find((key) => !listed.has(key)), undefined);
@@ -98,7 +98,7 @@ export async function runCitiesOnShards(
       () => Promise.resolve([...Deno.readDirSync(groups)].length === 1),
     );
     for (const node of [killed, drained]) {
-      compareEntries(await new Api(node).stream("city/"), inKeyOrder(all));
+      compareEntries(await patient(node).stream("city/"), inKeyOrder(all));
     }
     await watcher.untilVersion([...versions.values()].sort().at(-1) ?? "");
     const told = watcher.commits.flatMap(({ events }) => events);
@@ -110,6 +110,11 @@ export async function runCitiesOnShards(
     await watcher.close();
     await cluster.remove();
   }
+}
+
+/** Returns a client that waits: with one node killed, a shard has no leader while another one stalls. */
+function patient({ url }: NodeProcess): Api {
+  return new Api({ url, timeout: "1m" });
 }
 
 /** Writes places through one node after the other, under one identity, until all are acknowledged. */
@@ -147,5 +152,5 @@ function untilSettled(node: NodeProcess, isWanted: (shards: Shard[]) => boolean)
 }
 
 async function shardsAt(node: NodeProcess): Promise<Shard[]> {
-  return (await new Api(node).json<{ shards: Shard[] }>("GET", "/v1/shards")).shards;
+  return (await patient(node).json<{ shards: Shard[] }>("GET", "/v1/shards")).shards;
 }

@@ -99,7 +99,8 @@ export async function checkExpiry(run: TimeRun): Promise<void> {
   const put = await editor.put(key, { is: "here" }, "?ttl=1s");
   run.noteCommit(put, [key]);
   const path = keyPath(key);
-  const found = await editor.send("GET", path);
+  // The second may be over already.
+  const found = await editor.send("GET", `${path}?at=${put}`);
   ok(found.headers.has("expires"));
   const isExpire = ({ op }: WatchedEvent) => op === "expire";
   await watcher.until(

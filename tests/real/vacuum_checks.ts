@@ -68,14 +68,18 @@ async function checkCountry(run: TimeRun, country: string): Promise<void> {
 
 /** A past that is gone is told as such, and what is left is named and can be read. */
 async function checkGone(run: TimeRun, path: string): Promise<void> {
-  const { status, body } = await run.importer.send("GET", path);
-  equal(status, 410, `${path}: ${body}`);
-  const { code, oldest } = JSON.parse(body);
-  equal(code, "version_vacuumed");
-  ok(oldest > run.moments[2].at && oldest <= newestOf(run), `${oldest} is the oldest`);
   const again = new URL(path, run.server.url);
-  again.searchParams.set("at", oldest);
-  const answer = await run.importer.send("GET", again.pathname + again.search);
+  let answer = await run.importer.send("GET", path);
+  let [before, count] = [run.moments[2].at, 0];
+  // Every few seconds the horizon moves on by itself, also between two requests.
+  do {
+    equal(answer.status, 410, `${path}: ${answer.body}`);
+    const { code, oldest } = JSON.parse(answer.body);
+    equal(code, "version_vacuumed");
+    ok(oldest > before && oldest <= newestOf(run), `${oldest} is the oldest after ${before}`);
+    again.searchParams.set("at", before = oldest);
+    answer = await run.importer.send("GET", again.pathname + again.search);
+  } while (answer.status === 410 && ++count < 3);
   equal(answer.status, 200, answer.body);
 }
 
