@@ -175,7 +175,7 @@ for (const count of [1, 3]) {
 
 Deno.test(
   "the tests of the process and its listener pass with fronts",
-  withShare(isLongRun ? 1 : 0, async (share) => {
+  withShare(isLongRun ? 2 : 0, async (share) => {
     const paths = ["tests/server/main_test.ts", "tests/server/api_listener_test.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),
