@@ -96,6 +96,11 @@ const registerCount = 6;
 
 const timeoutText = "4s";
 const requestMsMax = 6_000;
+/**
+ * `fetch` sends a request again if a connection of its pool closes without an answer. A node whose front has ended
+ * takes it, and the client would hear only of the second one. So each write has a new connection.
+ */
+const unpooled = Deno.createHttpClient({ poolMaxIdlePerHost: 0 });
 
 /** Notes without anything in them. */
 export function noNotes(): ChaosNotes {
@@ -256,6 +261,7 @@ export async function ask(
       body: given.body,
       headers: { ...given.headers, "ankylo-timeout": timeoutText },
       signal: AbortSignal.timeout(requestMsMax),
+      ...method !== "GET" && { client: unpooled },
     });
     const body = await response.text();
     const { status } = response;
@@ -269,7 +275,6 @@ export async function ask(
     return { status, body, etag: response.headers.get("etag"), code };
   } catch {
     note(stage, 0);
-    // Even a refused connection may be the second one that `fetch` has tried.
     await sleep(100);
     return { status: 0, body: "", etag: null, code: "" };
   }

@@ -47,11 +47,22 @@ export function whyNotLinearizable(events: readonly RegisterEvent[]): string | u
   const order = new Search(operations).run();
   if (order === undefined) return undefined;
   const { required } = operations;
-  const lines = required.slice(Math.max(0, order - 4), order + 12).map(({ event }) =>
+  // A value may stem from a write that is long past, or was refused.
+  const near = required.slice(Math.max(0, order - 4), order + 12).map(({ event }) => event);
+  const value = valueOf(required[order].event);
+  const shown = events
+    .filter((event) => near.includes(event) || (value !== undefined && valueOf(event) === value))
+    .sort((left, right) => left.startMs - right.startMs);
+  const lines = shown.map((event) =>
     `${event.startMs.toFixed(1)}-${event.endMs.toFixed(1)} client ${event.client} ` +
     `${event.outcome} ${JSON.stringify(event.operation)}`
   );
   return `${events[0]?.key} is not linearizable about\n${lines.join("\n")}`;
+}
+
+function valueOf({ operation }: RegisterEvent): Value {
+  if (operation.kind === "delete") return undefined;
+  return operation.kind === "cas" ? operation.to : operation.value;
 }
 
 function operationsOf(events: readonly RegisterEvent[]): Operations {
