@@ -225,6 +225,8 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     executor.close();
     throw error;
   }
+  // A lone node takes writes at once. It must not tell the next request that the cluster has no members.
+  await node.cluster.created;
   const { leaderless, damage } = node.cluster;
   if (transport === undefined && damage === undefined && leaderless !== undefined) {
     await node.close();

@@ -86,6 +86,8 @@ const goneLookMs = 50;
 export class ClusterControl implements ClusterAdmin {
   /** Set by the owner of the data. */
   damage: string | undefined;
+  /** Resolves once this node, if it leads a new cluster, has written the members table or failed to. */
+  created: Promise<void> = Promise.resolve();
   readonly #parts: ClusterParts;
   readonly #keeper: ClusterKeeper;
   readonly #peers: PeerBook;
@@ -546,7 +548,7 @@ export class ClusterControl implements ClusterAdmin {
     this.#lags.get(group)?.roleChanged();
     if (!isLeader || this.#isStopped) return;
     const { groupId } = group;
-    if (group === this.#parts.metaGroup) this.#inBackground(this.#create());
+    if (group === this.#parts.metaGroup) this.created = this.#inBackground(this.#create());
     const { identity, clock, machine } = this.#parts;
     const kind = why.startsWith("transfer") ? "transfer" : "election";
     // Raft knows a node only by its id.
@@ -573,11 +575,12 @@ export class ClusterControl implements ClusterAdmin {
     return await proposeMeta(this.#parts, { ...command, goneIds }, { deadlineMs });
   }
 
-  #inBackground(work: Promise<unknown>): void {
+  #inBackground(work: Promise<unknown>): Promise<void> {
     const { logger } = this.#parts;
     const ended = work.then(() => {}, (error) => {
       if (!this.#isStopped) logger.log("info", "cluster_note_lost", { reason: String(error) });
     }).finally(() => this.#background.delete(ended));
     this.#background.add(ended);
+    return ended;
   }
 }

@@ -67,7 +67,7 @@ export class Node {
   /** Client operations. Must not be used if `cluster.holdsData` is false. */
   readonly database: Database;
   /** The node's cluster. A lone node is a cluster of one. */
-  readonly cluster: ClusterAdmin & { standings(): Standings };
+  readonly cluster: ClusterAdmin & { readonly created: Promise<void>; standings(): Standings };
   /** The archives of the cluster, and the work of this node for them. */
   readonly archives: ArchiveAdmin;
   /** The links of the cluster to others. */

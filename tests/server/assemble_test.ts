@@ -24,7 +24,10 @@ Deno.test("assemble() opens the node over the disk it is given, and a failed syn
   await withFolder(async (folder) => {
     const host = new DenoDisk();
     let isBroken = false;
-    const failing = breakableDisk(host, () => isBroken);
+    const failing = diskWithSync(host, (file) => {
+      if (!isBroken) return file.sync();
+      return Promise.reject(new DiskError("io", `Cannot sync ${file.path}: it broke`));
+    });
     const fatal: unknown[] = [];
     const config = readConfig({
       flags: { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode },
@@ -46,6 +49,24 @@ Deno.test("assemble() opens the node over the disk it is given, and a failed syn
     match(String(fatal[0]), /sync/);
     await server.stop();
     equal(host.openFileCount, 0);
+  });
+});
+
+Deno.test("assemble() starts a new lone node as a member of its cluster, also on a slow disk", async () => {
+  await withFolder(async (folder) => {
+    const disk = diskWithSync(new DenoDisk(), async (file) => {
+      await new Promise((resolve) => setTimeout(resolve, 20));
+      await file.sync();
+    });
+    const config = readConfig({
+      flags: { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode },
+    });
+    const server = createServer({ config, parts: { disk, logger: silentLogger } });
+    await server.start();
+    const answer = await server.fetch(new Request("http://localhost/v1/cluster"));
+    const { members, metaLeader } = await answer.json();
+    await server.stop();
+    deepEqual([members.length, metaLeader], [1, "node1"]);
   });
 });
 
@@ -170,26 +191,20 @@ for (const [which, index] of [["smallest", 0], ["largest", 1]] as const) {
   });
 }
 
-/** Returns the disk, whose syncs fail from when `isBroken` says so. */
-function breakableDisk(disk: Disk, isBroken: () => boolean): Disk {
-  return new Proxy(disk, {
-    get(target, name) {
-      if (name === "open") {
-        return (...args: Parameters<Disk["open"]>) => brokenFile(disk.open(...args), isBroken);
-      }
-      const member: unknown = Reflect.get(target, name, target);
-      return typeof member === "function" ? member.bind(target) : member;
+/** Returns the disk, with another sync for its files. */
+function diskWithSync(disk: Disk, sync: (file: DiskFile) => Promise<void>): Disk {
+  return replaced(disk, {
+    open: (...args) => {
+      const file = disk.open(...args);
+      return replaced(file, { sync: () => sync(file) });
     },
   });
 }
 
-function brokenFile(file: DiskFile, isBroken: () => boolean): DiskFile {
-  return new Proxy(file, {
+function replaced<Whole extends object>(whole: Whole, parts: Partial<Whole>): Whole {
+  return new Proxy(whole, {
     get(target, name) {
-      if (name === "sync" && isBroken()) {
-        return () => Promise.reject(new DiskError("io", `Cannot sync ${file.path}: it broke`));
-      }
-      const member: unknown = Reflect.get(target, name, target);
+      const member: unknown = Reflect.get(parts, name) ?? Reflect.get(target, name, target);
       return typeof member === "function" ? member.bind(target) : member;
     },
   });
