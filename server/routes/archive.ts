@@ -43,6 +43,8 @@ const archiveSchema = objectSchema("Archive", {
 
 /** Time that is left for the answer once the log has not come into the archive. */
 const graceMs = 1_000;
+/** Time for a first archiver to take its place. A cluster without a leader gets none. */
+const claimMsMax = 3_000;
 
 /** An archive in an answer. */
 type ArchiveObject = Readonly<Record<string, unknown>>;
@@ -61,7 +63,12 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       answer: objectSchema("Archives", { archives: listSchema(archiveSchema) }),
       async handle(exchange, { up_to_now: isUpToNow = false }) {
         const { context, deadlineMs } = exchange;
-        const { database, node: { archives } } = context;
+        const { database, clock, node: { archives } } = context;
+        if (archives.states().length === 0) {
+          // After a first start the cluster does not know of its archives yet.
+          const soonMs = Math.min(deadlineMs - graceMs, clock.monotonicMs() + claimMsMax);
+          await archives.claimed({ deadlineMs: soonMs });
+        }
         if (isUpToNow) {
           const own = archives.states()
             .filter(({ target }) => archives.status(target)?.phase === "shipping");

@@ -26,6 +26,17 @@ Deno.test("GET /v1/admin/archive?up_to_now waits for the log, but not for a stor
   deepEqual(asked, [target]);
 });
 
+Deno.test("GET /v1/admin/archive waits for the first archiver of a new cluster", async () => {
+  const states: ReturnType<typeof archiveState>[] = [];
+  const archives = await smallArchives({
+    states: () => states,
+    claimed: () => Promise.resolve().then(() => void states.push(archiveState())),
+  });
+  const h = harness({}, idleNode({ archives }));
+  const { archives: [shown] } = await (await h.send("GET", "/v1/admin/archive")).json();
+  equal(shown?.target, target);
+});
+
 Deno.test("GET /v1/admin/archive shows an archive whose node is silent", async () => {
   const archives = await smallArchives({
     states: () => [archiveState({ archiverId: 9 })],
