@@ -60,7 +60,7 @@ export interface ExchangeHost {
   readonly bodies: BodyReader;
   readonly answers: AnswerMemory;
   readonly reads: ReadTurns;
-  readonly authenticator: { readonly isShared: boolean };
+  readonly authenticator: { readonly isShared: boolean; look(): void };
   readonly streams: Shares;
   readonly watches: Shares;
   /** Bytes for the results of queries under way. */
@@ -336,7 +336,8 @@ export class Exchange {
     const { caller, deadlineMs, context: { config } } = this;
     const sizeBytes = Math.min(count * config.valueSizeBytesMax, sizeBytesMax);
     return reads.run({ tenant: caller.tenant, sizeBytes, deadlineMs }, () => {
-      // Both may have changed while it has waited.
+      // Both may have changed while it has waited. On a quiet node nobody else sees a token expire.
+      authenticator.look();
       if (caller.isEnded === true) throw tokenEnded();
       this.admitAnswer();
       return work();

@@ -6,7 +6,7 @@
  * share is not refused: it waits for the earlier ones of its tenant.
  *
  * Invariant: a tenant that waits has a turn in this thread. So it never waits for another tenant or another thread,
- * and may pass its share by one request in each thread.
+ * and may pass its share by one request in each thread. That one is not counted: it would take the room of others.
  *
  * @module
  */
@@ -14,6 +14,9 @@ import type { Timer } from "../../storage/env/mod.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { Shares } from "./shares.ts";
+
+/** Time that a request keeps for its work, or half of a short one. A write that begins later may end in doubt. */
+const workMs = 1_000;
 
 /** A request that needs a turn. */
 export interface Reader {
@@ -26,11 +29,12 @@ export interface Reader {
 interface Waiter {
   readonly sizeBytes: number;
   readonly timer: Timer;
-  begin(): void;
+  begin(takenBytes: number): void;
 }
 
 /** The requests of one tenant in this thread. */
 interface Line {
+  readonly tenant: string;
   turnCount: number;
   /** The oldest comes first. Each has a place among the requests in work, which bounds them. */
   readonly waiters: Set<Waiter>;
@@ -48,49 +52,59 @@ export class ReadTurns {
     this.#memory = memory;
   }
 
-  /** Does work in its turn. @throws {RequestError} `overloaded` if that does not come before the deadline. */
+  /** Does work in its turn. @throws {RequestError} `overloaded` if that does not come in time. */
   async run<Result>(reader: Reader, work: () => Promise<Result>): Promise<Result> {
     const { tenant, sizeBytes } = reader;
     const { clock, onFatal } = this.#context;
-    const line = this.#lines.get(tenant) ?? { turnCount: 0, waiters: new Set() };
+    const line = this.#lines.get(tenant) ?? { tenant, turnCount: 0, waiters: new Set() };
     this.#lines.set(tenant, line);
-    if (line.waiters.size > 0 || !this.#take(line, reader)) await this.#wait(line, reader);
+    const takenBytes = (line.waiters.size === 0 ? this.#take(line, sizeBytes) : undefined) ??
+      await this.#wait(line, reader);
     try {
       return await work();
     } finally {
       // Not at once: the answer is made and counted first, and other requests are served.
-      clock.yield().then(() => this.#give(line, { tenant, sizeBytes })).catch(onFatal);
+      clock.yield().then(() => this.#give(line, takenBytes)).catch(onFatal);
     }
   }
 
-  #take(line: Line, { tenant, sizeBytes }: Omit<Reader, "deadlineMs">): boolean {
-    if (line.turnCount > 0 && !this.#memory.hasRoom(tenant, sizeBytes)) return false;
+  /** Takes a turn. Returns the bytes that it counts as; `undefined` if there is none. */
+  #take(line: Line, sizeBytes: number): number | undefined {
+    const takenBytes = this.#memory.hasRoom(line.tenant, sizeBytes) ? sizeBytes : 0;
+    if (takenBytes === 0 && line.turnCount > 0) return undefined;
     line.turnCount++;
-    this.#memory.take(tenant, sizeBytes);
-    return true;
+    this.#memory.take(line.tenant, takenBytes);
+    return takenBytes;
   }
 
-  #wait({ waiters }: Line, { sizeBytes, deadlineMs }: Reader): Promise<void> {
+  #wait(line: Line, { sizeBytes, deadlineMs }: Reader): Promise<number> {
     const { clock } = this.#context;
+    const leftMs = deadlineMs - clock.monotonicMs();
     return new Promise((begin, reject) => {
-      const timer = clock.setTimer(Math.max(0, deadlineMs - clock.monotonicMs()), () => {
-        waiters.delete(waiter);
+      const timer = clock.setTimer(Math.max(0, leftMs / 2, leftMs - workMs), () => {
+        line.waiters.delete(waiter);
         reject(new RequestError("overloaded", "Cannot read in time: too many reads are in work"));
+        this.#wake(line);
       });
       const waiter = { sizeBytes, timer, begin };
-      waiters.add(waiter);
+      line.waiters.add(waiter);
     });
   }
 
-  #give(line: Line, { tenant, sizeBytes }: Omit<Reader, "deadlineMs">): void {
+  #give(line: Line, takenBytes: number): void {
     line.turnCount--;
-    this.#memory.give(tenant, sizeBytes);
+    this.#memory.give(line.tenant, takenBytes);
+    this.#wake(line);
+    if (line.turnCount === 0) this.#lines.delete(line.tenant);
+  }
+
+  #wake(line: Line): void {
     for (const waiter of line.waiters) {
-      if (!this.#take(line, { tenant, sizeBytes: waiter.sizeBytes })) break;
+      const takenBytes = this.#take(line, waiter.sizeBytes);
+      if (takenBytes === undefined) return;
       line.waiters.delete(waiter);
       waiter.timer.cancel();
-      waiter.begin();
+      waiter.begin(takenBytes);
     }
-    if (line.turnCount === 0) this.#lines.delete(tenant);
   }
 }

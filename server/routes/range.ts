@@ -191,7 +191,14 @@ export function rangeRoutes(
         const token = cursor === undefined
           ? undefined
           : readToken(query, request, decodeCursor(cursor, restoredAt(exchange)));
-        return await answerPage(exchange, leases, { request, token, range: asked.range });
+        const next = token === undefined ? request : nextPage(request, token);
+        // A query counts its own memory.
+        const valueCount = hasQuery(next) ? 0 : next.limit ?? pageEntryCountDefault;
+        // The turn comes first: a lease may end while its page waits.
+        return await exchange.inTurn(
+          { count: valueCount, sizeBytesMax: pageSizeBytesMax },
+          () => answerPage(exchange, leases, { request: next, token, range: asked.range }),
+        );
       },
     }),
     deleteRange,
@@ -383,8 +390,7 @@ async function answerPage(
 ): Promise<Response> {
   const { owner, deadlineMs, caller: { id: callerId, tenant } } = exchange;
   const holder = { owner, callerId, tenant };
-  const { token } = asked;
-  const request = token === undefined ? asked.request : nextPage(asked.request, token);
+  const { request, token } = asked;
   const range = token === undefined ? request.range : cutCursor(exchange, token, request);
   let lease = token && await leases.resume({ ...token, range }, { ...holder, deadlineMs });
   let page = await scan(exchange, request, lease?.snapshot);
@@ -468,16 +474,15 @@ async function scan(
   try {
     const page = hasQuery(request)
       ? await queryPage(exchange, request, { snapshot })
-      : await exchange.inTurn({ count: limit, sizeBytesMax: pageSizeBytesMax }, () =>
-        readsOf(exchange).scan(range, {
-          deadlineMs,
-          limit,
-          reverse: isReverse,
-          keysOnly: isKeysOnly,
-          snapshot,
-          at,
-          freshness,
-        }));
+      : await readsOf(exchange).scan(range, {
+        deadlineMs,
+        limit,
+        reverse: isReverse,
+        keysOnly: isKeysOnly,
+        snapshot,
+        at,
+        freshness,
+      });
     exchange.sawVersion(page.version, range);
     return page;
   } catch (error) {

@@ -197,8 +197,8 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: reads in work count against no share",
     file: "server/middleware/read_turns.ts",
-    find: "!this.#memory.hasRoom(tenant, sizeBytes)",
-    replace: "false",
+    find: "this.#memory.hasRoom(line.tenant, sizeBytes)",
+    replace: "true",
     tests: ["tests/server/middleware/read_turns_test.ts"],
   },
   {

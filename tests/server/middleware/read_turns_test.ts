@@ -65,10 +65,30 @@ Deno.test("ReadTurns begins work in its order, as room comes back, also after a 
   await rejects(runs[0], /planted/);
   deepEqual(await state(), [3, 7]);
   for (const { resolve } of begun) resolve();
-  deepEqual(await state(), [4, 20]);
+  // The one beyond the share takes no room from others.
+  deepEqual(await state(), [4, 0]);
   begun[3].resolve();
   deepEqual(await state(), [4, 0]);
   equal(clock.timerCount, 0);
+});
+
+Deno.test("ReadTurns leaves a request time for its work, and then those behind it need not wait", async () => {
+  for (const [timeMs, waitMs] of [[100, 50], [5_000, 4_000]]) {
+    const clock = new ManualClock();
+    const turns = new ReadTurns({ clock, onFatal() {} }, new Shares(10, () => false));
+    const seen: unknown[] = [];
+    for (const [sizeBytes, leftMs] of [[6, 60_000], [7, timeMs], [1, 60_000]]) {
+      const reader = { tenant: "a", sizeBytes, deadlineMs: clock.monotonicMs() + leftMs };
+      turns.run(reader, () => new Promise(() => seen.push(sizeBytes)))
+        .catch(({ code }) => seen.push(code));
+    }
+    clock.advance(waitMs - 1);
+    await settled();
+    deepEqual(seen, [6]);
+    clock.advance(1);
+    await settled();
+    deepEqual(new Set(seen), new Set([6, "overloaded", 1]));
+  }
 });
 
 const cases = [
@@ -129,6 +149,22 @@ Deno.test(
   }),
 );
 
+Deno.test(
+  "a tenant with a turn in each front leaves half of the room to others",
+  withFronts(4, async () => {
+    const h = harness({ tokens });
+    const calls = heldUp(h, "batch");
+    const answers = Array.from({ length: 4 }, () => batch(h, alice));
+    await settled();
+    const body = { operations: gets.slice(0, 4) };
+    answers.push(...Array.from({ length: 16 }, () => h.post("/v1/batch", body, bob)));
+    await settled();
+    equal(calls.count, 20);
+    calls.open();
+    deepEqual(await statusesOf(answers), new Set([200]));
+  }),
+);
+
 Deno.test("small batches have many turns, and a lone get or a lone tenant needs none", async () => {
   const cases = [[tokens, 4, 30], [tokens, 1, 200], [tokens.slice(0, 1), 100, 30]] as const;
   for (const [tokens, getCount, count] of cases) {
@@ -162,6 +198,47 @@ Deno.test("a batch does nothing if its time or its token ends before its turn", 
   await problem(await revoked, 401, "unauthorized");
   equal(calls.count, first.length);
 });
+
+Deno.test("a batch does nothing if its token expires before its turn, on a quiet node too", async () => {
+  const h = harness({ tokens, readSizeBytesInFlightMax: 1 });
+  const expiresAtMicros = h.clock.wallMicros() + 10_000_000;
+  const shop = await grant(h.cluster, { name: "shop", expiresAtMicros }, { "": "write" });
+  const calls = heldUp(h, "batch");
+  const send = () => batch(h, { ...shop, "ankylo-timeout": "1m" });
+  const first = Array.from({ length: servingCount() }, send);
+  await settled();
+  const expired = send();
+  await settled();
+  // The last use of the token is told by then.
+  h.clock.advance(5_000);
+  await settled();
+  h.clock.advance(5_000);
+  calls.open();
+  await Promise.all(first);
+  await problem(await expired, 401, "unauthorized");
+  equal(calls.count, first.length);
+});
+
+Deno.test(
+  "a page that waits is read though its cursor loses its lease meanwhile",
+  withFronts(1, async () => {
+    const h = harness({ tokens, readSizeBytesInFlightMax: 1 });
+    for (const key of "abc") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
+    const headers = { ...alice, "ankylo-timeout": "2m" };
+    const { cursor } = await (await h.send("GET", "/v1/kv?limit=2", { headers })).json();
+    await settled();
+    const calls = heldUp(h, "batch");
+    const first = batch(h, headers);
+    await settled();
+    // As from a client that repeats its request. The last page ends the lease.
+    const pages = [1, 2].map(() => h.send("GET", `/v1/kv?cursor=${cursor}`, { headers }));
+    await settled();
+    h.clock.yield = () => new Promise((resolve) => setImmediate(resolve));
+    calls.open();
+    deepEqual(await statusesOf([first, ...pages]), new Set([200]));
+    await settled();
+  }),
+);
 
 Deno.test("batches that wait are refused, and write nothing, while their tenant reads no answers", async () => {
   const limits = { readSizeBytesInFlightMax: 1, answerSizeBytesInFlightMax: 1 };
