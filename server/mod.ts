@@ -234,6 +234,8 @@ class NodeServer implements Server {
         throw error;
       });
     }
+    // The listener's first look may be a tenth of a second away, and the clients of a restarted node come at once.
+    if (listener !== undefined) this.#reserve.fill(config.word("dataDir"));
     this.#handle = this.#assembly.handle;
     followTokenFile(config, {
       clock,

@@ -21,12 +21,13 @@ async function crowd({ url }: ServeProcess, count: number): Promise<Deno.Conn[]>
   return connections;
 }
 
-/** Puts a value. Tries again while the node drops connections. */
+/** Puts a value. Tries again while the node drops connections. @throws if the node ends. */
 async function put(
-  { child, url }: ServeProcess,
+  node: ServeProcess,
   key: string,
   { body, client }: { body: Uint8Array<ArrayBuffer>; client?: Deno.HttpClient },
 ): Promise<number> {
+  const { child, url } = node;
   let isRunning = true;
   child.status.then(() => isRunning = false);
   while (isRunning) {
@@ -34,7 +35,8 @@ async function put(
       .then(async (response) => (await response.body?.cancel(), response.status), () => 0);
     if (status !== 0) return status;
   }
-  return 0;
+  const { code, stderr } = await node.finish();
+  throw new Error(`The node has ended with ${code}: ${stderr}`);
 }
 
 function descriptorCount({ child }: ServeProcess): number {

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
@@ -222,6 +222,22 @@ Deno.test("a server that cannot listen leaves its folder free", async () => {
       await second.start();
       await second.stop();
     });
+  });
+});
+
+Deno.test("a server holds file descriptors back as soon as it has started", async () => {
+  await withNode((_run, _server, folder) => {
+    const data = Deno.realPathSync(`${folder}/data`);
+    const held = [...Deno.readDirSync("/proc/self/fd")].filter(({ name }) => {
+      try {
+        return Deno.readLinkSync(`/proc/self/fd/${name}`) === data;
+      } catch {
+        // Another thread has closed it.
+        return false;
+      }
+    });
+    ok(held.length >= 64, `${held.length} are held`);
+    return Promise.resolve();
   });
 });
 
