@@ -10,9 +10,10 @@
  * whoever speaks them knows the archives in the log of the meta group, since 6 more mutations
  * (`sharding/shard/commands/mutation.ts`), since 7 splits and merges, since 8 restores
  * that renew times to live, since 9 shards that only some nodes hold, since 10 splits that resume
- * and deletions of ranges that outlast expiries, since 11 indexes and partitions, since 12 links, and
- * since 13 tokens in the meta group, further data threads and calls of many (`many.ts`). Versions
- * before 3 are refused: their calls have no identity.
+ * and deletions of ranges that outlast expiries, since 11 indexes and partitions, since 12 links,
+ * since 13 tokens in the meta group, further data threads and calls of many (`many.ts`), and since 14
+ * the commands that repair a cluster after a forced recovery or a restore. Versions before 3 are
+ * refused: their calls have no identity.
  *
  * @module
  */
@@ -24,7 +25,7 @@ import type { Entry, EntryKind } from "../raft/types.ts";
 /** Oldest version of the peers' protocol that this release speaks. */
 export const protocolVersionMin = 3;
 /** Newest version of the peers' protocol that this release speaks. */
-export const protocolVersionMax = 13;
+export const protocolVersionMax = 14;
 
 const notesSince = 4;
 
