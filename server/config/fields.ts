@@ -252,8 +252,8 @@ const clusterFields: readonly ConfigField[] = [
     kind: "integer",
     shape: "N",
     description: "newest version of the peers' protocol to speak; an older one allows a way back",
-    default: 13,
-    bounds: [3, 13],
+    default: 14,
+    bounds: [3, 14],
   },
   {
     name: "handOver",
@@ -583,6 +583,13 @@ const serviceFields: readonly ConfigField[] = [
     kind: "switch",
     shape: "true|false",
     description: "log each request, at level debug",
+    default: false,
+  },
+  {
+    name: "diagnosticHeaders",
+    kind: "switch",
+    shape: "true|false",
+    description: "always send Ankylo-Node, Ankylo-Shard, Ankylo-Consistency and X-Request-Id",
     default: false,
   },
   {

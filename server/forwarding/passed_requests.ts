@@ -113,13 +113,14 @@ export class PassedRequests {
     } = {},
   ): Promise<Response> {
     const { body = null, name, onEnd } = options;
-    const { clock, config: { nodeName } } = this.#config.context;
+    const { clock, config: { nodeName, hasDiagnosticHeaders } } = this.#config.context;
     const { request, path, query } = exchange;
     const leftMs = Math.max(1, Math.ceil(exchange.deadlineMs - clock.monotonicMs()));
     const headers = passedHeaders(request.headers);
     headers.set("ankylo-timeout", `${leftMs}ms`);
     headers.set("x-request-id", exchange.requestId);
     headers.set(forwardedHeader, nodeName);
+    if (hasDiagnosticHeaders) headers.set("ankylo-explain", "1");
     if (name !== undefined) headers.set("idempotency-key", name);
     if (options.isInDoubt === true) headers.set(inDoubtHeader, "1");
     if (body !== null) headers.set("content-length", String(body.length));
@@ -143,7 +144,7 @@ export class PassedRequests {
     { exchange, onEnd }: { readonly exchange: Exchange; onEnd?(): void },
   ): Response {
     const { requestId } = exchange;
-    const isNamed = exchange.header("x-request-id") !== null;
+    const isNamed = exchange.sendsRequestId;
     const { head: [status, given, bodyId, told], body } = decode(answer);
     // An attempt that was refused at the door knows less than one before it.
     const subject = (told ?? undefined) as Subject | undefined;

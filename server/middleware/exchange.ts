@@ -152,6 +152,7 @@ export class Exchange {
   readonly #isExplained: boolean;
   /** Highest version that the client has seen, this answer included. */
   #sessionVersion = 0;
+  /** Set once the client's session has been read. An earlier response must not reset it. */
   #hasSession = false;
   /** Numbers of the shards that have answered. Noted only if the client asks for them. */
   #shards: Set<number> | undefined;
@@ -173,8 +174,8 @@ export class Exchange {
     this.#host = host;
     this.#headers = request.headers;
     // `has` makes the runtime hand over all headers together. Before that, each `get` is a call into it.
-    this.#isExplained = this.#headers.has("ankylo-explain") &&
-      this.header("ankylo-explain") === "1";
+    this.#isExplained = (this.#headers.has("ankylo-explain") &&
+      this.header("ankylo-explain") === "1") || host.context.config.hasDiagnosticHeaders;
   }
 
   /** Name of the request: the client's own, or a new one. */
@@ -185,6 +186,11 @@ export class Exchange {
       this.#requestId = isUsable ? given : this.#host.nextRequestId();
     }
     return this.#requestId;
+  }
+
+  /** True if a successful response carries `X-Request-Id` too. */
+  get sendsRequestId(): boolean {
+    return this.context.config.hasDiagnosticHeaders || this.header("x-request-id") !== null;
   }
 
   /** Name that operators see for what this request holds: the token, or the request without one. */
@@ -203,9 +209,9 @@ export class Exchange {
     if (session !== null) {
       const version = readHeader("Ankylo-Session", sessionHeader, session);
       if (isAbandoned(this.context.database.abandoned, version)) throw sessionAbandoned();
-      this.#hasSession = true;
       this.#sessionVersion = version;
     }
+    this.#hasSession = true;
     const timeout = this.header("ankylo-timeout");
     if (timeout !== null) {
       this.deadlineMs = this.startedAtMs + readHeader("Ankylo-Timeout", timeoutHeader, timeout);
@@ -224,7 +230,6 @@ export class Exchange {
       throw unreadable({ parameter: "max_staleness" }, "it needs consistency=bounded");
     }
     if (kind === "linearizable") return undefined;
-    this.#hasSession = true;
     const { cluster } = this.context;
     if (cluster.isDataLeader && cluster.members().length <= 1) return undefined;
     this.#consistency = kind;
@@ -533,11 +538,11 @@ export class Exchange {
     return answers.hold(this.caller.tenant, bytes, gzip);
   }
 
-  /** Appends the headers that the client has asked for. Each takes as long as a look into the memtable. */
+  /** Appends the session and the optional headers. Each takes as long as a look into the memtable. */
   #completed(response: Response): Response {
     const { headers } = response;
     if (this.#hasSession) headers.append("ankylo-session", versionstampText(this.#sessionVersion));
-    if (response.status >= 400 || this.header("x-request-id") !== null) {
+    if (response.status >= 400 || this.sendsRequestId) {
       headers.append("x-request-id", this.requestId);
     }
     if (this.isCut) headers.append("ankylo-cut", "true");

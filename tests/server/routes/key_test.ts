@@ -15,7 +15,12 @@ Deno.test("GET answers the bytes, their type and their validators", async () => 
   equal(response.headers.get("content-type"), "text/plain; charset=utf-8");
   equal(response.headers.get("etag"), `"${stamp}"`);
   equal(response.headers.get("last-modified"), "Mon, 21 Sep 2026 14:13:21 GMT");
-  deepEqual([...response.headers.keys()], ["content-type", "etag", "last-modified"]);
+  deepEqual([...response.headers.keys()], [
+    "ankylo-session",
+    "content-type",
+    "etag",
+    "last-modified",
+  ]);
 });
 
 Deno.test("an answer says more where the request asks for it", async () => {
@@ -23,7 +28,8 @@ Deno.test("an answer says more where the request asks for it", async () => {
   const stamp = await put(h, "a", "1");
   const told = async (headers: HeadersInit, path = "/v1/kv/a") => {
     const answer = await h.send("GET", path, { headers });
-    return [...answer.headers].filter(([name]) => /^(?:ankylo|x)-/.test(name));
+    equal(answer.headers.get("ankylo-session"), stamp);
+    return [...answer.headers].filter(([name]) => /^(?:ankylo|x)-(?!session)/.test(name));
   };
   deepEqual(await told({ "ankylo-explain": "1" }), [
     ["ankylo-consistency", "linearizable"],
@@ -32,12 +38,30 @@ Deno.test("an answer says more where the request asks for it", async () => {
   ]);
   deepEqual(await told({ "ankylo-explain": "0" }), []);
   deepEqual(await told({ "x-request-id": "r1" }), [["x-request-id", "r1"]]);
-  deepEqual(await told({ "ankylo-session": "0".repeat(20) }), [["ankylo-session", stamp]]);
-  deepEqual(await told({}, "/v1/kv/a?consistency=eventual"), [["ankylo-session", stamp]]);
+  deepEqual(await told({ "ankylo-session": "0".repeat(20) }), []);
+  deepEqual(await told({}, "/v1/kv/a?consistency=eventual"), []);
   deepEqual(await told({}, "/v1/kv/a?consistency=linearizable"), []);
   const [[name, id]] = await told({}, "/v1/kv/none");
   equal(name, "x-request-id");
   match(id, /^[0-9a-f]{12}-0$/);
+});
+
+Deno.test("writes and failed conditions send Ankylo-Session by default", async () => {
+  const h = harness();
+  for (const method of ["PUT", "DELETE"]) {
+    const response = await h.send(method, "/v1/kv/a");
+    equal(response.headers.get("ankylo-session"), (await response.json()).versionstamp);
+  }
+  const failed = await h.send("PUT", "/v1/kv/a", { body: "1", headers: { "if-match": "*" } });
+  deepEqual([failed.status, failed.headers.get("ankylo-session")], [412, "0".repeat(20)]);
+});
+
+Deno.test("diagnosticHeaders sends node, shard, consistency and request ID", async () => {
+  const h = harness({ hasDiagnosticHeaders: true });
+  const { headers } = await h.send("PUT", "/v1/kv/a", { body: "1" });
+  const values = ["node", "shard", "consistency"].map((name) => headers.get(`ankylo-${name}`));
+  deepEqual(values, ["node1", "1", "linearizable"]);
+  match(headers.get("x-request-id") ?? "", /^[0-9a-f]{12}-0$/);
 });
 
 Deno.test("PUT answers the versionstamp in body and ETag, and takes any bytes", async () => {
