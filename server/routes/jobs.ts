@@ -48,6 +48,8 @@ export interface Work {
   readonly kind: JobKind;
   /** Shown with the job. */
   readonly parameters: object;
+  /** The work uses only an archive and scratch files, so a bug in it does not stop the node. */
+  readonly isIsolated?: boolean;
   /** Resolves with the result. */
   run(onProgress: (progress: Progress) => void): Promise<object>;
 }
@@ -137,7 +139,7 @@ export class Jobs {
     return response;
   }
 
-  #start({ kind, parameters, run }: Work): Job {
+  #start({ kind, parameters, isIsolated, run }: Work): Job {
     const { config, logger, onFatal } = this.#context;
     const id = `${config.nodeName}-${this.#nextNumber++}`;
     const job: Job = {
@@ -159,7 +161,7 @@ export class Jobs {
           const reason = error instanceof Error ? error.message : String(error);
           logger.log("error", "job_failed", { job: id, kind, reason });
           this.#update(id, { state: "failed", reason, finishedAt: this.#now() });
-          if (error instanceof InvariantError) onFatal(error);
+          if (error instanceof InvariantError && isIsolated !== true) onFatal(error);
         },
       );
     return job;

@@ -65,8 +65,9 @@ import {
 import { archivedJournal } from "./archived_journal.ts";
 import { ImportFeed, type StepSpan } from "./import_feed.ts";
 import { pause } from "../shard/pause.ts";
-import { pausedText } from "./restored_catalog.ts";
+import { indexWarnings, pausedText } from "./restored_catalog.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
+import { runScratchJob } from "./scratch_job.ts";
 
 /** A shard, as the worker uses it. */
 export interface FollowingShard {
@@ -285,7 +286,10 @@ export class ArchiveFollower {
       // From the beginning, it may be long and lead nowhere new.
       const isAnew = start < from;
       if (isAnew && (await planRoute({ store, folder, from: 0, to })).reached <= from) break;
-      const route = await this.#fetch(folder, { from: start, to });
+      const route = await runScratchJob(
+        () => this.#fetch(folder, { from: start, to }),
+        this.#config.signal,
+      );
       if (route.reached > from) return route;
       route.remove();
     }
@@ -386,7 +390,9 @@ export class ArchiveFollower {
   ): Promise<void> {
     const { scratch, clock, signal } = this.#config;
     const standby = this.#config.standby();
-    const merge = await PieceMerge.open(steps, { scratch, clock, keeps, drops });
+    const merge = await runScratchJob(() =>
+      PieceMerge.open(steps, { scratch, clock, keeps, drops })
+    );
     const own = isFull(first) ? new OwnKeys(this.#openOwn()) : undefined;
     try {
       for (let keyCount = 1; merge.cursor !== undefined; keyCount++) {
@@ -528,7 +534,11 @@ export class ArchiveFollower {
       signal.throwIfAborted();
     }
     await end(
-      ["the cluster is on its own", ...this.#pausedAt(position).map(pausedText)].join("; "),
+      [
+        "the cluster is on its own",
+        ...this.#pausedAt(position).map(pausedText),
+        ...indexWarnings(shards[0].replica.horizons.catalog),
+      ].join("; "),
     );
   }
 

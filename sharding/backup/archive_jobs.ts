@@ -11,22 +11,17 @@
  *
  * @module
  */
-import { ConsensusError } from "../../consensus/mod.ts";
-import { DiskError } from "../../storage/env/mod.ts";
 import {
-  ArchiveError,
   type Backup,
   backUpNewer,
   expireArchive,
   Gatherer,
-  StorageError,
   surveyArchive,
   type SurveyedBackup,
   type SurveyedPast,
   verifyBackup,
 } from "../../storage/mod.ts";
 import type { EventText } from "../cluster/meta_state.ts";
-import { ShardError } from "../errors.ts";
 import { pause } from "../shard/pause.ts";
 import type { JobCounts, JobFigures, JobProgress } from "./archive_admin.ts";
 import { timeOf } from "./archive_event.ts";
@@ -34,6 +29,7 @@ import type { ArchiveWork } from "./archive_work.ts";
 import { drill, type DrillReport, lastDrill } from "./drill.ts";
 import { backUpFull, type BackupOutcome } from "./full_backup.ts";
 import { type BackupSchedule, dueJobs, gapPauseMsMin, type JobKind, jobKinds } from "./schedule.ts";
+import { isOperationalError, runScratchJob } from "./scratch_job.ts";
 
 const lookMs = 60_000;
 const failedLookMs = 5_000;
@@ -273,7 +269,9 @@ export class ArchiveJobs {
     const counts = this.#counts[kind];
     try {
       signal.throwIfAborted();
-      const result = await this.#carryOut(kind, onProgress);
+      const job = () => this.#carryOut(kind, onProgress);
+      // A full backup flushes the node's own trees and pins their tables.
+      const result = await (kind === "full" ? job() : runScratchJob(job, signal));
       const lastTookMs = Math.round(clock.monotonicMs() - startedMs);
       this.#counts[kind] = {
         ...counts,
@@ -338,7 +336,10 @@ export class ArchiveJobs {
       case "drill": {
         const report = await drill(work, onProgress);
         const { isPassed, rpoMs, rtoMs, reason } = report;
-        const figures = `${report.keyCount} keys, RPO ${rpoMs} ms, RTO ${rtoMs} ms`;
+        const figures = [
+          `${report.keyCount} keys, RPO ${rpoMs} ms, RTO ${rtoMs} ms`,
+          ...report.warnings ?? [],
+        ].join("; ");
         if (isPassed) this.#tell("drill", `the archive gave the state back: ${figures}`);
         else this.#tell("drill_failed", `the archive did not give the state back: ${reason}`);
         return report;
@@ -420,10 +421,7 @@ export class ArchiveJobs {
 
   /** Throws an error again unless it is the world's, or the end of this work. */
   #bear(error: unknown): void {
-    const isWorld = error instanceof ShardError || error instanceof ArchiveError ||
-      error instanceof StorageError || error instanceof ConsensusError ||
-      error instanceof DiskError || error === this.#work.signal.reason;
-    if (!isWorld) throw error;
+    if (!isOperationalError(error, this.#work.signal)) throw error;
   }
 
   #tell(kind: EventText["kind"], reason: string): void {

@@ -33,7 +33,8 @@ import { expiryFlag } from "../shard/value.ts";
 import type { JobProgress } from "./archive_admin.ts";
 import type { ArchiveWork } from "./archive_work.ts";
 import { unlessAborted } from "./ending_store.ts";
-import { restoreFolder } from "./restored_folder.ts";
+import { restoreFolder, type RestoreRequest } from "./restored_folder.ts";
+import { runScratchJob } from "./scratch_job.ts";
 
 /** The report of a drill. On disk since format 1. */
 export interface DrillReport {
@@ -50,6 +51,8 @@ export interface DrillReport {
   readonly keyCount: number;
   /** The reason if it was not passed. */
   readonly reason?: string;
+  /** The warnings of the restore, if any. */
+  readonly warnings?: readonly string[];
 }
 
 /** Requests get the rest of the thread's time. */
@@ -76,7 +79,11 @@ export async function drill(
   // A disk may need what it holds: then the log was let go too.
   const hashing = hashCluster(work, version, () => isWanted && !signal.aborted);
   const [here, rpoMs] = await Promise.all([hashing, archiving]);
-  const { rtoMs, reason } = await restoreAndCompare(work, { version, here, onProgress });
+  const { rtoMs, reason, warnings = [] } = await restoreAndCompare(work, {
+    version,
+    here,
+    onProgress,
+  });
   const report: DrillReport = {
     version,
     atMs: Math.floor(clock.wallMicros() / 1_000),
@@ -85,6 +92,7 @@ export async function drill(
     rtoMs,
     keyCount: here.keyCount,
     reason,
+    ...warnings.length > 0 && { warnings },
   };
   await putNote(store, `${folder}drill/${versionName(version)}.json`, report);
   return report;
@@ -122,13 +130,13 @@ async function restoreAndCompare(
     readonly here: StateHash;
     onProgress(progress: JobProgress): void;
   },
-): Promise<{ readonly rtoMs: number; readonly reason?: string }> {
+): Promise<Pick<DrillReport, "rtoMs" | "reason" | "warnings">> {
   const { store, folder, scratch: { disk, directory }, clock, random, logger, signal } = work;
   const dataDirectory = `${directory}/drill`;
   const startedMs = clock.monotonicMs();
   const tookMs = () => Math.round(clock.monotonicMs() - startedMs);
   try {
-    const { layout } = await restoreFolder({
+    const request: RestoreRequest = {
       store,
       folder,
       to,
@@ -142,10 +150,14 @@ async function restoreAndCompare(
       threadShare: restoreThreadShare,
       signal,
       onProgress: ({ readBytes, totalBytes }) => onProgress({ doneBytes: readBytes, totalBytes }),
-    });
+    };
+    const { layout, warnings } = await runScratchJob(() => restoreFolder(request), signal);
     const rtoMs = tookMs();
-    const there = await hashFolder(work, { dataDirectory, layout, version: to });
-    if (there.keyCount === here.keyCount && there.sum === here.sum) return { rtoMs };
+    const there = await runScratchJob(
+      () => hashFolder(work, { dataDirectory, layout, version: to }),
+      signal,
+    );
+    if (there.keyCount === here.keyCount && there.sum === here.sum) return { rtoMs, warnings };
     const reason = `restored were ${there.keyCount} keys with hash ${there.sum}, ` +
       `the cluster has ${here.keyCount} with ${here.sum}`;
     return { rtoMs, reason };

@@ -5,6 +5,10 @@
  * whole from the start, also one that was still being built then. So are the claims of a unique index that was whole.
  * Any other may have two holders of a value: its build begins anew, unless it had failed.
  *
+ * After a forced recovery even a completed unique index may have duplicates. Claims are therefore sorted as
+ * `claim | 0 | position of the index | user key`, which puts duplicates next to each other. All keys are restored,
+ * and such an index is marked as failed.
+ *
  * @module
  */
 import { latin1Bytes } from "../../storage/env/mod.ts";
@@ -24,11 +28,13 @@ import { documentIn, entriesOf, entryValue } from "../shard/index/entries.ts";
 import { isIndexed } from "../shard/index/maintenance.ts";
 import {
   catalogOf,
+  declaredAt,
   type Keeping,
   keepingsAt,
   madeWhole,
   restoredJournal,
 } from "../shard/catalog_journal.ts";
+import { endOfBuild } from "../shard/declarations.ts";
 import { userKeyOf } from "../shard/key_codec.ts";
 import { linksOf, mayRenew, withNewPast } from "../shard/link/settings.ts";
 import { valueExpiry } from "../shard/value.ts";
@@ -47,6 +53,9 @@ export class RestoredCatalog {
   #whole: readonly DeclaredIndex[] = [];
   /** Those of each index, in their order. */
   #arrayFields: number[] = [];
+  /** Two keys with the same value, for each completed unique index that has duplicates. */
+  readonly #duplicates = new Map<DeclaredIndex, readonly [string, string]>();
+  #lastClaim = { claim: "", owner: "" };
 
   /** @param to The version that comes back. @param renewedAt That version as expiries have it, if they are renewed. */
   constructor(to: number, renewedAt: number = to) {
@@ -65,9 +74,31 @@ export class RestoredCatalog {
     const indexes = this.#unbuilt.indexes.map((index, place) => ({
       ...index,
       arrayFields: this.#arrayFields[place],
-      ...this.#whole.includes(index) && { wholeVersion: this.#to, position: "" },
+      ...this.#duplicates.has(index)
+        ? { clash: this.#duplicates.get(index) }
+        : this.#whole.includes(index) && { wholeVersion: this.#to, position: "" },
     }));
-    return { ...this.#unbuilt, indexes };
+    // The next archive takes the state of an index from the journal.
+    const declarations = this.#unbuilt.declarations.map((declared) => {
+      const completed = madeWhole(declared);
+      const index = indexes.find(({ version }) => version === completed);
+      if (index?.clash === undefined) return declared;
+      return declaredAt({ ...endOfBuild(index), clash: index.clash }, declared.version);
+    });
+    return { ...this.#unbuilt, indexes, declarations };
+  }
+
+  /** See `BuildRequest.storedKeyOf`. Keeps the first claim of each value, and records duplicates. */
+  storedKeyOf(sortKey: string): string | undefined {
+    if (sortKey[0] !== claimSpace) return sortKey;
+    const end = sortKey.indexOf("\0");
+    const [claim, owner] = [sortKey.slice(0, end), sortKey.slice(end + 2)];
+    if (claim !== this.#lastClaim.claim) {
+      this.#lastClaim = { claim, owner };
+      return claim;
+    }
+    this.#duplicates.set(this.#whole[sortKey.charCodeAt(end + 1)], [this.#lastClaim.owner, owner]);
+    return undefined;
   }
 
   /**
@@ -109,8 +140,9 @@ export class RestoredCatalog {
     // Another key may hold what an expired value had.
     if (due <= this.#expiredThrough) return derived;
     const key = userKeyOf(treeKey);
-    for (const name of claimsIn(this.#whole, key, document).keys()) {
-      derived.push({ key: claimSpace + name, value: latin1Bytes(claimantOf(key)) });
+    for (const [name, index] of claimsIn(this.#whole, key, document)) {
+      const sortKey = claimSpace + name + String.fromCharCode(0, this.#whole.indexOf(index)) + key;
+      derived.push({ key: sortKey, value: latin1Bytes(claimantOf(key)) });
     }
     return derived;
   }
@@ -123,4 +155,14 @@ export function pausedText({ prefix, keepMicros }: Keeping): string {
   return `old partitions of ${
     JSON.stringify(prefix)
   } stay until its rule is set again with --keep ${count}${unit}`;
+}
+
+/** Returns a warning for each unique index that has failed. */
+export function indexWarnings(catalog: Catalog | undefined): readonly string[] {
+  const shown = (text: string) => JSON.stringify(new TextDecoder().decode(latin1Bytes(text)));
+  const failed = catalog?.indexes.filter(({ clash }) => clash !== undefined) ?? [];
+  return failed.map(({ prefix, fields }) =>
+    `the unique index on ${shown(fields)} of ${shown(userKeyOf(prefix))} has duplicate values, ` +
+    "so it is restored as failed and not enforced: remove the duplicates and create it again"
+  );
 }

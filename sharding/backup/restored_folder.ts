@@ -63,7 +63,7 @@ import { carriedKeyOf, treeKeyOf, userKeyOf } from "../shard/key_codec.ts";
 import { encodeMachineState } from "../shard/machine_state.ts";
 import { type PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
 import { expiryFlag, withLaterExpiry } from "../shard/value.ts";
-import { RestoredCatalog } from "./restored_catalog.ts";
+import { indexWarnings, RestoredCatalog } from "./restored_catalog.ts";
 
 /** A restore into a folder. */
 export interface RestoreRequest {
@@ -101,6 +101,8 @@ export interface RestoreReport extends Omit<BuildOutcome, "readBytes"> {
   readonly abandoned: AbandonedSpan;
   /** The rules that dropped old partitions then. They drop nothing until they are set again. */
   readonly paused: readonly Keeping[];
+  /** Derived state that does not fit the restored keys. */
+  readonly warnings: readonly string[];
 }
 
 const scratchName = "restore";
@@ -171,6 +173,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     indexKeyOf: (due, treeKey) => expiryTreeKey(due, userKeyOf(treeKey)),
     envelopeOf: renewsTtl ? renewed : undefined,
     derive: (changes) => declared.begin(changes, { clusterId, isPartial: prefix !== undefined }),
+    storedKeyOf: (sortKey) => declared.storedKeyOf(sortKey),
     appliedOf: ({ rules }) => appliedAt(drawn(), rules, declared.catalog),
     options: treeOptions({ table: { ...treeOptions().table, expiryFlag } }),
     cluster: layout,
@@ -190,7 +193,17 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   await disk.syncDirectory(dataDirectory);
   const { entryCount, sizeBytes, leftOut } = built;
   const { paused } = declared;
-  return { clusterId, layout, abandoned: drawn(), paused, entryCount, sizeBytes, leftOut };
+  const warnings = indexWarnings(declared.catalog);
+  return {
+    clusterId,
+    layout,
+    abandoned: drawn(),
+    paused,
+    warnings,
+    entryCount,
+    sizeBytes,
+    leftOut,
+  };
 }
 
 /**

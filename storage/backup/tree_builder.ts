@@ -69,12 +69,15 @@ export interface BuildRequest extends Omit<RouteRequest, "from">, FollowOptions 
   envelopeOf?(envelope: Uint8Array, treeKey: string): Uint8Array;
   /** Is told the changes of the catalog up to `to`. Returns undefined if values have no derived entries. */
   derive?(changes: CatalogChanges | undefined): Deriving | undefined;
+  /** Is called with the keys of derived entries in order. Returns the key to store, or undefined to omit the entry. */
+  storedKeyOf?(sortKey: string): string | undefined;
   /** Returns the state for the manifests. Its last version is at or above all in the trees. */
   appliedOf(found: { readonly rules: readonly RetentionRule[] }): AppliedState;
 }
 
 /** An entry that is made of a value, at its version. Its key space lies between those of expiries and user keys. */
 export interface DerivedEntry {
+  /** Distinct from that of every other entry. */
   readonly key: string;
   readonly value: Uint8Array;
 }
@@ -392,7 +395,7 @@ class IndexSorter {
 
   /** Gives each tree its entries, and those of some pieces. */
   async finish(trees: readonly NewTree[], others: readonly MergeStep[]): Promise<void> {
-    const { clock, treeOf } = this.#request;
+    const { clock, treeOf, storedKeyOf = (key: string) => key } = this.#request;
     const slices = new Slices(clock, this.#request);
     await this.writeRun();
     const own = { fetched: { runs: this.#runs }, after: -1, to: versionMax };
@@ -405,7 +408,9 @@ class IndexSorter {
     try {
       for (let count = 1; merge.cursor !== undefined; merge.next(), count++) {
         if (count % entriesPerStep === 0) await slices.next();
-        const { key, version, kind, source, valueStart, valueEnd } = merge.cursor;
+        const { version, kind, source, valueStart, valueEnd } = merge.cursor;
+        const key = storedKeyOf(merge.cursor.key);
+        if (key === undefined) continue;
         const { index } = trees[treeOf(key[0] === expirySpace ? expiringKeyOf(key) : key)];
         if (index.isFullBefore(key)) await index.endTable();
         index.add(key, version, kind, source, valueStart, valueEnd);

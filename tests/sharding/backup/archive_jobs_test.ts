@@ -3,6 +3,7 @@ import { ArchiveJobs } from "../../../sharding/backup/archive_jobs.ts";
 import type { BackupSchedule } from "../../../sharding/backup/schedule.ts";
 import { surveyArchive } from "../../../storage/backup/archive_survey.ts";
 import { ArchiveError } from "../../../storage/backup/object_store.ts";
+import { InvariantError } from "../../../storage/env/mod.ts";
 import { pieceName } from "../../../storage/backup/piece.ts";
 import type { DrillReport } from "../../../sharding/backup/drill.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
@@ -308,4 +309,22 @@ Deno.test("a node whose only full backup cannot be read back is not protected", 
   await cluster.run(130_000);
   const { isProtected, rpoMs } = cluster.figures();
   deepEqual([isProtected, rpoMs], [false, undefined]);
+});
+
+Deno.test("ArchiveJobs survives a broken invariant in a job on scratch data", async () => {
+  await using driven = await DrivenArchive.open();
+  driven.write("a");
+  const { store } = driven;
+  const get = store.get.bind(store);
+  store.get = (name) =>
+    name.endsWith(".sst") ? Promise.reject(new InvariantError("planted")) : get(name);
+  await using jobs = follow(driven, byHand);
+  await until(driven, () => jobs.figures.jobs.verify.failureCount === 2);
+  const { isPassed, reason = "" } = await jobs.run("drill") as DrillReport;
+  equal(isPassed, false);
+  match(reason, /internal error.*planted/);
+  driven.write("b");
+  await rejects(jobs.run("incremental"), { code: "invalid_archive" });
+  store.get = get;
+  equal((await jobs.run("drill") as DrillReport).isPassed, true);
 });

@@ -36,15 +36,18 @@ export function write(
   key: string,
   version: number,
   text: string | undefined,
-  { expiresAt, writer = "node1/ann" }: { readonly expiresAt?: number; readonly writer?: string } =
-    {},
+  { expiresAt, writer = "node1/ann", contentType = "text/plain" }: {
+    readonly contentType?: string;
+    readonly expiresAt?: number;
+    readonly writer?: string;
+  } = {},
 ): PieceWrite {
   if (text === undefined) {
     const value = encodeTombstone(TombstoneCause.deleted, writer);
     return { key: treeKeyOf(key), version, kind: EntryKind.tombstone, value };
   }
   const out = new ByteWriter();
-  encodeHead(out, { contentType: "text/plain", expiry: expiresAt, writer });
+  encodeHead(out, { contentType, expiry: expiresAt, writer });
   out.bytes(new TextEncoder().encode(text));
   return { key: treeKeyOf(key), version, kind: EntryKind.value, value: out.copy() };
 }

@@ -4,6 +4,7 @@ import { findWrites } from "../../../sharding/backup/archived_writes.ts";
 import type { DrillReport } from "../../../sharding/backup/drill.ts";
 import { pausedText } from "../../../sharding/backup/restored_catalog.ts";
 import { restoreFolder, type RestoreRequest } from "../../../sharding/backup/restored_folder.ts";
+import { catalogOf, declaredAt } from "../../../sharding/shard/catalog_journal.ts";
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
 import { linksOf } from "../../../sharding/shard/link/settings.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
@@ -17,6 +18,7 @@ import { builtIndex, createUnique, putUser, told } from "../unique_users.ts";
 import { ArchivedCluster, TestStore } from "./archive_fixture.ts";
 import { centuryMicros, DeclaredHistory, hasMoment, paused, protect } from "./declared_history.ts";
 import { LinkedHistory, setLinks, settings, Trees, treesOf } from "./linked_history.ts";
+import { folder, HandArchive, write } from "./hand_archive.ts";
 
 const clock = new SystemClock();
 
@@ -307,5 +309,40 @@ Deno.test("A drill of placed shards with links is passed, and their replicas are
   }
   for (const { node, scheduler, soon } of cluster.members.values()) {
     deepEqual((await scheduler.until(node.compareReplicas(soon))).differences, []);
+  }
+});
+
+Deno.test("restoreFolder() restores all keys of a unique index with duplicates, and marks only that index as failed", async () => {
+  const start = (Date.now() - 3_600_000) * 1_000;
+  const declarations = ["v", "w"].flatMap((fields, place) => {
+    const [index, indexVersion] = [{ prefix: "u/", fields }, start + 2 * place];
+    return [
+      declaredAt({ action: "create_index", ...index, isUnique: true }, indexVersion),
+      declaredAt({ action: "end_build", ...index, indexVersion }, indexVersion + 1),
+    ];
+  });
+  // The second key is older, newer, or of the same commit.
+  for (const [place, offset] of [-1, 1, 0].entries()) {
+    const archive = new HandArchive({ changes: { drops: [], declarations } });
+    const json = { contentType: "application/json" };
+    const to = start + 20;
+    await archive.full([
+      write("u/a", start + 10, '{"v":1,"w":7}', json),
+      write("u/b", start + 10 + offset, '{"v":2,"w":[7,8]}', json),
+    ], to);
+    const disk = new MemoryDisk();
+    const { warnings } = await restoreFolder({
+      ...{ store: archive.store, folder, to, disk, clock, dataDirectory, nodeName: "node1" },
+      ...{ random: new SeededRandom(7), logger: silentLogger, layout: { shardCount: 1 + place } },
+    });
+    deepEqual(warnings.map((text) => text.includes('"w" of "u/" has duplicate')), [true]);
+    await using node = await TestNode.openOn(disk, {});
+    deepEqual((await node.all()).map(({ key }) => key), ["u/a", "u/b"]);
+    const catalog = await node.database.catalog(node.soon);
+    for (const { indexes } of [catalog, catalogOf(catalog.declarations ?? [])]) {
+      deepEqual(indexes.map(({ clash }) => clash), [undefined, ["u/a", "u/b"]]);
+    }
+    equal(told(await node.database.run(putUser("x", 2), node.soon)), "u/b");
+    deepEqual((await node.node.checkIndexes()).faults, []);
   }
 });
