@@ -314,6 +314,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       auditSizeBytesMax: config.number("auditSizeMax"),
       readPolicy: config.word("readPolicy") as ReadPolicy,
       zone: setup.zone,
+      archiveUrls: Object.fromEntries(archives.map(({ target, url }) => [target, url])),
       // Fronts get a copy, so it is plain data: a schedule has functions.
       archiveTerms: Object.fromEntries(
         archives.map((
@@ -401,8 +402,8 @@ function followedArchive(config: ServerConfig): FollowedArchive | undefined {
 }
 
 /** Opens the store of an archive. @throws {ArchiveError} @throws {ConfigError} without the permission to use it. */
-function openArchive({ url, ...rest }: ArchiveSetup, config: ServerConfig): ArchiveTarget {
-  const { store, target } = openStore(url, storeAccess(config));
+function openArchive(setup: ArchiveSetup, config: ServerConfig): ArchiveTarget & ArchiveSetup {
+  const { store, target, url } = openStore(setup.url, storeAccess(config));
   const path = target.startsWith("file://") ? target.slice("file://".length) : undefined;
   for (const name of path === undefined ? [] : ["read", "write"] as const) {
     if (Deno.permissions.querySync({ name, path }).state === "granted") continue;
@@ -411,7 +412,7 @@ function openArchive({ url, ...rest }: ArchiveSetup, config: ServerConfig): Arch
     throw new ConfigError("invalid_config", message);
   }
   if (path !== undefined) makeConfinedFolder(path);
-  return { store, target, ...rest };
+  return { ...setup, store, target, url };
 }
 
 /** Makes the folder of an archive if its store could not: that syncs the folder above, and so must read it. */

@@ -177,6 +177,8 @@ const configDefault = {
   zone: "",
   /** The terms of each archive, by its URL. */
   archiveTerms: {} as Readonly<Record<string, KeepTerms>>,
+  /** The complete URL of each archive, by its URL without parameters. */
+  archiveUrls: {} as Readonly<Record<string, string | undefined>>,
 };
 
 /** Settings of the application. */

@@ -65,6 +65,8 @@ export interface PastView {
 /** An archive: the past of the cluster, or the newest, and all others. */
 export interface BackupsView extends PastView {
   readonly target: string;
+  /** The complete URL, for `--from`. Nodes of older releases do not send it. */
+  readonly url?: string;
   /** Pasts from before a restore or a loss, and those of other clusters, newest first. */
   readonly older: readonly PastView[];
 }
@@ -106,6 +108,7 @@ const pastProperties = {
 /** Schema of {@linkcode BackupsView}. */
 export const backupsSchema = objectSchema("Backups", {
   target: "string",
+  url: described("string", "With endpoint, region and addressing style"),
   ...pastProperties,
   older: listSchema(objectSchema("Past", pastProperties)),
 });
@@ -119,9 +122,10 @@ const manifestsRead = new WeakMap<ObjectStore, KnownManifests>();
  * @throws {ArchiveError}
  */
 export async function readBackups(
-  { store, target, past }: {
+  { store, target, url = target, past }: {
     readonly store: ObjectStore;
     readonly target: string;
+    readonly url?: string;
     /** The past of the cluster that shows them (default: the newest). */
     readonly past?: string;
   },
@@ -132,7 +136,7 @@ export async function readBackups(
   const named = await Promise.all(
     pasts.map(async ({ folder }) => [folder, await points(store, folder)] as const),
   );
-  return backupsView({ target, past, pasts, points: new Map(named) });
+  return { ...backupsView({ target, past, pasts, points: new Map(named) }), url };
 }
 
 function backupsView({ target, past: own, pasts, points }: ArchiveFindings): BackupsView {

@@ -31,6 +31,7 @@ import {
 } from "../../storage/env/mod.ts";
 import { readKeyFile } from "../config/key_file.ts";
 import { withoutSecrets } from "../config/values.ts";
+import { locateBucket } from "./bucket_location.ts";
 
 /** The means to open a store. */
 export interface StoreAccess {
@@ -49,6 +50,8 @@ export interface OpenedStore {
   readonly store: SealedStore;
   /** The URL without parameters: the same on all nodes. */
   readonly target: string;
+  /** The URL that opens it from anywhere: with endpoint, region and addressing style. */
+  readonly url: string;
   /** The past that the URL ends with, without "/". */
   readonly past: string | undefined;
   /** The `HOST:PORT` at which a bucket is asked. */
@@ -96,7 +99,9 @@ function openFolder(url: string, { directory = "." }: StoreAccess): Opened {
   }
   const { root, past } = splitPast(resolve(directory, decodedPath(url, path)));
   const options = { writer: crypto.randomUUID().slice(0, 8), clock: new SystemClock() };
-  return { store: new FolderStore(new DenoDisk(), root, options), target: `file://${root}`, past };
+  const store = new FolderStore(new DenoDisk(), root, options);
+  const target = `file://${root}`;
+  return { store, target, url: target.replaceAll(/[%?#]/g, encodeURIComponent), past };
 }
 
 function decodedPath(url: string, path: string): string {
@@ -110,7 +115,7 @@ function decodedPath(url: string, path: string): string {
 function openBucket(url: string, { environment }: StoreAccess): Opened {
   const parsed = URL.parse(url);
   if (parsed === null || parsed.hostname === "") throw refused(url, forms);
-  const { hostname: bucket, pathname, searchParams, username, password } = parsed;
+  const { hostname: bucket, pathname, username, password } = parsed;
   if (username !== "" || password !== "") {
     const message = "Cannot open an archive: secrets do not belong into its URL; " +
       "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
@@ -120,26 +125,11 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
   if (!/^(\/[A-Za-z0-9._-]+)*$/.test(root)) {
     throw refused(url, "a prefix has letters, digits, dots, dashes and underscores");
   }
-  const unknown = [...searchParams.keys()].find((name) => !["region", "endpoint"].includes(name));
-  if (unknown !== undefined) throw refused(url, `${unknown} is not a parameter of a store`);
-  const region = searchParams.get("region") ?? environment("AWS_REGION") ??
-    environment("AWS_DEFAULT_REGION") ?? "us-east-1";
-  // It becomes a part of a host name.
-  if (!/^[\w-]*$/.test(region)) throw refused(url, "a region has letters, digits and dashes");
-  const given = searchParams.get("endpoint") ?? environment("AWS_ENDPOINT_URL_S3") ??
-    environment("AWS_ENDPOINT_URL");
-  const endpoint = given === undefined ? undefined : URL.parse(given);
-  if (endpoint === null || (endpoint !== undefined && !/^https?:$/.test(endpoint.protocol))) {
-    throw refused(url, "an endpoint begins with https:// or http://");
-  }
-  // A standby shows its URL to clients.
-  if (endpoint?.username || endpoint?.password) throw refused(url, "an endpoint has no secrets");
-  const { origin, hostname, port, protocol } = endpoint ??
-    new URL(`https://s3.${region}.amazonaws.com`);
-  // A certificate for all buckets of AWS does not fit those with a dot.
-  const isInPath = endpoint !== undefined || bucket.includes(".");
+  const location = locateBucket(parsed, environment);
+  if (typeof location === "string") throw refused(url, location);
+  const { endpoint, region, isInPath, address, query } = location;
   const store = new S3Store({
-    endpoint: origin,
+    endpoint,
     region,
     bucket,
     prefix: root === "" ? "" : `${root.slice(1)}/`,
@@ -152,10 +142,13 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
     clock: new SystemClock(),
     random: new SeededRandom(Math.floor(Math.random() * Number.MAX_SAFE_INTEGER)),
   });
-  const address = `${isInPath ? "" : `${bucket}.`}${hostname}:${
-    port || (protocol === "http:" ? 80 : 443)
-  }`;
-  return { store, target: `s3://${bucket}${root}`, past, address };
+  const target = `s3://${bucket}${root}`;
+  return { store, target, url: `${target}?${query}`, past, address };
+}
+
+/** Returns the URL of one timeline of an archive. The parameters stay at the end. */
+export function timelineUrl(url: string, folder: string): string {
+  return url.replace(/(?=\?)|$/, () => `/${folder.replace(/\/$/, "")}`);
 }
 
 /** Takes the folder of a past off the end of a path. */

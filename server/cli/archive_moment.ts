@@ -11,8 +11,10 @@ import {
   surveyArchive,
   type SurveyedPast,
 } from "../../sharding/mod.ts";
+import { timelineUrl } from "../archive/open_store.ts";
 import { CliError } from "./cli_error.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
+import { shellWord } from "./output.ts";
 
 const quietMicros = 120_000_000;
 
@@ -21,6 +23,8 @@ export interface OpenArchive {
   readonly store: ObjectStore;
   /** The URL, without secrets. */
   readonly target: string;
+  /** The URL for commands that are printed: with endpoint, region and addressing style. */
+  readonly url?: string;
   /** The only past to be looked at, if the URL names one. */
   readonly past?: string;
   /** The past of the running cluster that was asked for its archive. */
@@ -102,7 +106,7 @@ export async function findMoment(
  * @throws {CliError} `not_covered`.
  */
 function refuseDoubt(
-  { own, target }: OpenArchive,
+  { own, target, url = target }: OpenArchive,
   { folder }: SurveyedPast,
   found: readonly SurveyedPast[],
 ): void {
@@ -110,7 +114,7 @@ function refuseDoubt(
   const living = found.filter((past) => !past.folder.includes("/kept/"));
   if (living.length < 2 || folder === `${own}/`) return;
   const choices = living.map((past) =>
-    `--from ${target}/${past.folder.slice(0, -1)} (up to ${localTimeText(endOf(past.reach))})`
+    `--from ${shellWord(timelineUrl(url, past.folder))} (up to ${localTimeText(endOf(past.reach))})`
   );
   const message = `Cannot tell which cluster is meant: ${living.length} have written there at ` +
     `that time; choose ${choices.join(" or ")}`;

@@ -61,8 +61,10 @@ export async function openArchive(
 ): Promise<OpenedStore & { readonly own?: string }> {
   const keyFile = options.keyFile ?? io.environment("ANKYLO_ARCHIVE_KEY_FILE");
   const archive = options.from === undefined ? await archiveOf(io, options) : undefined;
-  const opened = openStore(archive?.target ?? options.from ?? "", {
-    environment: io.environment,
+  const opened = openStore(archive?.url ?? archive?.target ?? options.from ?? "", {
+    // The cluster's URL is complete: without an endpoint it means AWS, whatever this shell says.
+    environment: (name) =>
+      archive?.url && name.startsWith("AWS_ENDPOINT_URL") ? undefined : io.environment(name),
     directory: givenPath(io, "."),
     keyFile: keyFile === undefined || keyFile === noKeyId ? keyFile : givenPath(io, keyFile),
     encryptionKeyFile: keyFileOf(io, options),
@@ -76,12 +78,18 @@ export function archivePath(
   { target }: TargetOptions,
   query: Readonly<Record<string, string | undefined>> = {},
 ): string {
-  return path + queryOf({ ...query, target });
+  return path + queryOf({ ...query, target: target && targetOf(target) });
+}
+
+/** Returns the name under which a cluster knows an archive: a bucket's URL without parameters. */
+function targetOf(url: string): string {
+  return url.startsWith("s3:") ? url.split("?")[0] : url;
 }
 
 /** The archive of a running cluster. */
 interface ClusterArchive {
   readonly target: string;
+  readonly url?: string | null;
   readonly past: string;
   readonly waiting: string | null;
   readonly rpoMs: number | null;
@@ -103,7 +111,7 @@ export async function archiveOf(io: CliIo, options: TargetOptions): Promise<Clus
   const archives = answer.archives as readonly ClusterArchive[];
   const names = archives.map(({ target }) => target).join(" or ");
   const { target: wanted = archives.length === 1 ? names : undefined } = options;
-  const archive = archives.find(({ target }) => target === wanted);
+  const archive = archives.find(({ target }) => target === targetOf(wanted ?? ""));
   if (archive === undefined) {
     const advice = names === "" ? "the cluster has none; use --from" : `use --target with ${names}`;
     throw usageError(`Cannot choose an archive: ${advice}`);

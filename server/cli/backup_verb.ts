@@ -289,8 +289,8 @@ function findBackup({ older, ...newest }: BackupsView, name: string): BackupView
 /** Prints what can be restored, then the backups of each past as a tree. */
 async function printBackups(
   io: CliIo,
-  { target, older, ...newest }: BackupsView,
-  { from = target, keyFile }: ArchiveOptions,
+  { target, url = target, older, ...newest }: BackupsView,
+  { from = url, keyFile }: ArchiveOptions,
 ): Promise<void> {
   const nowMs = Date.now();
   await io.write(`${target}   times are ${zoneText(nowMs)}\n`);

@@ -104,7 +104,7 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
     return await restorePrefix(io, { ...options, prefix }, { archive, moment });
   }
   // A path counts on this machine, and parameters of a bucket on the nodes too.
-  const from = options.from?.startsWith("s3:") === true ? options.from : archive.target;
+  const from = options.from?.startsWith("s3:") === true ? options.from : archive.url;
   await restoreIntoCluster(io, { ...options, from, past: past.folder, to: version });
 }
 

@@ -15,6 +15,7 @@ import { archiveTarget } from "./backups.ts";
 
 const archiveSchema = objectSchema("Archive", {
   target: described("string", "URL of the archive, without secrets"),
+  url: described("string|null", "With endpoint, region and addressing style, if they are known"),
   node: described("string|null", "Node that works for it; null if that one was removed"),
   past: described("string", "Folder in the archive to which it writes"),
   phase: { type: "string", enum: ["watching", "comparing", "shipping", "waiting", "silent"] },
@@ -134,6 +135,7 @@ function archiveObject(
   const { job, lastDrill, gaps = [] } = status ?? {};
   return {
     target,
+    url: context.config.archiveUrls[target] ?? null,
     node,
     past,
     phase: status?.phase ?? "silent",

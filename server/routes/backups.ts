@@ -58,7 +58,8 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
         archivers.answer(exchange, given.target, async (archive) => {
           const store = storeOf(exchange.context, archive);
           const { target, past } = archive;
-          return exchange.answerObject(await readBackups({ target, past, store }));
+          const url = exchange.context.config.archiveUrls[target];
+          return exchange.answerObject(await readBackups({ target, url, past, store }));
         }),
     }),
     route({

@@ -1,0 +1,68 @@
+/**
+ * The endpoint, region and addressing style of a bucket, from URL parameters and the environment.
+ *
+ * @module
+ */
+import { isIP } from "node:net";
+
+/** The place to which requests for a bucket are sent. */
+export interface BucketLocation {
+  /** Origin and path, without a trailing slash. */
+  readonly endpoint: string;
+  readonly region: string;
+  /** True for path-style requests, false for virtual-hosted ones. */
+  readonly isInPath: boolean;
+  /** `HOST:PORT` of the requests. */
+  readonly address: string;
+  /** URL parameters that give the same location without the environment. */
+  readonly query: string;
+}
+
+const parameterNames = ["endpoint", "region", "addressing"];
+
+/** Locates the bucket of an `s3:` URL. @returns The reason as a string if the URL is invalid. */
+export function locateBucket(
+  { hostname: bucket, searchParams }: URL,
+  environment: (name: string) => string | undefined,
+): BucketLocation | string {
+  const unknown = [...searchParams.keys()].find((name) => !parameterNames.includes(name));
+  if (unknown !== undefined) {
+    return `${unknown} is not a parameter of a store; use ${parameterNames.join(", ")}`;
+  }
+  const region = searchParams.get("region") ??
+    (environment("AWS_REGION") || environment("AWS_DEFAULT_REGION") || "us-east-1");
+  // It becomes a part of a host name.
+  if (!/^[\w-]*$/.test(region)) return "a region has letters, digits and dashes";
+  const addressing = searchParams.get("addressing");
+  if (![null, "path", "virtual"].includes(addressing)) return "addressing is path or virtual";
+  const custom = searchParams.get("endpoint") ??
+    (environment("AWS_ENDPOINT_URL_S3") || environment("AWS_ENDPOINT_URL") || undefined);
+  const domain = region.startsWith("cn-") ? "amazonaws.com.cn" : "amazonaws.com";
+  const url = URL.parse(custom ?? `https://s3.${region}.${domain}`);
+  if (url === null || !/^https?:$/.test(url.protocol)) {
+    return "an endpoint begins with https:// or http://";
+  }
+  // A standby shows its URL to clients.
+  if (url.username !== "" || url.password !== "") return "an endpoint has no secrets";
+  if (url.search !== "") return "an endpoint has no query; separate parameters with &";
+  // The wildcard certificate of AWS does not cover bucket names with a dot.
+  const isInPath = addressing === null
+    ? custom !== undefined || bucket.includes(".")
+    : addressing === "path";
+  if (!isInPath && isIP(url.hostname.replaceAll(/[[\]]/g, "")) !== 0) {
+    return "addressing=virtual needs an endpoint with a host name, not an IP address";
+  }
+  const path = url.pathname.replace(/\/+$/, "");
+  // Existing archives have the bucket's own URL as their endpoint. Their objects must not move.
+  const endpoint = url.origin + (addressing === null && path === `/${bucket}` ? "" : path);
+  const port = url.port || (url.protocol === "http:" ? 80 : 443);
+  const query = [
+    ...custom === undefined
+      ? []
+      : [`endpoint=${endpoint.replaceAll(/[%&+,]/g, encodeURIComponent)}`],
+    `region=${region}`,
+    ...addressing === null ? [] : [`addressing=${addressing}`],
+  ].join("&");
+  const address = `${isInPath ? "" : `${bucket}.`}${url.hostname}:${port}`;
+  return { endpoint, region, isInPath, address, query };
+}
