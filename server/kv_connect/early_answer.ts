@@ -67,6 +67,7 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
     const { context: { logger, onFatal }, requestId } = this.#exchange;
     const giveBack = this.#exchange.keepPlace();
     const { promise, resolve: tellStatus } = Promise.withResolvers<number>();
+    this.#exchange.isUnsheddable = true;
     this.#exchange.lateStatus = promise;
     this.#exchange.isPartlyRefused = true;
     try {

@@ -40,15 +40,17 @@ const bearer = /^bearer +(\S+) *$/i;
 /** Returns the routes of KV Connect. No document describes them. */
 export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readonly Route[] {
   const pacer = new StreamPacer(context.clock, context.closing);
-  const calls: readonly Pick<Route, "operation" | "path" | "handle">[] = [
+  const calls: readonly Pick<Route, "operation" | "path" | "workload" | "handle">[] = [
     { operation: "openKv", path: "", handle: answerMetadata },
     {
       operation: "readKv",
+      workload: "kvRead",
       path: "/v2/snapshot_read",
       handle: (exchange) => answerCall(exchange, readCall),
     },
     {
       operation: "writeKv",
+      workload: "transaction",
       path: "/v2/atomic_write",
       handle: (exchange) => answerCall(exchange, writeCall),
     },
@@ -70,6 +72,7 @@ export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readon
     access: "token",
     summary: "",
     query: "any",
+    body: "bytes",
     forms: ["bytes"],
   } as const;
   return ["", `${databasePathPrefix}{name}`].flatMap((base) =>

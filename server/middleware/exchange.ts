@@ -17,6 +17,12 @@ import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger, tokenEnded } from "../access/caller.ts";
 import type { Quotas } from "../access/quotas.ts";
 import type { Rates } from "../access/rates.ts";
+import {
+  type AdmissionController,
+  type Slot,
+  smallBodyBytes,
+  type Workload,
+} from "../admission/controller.ts";
 import type { AppContext } from "../context.ts";
 import {
   type ProblemBody,
@@ -57,6 +63,7 @@ import type { Timeouts } from "./timeouts.ts";
 /** Parts of the application that its exchanges share. */
 export interface ExchangeHost {
   readonly context: AppContext;
+  readonly admission: AdmissionController;
   readonly bodies: BodyReader;
   readonly answers: AnswerMemory;
   readonly reads: ReadTurns;
@@ -71,8 +78,8 @@ export interface ExchangeHost {
   /** Reads and writes that were answered, each operation of a batch for itself. */
   readonly dataCounts: { readCount: number; writeCount: number };
   readonly timeouts: Timeouts;
-  /** Gives the place of a request back before it is answered. */
-  giveBack(exchange: Exchange): void;
+  /** Gives the place of a request back before it is answered. @param status Set if its work is done. */
+  giveBack(exchange: Exchange, status?: number): void;
   /** Returns a name for a request that has none. */
   nextRequestId(): string;
 }
@@ -97,6 +104,8 @@ const sessionHeader = textField("the Ankylo-Session of an earlier answer", parse
 const timeoutHeader = time(1, timeoutMsMax);
 /** Only a longer query looks for its client: the runtime makes a signal when it is first asked for. */
 const longQueryMs = 500;
+/** Assumed size of a body without a declared length. */
+const chunkedSizeBytes = 65_536;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -130,6 +139,11 @@ export class Exchange {
   isCut = false;
   /** Time that it has only waited for a change. */
   waitedMs = 0;
+  /** The admission queue of its route. The next three are described at `Applicant`. */
+  workload: Workload | undefined;
+  isUnsheddable = false;
+  queuedMs = 0;
+  slot: Slot | undefined;
 
   readonly connection: Connection | undefined;
   /** The rank of the audit on the node that the client has called. What follows is noted for it. */
@@ -274,9 +288,44 @@ export class Exchange {
     for (const shard of shardMap.shardsOf(touched)) this.#shards.add(shardMap.idOf(shard));
   }
 
-  /** Reads the body. @throws {RequestError} as {@linkcode BodyReader.read} does. */
+  /** Reads the body, and waits for admission. @throws {RequestError} as {@linkcode BodyReader.read} does. */
   readBody(limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
-    return this.#host.bodies.read(this, limits);
+    const { workload } = this;
+    const { admission, bodies } = this.#host;
+    if (workload === undefined) return bodies.read(this, limits);
+    const sizeBytes = Number(this.header("content-length") ?? chunkedSizeBytes);
+    const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax;
+    const waiting = isLarge && !this.isUnsheddable
+      ? admission.admitUpload(this, workload, sizeBytes)
+      : undefined;
+    const reading = waiting?.then(() => bodies.read(this, limits)) ?? bodies.read(this, limits);
+    return reading.then((bytes) =>
+      this.admit(bytes.length, this.context.clock.monotonicMs())?.then(() => bytes) ?? bytes
+    );
+  }
+
+  /**
+   * Waits for admission. Returns undefined if the request may start at once.
+   *
+   * @throws {RequestError} `overloaded`, `request_timeout`, `unauthorized` (rejected).
+   */
+  admit(bodySizeBytes: number, nowMs: number): Promise<void> | undefined {
+    if (this.workload === undefined) return undefined;
+    return this.#host.admission.admit(this, this.workload, bodySizeBytes, nowMs)?.then(() => {
+      if (this.isUnsheddable) this.deadlineMs += this.queuedMs;
+      this.#checkToken();
+    });
+  }
+
+  /** Produces one chunk of a streamed response under admission control. */
+  admitChunk(work: () => Promise<void>): Promise<void> {
+    return this.#host.admission.runChunk(this.caller, work);
+  }
+
+  /** Checks the token after a wait. On a quiet node nobody else sees it expire. */
+  #checkToken(): void {
+    this.#host.authenticator.look();
+    if (this.caller.isEnded === true) throw tokenEnded();
   }
 
   /**
@@ -341,9 +390,8 @@ export class Exchange {
     const { caller, deadlineMs, context: { config } } = this;
     const sizeBytes = Math.min(count * config.valueSizeBytesMax, sizeBytesMax);
     return reads.run({ tenant: caller.tenant, sizeBytes, deadlineMs }, () => {
-      // Both may have changed while it has waited. On a quiet node nobody else sees a token expire.
-      authenticator.look();
-      if (caller.isEnded === true) throw tokenEnded();
+      // Both may have changed while it has waited.
+      this.#checkToken();
       this.admitAnswer();
       return work();
     });
@@ -410,7 +458,7 @@ export class Exchange {
     this.hasPlace = false;
     return () => {
       this.hasPlace = hasPlace;
-      this.#host.giveBack(this);
+      this.#host.giveBack(this, 200);
     };
   }
 
@@ -443,6 +491,7 @@ export class Exchange {
     const init = { status, headers: { "content-type": contentType } };
     if (this.isHead) return this.#completed(new Response(null, init));
     const isWhole = typeof body === "string" || body instanceof Uint8Array;
+    if (isWhole) this.#host.admission.memory.count(body.length);
     if (isWhole && body.length > plainSizeBytesMax && isCompressible(contentType)) {
       const answer = this.#answerCompressed(init, body);
       if (answer !== undefined) return answer;

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { Workload } from "../admission/controller.ts";
 import type { ProblemBody, ProblemCode } from "../errors.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Fields, JsonSchema, ValuesOf } from "../wire/fields.ts";
@@ -23,6 +24,11 @@ export interface Route<Query extends Fields = Fields> {
    * rights. `open` needs no token; `metrics` needs none unless the operator wants it.
    */
   readonly access?: "token" | "open" | "metrics";
+  /**
+   * Its admission queue, or a function of the query string that chooses one. Left out, it never waits. A
+   * route with a `body` waits when it reads that, so it must do no work before.
+   */
+  readonly workload?: Workload | ((query: string) => Workload);
   /** Set if a node answers even after it was removed from its cluster. */
   readonly isAboutNode?: boolean;
   /** Parameters allowed in the query. Left out, there are none; `any` ignores them. */

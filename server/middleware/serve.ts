@@ -12,6 +12,12 @@ import { Audit, rankOf } from "../access/audit.ts";
 import { Authenticator, checkReach } from "../access/authenticator.ts";
 import { Quotas } from "../access/quotas.ts";
 import { Rates } from "../access/rates.ts";
+import {
+  AdmissionController,
+  type AdmissionCounts,
+  type AdmissionStatus,
+} from "../admission/controller.ts";
+import { MemoryGuard } from "../admission/memory_guard.ts";
 import type { AppContext } from "../context.ts";
 import { problemOf, RequestError } from "../errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
@@ -42,6 +48,7 @@ export interface Figures {
   readonly readCount: number;
   readonly writeCount: number;
   readonly rateRefusedCount: number;
+  readonly admission: AdmissionCounts;
   readonly gauges: Readonly<Record<string, number>>;
   /** Since the start of the front. */
   readonly load: ThreadLoad | undefined;
@@ -63,6 +70,7 @@ export interface FrontsView {
 export class RequestServer implements ExchangeHost {
   readonly context: AppContext;
   readonly timeouts: Timeouts;
+  readonly admission: AdmissionController;
   readonly bodies: BodyReader;
   readonly answers: AnswerMemory;
   readonly reads: ReadTurns;
@@ -98,6 +106,7 @@ export class RequestServer implements ExchangeHost {
     this.timeouts = new Timeouts(clock, closing, () => this.authenticator.look());
     this.authenticator = new Authenticator(context, () => this.timeouts.endRevoked());
     this.audit = new Audit(context);
+    this.admission = new AdmissionController(clock, new MemoryGuard(Infinity));
     const isShared = () => this.authenticator.isShared;
     const share = (max: number) => new Shares(max, isShared, commons?.supply());
     this.#places = share(config.requestCountMax);
@@ -163,9 +172,10 @@ export class RequestServer implements ExchangeHost {
     try {
       exchange.hasPlace = this.#admit(route, exchange);
       exchange.readCommonHeaders();
-      answer = this.#forwarder?.takes(route.operation, exchange) === true
-        ? forwardOrAnswer(this.#forwarder, route, exchange)
-        : answerHere(route, exchange);
+      const { workload, body } = route;
+      exchange.workload = typeof workload === "function" ? workload(exchange.query) : workload;
+      const waiting = body === undefined ? exchange.admit(0, exchange.startedAtMs) : undefined;
+      answer = waiting?.then(() => this.#run(route, exchange)) ?? this.#run(route, exchange);
     } catch (error) {
       answer = this.#refuse(route, exchange, error);
     }
@@ -177,31 +187,41 @@ export class RequestServer implements ExchangeHost {
       : this.#ended(route, exchange, answer);
   }
 
+  #run(route: Route, exchange: Exchange): Response | Promise<Response> {
+    return this.#forwarder?.takes(route.operation, exchange) === true
+      ? forwardOrAnswer(this.#forwarder, route, exchange)
+      : answerHere(route, exchange);
+  }
+
   /** Gives back what a request has taken, and counts and logs it. */
   #ended(route: Route, exchange: Exchange, response: Response): Response {
     const { clock, config, meter: thread } = this.context;
     if (thread !== undefined) thread.requestCount++;
     if (exchange.reservedSizeBytes > 0) this.bodies.release(exchange);
-    this.giveBack(exchange);
+    const { status } = response;
+    const nowMs = clock.monotonicMs();
+    this.giveBack(exchange, status, nowMs);
     if (--this.#inWorkCount === 0) this.#idle?.resolve();
-    const durationMs = clock.monotonicMs() - exchange.startedAtMs - exchange.waitedMs;
+    const durationMs = nowMs - exchange.startedAtMs - exchange.waitedMs;
     let meter = this.#meters.get(route.operation);
     if (meter === undefined) {
       this.#meters.set(route.operation, meter = new RouteMeter(rankOf(route)));
     }
-    const { status } = response;
     meter.observe(status, durationMs);
     if (meter.auditRank <= exchange.auditRank || status > 400 || exchange.isPartlyRefused) {
       this.audit.saw({ route, exchange, rank: meter.auditRank, status });
     }
-    if (durationMs >= config.slowRequestMs || config.isAccessLogged) {
+    // Under overload every request waits, and a line for each would add to the load.
+    if (durationMs - exchange.queuedMs >= config.slowRequestMs || config.isAccessLogged) {
       this.#log(exchange, { operation: route.operation, status, durationMs });
     }
     return response;
   }
 
-  giveBack(exchange: Exchange): void {
-    if (exchange.hasPlace) this.#places.give(exchange.caller.tenant);
+  giveBack(exchange: Exchange, status?: number, nowMs = this.context.clock.monotonicMs()): void {
+    if (!exchange.hasPlace) return;
+    this.#places.give(exchange.caller.tenant);
+    this.admission.release(exchange, nowMs, status);
     exchange.hasPlace = false;
   }
 
@@ -223,10 +243,7 @@ export class RequestServer implements ExchangeHost {
       requests[operation] = meter.countsByClass();
       requestDuration[operation] = meter.durations.statistics();
     }
-    const gauges = this.#gauges();
-    for (const [name, value] of this.fronts?.gauges.flatMap(Object.entries) ?? []) {
-      gauges[name] += value;
-    }
+    const { queuedCount: _count, queueDelayMs: _delayMs, ...gauges } = this.#allGauges();
     return {
       requests,
       requestDuration,
@@ -235,6 +252,18 @@ export class RequestServer implements ExchangeHost {
       answerSizeBytesInFlight: this.answers.sizeBytesInFlight,
       querySizeBytesInFlight: this.queries.used,
       rateRefusedCount: this.rates.refusedCount,
+    };
+  }
+
+  /** Returns the state of admission control in this thread and its HTTP workers. */
+  admissionStatus(): AdmissionStatus {
+    const { queuedCount, queueDelayMs } = this.#allGauges();
+    const { counts, memory } = this.admission;
+    return {
+      ...counts,
+      queuedCount,
+      queueDelayMs: Math.round(queueDelayMs),
+      ...memory.status(),
     };
   }
 
@@ -250,11 +279,19 @@ export class RequestServer implements ExchangeHost {
     const counts = { ...dataCounts, rateRefusedCount: rates.refusedCount };
     this.#meters.clear();
     dataCounts.readCount = dataCounts.writeCount = rates.refusedCount = 0;
-    return { meters, ...counts, gauges: this.#gauges(), load: this.context.meter?.load() };
+    const admission = this.admission.takeCounts();
+    return {
+      meters,
+      ...counts,
+      admission,
+      gauges: this.#gauges(),
+      load: this.context.meter?.load(),
+    };
   }
 
   /** Counts the figures of a front as those of this thread. */
-  addFigures({ meters, readCount, writeCount, rateRefusedCount }: Figures): void {
+  addFigures({ meters, readCount, writeCount, rateRefusedCount, admission }: Figures): void {
+    this.admission.addCounts(admission);
     for (const [operation, figures] of meters) {
       const meter = this.#meters.get(operation) ?? new RouteMeter(figures.auditRank);
       this.#meters.set(operation, meter);
@@ -265,9 +302,18 @@ export class RequestServer implements ExchangeHost {
     this.rates.refusedCount += rateRefusedCount;
   }
 
+  #allGauges(): Record<string, number> {
+    const gauges = this.#gauges();
+    for (const [name, value] of this.fronts?.gauges.flatMap(Object.entries) ?? []) {
+      gauges[name] = name === "queueDelayMs" ? Math.max(gauges[name], value) : gauges[name] + value;
+    }
+    return gauges;
+  }
+
   #gauges(): Record<string, number> {
     const { timeouts } = this;
     return {
+      ...this.admission.queued(),
       requestsInWork: this.#inWorkCount,
       cursorsHeld: timeouts.countOf("cursor"),
       streamsOpen: timeouts.countOf("stream"),
@@ -307,6 +353,7 @@ export class RequestServer implements ExchangeHost {
       );
     }
     if (!this.#places.hasRoom(exchange.caller.tenant)) {
+      this.admission.counts.shedCount++;
       throw new RequestError("overloaded", "Cannot take the request: too many are in work");
     }
     if (cluster.removal !== undefined && isAboutNode !== true) {
@@ -355,7 +402,9 @@ export class RequestServer implements ExchangeHost {
       durationMs: Math.round(seen.durationMs * 1_000) / 1_000,
       token: exchange.caller.id,
     };
-    if (seen.durationMs >= config.slowRequestMs) logger.log("warn", "slow_request", fields);
+    if (seen.durationMs - exchange.queuedMs >= config.slowRequestMs) {
+      logger.log("warn", "slow_request", fields);
+    }
     if (config.isAccessLogged) logger.log("debug", "request", fields);
   }
 }

@@ -86,6 +86,7 @@ export const batchRoutes: readonly Route[] = [route({
   method: "POST",
   path: "/v1/batch",
   operation: "runBatch",
+  workload: "batch",
   access: "token",
   summary: "Runs many operations, each on its own",
   query: freshnessQuery,

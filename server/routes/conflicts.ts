@@ -116,6 +116,7 @@ export const conflictRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/conflicts",
     operation: "listConflicts",
+    workload: "scan",
     summary: "Lists writes that have lost to those of linked clusters",
     access: "token",
     query: {
@@ -174,6 +175,7 @@ export const conflictRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/conflicts/{id}",
     operation: "decideConflict",
+    workload: "write",
     access: "token",
     summary: "Ends a conflict: writes the lost value again, or keeps the one that is shown",
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],

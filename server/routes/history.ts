@@ -62,6 +62,7 @@ export const historyRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/history/{key}",
     operation: "getHistory",
+    workload: "scan",
     access: "token",
     summary: "Lists the versions of a key that are still kept, newest first",
     query: {
@@ -120,6 +121,7 @@ export const historyRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/history/{key}",
     operation: "revertKey",
+    workload: "write",
     access: "token",
     summary: "Writes the value that a key had at a version or time once more",
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],

@@ -108,6 +108,9 @@ const clashes: readonly (readonly [keyof ListQuery, readonly (keyof ListQuery)[]
   ["explain", ["delimiter", "cursor"]],
 ];
 
+/** Parameters with which a list may read far more than it returns. */
+const unboundedPattern = /(?:^|&)(?:where|order|group|count_only)\b/;
+
 const page = objectSchema("Page", {
   entries: listSchema(entry),
   cursor: described(nullable({ type: "string" }), "Names the next page; null on the last one"),
@@ -136,6 +139,7 @@ export function rangeRoutes(
       method: "GET",
       path: "/v1/kv",
       operation: "listKeys",
+      workload: (query) => unboundedPattern.test(query) ? "query" : "scan",
       summary:
         "Lists or queries a range of keys, page by page, as folders or as a stream, or counts them",
       access: "token",
@@ -209,6 +213,7 @@ const deleteRange = route({
   method: "DELETE",
   path: "/v1/kv",
   operation: "deleteRange",
+  workload: "rangeDelete",
   access: "token",
   summary: `Deletes the keys of a range in one step, up to ${rangeDeleteKeyCountMax}`,
   query: { ...rangeQuery, limit: integerText(1, rangeDeleteKeyCountMax) },

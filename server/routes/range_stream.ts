@@ -96,7 +96,12 @@ export async function openStream(
   const parts = unanswered.move();
   stream = new RangeStream(context, timeouts, { pieces, request, onEnd: () => parts.dispose() });
   timeouts.add(stream, exchange.caller);
-  return exchange.answer(200, type, new ReadableStream(stream, { highWaterMark: 1 }));
+  const body = new ReadableStream<Uint8Array<ArrayBuffer>>({
+    start: (controller) => stream.start(controller),
+    pull: (controller) => exchange.admitChunk(() => stream.pull(controller)),
+    cancel: () => stream.cancel(),
+  }, { highWaterMark: 1 });
+  return exchange.answer(200, type, body);
 }
 
 /** The entries of a range at one version, piece by piece. */
@@ -192,6 +197,8 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   }
 
   async pull(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): Promise<void> {
+    // It may have ended while it waited for admission.
+    if (this.#isEnded) return;
     const { clock, config, logger } = this.#context;
     this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
     try {

@@ -73,6 +73,7 @@ export const transactionRoutes: readonly Route[] = [route({
   method: "POST",
   path: "/v1/txn",
   operation: "runTransaction",
+  workload: "transaction",
   access: "token",
   summary: "Checks, changes and reads keys in one step, all or nothing",
   headers: ["Idempotency-Key"],

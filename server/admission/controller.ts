@@ -1,0 +1,367 @@
+/**
+ * Admission control: decides when a data request starts, and sheds those that cannot finish in time.
+ *
+ * ```
+ * arrival ─▶ upload queue ─▶ body is received ─▶ work queue ─▶ body is parsed, locks, Raft
+ *            large bodies only                   window.ts, loop_budget.ts, memory_guard.ts
+ * ```
+ *
+ * Each workload has a queue and a window for small requests, and another pair for those with a large
+ * body. So a flood of one kind does not make the others wait. A body is received before its request
+ * takes a slot: a slow client holds no capacity, and the cost is known.
+ *
+ * Nothing else passes through here. Raft, the timestamp oracle, later steps of a transaction, health
+ * checks and administration thereby go before new work.
+ *
+ * Invariant: a request that is shed has not been parsed, so it is certainly not applied.
+ *
+ * @module
+ */
+import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { RequestError } from "../errors.ts";
+import { FairQueue, type Lane } from "./fair_queue.ts";
+import { LoopBudget } from "./loop_budget.ts";
+import type { MemoryGuard, MemoryStatus } from "./memory_guard.ts";
+import { AdmissionWindow, windowMin } from "./window.ts";
+
+/** Cost of a request without its body, by workload. */
+const baseCosts = {
+  read: 1,
+  kvRead: 1,
+  write: 1,
+  transaction: 1,
+  batch: 1,
+  queue: 1,
+  scan: 16,
+  stream: 16,
+  query: 16,
+  rangeDelete: 16,
+} as const;
+
+/** A kind of request whose members have similar cost and latency. */
+export type Workload = keyof typeof baseCosts;
+
+/** Size above which a body waits before it is received. */
+export const smallBodyBytes = 16_384;
+const bytesPerCost = 8_192;
+/** Bodies of one workload that are being received or wait for a slot. The others stay in their sockets. */
+const uploadBytesMax = 8 * 1_048_576;
+/** Time after which an unfinished upload stops counting, so that a slow client holds up nobody. */
+const uploadMsMax = 250;
+/** Least time that a request keeps for its work. A write that starts later may end in doubt. */
+const workMsMin = 1_000;
+const sweepMs = 50;
+
+/** A request, as the controller sees it. */
+export interface Applicant {
+  readonly request: { readonly signal: Pick<AbortSignal, "aborted"> };
+  readonly caller: { readonly tenant: string };
+  readonly startedAtMs: number;
+  readonly deadlineMs: number;
+  /** Set if its response has begun, so that it cannot be shed any more. */
+  readonly isUnsheddable: boolean;
+  /** Time spent in queues. This and the slot are set by the controller alone. */
+  queuedMs: number;
+  slot: Slot | undefined;
+}
+
+/** Capacity held by a request: bytes of an upload, or cost in a window. */
+export interface Slot {
+  readonly flow: Flow;
+  readonly lane: Lane<Slot>;
+  readonly applicant: Applicant;
+  readonly isUpload: boolean;
+  readonly sizeBytes: number;
+  /** Start of its wait; once it is granted, of its work. */
+  sinceMs: number;
+  granted: PromiseWithResolvers<void> | undefined;
+}
+
+/** Counters of a controller. They only rise. */
+export interface AdmissionCounts {
+  /** Waits in a queue that have ended, and their total time. */
+  waitCount: number;
+  waitMs: number;
+  shedCount: number;
+  /** Queued requests whose client disconnected. */
+  abandonedCount: number;
+}
+
+/** The state of admission control, as `/v1/status` shows it. */
+export interface AdmissionStatus extends Readonly<AdmissionCounts>, MemoryStatus {
+  readonly queuedCount: number;
+  /** Time that the oldest queued request has waited. */
+  readonly queueDelayMs: number;
+}
+
+/** The small or the large requests of a workload. */
+class Flow {
+  readonly baseCost: number;
+  readonly isHeavy: boolean;
+  readonly window: AdmissionWindow;
+  readonly work: FairQueue<Slot> = new FairQueue();
+  readonly uploads: FairQueue<Slot> = new FairQueue();
+  /** Uploads that count in `bufferedBytes`. */
+  readonly receiving: Set<Slot> = new Set();
+  bufferedBytes = 0;
+
+  constructor(baseCost: number, isLarge: boolean) {
+    this.baseCost = baseCost;
+    this.isHeavy = isLarge || baseCost > 1;
+    this.window = new AdmissionWindow(this.isHeavy);
+  }
+}
+
+/** The admission controller of one thread. */
+export class AdmissionController {
+  counts: AdmissionCounts = newCounts();
+  readonly memory: MemoryGuard;
+  readonly #clock: Clock;
+  readonly #loop: LoopBudget;
+  readonly #flows = new Map<string, { readonly small: Flow; readonly large: Flow }>();
+  /** Queues with waiters, served round-robin. */
+  readonly #waiting = new Set<FairQueue<Slot>>();
+  #timer: Timer | undefined;
+
+  constructor(clock: Clock, memory: MemoryGuard) {
+    this.#clock = clock;
+    this.memory = memory;
+    this.#loop = new LoopBudget(clock, () => this.#startNext());
+  }
+
+  /**
+   * Takes a slot for the work of a request. `release` must follow.
+   *
+   * @returns Undefined if it may start at once. Otherwise a promise, which rejects with a
+   * {@linkcode RequestError} if the request is shed or its client leaves.
+   */
+  admit(
+    applicant: Applicant,
+    workload: Workload,
+    sizeBytes: number,
+    nowMs: number,
+  ): Promise<void> | undefined {
+    this.release(applicant, nowMs);
+    return this.#enter(this.#newSlot(applicant, workload, sizeBytes, nowMs, false));
+  }
+
+  /** Takes a slot for receiving a large body. `admit` or `release` must follow. @returns As `admit`. */
+  admitUpload(
+    applicant: Applicant,
+    workload: Workload,
+    sizeBytes: number,
+  ): Promise<void> | undefined {
+    // A declared length proves nothing, so one upload never takes all.
+    const countedBytes = Math.min(sizeBytes, uploadBytesMax / 4);
+    const nowMs = this.#clock.monotonicMs();
+    return this.#enter(this.#newSlot(applicant, workload, countedBytes, nowMs, true));
+  }
+
+  /** Frees the slot of a request, if it has one. @param status That of its response, if it has finished. */
+  release(applicant: Applicant, nowMs: number, status?: number): void {
+    const { slot } = applicant;
+    if (slot === undefined) return;
+    applicant.slot = undefined;
+    slot.lane.activeCount--;
+    const { flow } = slot;
+    if (slot.isUpload) endUpload(slot);
+    else flow.window.end(costOf(slot), nowMs, latencyOf(slot, nowMs, status));
+    if (flow.work.size + flow.uploads.size > 0) this.#loop.drain();
+  }
+
+  /** Runs one step of a response that has begun. It may wait, but is never shed. */
+  async runChunk(caller: Applicant["caller"], work: () => Promise<void>): Promise<void> {
+    const startedAtMs = this.#clock.monotonicMs();
+    const applicant: Applicant = {
+      request: { signal: { aborted: false } },
+      caller,
+      startedAtMs,
+      deadlineMs: Infinity,
+      isUnsheddable: true,
+      queuedMs: 0,
+      slot: undefined,
+    };
+    await this.admit(applicant, "stream", 0, startedAtMs);
+    try {
+      await work();
+    } finally {
+      this.release(applicant, this.#clock.monotonicMs(), 200);
+    }
+  }
+
+  /** Returns the number of queued requests, and how long the oldest has waited. */
+  queued(): Pick<AdmissionStatus, "queuedCount" | "queueDelayMs"> {
+    const nowMs = this.#clock.monotonicMs();
+    const slots = [...this.#waiting].flatMap((queue) => queue.items());
+    const sinceMs = slots.reduce((least, slot) => Math.min(least, slot.sinceMs), nowMs);
+    return { queuedCount: slots.length, queueDelayMs: nowMs - sinceMs };
+  }
+
+  /** Returns the counters of an HTTP worker, which counts from 0 again. */
+  takeCounts(): AdmissionCounts {
+    const { counts } = this;
+    this.counts = newCounts();
+    return counts;
+  }
+
+  /** Adds the counters of an HTTP worker. */
+  addCounts(counts: AdmissionCounts): void {
+    for (const name of Object.keys(counts) as (keyof AdmissionCounts)[]) {
+      this.counts[name] += counts[name];
+    }
+  }
+
+  #newSlot(
+    applicant: Applicant,
+    workload: Workload,
+    sizeBytes: number,
+    sinceMs: number,
+    isUpload: boolean,
+  ): Slot {
+    let flows = this.#flows.get(workload);
+    if (flows === undefined) {
+      const cost = baseCosts[workload];
+      flows = { small: new Flow(cost, false), large: new Flow(cost, true) };
+      this.#flows.set(workload, flows);
+    }
+    const flow = sizeBytes > smallBodyBytes ? flows.large : flows.small;
+    const lane = (isUpload ? flow.uploads : flow.work).laneOf(applicant.caller.tenant);
+    return { flow, lane, applicant, isUpload, sizeBytes, sinceMs, granted: undefined };
+  }
+
+  #enter(slot: Slot): Promise<void> | undefined {
+    const queue = queueOf(slot);
+    const nowMs = slot.sinceMs;
+    if (queue.size === 0 && this.#fits(slot, nowMs) && this.#loop.allows(nowMs)) {
+      this.#grant(slot, nowMs);
+      return undefined;
+    }
+    slot.granted = Promise.withResolvers();
+    queue.add(slot);
+    if (!slot.isUpload) slot.flow.bufferedBytes += slot.sizeBytes;
+    this.#waiting.add(queue);
+    this.#timer ??= this.#clock.setTimer(sweepMs, () => this.#sweep());
+    if (this.#fits(slot, nowMs)) this.#loop.drain();
+    return slot.granted.promise;
+  }
+
+  #fits({ flow, lane, isUpload }: Slot, nowMs: number): boolean {
+    if (!this.memory.allows(nowMs)) return false;
+    if (isUpload) return flow.bufferedBytes < uploadBytesMax;
+    const { window, isHeavy } = flow;
+    const limit = isHeavy && this.memory.isUnderPressure ? windowMin : window.limit;
+    // No tenant waits for the requests of others to have one of its own in flight.
+    return window.cost < limit || (lane.activeCount === 0 && window.cost < 2 * limit + 256);
+  }
+
+  #grant(slot: Slot, nowMs: number): void {
+    const { flow, lane, applicant, sizeBytes } = slot;
+    applicant.slot = slot;
+    slot.sinceMs = nowMs;
+    lane.activeCount++;
+    if (slot.isUpload) {
+      flow.receiving.add(slot);
+      flow.bufferedBytes += sizeBytes;
+    } else {
+      flow.window.start(costOf(slot), nowMs);
+      this.memory.count(sizeBytes);
+    }
+  }
+
+  #startNext(): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    for (const queue of this.#waiting) {
+      const slot = queue.peek();
+      if (slot === undefined || !this.#fits(slot, nowMs)) continue;
+      // A wait shorter than a sweep is pacing, not overload.
+      if (nowMs - slot.sinceMs >= sweepMs && this.#evict(slot, nowMs)) return true;
+      this.#leave(slot, nowMs);
+      this.#grant(slot, nowMs);
+      slot.granted?.resolve();
+      return true;
+    }
+    return false;
+  }
+
+  #leave(slot: Slot, nowMs: number): void {
+    const queue = queueOf(slot);
+    queue.remove(slot);
+    if (!slot.isUpload) slot.flow.bufferedBytes -= slot.sizeBytes;
+    slot.applicant.queuedMs += nowMs - slot.sinceMs;
+    this.counts.waitCount++;
+    this.counts.waitMs += nowMs - slot.sinceMs;
+    this.#waiting.delete(queue);
+    if (queue.size > 0) this.#waiting.add(queue);
+    if (this.#waiting.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  /** Rejects a waiter if its client is gone, or too little time is left. Returns true if it did. */
+  #evict(slot: Slot, nowMs: number): boolean {
+    // The runtime begins to watch a connection when its signal is first read, which costs as much as a get.
+    const isGone = nowMs - slot.sinceMs >= 2 * sweepMs && slot.applicant.request.signal.aborted;
+    if (!isGone && nowMs < latestStartMs(slot)) return false;
+    this.#leave(slot, nowMs);
+    this.counts[isGone ? "abandonedCount" : "shedCount"]++;
+    const cause = this.memory.isUnderPressure ? "near its memory limit" : "overloaded";
+    slot.granted?.reject(
+      isGone
+        ? new RequestError("request_timeout", "Cannot start the request: the client disconnected")
+        : new RequestError(
+          "overloaded",
+          `Cannot finish the request by its deadline: the node is ${cause}; it was not applied`,
+        ),
+    );
+    return true;
+  }
+
+  #sweep(): void {
+    this.#timer = this.#clock.setTimer(sweepMs, () => this.#sweep());
+    const nowMs = this.#clock.monotonicMs();
+    for (const queue of [...this.#waiting]) {
+      const slots = queue.items();
+      const [{ flow }] = slots;
+      flow.window.widenIfStalled(nowMs);
+      for (const upload of flow.receiving) {
+        if (nowMs - upload.sinceMs >= uploadMsMax) endUpload(upload);
+      }
+      for (const slot of slots) this.#evict(slot, nowMs);
+    }
+    if (this.#waiting.size > 0) this.#loop.drain();
+  }
+}
+
+function newCounts(): AdmissionCounts {
+  return { waitCount: 0, waitMs: 0, shedCount: 0, abandonedCount: 0 };
+}
+
+function queueOf({ flow, isUpload }: Slot): FairQueue<Slot> {
+  return isUpload ? flow.uploads : flow.work;
+}
+
+function costOf({ flow, sizeBytes }: Slot): number {
+  return flow.baseCost + Math.floor(sizeBytes / bytesPerCost);
+}
+
+function endUpload(slot: Slot): void {
+  if (slot.flow.receiving.delete(slot)) slot.flow.bufferedBytes -= slot.sizeBytes;
+}
+
+/** Returns the time after which a waiter is shed. */
+function latestStartMs({ flow, applicant, isUpload }: Slot): number {
+  const { startedAtMs, deadlineMs, isUnsheddable } = applicant;
+  if (isUnsheddable) return Infinity;
+  const timeoutMs = deadlineMs - startedAtMs;
+  const workMs = Math.min(Math.max(workMsMin, 3 * flow.window.latencyMs), 0.6 * timeoutMs);
+  // An upload still has the work queue ahead.
+  return deadlineMs - workMs - (isUpload ? 0.1 * timeoutMs : 0);
+}
+
+/** Returns the latency of a finished request if it measures load, and not an unavailable shard. */
+function latencyOf(slot: Slot, nowMs: number, status: number | undefined): number | undefined {
+  if (status === undefined || status === 503) return undefined;
+  // A batch has status 200 even if a part of it has waited until the deadline.
+  const isTimedOut = status === 504 || nowMs > slot.applicant.deadlineMs - 2 * sweepMs;
+  return isTimedOut && !slot.flow.isHeavy ? undefined : nowMs - slot.sinceMs;
+}
