@@ -471,6 +471,7 @@ export function nodeOptions(config: ServerConfig): Parameters<typeof Node.open>[
     watchLagMsMax: config.number("watchLagMax"),
     valueSizeBytesMax: config.number("valueSizeMax"),
     memoryBudgetBytes: Math.max(2 ** 21, partOf("memoryBudget")),
+    dataThreadCount: config.number("dataThreads"),
     blockCacheBytes: partOf("blockCache"),
     tree: {
       table: {

@@ -8,6 +8,7 @@
  * @module
  */
 import type { WorkLane } from "./background.ts";
+import { reservedMemtableCount } from "./disk_headroom.ts";
 import { buggify } from "./env/mod.ts";
 import { StorageError } from "./errors.ts";
 import { repeated } from "./lifecycle.ts";
@@ -27,37 +28,62 @@ export interface TreeLanes {
 export interface AdmissionOptions {
   /** The write frees room: it may use what a full disk keeps for it. */
   readonly freesRoom?: boolean;
+  /** The entry is already committed: it is replayed, or comes from the leader. Refusing it saves no space. */
+  readonly isCommitted?: boolean;
 }
 
-/** Memtables whose room a full disk keeps for deletes: without a flush of those VACUUM drops nothing. */
-const reservedMemtableCount = 4;
+/**
+ * Multiples of the memory budget up to which memtables grow while a full disk blocks flushes. Ordinary writes stop at
+ * 2. Committed entries have the highest limit, so that a restart can replay all that was accepted before it.
+ */
+const deleteBudgetFactor = 3;
+const committedBudgetFactor = 4;
 
 /**
  * As `Engine.admission()`.
  *
- * A flush that has no room refuses every write. A merge may need much more room than the next writes do: where it
- * has none, writes go on until the rest is needed for deletes, or the files of level 0 are too many.
+ * Ordinary writes stop when a flush fails for lack of space, or a compaction does and little is left. Deletes and
+ * committed entries need no flush: they are durable in the log and wait in memory.
  */
 export function admitWriter(
   tree: Tree,
   lanes: TreeLanes,
-  { freesRoom = false }: AdmissionOptions = {},
+  options: AdmissionOptions = {},
 ): Promise<void> | undefined {
   tree.lifecycle.check();
+  if (bypassesFullDisk(tree, lanes, options)) return undefined;
   checkRoom(lanes.flushLane);
-  if (!freesRoom) checkReserve(tree, lanes.compactionLane);
+  if (options.freesRoom !== true && options.isCommitted !== true) {
+    checkReserve(tree, lanes.compactionLane);
+  }
   const delayMs = stallMsOf(tree, lanes);
-  return delayMs === 0 ? undefined : stall(tree, lanes, delayMs);
+  return delayMs === 0 ? undefined : stall(tree, lanes, { ...options, delayMs });
 }
 
-async function stall(tree: Tree, lanes: TreeLanes, delayMs: number): Promise<void> {
+/** Tells whether the disk is full and the write may go into memory regardless. */
+function bypassesFullDisk(
+  { memory }: Tree,
+  { flushLane, compactionLane }: TreeLanes,
+  { freesRoom, isCommitted }: AdmissionOptions,
+): boolean {
+  if ((flushLane.failure ?? compactionLane.failure)?.code !== "disk_full") return false;
+  flushLane.retry();
+  const factor = isCommitted ? committedBudgetFactor : freesRoom ? deleteBudgetFactor : 0;
+  return memory.usedBytes < factor * memory.capacityBytes;
+}
+
+async function stall(
+  tree: Tree,
+  lanes: TreeLanes,
+  { delayMs, ...options }: AdmissionOptions & { readonly delayMs: number },
+): Promise<void> {
   const { flushLane, compactionLane } = lanes;
   const { clock, counters, lifecycle } = tree;
   const startMs = clock.monotonicMs();
   counters.stallCount++;
   try {
     if (delayMs < Infinity) return await clock.sleep(delayMs);
-    while (stallMsOf(tree, lanes) === Infinity) {
+    while (stallMsOf(tree, lanes) === Infinity && !bypassesFullDisk(tree, lanes, options)) {
       const failure = flushLane.failure ?? compactionLane.failure;
       if (failure !== undefined) throw repeated(failure);
       await lifecycle.progress;
@@ -89,7 +115,7 @@ function checkReserve({ disk, directory, options }: Tree, { failure }: WorkLane)
 }
 
 function stallMsOf(
-  { files, memtables, memory, options }: Tree,
+  { files, memtables, memory, headroom, options }: Tree,
   { flushLane, compactionLane }: TreeLanes,
 ): number {
   const isDamaged = [flushLane, compactionLane].some((lane) => lane.failure?.code === "corruption");
@@ -99,7 +125,9 @@ function stallMsOf(
     frozenMemtableCount: memtables.frozen.length,
     memtableFillFraction: memtables.fillFraction,
     budgetFraction: memory.usedBytes / memory.capacityBytes,
-    isBudgetFlushing: memory.frozenBytes > 0,
+    // On a full disk the flushes of other trees may never finish.
+    isBudgetFlushing: memory.frozenBytes > 0 &&
+      (memtables.frozen.length > 0 || headroom?.shortage === undefined),
   }, options);
 }
 

@@ -150,10 +150,10 @@ export class Engine {
     return this.#files.tables.reduce((total, { meta }) => total + meta.sizeBytes, 0);
   }
 
-  /** The failure that holds up flushes or compactions, or the damage of a table; undefined for none. */
+  /** The failure that holds up writes, flushes or compactions, or the damage of a table; undefined for none. */
   get failure(): StorageError | undefined {
     return this.#lifecycle.refusal ?? this.#flushLane.failure ?? this.#compactionLane.failure ??
-      this.damage;
+      this.damage ?? this.#tree.headroom?.shortage;
   }
 
   /**

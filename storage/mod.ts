@@ -141,6 +141,7 @@ export {
   valueSizeBytesDefault,
 } from "./key_space.ts";
 export { BlockCache } from "./lsm/block_cache.ts";
+export { DiskHeadroom } from "./disk_headroom.ts";
 export { MemoryBudget } from "./memory_budget.ts";
 export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";
 export {

@@ -4,6 +4,7 @@
  * @module
  */
 import type { CompactionExecutor } from "./compaction/executor.ts";
+import type { DiskHeadroom } from "./disk_headroom.ts";
 import type { Clock, Disk, Logger } from "./env/mod.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import type { BlockCache } from "./lsm/block_cache.ts";
@@ -24,6 +25,8 @@ export interface EngineConfig {
   readonly options: TreeOptions;
   /** Shared by all trees of the node. */
   readonly memory: MemoryBudget;
+  /** Shared by all trees of the node. A shortage is reported as the failure of each. */
+  readonly headroom?: Pick<DiskHeadroom, "shortage">;
   /** Shared by all trees of the node. */
   readonly blockCache: BlockCache;
   /** Shared by all trees of the node; not closed here. Closing it first cuts a running merge short. */

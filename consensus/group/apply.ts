@@ -141,7 +141,7 @@ export class GroupApply<Result> {
     if (this.#isAdmitted || entry.kind !== "command") return true;
     let admission: Promise<void> | undefined;
     try {
-      admission = this.#group.machine.admission?.();
+      admission = this.#group.machine.admission?.({ isCommitted: true });
     } catch (error) {
       this.#refused(error);
       return false;

@@ -79,10 +79,11 @@ export interface StateMachine<Result> {
    * Slows the group down. Returns undefined if the machine can take another entry now, else a promise that
    * resolves once it can.
    *
+   * @param options Given for an entry that is already committed, and left out for a new proposal.
    * @throws {StorageError} `disk_full`, `io`, `corruption` (thrown or rejected) if writes must be refused
    * and reads may go on. Any other error ends the process.
    */
-  admission?(): Promise<void> | undefined;
+  admission?(options?: { readonly isCommitted: boolean }): Promise<void> | undefined;
 
   /**
    * Takes note that this member leads, or leads no longer. Before `true`, everything up to the first entry of

@@ -32,6 +32,8 @@ export interface NodeOptions {
   readonly valueSizeBytesMax: number;
   /** Memory for the memtables of all trees. */
   readonly memoryBudgetBytes: number;
+  /** Data threads of the process, which share its disk. */
+  readonly dataThreadCount: number;
   /** Memory for decoded blocks. */
   readonly blockCacheBytes: number;
   readonly tree: Partial<TreeOptions>;
@@ -69,6 +71,7 @@ export const nodeOptionsDefault: NodeOptions = {
   valueSizeBytesMax: valueSizeBytesDefault,
   // Room for the active memtable and two that are being flushed.
   memoryBudgetBytes: 96 * mebibyte,
+  dataThreadCount: 1,
   blockCacheBytes: 64 * mebibyte,
   tree: {},
   log: {},
@@ -99,6 +102,7 @@ export function nodeOptions(given: Partial<NodeOptions> = {}): NodeOptions {
   within("clockOffsetMsMax", options.clockOffsetMsMax, [1, 2 ** 40]);
   within("valueSizeBytesMax", options.valueSizeBytesMax, [1, valueSizeBytesCeiling]);
   within("memoryBudgetBytes", options.memoryBudgetBytes, [1, 2 ** 50]);
+  within("dataThreadCount", options.dataThreadCount, [1, 1_024]);
   within("compareEveryMs", options.compareEveryMs, [0, 2 ** 31 - 1]);
   within("comparePauseMs", options.comparePauseMs, [0, 60_000]);
   within("buildKeyCount", options.buildKeyCount, [1, 65_536]);

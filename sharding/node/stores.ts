@@ -18,6 +18,7 @@ import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
 import {
   BlockCache,
   type CompactionExecutor,
+  DiskHeadroom,
   Engine,
   MemoryBudget,
   removeFolder,
@@ -115,6 +116,16 @@ export async function openStores(
   opened.defer(async () => {
     for (const { engine } of open) await engine.close();
   });
+  const headroom = new DiskHeadroom({
+    disk,
+    clock,
+    directory: dataDirectory,
+    memory,
+    tableSizeBytes: () => open.values().reduce((sum, { engine }) => sum + engine.tableSizeBytes, 0),
+    memtableSizeBytesMax: tree.memtableSizeBytesMax,
+    segmentSizeBytes: log.payloadSizeBytesMax,
+    threadCount: options.dataThreadCount,
+  });
   const newestVersion = () => {
     let newest = 0;
     for (const { replica } of open) newest = Math.max(newest, replica.lastVersion);
@@ -153,6 +164,7 @@ export async function openStores(
       directory: groupDirectory(dataDirectory, groupId),
       options: { ...tree, table: { ...tree.table, expiryFlag } },
       memory,
+      headroom,
       blockCache,
       executor,
       onFatal,

@@ -30,6 +30,7 @@ import { deletion, rangeDeletion } from "./commands/delete.ts";
 import { importing } from "./commands/import.ts";
 import type { CommandContext, CommandKind } from "./commands/kind.ts";
 import { link } from "./commands/link.ts";
+import { partOf } from "./commands/part.ts";
 import { put } from "./commands/put.ts";
 import { type Reshard, reshard } from "./commands/reshard.ts";
 import { resolve } from "./commands/resolve.ts";
@@ -139,6 +140,12 @@ export function footprint(command: AnyCommand): Footprint {
 export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
   // A delete leaves the lost writes of its key.
   if (command.kind === "resolve") return command.take === "shown";
+  const body = "part" in command ? partOf(command.part) : command;
+  if (body.kind === "transaction") {
+    // Deno KV deletes by transactions only. A part may have nothing but the checks of such a transaction.
+    return body.mutations.every(({ op }) => op === "delete") &&
+      (body.mutations.length > 0 || body !== command);
+  }
   // A range is there to be deleted.
   return kindOf(command).freesRoom === true || touched.range !== undefined;
 }

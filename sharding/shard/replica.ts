@@ -473,7 +473,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return applied.results;
   }
 
-  admission(options?: { readonly freesRoom: boolean }): Promise<void> | undefined {
+  admission(options?: Parameters<Engine["admission"]>[0]): Promise<void> | undefined {
     return this.#engine.admission(options);
   }
 

@@ -25,7 +25,8 @@ async function gate({ isMerging = false, freeBytes = undefined as number | undef
   const lanes = isMerging
     ? { flushLane: idle, compactionLane: lane }
     : { flushLane: lane, compactionLane: idle };
-  const enter = (freesRoom = false) => admitWriter(tree, lanes, { freesRoom });
+  const enter = (freesRoom = false, isCommitted = false) =>
+    admitWriter(tree, lanes, { freesRoom, isCommitted });
   tree.disk.freeSpaceBytes = () => freeBytes;
   /** With two frozen memtables writes stop. */
   const stop = () => {
@@ -114,6 +115,26 @@ Deno.test("admitWriter() keeps the last room of a full disk for deletes", async 
     equal(enter(true), undefined);
     await scheduler.until(lane.stop());
   }
+});
+
+Deno.test("admitWriter() takes deletes and replays the log while no flush fits, in bounded memory", async () => {
+  const { enter, stop, around, scheduler, lane, memory } = await gate({ freeBytes: 0 });
+  stop();
+  // This one is already waiting when the flush fails.
+  const replayed = enter(false, true);
+  ok(replayed !== undefined);
+  around.failure = new StorageError("disk_full", "planned");
+  lane.wake();
+  await scheduler.until(replayed);
+  throws(() => enter(), { code: "disk_full" });
+  equal(enter(true), undefined);
+  const others = memory.join(() => {});
+  others.report(0, 3 * memory.capacityBytes);
+  throws(() => enter(true), { code: "disk_full" });
+  equal(enter(false, true), undefined);
+  others.report(0, 4 * memory.capacityBytes);
+  throws(() => enter(false, true), { code: "disk_full" });
+  await scheduler.until(lane.stop());
 });
 
 Deno.test("admitWriter() rejects a stopped writer where the work cannot get on", async () => {

@@ -22,7 +22,12 @@
  *
  * @module
  */
-import { ByteReader, type ByteWriter, invariant, latin1Bytes } from "../../../storage/env/mod.ts";
+import {
+  type ByteReader,
+  type ByteWriter,
+  invariant,
+  latin1Bytes,
+} from "../../../storage/env/mod.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { type Footprint, noKeys } from "../footprint.ts";
@@ -44,6 +49,7 @@ import {
   type PartAnswer,
   type PartEffects,
   partFootprint,
+  partOf,
   type PartPlaces,
 } from "./part.ts";
 
@@ -212,7 +218,7 @@ export const settle: CommandKind<Settle> = {
 };
 
 function footprintOf(part: LoggedPart | Uint8Array): Footprint {
-  return partFootprint(part instanceof Uint8Array ? decodePart(new ByteReader(part)) : part);
+  return partFootprint(partOf(part));
 }
 
 /** Returns all keys of a part, with what it is to write once it commits. */

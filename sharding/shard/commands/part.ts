@@ -16,7 +16,7 @@
  *
  * @module
  */
-import { type ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
 import { type CommandResult, decodeClientResult, encodeResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { type Footprint, hasKeys } from "../footprint.ts";
@@ -84,6 +84,9 @@ export const outlastingSince = 10;
 const outlastingCode = 0x83;
 const claimingCode = 0x84;
 const conditionFlag = 0x40;
+
+/** A coordinator inspects each part several times. */
+const decodedParts = new WeakMap<Uint8Array, LoggedPart>();
 
 const noPlaces: PartPlaces = { checks: [], reads: [], numbers: [] };
 
@@ -214,6 +217,14 @@ export function decodePart(reader: ByteReader): LoggedPart {
     return { ...rangeDeletion.decode(reader, false), outlastsExpiry: true };
   }
   throw new MalformedBytesError(`A part has kind ${code}, which no part has`);
+}
+
+/** Returns a part, decoded if it is given as bytes. */
+export function partOf(part: LoggedPart | Uint8Array): LoggedPart {
+  if (!(part instanceof Uint8Array)) return part;
+  const decoded = decodedParts.get(part) ?? decodePart(new ByteReader(part));
+  decodedParts.set(part, decoded);
+  return decoded;
 }
 
 /** Returns the keys of a part. */
