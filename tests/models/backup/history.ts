@@ -7,6 +7,7 @@ import { SeededRandom } from "../../../storage/env/mod.ts";
 import type { Piece } from "../../../storage/backup/piece.ts";
 import { Cluster, type Member, type Write } from "./cluster.ts";
 import * as jobs from "./jobs.ts";
+import { type PendingLog, recover } from "./pending.ts";
 import { type Content, folderOf, listPieces, readPiece, restore } from "./repository.ts";
 import { Store } from "./store.ts";
 
@@ -46,7 +47,7 @@ const jobCountMax = 8;
 const calmStepsMax = 5_000;
 
 /** Counts of what was checked. */
-export const counts = { restored: 0, refused: 0, promised: 0, pasts: 0, twins: 0 };
+export const counts = { restored: 0, refused: 0, promised: 0, pasts: 0, twins: 0, pending: 0 };
 
 /** Runs the history of a seed. Returns what is wrong with it, if anything. */
 export function whyWrong(seed: number): string | undefined {
@@ -63,6 +64,7 @@ class History {
   readonly #pasts: Past[] = [];
   readonly #sides: Side[] = [];
   readonly #makers = new Map<string, number>();
+  readonly #pendingLogs: PendingLog[] = [];
   #now = 0;
   #idCount = 0;
 
@@ -106,7 +108,24 @@ class History {
         if (wrong !== undefined) return `in the middle, ${wrong}`;
       }
     }
-    return this.#end(side) ?? this.#judgeAll(cluster.clock);
+    return this.#end(side) ?? this.#judgeAll(cluster.clock) ?? this.#judgePending();
+  }
+
+  /** A pending log gives the history of its own cluster: to a restore, and to a standby at any position. */
+  #judgePending(): string | undefined {
+    for (const log of this.#pendingLogs) {
+      const timeline = listPieces(this.#store, folderOf(log.past), { isFresh: true });
+      for (const { to } of log.pieces.keys()) {
+        for (const from of [0, ...timeline.map((piece) => piece.to).filter((end) => end < to)]) {
+          const state = recover(this.#store, log, { from, to });
+          if (state === undefined) continue;
+          counts.pending++;
+          const wrong = difference(log.truth, state, to);
+          if (wrong !== undefined) return `pending log, from ${from}, ${wrong}`;
+        }
+      }
+    }
+    return undefined;
   }
 
   /** All is quiet: the log must come to its end. */
@@ -181,6 +200,14 @@ class History {
         },
         shipping: (past) => this.#pasts[past].truth = cluster.truth,
         makers: this.#makers,
+        pendingLogs: this.#pendingLogs,
+        pendingWritten: (log, to) => {
+          const isPromised = !side.setting.mayDiffer() &&
+            isPromisedBy(this.#pasts[log.past].promises, log.base);
+          if (isPromised && recover(this.#store, log, { from: 0, to }) === undefined) {
+            throw new Error(`version ${to} of a pending log cannot be restored`);
+          }
+        },
         newId: () => ++this.#idCount,
         now: () => this.#now,
         mayDiffer: () => cluster.isSetBack || this.#sides.length > 1 || cluster.passedTo > 0,

@@ -8,6 +8,7 @@ import type { Random } from "../../../storage/env/mod.ts";
 import { findRoute, isFull, type Piece, pieceName } from "../../../storage/backup/piece.ts";
 import type { Archive, Cluster, Member, Write } from "./cluster.ts";
 import { has } from "./mistakes.ts";
+import type { PendingLog } from "./pending.ts";
 import {
   type Content,
   folderOf,
@@ -49,6 +50,9 @@ export interface Setting {
   shipping(past: number): void;
   /** The claim that has made a piece of the log, by its name: it stands in the piece. */
   readonly makers: Map<string, number>;
+  readonly pendingLogs: PendingLog[];
+  /** Reports that a pending log has been written up to a version. */
+  pendingWritten(log: PendingLog, to: number): void;
   /** Returns the time, in steps. */
   now(): number;
   /** Returns whether a new past has a reason that nobody in the cluster can know. */
@@ -226,7 +230,7 @@ function* compare(
   const first = ownArchive(setting, member);
   if (first === undefined || first.isCompared) return undefined;
   const isCold = first.movedAt <= cluster.startedAt;
-  if (isCold && (yield* isShared(setting, first))) {
+  if (isCold && (yield* isShared(setting, first, shipPending(setting, member, first)))) {
     yield* beginPast(setting, member, { seen: first });
     return undefined;
   }
@@ -272,11 +276,48 @@ function namesOf(writes: readonly Write[]): string {
 function* isShared(
   { cluster, store, now }: Setting,
   { past }: Archive,
+  pending: Job,
 ): Generator<void, boolean, void> {
   const end = now() + watchSteps;
-  while (now() < end && !has("unwatched")) yield;
+  while (now() < end && !has("unwatched")) {
+    pending.next();
+    yield;
+  }
+  pending.return();
   return !has("unwatched") && listPieces(store, folderOf(past), { isFresh: true })
     .some(({ job, to }) => job === undefined && to > cluster.startedAt);
+}
+
+/** Archives into a private log while the timeline is watched. The position does not move. */
+function* shipPending(setting: Setting, member: Member, { past, position, gapTo }: Archive): Job {
+  const { cluster, store, pendingLogs } = setting;
+  // No backup leads to the end of a gap.
+  if (position === gapTo) return;
+  const folder = folderOf(past);
+  const tail = listPieces(store, folder, { isFresh: true }).filter(({ job }) => job === undefined);
+  const { steps, reached } = findRoute(tail, { from: position, to: Infinity });
+  const there = steps.flatMap((step) => readPiece(store, step) ?? [])
+    .filter(({ version }) => version > position);
+  const here = yield* readLog(setting, member, { from: position, to: reached });
+  const contentOf = (writes: readonly Write[]) =>
+    [...new Set(writes.map(({ key, version, value }) => `${version}/${key}=${value}`))].sort()
+      .join();
+  const isSame = here !== undefined && contentOf(here) === contentOf(there);
+  const base = isSame || has("pending_uncompared") ? reached : position;
+  const other = has("pending_shared") ? pendingLogs.find((log) => log.past === past) : undefined;
+  const log = { past, base, truth: cluster.truth, pieces: other?.pieces ?? new Map() };
+  pendingLogs.push(log);
+  for (let from = base;;) {
+    const to = cluster.closedVersion(member);
+    if (to > from) {
+      const writes = yield* readLog(setting, member, { from, to });
+      if (writes === undefined) return;
+      log.pieces.set({ folder, from, to, job: undefined }, writes);
+      setting.pendingWritten(log, to);
+      from = to;
+    }
+    yield;
+  }
 }
 
 /** The store was away for too long: VACUUM goes on, and a gap stays. */
@@ -358,9 +399,13 @@ function* readLog(
     const hold = cluster.hold(member, span.from);
     if (hold === undefined) return undefined;
     const writes: Write[] = [];
-    for (let place = 0; place < cluster.shardCount; place++) {
-      yield;
-      writes.push(...cluster.changes(member, place, span));
+    try {
+      for (let place = 0; place < cluster.shardCount; place++) {
+        yield;
+        writes.push(...cluster.changes(member, place, span));
+      }
+    } finally {
+      member.holds.delete(hold);
     }
     // It may have ended because another tree has taken the place of this one: that is no gap.
     if (cluster.release(member, hold) || has("horizon_read_once")) return writes;

@@ -31,6 +31,10 @@ export const mistakes = {
   names_shared: "two backups of one version write under the same names",
   unwatched: "cloned disks go on in the archive of the original",
   unlooked: "an archiver that was silent for long goes on without a look at the log",
+  pending_shared: "two archivers write to the same pending log",
+  pending_uncompared: "a pending log starts at the end of the timeline without a comparison",
+  pending_uncut: "a restore from a pending log also reads the timeline after the log's base",
+  pending_joined_late: "a standby that has passed the base of a pending log applies it",
 } as const;
 
 /** One of them. */
@@ -74,4 +78,8 @@ export const shownBy: Readonly<Record<Mistake, number>> = {
   names_shared: 13_566,
   unwatched: 45_138,
   unlooked: 216,
+  pending_shared: 32,
+  pending_uncompared: 227,
+  pending_uncut: 32,
+  pending_joined_late: 32,
 };
