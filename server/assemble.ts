@@ -310,6 +310,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       cursorCountMax: config.number("cursorsMax"),
       slowRequestMs: config.number("slowRequest"),
       isAccessLogged: config.isOn("accessLog"),
+      hasDiagnosticHeaders: config.isOn("diagnosticHeaders"),
       auditLevel: config.word("audit") as AppConfig["auditLevel"],
       auditSizeBytesMax: config.number("auditSizeMax"),
       readPolicy: config.word("readPolicy") as ReadPolicy,

@@ -169,6 +169,8 @@ const configDefault = {
   slowRequestMs: 1_000,
   /** True if every request is logged, at level debug. */
   isAccessLogged: false,
+  /** True if every response names its node, shards, consistency level and request ID. */
+  hasDiagnosticHeaders: false,
   auditLevel: "admin" as typeof auditLevels[number],
   /** Size of the audit's files, beyond which the oldest go. */
   auditSizeBytesMax: 256 * mebibyte,
