@@ -21,7 +21,7 @@ export { WitnessMachine } from "./group/witness_machine.ts";
 export { NodeLog, type NodeLogStatistics } from "./log/node_log.ts";
 export type { NodeLogOptions } from "./log/options.ts";
 export type { LogRecord } from "./log/record.ts";
-export { checkLogKeys } from "./log/recovery.ts";
+export { checkLogKeys, segmentsIn } from "./log/recovery.ts";
 export type { NewestSegment } from "./log/segment.ts";
 export { protocolVersionMax } from "./peers/message_codec.ts";
 export { PeerCallError } from "./peers/calls.ts";

@@ -43,13 +43,14 @@ export {
 export { FolderStore } from "./backup/folder_store.ts";
 export { type FetchedPiece, fetchPiece } from "./backup/fetched_piece.ts";
 export { CopyPacer } from "./backup/copy_pacer.ts";
+export { type KeptPlace, KeptTables, type ReadTable, tablesOf } from "./backup/kept_tables.ts";
 export {
-  type KeptPlace,
-  KeptTables,
-  type ReadTable,
+  folderLayouts,
+  listIfReadable,
+  ownEntries,
   removeFolder,
-  tablesOf,
-} from "./backup/kept_tables.ts";
+  removeFolderSync,
+} from "./own_files.ts";
 export {
   type ArchivedCluster,
   type ArchivedTable,

@@ -28,6 +28,7 @@ import { readFooter, tableFileName } from "./lsm/table_footer.ts";
 import { EditFold } from "./lsm/version_edit.ts";
 import { isIncomingName } from "./snapshot_parts.ts";
 import { removeFile, TreeFiles, type TreeFilesConfig } from "./tree_files.ts";
+import { folderLayouts, ownEntries } from "./own_files.ts";
 
 /**
  * Opens the files of a tree; makes the folder if there is none.
@@ -39,9 +40,14 @@ export async function recoverTree(config: TreeFilesConfig): Promise<TreeFiles> {
   const found = readManifest({ disk, directory });
   if (found === undefined) await makeFolder(config);
   const names = attempt(() => disk.list(directory)).map(({ name }) => name);
+  const own = new Set(
+    attempt(() => ownEntries({ disk, directory, layout: folderLayouts.group })).map(({ name }) =>
+      name
+    ),
+  );
   const fold = found?.fold ?? new EditFold();
   const lastTableNumber = Math.max(0, ...names.map((name) => tableNumberOf(name) ?? 0));
-  if (found === undefined && lastTableNumber > 0) {
+  if (found === undefined && own.values().some((name) => tableNumberOf(name) !== undefined)) {
     const message = `Cannot open ${directory}: it has sstables but no CURRENT`;
     throw new StorageError("corruption", message);
   }
@@ -55,7 +61,7 @@ export async function recoverTree(config: TreeFilesConfig): Promise<TreeFiles> {
   });
   const files = await TreeFiles.open(config, { manifest, fold });
   if (config.isReadOnly === true) return files;
-  sweep(config, names, new Set(fold.tables().map(({ meta }) => meta.number)));
+  sweep(config, { names, own }, new Set(fold.tables().map(({ meta }) => meta.number)));
   return files;
 }
 
@@ -102,13 +108,14 @@ export function tableNumberOf(name: string): number | undefined {
 /** Removes orphans. Old manifests were removed when the fresh one came into force. */
 function sweep(
   config: TreeFilesConfig,
-  names: readonly string[],
+  { names, own }: { readonly names: readonly string[]; readonly own: ReadonlySet<string> },
   live: ReadonlySet<number>,
 ): void {
   const { directory, logger } = config;
   for (const name of names) {
     const number = tableNumberOf(name);
-    if (isIncomingName(name) || (number !== undefined && !live.has(number))) {
+    const isOrphan = isIncomingName(name) || (number !== undefined && !live.has(number));
+    if (isOrphan && own.has(name)) {
       const isRemoved = removeFile(config, { path: `${directory}/${name}`, what: "orphan" });
       if (isRemoved) logger.log("info", "orphan_removed", { directory, name });
       continue;

@@ -108,14 +108,32 @@ export async function recoverLog(
  * @throws {StorageError} `key_missing`.
  */
 export function checkLogKeys({ disk, directory }: { disk: Disk; directory: string }): void {
-  for (const { name } of disk.exists(directory) ? disk.list(directory) : []) {
-    const number = segmentNumberOf(name);
+  for (const number of segmentsIn({ disk, directory })) {
     try {
-      if (number !== undefined) openSegment(disk, directory, number).file.close();
+      openSegment(disk, directory, number).file.close();
     } catch (error) {
       if (!(error instanceof ConsensusError || error instanceof DiskError)) throw error;
     }
   }
+}
+
+/**
+ * Returns the numbers of the segments in a folder, in order. A symbolic link counts only if it leads to the segment
+ * of its name: an operator may have moved that to another disk. @throws {DiskError}
+ */
+export function segmentsIn({ disk, directory }: { disk: Disk; directory: string }): number[] {
+  return (disk.exists(directory) ? disk.list(directory) : []).flatMap((entry) => {
+    const number = segmentNumberOf(entry.name) ?? 0;
+    if (number === 0 || entry.isDirectory) return [];
+    try {
+      if (entry.isSpecial === true) openSegment(disk, directory, number).file.close();
+    } catch (error) {
+      // If the log needs this segment, it is reported as missing.
+      if (error instanceof ConsensusError || error instanceof DiskError) return [];
+      throw error;
+    }
+    return [number];
+  });
 }
 
 /** Checks that no segment after the last one found is missing. @throws {ConsensusError} `corruption`. */
@@ -184,13 +202,12 @@ async function recoverSegments(
 
 /** Removes half-made segments and returns the numbers of the others, checked for gaps. */
 function segmentNumbers(disk: Disk, directory: string): number[] {
-  const numbers: number[] = [];
-  for (const { name } of disk.list(directory)) {
-    if (name.endsWith(segmentTemporarySuffix)) disk.remove(`${directory}/${name}`);
-    const number = segmentNumberOf(name);
-    if (number !== undefined) numbers.push(number);
+  for (const { name, isDirectory, isSpecial } of disk.list(directory)) {
+    if (isDirectory || isSpecial === true || !name.endsWith(segmentTemporarySuffix)) continue;
+    const number = segmentNumberOf(name.slice(0, -segmentTemporarySuffix.length));
+    if (number !== undefined) disk.remove(`${directory}/${name}`);
   }
-  numbers.sort((left, right) => left - right);
+  const numbers = segmentsIn({ disk, directory });
   for (let at = 1; at < numbers.length; at++) {
     if (numbers[at] === numbers[at - 1] + 1) continue;
     throw missing(directory, numbers[at - 1] + 1, ` before ${segmentName(numbers[at])}`);

@@ -75,7 +75,9 @@ export function trailPath({ directory }: TrailPlace, firstLine: number): string 
 
 /** Returns the first lines of all files, in order. */
 export function trailFiles({ disk, directory }: TrailPlace): number[] {
-  const names = disk.exists(directory) ? disk.list(directory).map(({ name }) => name) : [];
+  const names = (disk.exists(directory) ? disk.list(directory) : [])
+    .filter(({ isDirectory, isSpecial }) => !isDirectory && isSpecial !== true)
+    .map(({ name }) => name);
   return names.filter((name) => /^\d{16}\.jsonl$/.test(name)).map((name) => parseInt(name));
 }
 

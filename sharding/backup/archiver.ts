@@ -26,7 +26,7 @@ import {
   type Timer,
 } from "../../storage/env/mod.ts";
 import { crc32 } from "node:zlib";
-import { openScratch, removeFolder } from "../../storage/mod.ts";
+import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../storage/mod.ts";
 import type { ClusterControl } from "../cluster/control.ts";
 import { archiveOf, type ArchiveState } from "../cluster/archive_state.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
@@ -125,11 +125,15 @@ export async function removeUnknown(
 ): Promise<void> {
   const { disk, clock } = node;
   const directory = archivesDirectory(node);
-  if (!disk.exists(directory)) return;
   const known = targets.map(folderNameOf);
-  for (const { name } of disk.list(directory)) {
-    if (!/^[0-9a-f]{8}$/.test(name) || known.includes(name)) continue;
-    await removeFolder({ disk, clock, directory: `${directory}/${name}` });
+  for (const { name, isDirectory } of listIfReadable(disk, directory) ?? []) {
+    if (!isDirectory || !/^[0-9a-f]{8}$/.test(name) || known.includes(name)) continue;
+    await removeFolder({
+      disk,
+      clock,
+      directory: `${directory}/${name}`,
+      layout: folderLayouts.archive,
+    });
   }
 }
 
@@ -328,7 +332,12 @@ export class Archiver {
   async #tidy(): Promise<void> {
     if (this.#isTidy) return;
     const { node: { disk, clock } } = this.#config;
-    await removeFolder({ disk, clock, directory: `${this.#directory}/backup` });
+    await removeFolder({
+      disk,
+      clock,
+      directory: `${this.#directory}/backup`,
+      layout: folderLayouts.keptTables,
+    });
     await removeFolder({ disk, clock, directory: this.#scratchDirectory });
     this.#isTidy = true;
   }

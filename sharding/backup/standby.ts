@@ -15,6 +15,7 @@ import {
   pasts,
   planRoute,
   removeFolder,
+  removeFolderSync,
   versionMax,
 } from "../../storage/mod.ts";
 import type { ClusterControl } from "../cluster/control.ts";
@@ -375,7 +376,7 @@ export class Standby {
       },
     });
     await follower.run();
-    disk.removeDirectory(directory);
+    removeFolderSync({ disk, directory });
   }
 
   /** Finds the past to follow, and the moment at which a restore ends. @throws {ArchiveError} */

@@ -19,7 +19,7 @@
  */
 import type { Disk, DiskLock, Logger } from "../../storage/env/mod.ts";
 import { DiskError } from "../../storage/env/mod.ts";
-import { StorageError } from "../../storage/mod.ts";
+import { folderLayouts, listIfReadable, StorageError } from "../../storage/mod.ts";
 import { heldShards, type NodeIdentity } from "./identity.ts";
 import type { ShardLayout } from "./shard_layout.ts";
 import { dataGroupId, idsOf, shardIdOf } from "./shards_state.ts";
@@ -39,11 +39,17 @@ export function dataGroupIds(
   return identity.role === "router" ? [dataGroupId] : idsOf([...serving, ...coming]);
 }
 
-/** Returns the groups of the shards that have a folder. */
+/** Returns the groups of the shards that have a folder. One with only foreign files does not count. */
 export function groupIdsIn(disk: Disk, dataDirectory: string): readonly number[] {
   const directory = groupsDirectory(dataDirectory);
   return (disk.exists(directory) ? disk.list(directory) : [])
-    .filter(({ name }) => /^[0-9a-f]{16}$/.test(name))
+    .filter(({ name }) => /^000[0-9a-f]{13}$/.test(name))
+    .filter(({ name, isDirectory }) => {
+      const entries = listIfReadable(disk, `${directory}/${name}`);
+      return entries?.length === 0
+        ? isDirectory
+        : entries?.some((entry) => folderLayouts.group.files?.test(entry.name));
+    })
     .map(({ name }) => parseInt(name, 16))
     .filter((groupId) => groupId >= dataGroupId)
     .sort((left, right) => left - right);

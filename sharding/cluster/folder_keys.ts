@@ -10,7 +10,7 @@
  */
 import { checkLogKeys, ConsensusError } from "../../consensus/mod.ts";
 import type { Disk } from "../../storage/env/mod.ts";
-import { checkTreeKeys, StorageError } from "../../storage/mod.ts";
+import { checkTreeKeys, folderLayouts, removeFolderSync, StorageError } from "../../storage/mod.ts";
 import { groupDirectory, groupIdsIn, logDirectory, metaGroupId } from "./data_folder.ts";
 import { isPlainFolder, readIdentity, writeIdentity } from "./identity.ts";
 import { readMetaFile } from "./meta_machine.ts";
@@ -48,10 +48,16 @@ export async function openFolderKeys(folder: Folder): Promise<void> {
   if (identity === undefined) return;
   if (isPlainFolder(disk, dataDirectory)) {
     // A backup that was broken off would keep plain tables until the next one, which begins anew.
-    disk.removeDirectory(`${dataDirectory}/archives`);
+    removeFolderSync({
+      disk,
+      directory: `${dataDirectory}/archives`,
+      layout: folderLayouts.archives,
+    });
     await writeIdentity(disk, dataDirectory, identity);
   }
-  for (const name of scratchNames) disk.removeDirectory(`${dataDirectory}/${name}`);
+  for (const name of scratchNames) {
+    removeFolderSync({ disk, directory: `${dataDirectory}/${name}` });
+  }
 }
 
 /** Leaves damage and later formats to those who open the files. */

@@ -34,7 +34,7 @@ import { crc32 } from "node:zlib";
 import type { NewestSegment, NodeId } from "../../consensus/mod.ts";
 import type { Disk, Logger, Random } from "../../storage/env/mod.ts";
 import { DiskError } from "../../storage/env/mod.ts";
-import { StorageError } from "../../storage/mod.ts";
+import { folderLayouts, ownEntries, StorageError } from "../../storage/mod.ts";
 import type { Member, MemberRole } from "./member.ts";
 import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "./shard_layout.ts";
 import { firstShards, type ShardRecord } from "./shards_state.ts";
@@ -264,7 +264,7 @@ export function readIdentity(disk: Disk, directory: string): NodeIdentity | unde
         "remove the folder";
       throw new StorageError("io", message);
     }
-    if (disk.exists(`${directory}/log`) || disk.exists(`${directory}/groups`)) {
+    if (hasLogOrGroups(disk, directory)) {
       throw new StorageError(
         "corruption",
         `Cannot open ${directory}: it has data but no NODE file`,
@@ -273,6 +273,16 @@ export function readIdentity(disk: Disk, directory: string): NodeIdentity | unde
     return undefined;
   }
   return readIdentityFile(disk, path);
+}
+
+/** Tells whether a folder has held data. A `log` or `groups` with only foreign files, as on a new volume, has not. */
+export function hasLogOrGroups(disk: Disk, directory: string): boolean {
+  return (["log", "groups"] as const).some((name) => {
+    const path = `${directory}/${name}`;
+    if (!disk.exists(path)) return false;
+    return disk.list(path).length === 0 ||
+      ownEntries({ disk, directory: path, layout: folderLayouts[name] }).length > 0;
+  });
 }
 
 /** Tells whether a folder has an identity without encryption. @throws {StorageError} `corruption` */

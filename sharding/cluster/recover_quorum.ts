@@ -39,7 +39,13 @@ import {
   type Logger,
   type Random,
 } from "../../storage/env/mod.ts";
-import { type AppliedState, readAppliedState, StorageError } from "../../storage/mod.ts";
+import {
+  type AppliedState,
+  folderLayouts,
+  readAppliedState,
+  removeFolderSync,
+  StorageError,
+} from "../../storage/mod.ts";
 import { decodeCommand } from "../shard/command.ts";
 import { entryHeaderSizeBytes } from "../shard/entry_header.ts";
 import { decodeMachineState } from "../shard/machine_state.ts";
@@ -215,7 +221,7 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   });
   // Rejects if the sync fails. Then the result is unknown.
   await log.append(groups.flatMap((group) => recordsFor(group, nodeId)));
-  if (disk.exists(threads)) {
+  if (threadsIn({ disk, dataDirectory }).length > 0) {
     // The threads join the new cluster with empty folders.
     disk.rename(threads, `${threads}.before-${newClusterId}`);
     await disk.syncDirectory(dataDirectory);
@@ -293,10 +299,11 @@ async function gather(
   const [from, to] = [source, target].map(({ directory }) => groupDirectory(directory, groupId));
   const { log } = target;
   await log.removeGroup(groupId);
-  disk.removeDirectory(to);
+  const layout = folderLayouts.group;
+  removeFolderSync({ disk, directory: to, layout });
   await makeFolders(disk, target.directory, [groupId]);
   for (const { name, isDirectory } of disk.list(from)) {
-    if (!isDirectory) disk.link(`${from}/${name}`, `${to}/${name}`);
+    if (!isDirectory && layout.files?.test(name)) disk.link(`${from}/${name}`, `${to}/${name}`);
   }
   await disk.syncDirectory(to);
   const { index, term } = source.appliedOf(groupId);

@@ -10,9 +10,15 @@
  * @module
  */
 import type { Disk, Logger } from "../../storage/env/mod.ts";
-import { StorageError } from "../../storage/mod.ts";
+import { folderLayouts, removeFolderSync, StorageError } from "../../storage/mod.ts";
 import { groupDirectory, metaGroupId, threadsDirectory } from "./data_folder.ts";
-import { heldShards, type NodeIdentity, readIdentity, readRemoval } from "./identity.ts";
+import {
+  hasLogOrGroups,
+  heldShards,
+  type NodeIdentity,
+  readIdentity,
+  readRemoval,
+} from "./identity.ts";
 import { machineCount } from "./machines.ts";
 import { readMetaFile } from "./meta_machine.ts";
 import { membersIn } from "./returning_node.ts";
@@ -104,19 +110,22 @@ export async function tidyThread(
   // After a removal by force it may have the last copy.
   const hasShards = heldShards(identity).serving.length > 0;
   if (hasShards && readRemoval(disk, directory, identity) === undefined) return false;
-  const keptAs = hasShards ? `${directory}.removed-${identity.nodeId}` : undefined;
   const gone = `${directory}.gone`;
   // A crash may have left one.
-  disk.removeDirectory(gone);
+  removeFolderSync({ disk, directory: gone, layout: folderLayouts.thread });
+  const keptAs = hasShards || disk.exists(gone)
+    ? `${directory}.removed-${identity.nodeId}`
+    : undefined;
   disk.rename(directory, keptAs ?? gone);
   await disk.syncDirectory(threadsDirectory(dataDirectory));
-  disk.removeDirectory(gone);
+  removeFolderSync({ disk, directory: gone, layout: folderLayouts.thread });
+  // Foreign files that remain stay under this name: after a crash, deleted files might reappear beside them.
   logger.log(hasShards ? "warn" : "info", "thread_folder_cleared", { directory, keptAs });
   return true;
 }
 
 function hasData(disk: Disk, directory: string): boolean {
-  return ["NODE", "log", "groups"].some((name) => disk.exists(`${directory}/${name}`));
+  return disk.exists(`${directory}/NODE`) || hasLogOrGroups(disk, directory);
 }
 
 /** Tells whether the thread, or the first one, has heard of its removal. */

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { ConsensusError, NodeLog } from "../../consensus/mod.ts";
+import { ConsensusError, NodeLog, segmentsIn } from "../../consensus/mod.ts";
 import {
   type Clock,
   type Disk,
@@ -216,9 +216,7 @@ async function checkLogFolder(
 ): Promise<void> {
   const { disk, clock } = request;
   const directory = logDirectory(request.dataDirectory);
-  const isThere = disk.exists(directory) &&
-    disk.list(directory).some((entry) => entry.name.endsWith(".log"));
-  if (!isThere) {
+  if (segmentsIn({ disk, directory }).length === 0) {
     found.problems.push({ file: "log", message: "There is no segment in it" });
     return;
   }

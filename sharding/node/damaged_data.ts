@@ -29,7 +29,7 @@
  */
 import { ConsensusError, type PeerChannel } from "../../consensus/mod.ts";
 import type { Clock, Disk, Logger } from "../../storage/env/mod.ts";
-import { StorageError } from "../../storage/mod.ts";
+import { folderLayouts, ownEntries, removeFolderSync, StorageError } from "../../storage/mod.ts";
 import { readMetaFile } from "../cluster/meta_machine.ts";
 import type { Member } from "../cluster/member.ts";
 import { checkReturn } from "../cluster/returning_node.ts";
@@ -204,7 +204,10 @@ async function askWhoThisIs(
 /** Puts the contents of a closed folder aside. @returns The new name of `NODE`. */
 async function setDataAside(folder: DamagedFolder, identity: NodeIdentity): Promise<string> {
   const { disk, dataDirectory } = folder;
-  const number = 1 + Math.max(0, ...numbersOf(folder));
+  let number = 1 + Math.max(0, ...numbersOf(folder));
+  // Foreign files may have kept a folder of an earlier set.
+  const isTaken = (name: string) => disk.exists(`${dataDirectory}/${name}${suffix}${number}`);
+  while ([identityName, ...dataNames].some(isTaken)) number++;
   await dropClaim(disk, dataDirectory);
   const name = `${identityName}${suffix}${number}`;
   await writeIdentity(disk, dataDirectory, identity, name);
@@ -233,7 +236,8 @@ export async function finishSettingAside(folder: DamagedFolder): Promise<void> {
   for (const number of numbers) {
     logger.log("warn", "damaged_data_removed", { dataDirectory, number, kept: last });
     for (const name of dataNames) {
-      disk.removeDirectory(`${dataDirectory}/${name}${suffix}${number}`);
+      const directory = `${dataDirectory}/${name}${suffix}${number}`;
+      removeFolderSync({ disk, directory, layout: folderLayouts[name] });
     }
     // Removed last, because the rest is found by it.
     disk.remove(`${dataDirectory}/${identityName}${suffix}${number}`);
@@ -282,7 +286,7 @@ function addressesOfOthers(
 /** Returns the numbers of the damaged sets, rising. */
 function numbersOf({ disk, dataDirectory }: Pick<DamagedFolder, "disk" | "dataDirectory">) {
   const start = `${identityName}${suffix}`;
-  return disk.list(dataDirectory)
+  return ownEntries({ disk, directory: dataDirectory, layout: folderLayouts.thread })
     .filter(({ name }) => name.startsWith(start) && /^\d+$/.test(name.slice(start.length)))
     .map(({ name }) => Number(name.slice(start.length)))
     .sort((left, right) => left - right);

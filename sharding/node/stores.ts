@@ -20,6 +20,7 @@ import {
   type CompactionExecutor,
   DiskHeadroom,
   Engine,
+  folderLayouts,
   MemoryBudget,
   removeFolder,
   treeOptions,
@@ -194,7 +195,8 @@ export async function openStores(
   const remove = async (groupId: number) => {
     // The folder goes last: by it the next start finds what is left.
     await log.removeGroup(groupId);
-    await removeFolder({ disk, clock, directory: groupDirectory(dataDirectory, groupId) });
+    const directory = groupDirectory(dataDirectory, groupId);
+    await removeFolder({ disk, clock, directory, layout: folderLayouts.group });
   };
   const closeTree = ({ engine }: ShardTree) => {
     for (const one of open) if (one.engine === engine) open.delete(one);

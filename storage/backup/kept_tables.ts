@@ -39,6 +39,7 @@ import { FolderStore } from "./folder_store.ts";
 import { type ArchivedTable, type Backup, decodeManifest, encodeManifest } from "./manifest.ts";
 import { ArchiveError } from "./object_store.ts";
 import { parsePieceName, type Piece, pieceName } from "./piece.ts";
+import { folderLayouts, ownFiles, removeFolder } from "../own_files.ts";
 
 /** The place of kept tables: a folder of their own on the disk of the trees. */
 export interface KeptPlace {
@@ -94,7 +95,7 @@ export class KeptTables {
     const backup: Backup = { ...facts, tables: tablesOf(snapshots) };
     const kept = new KeptTables(place, { piece, backup }, new Map());
     try {
-      await removeFolder(place);
+      await removeKept(place);
       if (await kept.#link(snapshots)) {
         await kept.#note();
       } else {
@@ -109,7 +110,9 @@ export class KeptTables {
   /** Returns what was kept before a restart; undefined if it is not whole, and then removes it. */
   static async find(place: KeptPlace): Promise<KeptTables | undefined> {
     const store = new FolderStore(place.disk, place.directory);
-    const names = (await store.list("")).map(({ name }) => name);
+    const names = attempt(() => ownFiles({ ...place, layout: folderLayouts.keptTables })).map((
+      path,
+    ) => path.slice(place.directory.length + 1));
     // It may have been broken off before its note.
     const note = names.find((name) => name.endsWith(`/${manifestName}`));
     const piece = parsePieceName(note ?? "")?.piece;
@@ -126,7 +129,7 @@ export class KeptTables {
     if (piece !== undefined && backup?.tables.every(({ name }) => there.has(name))) {
       return new KeptTables(place, { piece, backup }, checksums);
     }
-    await removeFolder(place);
+    await removeKept(place);
     return undefined;
   }
 
@@ -225,7 +228,7 @@ export class KeptTables {
   async remove(): Promise<void> {
     this.close();
     this.#paths.clear();
-    await removeFolder(this.#place);
+    await removeKept(this.#place);
   }
 
   /** Writes what a restart must know. */
@@ -288,13 +291,6 @@ function decodeNote({ keys }: Disk, name: string, bytes?: Uint8Array): Backup | 
   }
 }
 
-/** Removes a folder, if it is there. Large files take milliseconds: each has a turn of its own. */
-export async function removeFolder({ disk, clock, directory }: KeptPlace): Promise<void> {
-  if (!disk.exists(directory)) return;
-  const files = await new FolderStore(disk, directory).list("");
-  for (const { name } of files) {
-    attempt(() => disk.remove(`${directory}/${name}`));
-    await clock.yield();
-  }
-  attempt(() => disk.removeDirectory(directory));
+function removeKept(place: KeptPlace): Promise<void> {
+  return removeFolder({ ...place, layout: folderLayouts.keptTables });
 }

@@ -9,6 +9,7 @@
 import { crc32 } from "node:zlib";
 import type { Disk } from "../env/mod.ts";
 import { attempt } from "../errors.ts";
+import { ownEntries, removeFolderSync } from "../own_files.ts";
 
 /** A folder for tables on their way. */
 export interface Scratch {
@@ -39,9 +40,10 @@ export function openScratch(
   },
 ): Scratch {
   attempt(() => {
-    if (!isKept) disk.removeDirectory(directory);
+    if (!isKept) removeFolderSync({ disk, directory });
     disk.createDirectory(directory);
-    for (const { name } of disk.list(directory)) {
+    for (const { name, isDirectory } of ownEntries({ disk, directory })) {
+      if (isDirectory) continue;
       if (!staysInScratch(Number.parseInt(name))) disk.remove(`${directory}/${name}`);
     }
   });

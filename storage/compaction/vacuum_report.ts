@@ -29,6 +29,7 @@ import { Collector } from "../mvcc/collect.ts";
 import { dropsOf, hiddenThrough } from "../mvcc/drops.ts";
 import { expiryOf } from "../mvcc/expiry.ts";
 import type { Tree } from "../tree.ts";
+import { folderLayouts, ownEntries } from "../own_files.ts";
 
 const entriesPerStep = 256;
 const prefixCountMax = 100;
@@ -238,14 +239,14 @@ function fileBytes(tables: readonly SstableReader[], figures: VacuumFigures): nu
 
 function folderBytes({ disk, directory }: Tree): number {
   try {
-    return disk.list(directory)
+    return ownEntries({ disk, directory, layout: folderLayouts.group })
       .reduce((total, { name }) => total + fileSizeBytes(disk, `${directory}/${name}`), 0);
   } catch (error) {
     throw asStorageError(error);
   }
 }
 
-/** Returns 0 for a file that is gone meanwhile, and for a folder. */
+/** Returns 0 for a file that is gone meanwhile. */
 function fileSizeBytes(disk: Disk, path: string): number {
   try {
     const file = disk.open(path, "read");

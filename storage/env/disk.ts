@@ -70,6 +70,8 @@ export interface DiskEntry {
   /** The name inside the folder. */
   readonly name: string;
   readonly isDirectory: boolean;
+  /** Set for a symbolic link, a pipe, a socket or a device. Ankylo creates none of these. */
+  readonly isSpecial?: boolean;
 }
 
 /** A file system. */

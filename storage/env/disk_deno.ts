@@ -65,7 +65,9 @@ export class DenoDisk implements Disk {
     }
     // A third of the time that `node:fs` takes: a folder of an archive may have ten thousand files.
     return attempt(`list ${directory}`, () => [...Deno.readDirSync(directory)])
-      .map(({ name, isDirectory }) => ({ name, isDirectory }))
+      .map(({ name, isDirectory, isFile }) =>
+        isDirectory || isFile ? { name, isDirectory } : { name, isDirectory, isSpecial: true }
+      )
       .sort((left, right) => left.name < right.name ? -1 : left.name > right.name ? 1 : 0);
   }
 

@@ -48,6 +48,7 @@ import {
 import { contentOf, FrameWriter, logMarkNone, scanLog } from "../log/mod.ts";
 import { decodeEdit, EditFold, encodeEdit } from "./version_edit.ts";
 import type { VersionEdit } from "./version_edit.ts";
+import { folderLayouts, ownEntries } from "../own_files.ts";
 
 /** The file that names the manifest in force. */
 export const currentFileName = "CURRENT";
@@ -295,7 +296,8 @@ export class Manifest {
 
   #removeOthers(): void {
     try {
-      for (const { name } of this.#disk.list(this.#directory)) {
+      const folder = { disk: this.#disk, directory: this.#directory, layout: folderLayouts.group };
+      for (const { name } of ownEntries(folder)) {
         const number = manifestNumberOf(name);
         if (number === undefined || number === this.#number) continue;
         this.#removeQuietly(`${this.#directory}/${name}`);

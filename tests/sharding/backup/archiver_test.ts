@@ -103,7 +103,9 @@ Deno.test("Archiver removes what a job has left file by file, so that requests r
   // Nobody can do without the store, so the archive may be forgotten. Then another past begins.
   await cluster.until(() => cluster.figures().phase === "waiting", 200_000);
   await cluster.run(301_000);
-  for (const name of ["1.sst", "2.sst"]) disk.open(`${scratch}/${name}`, "create").close();
+  for (const name of ["000901.sst", "000902.sst"]) {
+    disk.open(`${scratch}/${name}`, "create").close();
+  }
   const { past } = cluster.state();
   await scheduler.until(node.archives.forget(target, cluster.member().soon));
   await cluster.until(() => cluster.state() !== undefined && cluster.state().past !== past);

@@ -39,7 +39,7 @@ Deno.test("openFolderKeys() raises the format of a plain folder before it encryp
   disk.createDirectory(`${dataDirectory}/standby`);
   await writeText(disk, {
     directory: `${dataDirectory}/standby`,
-    name: "1.sst",
+    name: "000001.sst",
     text: "secretKey",
   });
   const created: string[] = [];
@@ -87,10 +87,11 @@ Deno.test("openFolderKeys() refuses a missing or wrong key by its id, and change
 Deno.test("openFolderKeys() removes the plain tables of a backup that was broken off, and no later ones", async () => {
   const disk = await written();
   disk.keys = ringOf("old");
-  const directory = `${dataDirectory}/archives/0a1b2c3d/backup`;
+  const directory =
+    `${dataDirectory}/archives/0a1b2c3d/backup/shop-3f2a91c4/backup/20231114T221320.000000-0-7c1d`;
   for (const isKept of [false, true]) {
     disk.createDirectory(directory);
-    await writeText(disk, { directory, name: "0-1.sst", text: "secretKey" });
+    await writeText(disk, { directory, name: "0-000001.sst", text: "secretKey" });
     await openFolderKeys({ disk, dataDirectory });
     equal(disk.exists(directory), isKept);
   }
