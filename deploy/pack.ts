@@ -85,8 +85,16 @@ function licences(code: string): string {
   for (const [path, name, version] of code.matchAll(packageFolder)) {
     const folder = resolve(root, path);
     const file = [...Deno.readDirSync(folder)].find((entry) => /^licen[cs]e/i.test(entry.name));
-    if (file === undefined) throw new Error(`Cannot pack ${name}: it has no licence`);
-    texts.set(`${name} ${version}`, Deno.readTextFileSync(`${folder}/${file.name}`));
+    if (file !== undefined) {
+      texts.set(`${name} ${version}`, Deno.readTextFileSync(`${folder}/${file.name}`));
+      continue;
+    }
+    // Some packages of the AWS SDK only declare the licence whose text the others ship.
+    const { license } = JSON.parse(Deno.readTextFileSync(`${folder}/package.json`));
+    if (!name.startsWith("@aws-sdk/") || license !== "Apache-2.0") {
+      throw new Error(`Cannot pack ${name}: it has no licence`);
+    }
+    texts.set(`${name} ${version}`, "Apache-2.0; see the text for @aws-sdk/core.");
   }
   return [...texts].map(([name, text]) => `# ${name}\n\n${text.trim()}\n`).join("\n");
 }

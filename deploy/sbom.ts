@@ -26,6 +26,8 @@ const lockFile = new URL("../deno.lock", import.meta.url);
 
 /** Packages that the source of a node imports. A test compares them with it. */
 const nodePackages = [
+  "@aws-sdk/credential-provider-node",
+  "@rgrove/parse-xml",
   "aws4fetch",
   "cli-progress",
   "cli-table3",

@@ -12,6 +12,8 @@ const lineCountMax = 400;
 export interface ProcessOptions {
   /** Deno, if left out. */
   readonly program?: string;
+  /** Added to the environment of the test. */
+  readonly environment?: Readonly<Record<string, string>>;
   /** Lines of earlier processes, which this one continues. */
   readonly lines?: string[];
   /** Sends a signal to what the process stands for, such as a container. @returns False if it cannot. */
@@ -30,7 +32,10 @@ export class RunningProcess {
   readonly #pass: ProcessOptions["pass"];
   readonly #ready = Promise.withResolvers<string | undefined>();
 
-  constructor(args: readonly string[], { program, lines = [], pass }: ProcessOptions = {}) {
+  constructor(
+    args: readonly string[],
+    { program, lines = [], pass, environment }: ProcessOptions = {},
+  ) {
     this.#pass = pass;
     this.lines = lines;
     this.ready = this.#ready.promise;
@@ -41,7 +46,12 @@ export class RunningProcess {
       stdin: "null",
       stdout: "piped",
       stderr: "piped",
-      env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1" },
+      env: {
+        NO_COLOR: "1",
+        DENO_NO_UPDATE_CHECK: "1",
+        AWS_EC2_METADATA_DISABLED: "true",
+        ...environment,
+      },
     }).spawn();
     this.ended = this.#readToEnd();
   }

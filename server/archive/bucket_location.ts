@@ -37,8 +37,7 @@ export function locateBucket(
   if (![null, "path", "virtual"].includes(addressing)) return "addressing is path or virtual";
   const custom = searchParams.get("endpoint") ??
     (environment("AWS_ENDPOINT_URL_S3") || environment("AWS_ENDPOINT_URL") || undefined);
-  const domain = region.startsWith("cn-") ? "amazonaws.com.cn" : "amazonaws.com";
-  const url = URL.parse(custom ?? `https://s3.${region}.${domain}`);
+  const url = URL.parse(custom ?? awsEndpoint("s3", region));
   if (url === null || !/^https?:$/.test(url.protocol)) {
     return "an endpoint begins with https:// or http://";
   }
@@ -55,7 +54,6 @@ export function locateBucket(
   const path = url.pathname.replace(/\/+$/, "");
   // Existing archives have the bucket's own URL as their endpoint. Their objects must not move.
   const endpoint = url.origin + (addressing === null && path === `/${bucket}` ? "" : path);
-  const port = url.port || (url.protocol === "http:" ? 80 : 443);
   const query = [
     ...custom === undefined
       ? []
@@ -63,6 +61,16 @@ export function locateBucket(
     `region=${region}`,
     ...addressing === null ? [] : [`addressing=${addressing}`],
   ].join("&");
-  const address = `${isInPath ? "" : `${bucket}.`}${url.hostname}:${port}`;
+  const address = `${isInPath ? "" : `${bucket}.`}${addressOf(url)}`;
   return { endpoint, region, isInPath, address, query };
+}
+
+/** Returns the regional endpoint of an AWS service. */
+export function awsEndpoint(service: string, region: string): string {
+  return `https://${service}.${region}.amazonaws.com${region.startsWith("cn-") ? ".cn" : ""}`;
+}
+
+/** Returns the `HOST:PORT` of an HTTP URL. */
+export function addressOf({ hostname, port, protocol }: URL): string {
+  return `${hostname}:${port || (protocol === "http:" ? 80 : 443)}`;
 }

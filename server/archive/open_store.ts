@@ -9,7 +9,8 @@
  * ```
  *
  * Secrets never stand in the URL, and nothing prints them: those of a bucket are in `AWS_ACCESS_KEY_ID`,
- * `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`, the keys that encrypt the archive in a file.
+ * `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN` or come from the AWS credential chain. The keys that encrypt the
+ * archive are in a file.
  *
  * @module
  */
@@ -32,6 +33,8 @@ import {
 import { readKeyFile } from "../config/key_file.ts";
 import { withoutSecrets } from "../config/values.ts";
 import { locateBucket } from "./bucket_location.ts";
+import { cachedCredentials, type ExpiringCredentials } from "./credential_cache.ts";
+import { checkChainIsAllowed, loadFromChain } from "./credential_chain.ts";
 
 /** The means to open a store. */
 export interface StoreAccess {
@@ -56,9 +59,10 @@ export interface OpenedStore {
   readonly past: string | undefined;
   /** The `HOST:PORT` at which a bucket is asked. */
   readonly address?: string;
+  readonly region?: string;
 }
 
-/** The variables of the environment that a bucket may need. */
+/** The variables of the environment that a bucket with fixed keys may need. */
 export const bucketVariables: readonly string[] = [
   "AWS_ACCESS_KEY_ID",
   "AWS_SECRET_ACCESS_KEY",
@@ -134,16 +138,12 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
     bucket,
     prefix: root === "" ? "" : `${root.slice(1)}/`,
     isInPath,
-    credentials: {
-      accessKeyId: required(environment, "AWS_ACCESS_KEY_ID"),
-      secretAccessKey: required(environment, "AWS_SECRET_ACCESS_KEY"),
-      sessionToken: environment("AWS_SESSION_TOKEN"),
-    },
+    credentials: credentialsOf(environment, region),
     clock: new SystemClock(),
     random: new SeededRandom(Math.floor(Math.random() * Number.MAX_SAFE_INTEGER)),
   });
   const target = `s3://${bucket}${root}`;
-  return { store, target, url: `${target}?${query}`, past, address };
+  return { store, target, url: `${target}?${query}`, past, address, region };
 }
 
 /** Returns the URL of one timeline of an archive. The parameters stay at the end. */
@@ -158,6 +158,22 @@ function splitPast(path: string): { readonly root: string; readonly past: string
   return pastPattern.test(last)
     ? { root: path.slice(0, slash), past: last }
     : { root: path, past: undefined };
+}
+
+/** Keys in the environment take precedence over every other source, also over `AWS_PROFILE`. */
+function credentialsOf(
+  environment: StoreAccess["environment"],
+  region: string,
+): ExpiringCredentials | ReturnType<typeof cachedCredentials> {
+  if (environment("AWS_ACCESS_KEY_ID") || environment("AWS_SECRET_ACCESS_KEY")) {
+    return {
+      accessKeyId: required(environment, "AWS_ACCESS_KEY_ID"),
+      secretAccessKey: required(environment, "AWS_SECRET_ACCESS_KEY"),
+      sessionToken: environment("AWS_SESSION_TOKEN"),
+    };
+  }
+  checkChainIsAllowed();
+  return cachedCredentials(() => loadFromChain(region));
 }
 
 function required(environment: StoreAccess["environment"], name: string): string {

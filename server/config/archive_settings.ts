@@ -38,11 +38,11 @@ type TimesName = "backupFull" | "backupDifferential" | "backupIncremental" | "ba
  * @throws {ConfigError} for the first error.
  */
 export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
-  const urls = config.text("archive")?.split(",") ?? [];
+  const urls = splitUrls(config.text("archive"));
   // A wrong schedule is told before it is needed.
   const fallback = scheduleOf(config, new URLSearchParams());
-  return urls.map((given) => {
-    const [place, query = ""] = given.split("?");
+  const setups = urls.map((given) => {
+    const [place, query = ""] = given.split(/\?(.*)/s);
     if (!/^(file:|s3:\/\/)./.test(place)) {
       throw refuse(config, "archive", "it is file:///FOLDER or s3://BUCKET/PREFIX");
     }
@@ -56,18 +56,42 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
       schedule,
     };
   });
+  // The cluster knows an archive by its URL without parameters, and would write to only one of the two.
+  const nameOf = (url: string): string => url.split("?")[0].replace(/\/+$/, "");
+  const distinct = [...new Set(setups.map(({ url }) => url.replace(/\/+(?=\?|$)/, "")))];
+  if (new Set(distinct.map(nameOf)).size < distinct.length) {
+    throw refuse(
+      config,
+      "archive",
+      "two archives have the same bucket and prefix; change one prefix",
+    );
+  }
+  return setups;
+}
+
+/** Splits a list of URLs. Within parameters, such as a cron list, a comma separates only before a scheme or a path. */
+function splitUrls(list: string | undefined): string[] {
+  const urls: string[] = [];
+  for (const part of list?.split(",") ?? []) {
+    const isContinued = urls.at(-1)?.includes("?") && !/^\s*([a-z][a-z\d]*:|\.*\/)/i.test(part);
+    urls.push(isContinued ? `${urls.pop()},${part}` : part);
+  }
+  return urls;
 }
 
 function scheduleOf(config: ServerConfig, given: URLSearchParams): BackupSchedule {
   const timesOf = (name: TimesName): NextTime | undefined => {
     const parameter = given.get(parameters[name]);
     const text = parameter ?? config.word(name);
+    if (text === "never") return undefined;
+    let why = `${text} never occurs; write "never" to turn the job off`;
     try {
-      return text === "never" ? undefined : nextTimeOf(text);
+      const nextTime = nextTimeOf(text);
+      if (nextTime(Date.now()) !== undefined) return nextTime;
     } catch {
-      const why = `${text} is not a time such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
-      throw refuse(config, parameter === null ? name : "archive", why);
+      why = `${text} is not a time such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
     }
+    throw refuse(config, parameter === null ? name : "archive", why);
   };
   const keep = given.get(parameters.backupKeep);
   const keepMs = keep === null ? config.number("backupKeep") : parseDuration(keep);
@@ -95,7 +119,7 @@ function nextTimeOf(expression: string): NextTime {
 
 function refuse(config: ServerConfig, name: string, why: string): ConfigError {
   const given = config.word(name);
-  const shown = name === "archive" ? given.split(",").map(withoutSecrets).join(",") : given;
+  const shown = name === "archive" ? splitUrls(given).map(withoutSecrets).join(",") : given;
   const message = `Cannot use ${name}=${shown} (${config.source(name)}): ${why}`;
   return new ConfigError("invalid_config", message);
 }

@@ -13,6 +13,7 @@
  */
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { chainPermissions } from "../archive/credential_chain.ts";
 import { bucketVariables, openStore } from "../archive/open_store.ts";
 import { frontSources } from "../threads/front_count.ts";
 import { readArchives } from "./archive_settings.ts";
@@ -57,6 +58,7 @@ export function narrowestCommand(
     config.settings.filter((setting) => setting.field.shape === shape && isPath(setting))
       .map(({ value }) => resolve(String(value)));
 
+  const chain = chainPermissions(environment, places.flatMap(({ region }) => region ?? []));
   const hasFronts = config.word("fronts") !== "0";
   const file = configPath === undefined ? [] : [resolve(configPath)];
   const written = [...pathsOf("DIR"), ...foldersOf(archives)];
@@ -69,6 +71,7 @@ export function narrowestCommand(
     ...foldersOf(places),
     ...pathsOf("FILE"),
     ...file,
+    ...chain?.read.map((path) => resolve(path)) ?? [],
     isPacked ? thread : dirname(dirname(thread)),
     // Also under `auto`: the command may run on another machine.
     ...hasFronts ? frontSources() : [],
@@ -84,12 +87,14 @@ export function narrowestCommand(
     ...isPacked && hasFronts ? ["--unstable-net"] : [],
     "--v8-flags=--max-semi-space-size=8",
     "--no-prompt",
-    addresses === undefined ? "--allow-net" : allow("net", [...addresses, ...buckets]),
+    addresses === undefined
+      ? "--allow-net"
+      : allow("net", [...addresses, ...buckets, ...chain?.net ?? []]),
     allow("read", outermost(read)),
     allow("write", outermost(written)),
     // All of ours: a variable that may not be read would be ignored without a word.
-    allow("env", ["ANKYLO_*", ...buckets.length > 0 ? bucketVariables : []]),
-    allow("sys", ["statfs", "osUptime"]),
+    allow("env", ["ANKYLO_*", ...buckets.length > 0 ? chain?.env ?? bucketVariables : []]),
+    allow("sys", ["statfs", "osUptime", ...chain?.sys ?? []]),
     main,
     "serve",
     ...file.flatMap((path) => ["--config", path]),
@@ -105,6 +110,13 @@ export function narrowestCommand(
         ? []
         : ["A link that this cluster adds needs the addresses of its peer in --allow-net."],
       "A restore from another archive needs its folder in --allow-read, or its host in --allow-net and AWS_* in --allow-env.",
+      ...buckets.length === 0 ? [] : [
+        chain === undefined
+          ? "The bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a profile or a role, print the command with " +
+            "AWS_PROFILE or the variables of the role set; for an EC2 instance role, with AWS_EC2_METADATA_DISABLED=false."
+          : "Start the node with the same AWS_* variables. A profile with SSO, credential_source or credential_process " +
+            "needs further permissions.",
+      ],
       `The node cannot sync the folders above its own. Before the first start: mkdir -p -m 700 ${
         outermost(written).map(quoted).join(" ")
       } && sync`,

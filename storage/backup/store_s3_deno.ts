@@ -20,6 +20,7 @@ import {
   type ObjectStore,
   type StoredObject,
 } from "./object_store.ts";
+import { childrenOf, fieldOf, localNameOf, parseS3Xml, type S3Element } from "./s3_xml.ts";
 
 /** Secrets for a bucket. */
 export interface S3Credentials {
@@ -30,7 +31,7 @@ export interface S3Credentials {
 
 /** Options of an {@linkcode S3Store}. */
 export interface S3Options {
-  /** Scheme, host and port, such as `https://s3.eu-west-1.amazonaws.com`. */
+  /** Origin and optional path, such as `https://s3.eu-west-1.amazonaws.com`. */
   readonly endpoint: string;
   readonly region: string;
   readonly bucket: string;
@@ -38,7 +39,8 @@ export interface S3Options {
   readonly prefix: string;
   /** True if the bucket is the first part of the path; else it is the first part of the host. */
   readonly isInPath: boolean;
-  readonly credentials: S3Credentials;
+  /** Fixed keys, or a source that is asked for each request and told which keys the store has rejected. */
+  readonly credentials: S3Credentials | ((rejected?: S3Credentials) => Promise<S3Credentials>);
   readonly clock: Clock;
   readonly random: Random;
   /** Number of names in one answer to a listing. */
@@ -61,6 +63,8 @@ interface S3Answer {
   readonly status: number;
   readonly headers: Headers;
   readonly bytes: Uint8Array;
+  /** The parsed body, unless it is the content of an object. */
+  readonly xml?: S3Element;
 }
 
 const attemptCountMax = 5;
@@ -76,15 +80,20 @@ const hashedBytesPerTurn = 1 << 20;
 /** Codes of answers that may be better the next time, though their status does not say so. */
 const passingCodes = new Set(["BadDigest", "IncompleteBody", "OperationAborted", "RequestTimeout"]);
 
+/** Codes that reject the credentials with a status other than 401 or 403. */
+const staleTokenCodes = new Set(["ExpiredToken", "InvalidToken", "TokenRefreshRequired"]);
+
 /** Advice by the code of an answer. */
 const adviceOf: Readonly<Record<string, string | undefined>> = {
   AccessDenied: "the credentials must allow to get, put, delete and list objects",
-  ExpiredToken: "AWS_SESSION_TOKEN has run out",
-  InvalidAccessKeyId: "the store does not know AWS_ACCESS_KEY_ID",
-  InvalidToken: "AWS_SESSION_TOKEN is wrong",
+  ExpiredToken: "the session token (AWS_SESSION_TOKEN, or that of the profile or role) has expired",
+  InvalidAccessKeyId:
+    "the store does not know the access key (AWS_ACCESS_KEY_ID, or that of the profile or role)",
+  InvalidToken: "the session token (AWS_SESSION_TOKEN, or that of the profile or role) is wrong",
   NoSuchBucket: "create the bucket, or correct its name",
   RequestTimeTooSkewed: "the clock of this machine is wrong",
-  SignatureDoesNotMatch: "AWS_SECRET_ACCESS_KEY is wrong",
+  SignatureDoesNotMatch:
+    "the secret key (AWS_SECRET_ACCESS_KEY, or that of the profile) is wrong, or a proxy changes the host or path",
 };
 
 /** Keeps objects in a bucket. */
@@ -92,13 +101,12 @@ export class S3Store implements ObjectStore {
   readonly remarks: Set<string> = new Set();
   answeredAtMs: number | undefined;
   readonly #options: S3Options;
-  readonly #client: AwsClient;
+  readonly #signers = new WeakMap<S3Credentials, AwsClient>();
   readonly #root: string;
 
   constructor(options: S3Options) {
     this.#options = options;
-    const { credentials, region, endpoint, bucket, isInPath } = options;
-    this.#client = new AwsClient({ ...credentials, region, service: "s3" });
+    const { endpoint, bucket, isInPath } = options;
     this.#root = isInPath ? `${endpoint}/${bucket}` : endpoint.replace("://", `://${bucket}.`);
   }
 
@@ -106,7 +114,7 @@ export class S3Store implements ObjectStore {
     const { headers } = await this.#call(`write ${name}`, { method: "PUT", name, body: bytes });
     if (![null, "null"].includes(headers.get("x-amz-version-id"))) {
       this.remarks.add(
-        "The bucket keeps versions: deleted objects stay and cost, until a lifecycle rule removes " +
+        "The bucket may keep versions: if so, deleted objects stay and cost, until a lifecycle rule removes " +
           "noncurrent versions",
       );
     }
@@ -136,17 +144,23 @@ export class S3Store implements ObjectStore {
         prefix: start + prefix,
         ...position,
       };
-      const { bytes } = await this.#call(`list ${prefix}`, { method: "GET", query });
-      const text = new TextDecoder().decode(bytes);
-      for (const [, entry] of text.matchAll(/<Contents>(.*?)<\/Contents>/gs)) {
+      const { xml } = await this.#call(`list ${prefix}`, { method: "GET", query });
+      for (const entry of childrenOf(xml, "Contents")) {
         const name = fieldOf(entry, "Key").slice(start.length);
         if (isName(name)) found.push({ name, sizeBytes: Number(fieldOf(entry, "Size")) });
       }
-      if (fieldOf(text, "IsTruncated") !== "true") {
+      if (fieldOf(xml, "IsTruncated").trim() !== "true") {
         // Some stores go by folders.
         return found.sort((left, right) => left.name < right.name ? -1 : 1);
       }
-      position = { "continuation-token": fieldOf(text, "NextContinuationToken") };
+      const token = fieldOf(xml, "NextContinuationToken");
+      if (token === "" || token === position["continuation-token"]) {
+        const message =
+          `Cannot list ${prefix} in the bucket ${this.#options.bucket}: a truncated ` +
+          "listing has no new continuation token; the store must support ListObjectsV2";
+        throw new ArchiveError("store_refused", message);
+      }
+      position = { "continuation-token": token };
     }
   }
 
@@ -163,7 +177,7 @@ export class S3Store implements ObjectStore {
         const isRefused = error instanceof ArchiveError && error.code === "store_refused";
         if (!isRefused || await this.get(name) !== undefined) throw error;
       });
-    const code = fieldOf(new TextDecoder().decode(answer?.bytes), "Code");
+    const code = fieldOf(answer?.xml, "Code");
     if (code === "" || code === "NoSuchKey") return;
     // The store begins its answer before it has copied.
     throw new ArchiveError("store_unavailable", `Cannot copy ${name} in ${bucket}: ${code}`);
@@ -178,16 +192,20 @@ export class S3Store implements ObjectStore {
     const { clock, random, bucket, endpoint } = this.#options;
     const digest = request.body === undefined ? undefined : await this.#digestOf(request.body);
     for (let attempt = 1;; attempt++) {
-      const answer = await this.#attempt(request, digest);
-      const { status, headers, bytes } = answer;
+      const credentials = await this.#credentials();
+      const answer = await this.#attempt(request, { digest, credentials });
+      const { status, bytes, xml } = answer;
       const isSuccess = status >= 200 && status < 300;
       if (isSuccess && isConfirmed(request, answer)) return answer;
-      const text = new TextDecoder().decode(bytes);
-      const code = fieldOf(text, "Code");
+      const code = fieldOf(xml, "Code");
       if (
         status === 404 && code === "NoSuchKey" && request.name !== undefined &&
         request.body === undefined
       ) return answer;
+      const isRejected = status === 401 || status === 403 || staleTokenCodes.has(code);
+      if (isRejected && attempt < attemptCountMax) {
+        if (await this.#credentials(credentials) !== credentials) continue;
+      }
       const isStrange = isSuccess || (status === 404 && code === "");
       const mayPass = isStrange || status === 0 || status === 408 || status === 429 ||
         status >= 500 ||
@@ -196,13 +214,13 @@ export class S3Store implements ObjectStore {
         await clock.sleep(firstPauseMs * 2 ** (attempt - 1) * (0.5 + random.fraction()));
         continue;
       }
-      const region = headers.get("x-amz-bucket-region") ?? fieldOf(text, "Region");
-      const advice = region !== "" && region !== this.#options.region
-        ? `the bucket is in another region: write ?region=${region}`
-        : isStrange
-        ? "that is no answer of S3: look at the endpoint, and at proxies before it"
-        : adviceOf[code];
-      const found = status === 0 ? text : `${status} ${code} ${fieldOf(text, "Message")}`.trim();
+      const advice = locationAdvice(answer, this.#options) ??
+        (isStrange
+          ? "that is no answer of S3: look at the endpoint, and at proxies before it"
+          : adviceOf[code]);
+      const found = status === 0
+        ? new TextDecoder().decode(bytes)
+        : `${status} ${code} ${fieldOf(xml, "Message")}`.trim();
       throw new ArchiveError(
         mayPass ? "store_unavailable" : "store_refused",
         `Cannot ${what} in the bucket ${bucket} at ${endpoint}: ${found}` +
@@ -211,8 +229,16 @@ export class S3Store implements ObjectStore {
     }
   }
 
+  async #credentials(rejected?: S3Credentials): Promise<S3Credentials> {
+    const { credentials } = this.#options;
+    return typeof credentials === "function" ? await credentials(rejected) : credentials;
+  }
+
   /** Sends a request once. A connection that fails gives an answer with the status 0 and the reason. */
-  async #attempt(request: S3Request, digest: string | undefined): Promise<S3Answer> {
+  async #attempt(
+    request: S3Request,
+    { digest, credentials }: { digest: string | undefined; credentials: S3Credentials },
+  ): Promise<S3Answer> {
     const { method, name, query, body } = request;
     const path = name === undefined ? "" : this.#keyOf(name);
     const url = `${this.#root}/${path}?${new URLSearchParams(query)}`.replace(/\?$/, "");
@@ -222,7 +248,10 @@ export class S3Store implements ObjectStore {
       const error = new Error(`no answer for ${Math.round(limitMs / 1_000)} s`);
       return setTimeout(() => control.abort(error), limitMs);
     };
-    const signed = await this.#client.sign(url, {
+    const signer = this.#signers.get(credentials) ??
+      new AwsClient({ ...credentials, region: this.#options.region, service: "s3" });
+    this.#signers.set(credentials, signer);
+    const signed = await signer.sign(url, {
       method,
       body: body as Uint8Array<ArrayBuffer> | undefined,
       headers: { ...request.headers, ...(digest === undefined ? {} : { "content-md5": digest }) },
@@ -237,9 +266,11 @@ export class S3Store implements ObjectStore {
       const { status, headers } = response;
       const dateMs = Date.parse(headers.get("date") ?? "");
       if (!Number.isNaN(dateMs)) this.answeredAtMs = dateMs;
-      return { status, headers, bytes: await response.bytes() };
+      const bytes = await response.bytes();
+      const isObject = response.ok && method === "GET" && name !== undefined;
+      return { status, headers, bytes, xml: isObject ? undefined : parseS3Xml(bytes) };
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = networkFailureOf(error);
       return { status: 0, headers: new Headers(), bytes: new TextEncoder().encode(reason) };
     } finally {
       clearTimeout(timer);
@@ -271,13 +302,41 @@ function isName(name: string): boolean {
   return /^[\w./-]+$/.test(name) && !name.split("/").some((part) => part === "." || part === "..");
 }
 
-/** Tells whether a put or a listing was answered as S3 does. Objects that are read have checksums. */
-function isConfirmed({ name, body }: S3Request, { headers, bytes }: S3Answer): boolean {
+/** Tells whether a put, a copy or a listing was answered as S3 does. Objects that are read have checksums. */
+function isConfirmed(
+  { method, name, body }: S3Request,
+  { headers, bytes, xml }: S3Answer,
+): boolean {
   if (body !== undefined) return headers.has("etag") && bytes.length === 0;
-  return name !== undefined || /<\/ListBucket\w*>\s*$/.test(new TextDecoder().decode(bytes));
+  if (method === "PUT") return /^(CopyObject|Error$)/.test(localNameOf(xml));
+  return name !== undefined || localNameOf(xml).startsWith("ListBucket");
 }
 
-/** Returns the text of the first XML element of a name, or "". Names of objects need no decoding. */
-function fieldOf(text: string, name: string): string {
-  return new RegExp(`<${name}>([^<]*)</${name}>`).exec(text)?.[1] ?? "";
+/** Returns advice if a response shows that the region, endpoint or addressing style is wrong. */
+function locationAdvice(
+  { status, headers, xml }: S3Answer,
+  options: S3Options,
+): string | undefined {
+  const redirect = URL.parse(headers.get("location") ?? "")?.origin ?? fieldOf(xml, "Endpoint");
+  const region = headers.get("x-amz-bucket-region") || fieldOf(xml, "Region") ||
+    /s3[.-]([a-z]{2}-[a-z-]+\d)\.amazonaws\./.exec(redirect)?.[1];
+  if (region && region !== options.region) {
+    return `the bucket is in another region: write ?region=${region}`;
+  }
+  if (status >= 300 && status < 400) {
+    return `the store redirects${redirect && ` to ${redirect}`}: correct ?region= or ?endpoint=`;
+  }
+  return options.isInPath && /virtual.host|PathStyle|SecondLevelDomain/i.test(xml?.text ?? "")
+    ? "add the parameter addressing=virtual"
+    : undefined;
+}
+
+/** Describes a failed `fetch`, whose own message is only "fetch failed". */
+function networkFailureOf(error: unknown): string {
+  const cause = error instanceof Error ? error.cause ?? error : error;
+  const reason = (cause instanceof Error ? cause.message : String(cause))
+    .replace(/^error sending request.*?\): /, "");
+  return reason.includes("certificate")
+    ? `${reason}; to trust a private certificate authority, set DENO_CERT to its PEM file`
+    : reason;
 }

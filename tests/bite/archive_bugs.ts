@@ -149,8 +149,8 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("store_s3_deno"),
     name: "a bucket's listing ends with its first page",
-    find: 'if (fieldOf(text, "IsTruncated") !== "true") {',
-    replace: 'if (fieldOf(text, "IsTruncated") !== "yes") {',
+    find: 'if (fieldOf(xml, "IsTruncated").trim() !== "true") {',
+    replace: 'if (fieldOf(xml, "IsTruncated").trim() !== "yes") {',
   },
   {
     name: "`latest` means what was kept for ever",

@@ -21,6 +21,8 @@ export interface ClusterOptions {
   readonly threadCount?: number;
   /** More arguments of `ankylo serve`, for each. */
   readonly arguments?: readonly string[];
+  /** Variables for nodes on loopback. */
+  readonly environment?: Readonly<Record<string, string>>;
   /** More for one node, by its place from 0. */
   readonly argumentsOf?: (index: number) => readonly string[];
   /** Without relays nodes speak to each other directly: for measuring. */
@@ -195,6 +197,7 @@ export class ClusterProcesses {
       apiPort,
       peerPort,
       hasShim,
+      environment: this.#options.environment,
       ...(machines && {
         token: secret,
         machine: {

@@ -17,6 +17,7 @@ export interface NodeSetting {
   /** Set to load `host_shim.ts`, which `setFaults` needs. */
   readonly hasShim?: boolean;
   readonly token?: string;
+  readonly environment?: Readonly<Record<string, string>>;
   /** A machine of its own, if it does not run on loopback. */
   readonly machine?: {
     readonly host: string;
@@ -107,8 +108,8 @@ export class NodeProcess {
       ...["--listen", `${host}:${apiPort}`, "--peer-listen", `${host}:${peerPort}`],
       ...[...own, ...more],
     ];
-    const { lines } = this;
-    const process = machine?.start(args, lines) ?? new RunningProcess(args, { lines });
+    const { lines, setting: { environment } } = this;
+    const process = machine?.start(args, lines) ?? new RunningProcess(args, { lines, environment });
     this.#process = process;
     this.#isPaused = false;
     this.#isEnding = false;

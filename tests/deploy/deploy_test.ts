@@ -209,15 +209,22 @@ const services = [
     data: "/var/lib/ankylo",
     forVerbs: "",
   },
-  { path: "deploy/ankylo", home: "/ankylo/", data: "/data", forVerbs: ",/tmp" },
+  {
+    path: "deploy/ankylo",
+    home: "/ankylo/",
+    data: "/data",
+    forVerbs: ",/tmp",
+    roleTokens: ",/var/run/secrets/eks.amazonaws.com,/var/run/secrets/pods.eks.amazonaws.com",
+  },
 ];
 Deno.test("the service and the image have the printed permissions of a node that joins and has archives", async () => {
-  for (const { path, home, data, forVerbs } of services) {
+  for (const { path, home, data, forVerbs, roleTokens = "" } of services) {
     const { command } = await printed(
       `--data-dir ${data} --listen 0.0.0.0:4512 --data-threads 2 --join a:4513 --archive file:///backup,s3://shop ${secrets}`,
+      { AWS_PROFILE: "shop" },
     );
     const widened = command.replaceAll(root, home).replace(/(\/etc\/ankylo)\/tokens,[^,]+/, "$1")
-      .replace(/AWS_[\w,]+/, "AWS_*").replaceAll(",/backup", `,/backup${forVerbs}`);
+      .replace(",/etc/ankylo", `$&${roleTokens}`).replaceAll(",/backup", `,/backup${forVerbs}`);
     const flagsOf = (text: string) =>
       text.replaceAll("'", "").match(/--(allow-|v8-|no-prompt)\S*/g);
     deepEqual(flagsOf(Deno.readTextFileSync(root + path)), flagsOf(widened), path);

@@ -53,7 +53,7 @@ Deno.test("billOfMaterials() requires the packages that the source imports, and 
   ).join("\n");
   for (const [name, specifier] of Object.entries(project.imports)) {
     const { scope } = bill.components.find((one) => `npm:${one["bom-ref"]}` === specifier) ?? {};
-    equal(scope === "required", new RegExp(`from "${name}["/]`).test(source), name);
+    equal(scope === "required", new RegExp(`(from |import\\()"${name}["/]`).test(source), name);
   }
   deepEqual(
     ["string-width", "pure-rand", "playwright-core"].map((name) => component(name)?.scope),

@@ -33,3 +33,28 @@ Deno.test("openArchive() asks the cluster for its archive if no URL is given", a
     equal(await opened(["--url", url, "--target", "file:///c"]), "file:///c");
   });
 });
+
+Deno.test("openArchive() takes endpoint and region from the cluster, not from the shell", async () => {
+  const { io } = fakeIo({
+    environment: {
+      AWS_ACCESS_KEY_ID: "a",
+      AWS_SECRET_ACCESS_KEY: "b",
+      AWS_REGION: "other",
+      AWS_ENDPOINT_URL: "http://other.invalid",
+    },
+  });
+  for (
+    const url of [
+      "s3://b/p?region=r",
+      "s3://b/p?endpoint=http://s.invalid/v1&region=r&addressing=virtual",
+    ]
+  ) {
+    const archives = [{ target: "s3://b/p", url, past: "p-00000001", waiting: null, rpoMs: 0 }];
+    await withStub(() => Response.json({ archives }), async (run, sent) => {
+      await run(["restore-point", "delete", "a"]);
+      const args = ["--url", `http://${sent[0].headers.get("host")}`, "--target", url];
+      const command = withArchive(new Command("x")).parse(args, { from: "user" });
+      equal((await openArchive(io, command.opts<ArchiveOptions>())).url, url);
+    });
+  }
+});

@@ -28,11 +28,23 @@ Deno.test("readArchives() takes the schedule of one archive from its URL, and le
   equal(second.schedule.incremental, undefined);
 });
 
+Deno.test("readArchives() keeps the commas of a cron list in a URL", () => {
+  const archives = read({
+    archive: "s3://a?incremental=0+3,15+*+*+MON,WED&endpoint=http://s,file:b?full=0+0+29+2+*",
+  });
+  deepEqual(archives.map(({ url }) => url), ["s3://a?endpoint=http%3A%2F%2Fs", "file:b"]);
+  equal(archives[0].schedule.incremental?.(wednesdayMs), new Date(2026, 11, 23, 15).getTime());
+});
+
 const wrong: readonly (readonly [Record<string, unknown>, RegExp])[] = [
   [
     { archive: "/backup" },
     /^Cannot use archive=\/backup \(flag --archive\): it is file:\/\/\/FOLDER/,
   ],
+  [{ backupFull: "0 3 31 2 *" }, /never occurs/],
+  [{ archive: "file:a?drill=0+3+31+4,6+*" }, /archive=file:a .* never occurs/],
+  [{ archive: "s3://a?region=b,/backup" }, /it is file:/],
+  [{ archive: "s3://a/p?endpoint=http://b,s3://a/p/?endpoint=http://c" }, /same bucket and prefix/],
   [{ archive: "ftp://a/b" }, /it is file:\/\/\/FOLDER or s3:/],
   [{ archive: "https://me:hidden@a/b?key=hidden" }, /^Cannot use archive=https:\/\/a\/b \(/],
   [{ backupFull: "weekly" }, /^Cannot use backupFull=weekly .*: weekly is not a time such as/],

@@ -4,6 +4,8 @@ import S3rver from "npm:s3rver@3.7.1";
 import { ArchiveError } from "../../../storage/backup/object_store.ts";
 import { type S3Options, S3Store } from "../../../storage/backup/store_s3_deno.ts";
 import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
+import { certificates, hasOpenssl } from "../../certificates.ts";
+import { freePorts } from "../../free_ports.ts";
 import { objectStoreSuite } from "../../suites/object_store_suite.ts";
 
 /** A clock that sleeps for no time, and remembers for how long it was asked to. */
@@ -152,6 +154,7 @@ Deno.test("S3Store takes no answer of a proxy for that of the store", async () =
     await withAnswers([answer], async (store) => {
       await rejects(store.put("a", new Uint8Array(9)), isStrange);
       await rejects(store.list(""), isStrange);
+      await rejects(store.copy("a", "b"), isStrange);
       if (answer === lost) await rejects(store.get("a"), isStrange);
     });
   }
@@ -162,9 +165,22 @@ Deno.test("S3Store gives up after five attempts, as unavailable", async () => {
     await rejects(store.delete("a"), failsWith("store_unavailable", "500"));
     equal(seen.length, 5);
   });
-  const [port] = [1];
+  const [port] = freePorts(1);
   const store = new S3Store(optionsFor(port));
   await rejects(store.get("a"), failsWith("store_unavailable", `127.0.0.1:${port}`));
+  await rejects(store.get("a"), failsWith("store_unavailable", "refused"));
+});
+
+Deno.test("S3Store names DENO_CERT for a certificate of an unknown authority", {
+  ignore: !hasOpenssl,
+}, async () => {
+  const { cert, key } = await certificates("store", "IP:127.0.0.1");
+  await using server = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, cert, key, onListen() {} },
+    fine,
+  );
+  const store = new S3Store(optionsFor(0, { endpoint: `https://127.0.0.1:${server.addr.port}` }));
+  await rejects(store.get("a"), failsWith("store_unavailable", "DENO_CERT"));
 });
 
 Deno.test("S3Store waits no longer than it may for a store that stalls", async () => {
@@ -216,6 +232,25 @@ Deno.test("S3Store names the region of the bucket", async () => {
   });
 });
 
+Deno.test("S3Store explains a redirect, a wrong addressing style and a listing without end", async () => {
+  const cases: [number, string, string][] = [
+    [307, xml("TemporaryRedirect"), "correct ?region="],
+    [
+      307,
+      xml("TemporaryRedirect", "<Endpoint>b.s3-us-west-2.amazonaws.com</Endpoint>"),
+      "?region=us-west-2",
+    ],
+    [403, xml("SecondLevelDomainForbidden"), "addressing=virtual"],
+    [200, "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>", "ListObjectsV2"],
+  ];
+  for (const [status, body, advice] of cases) {
+    await withAnswers(
+      [() => new Response(body, { status })],
+      (store) => rejects(store.list(""), failsWith("store_refused", advice)),
+    );
+  }
+});
+
 Deno.test("S3Store.put() sends the MD5 of the bytes, and remarks on versions and lifecycle rules", async () => {
   const bytes = new Uint8Array(3_000_000).fill(7);
   const digest = createHash("md5").update(bytes).digest("base64");
@@ -228,7 +263,7 @@ Deno.test("S3Store.put() sends the MD5 of the bytes, and remarks on versions and
   await withAnswers([answer], async (store) => {
     await store.put("a", bytes);
     const remarks = [...store.remarks].join();
-    ok(remarks.includes("keeps versions") && remarks.includes("tidy"), remarks);
+    ok(remarks.includes("may keep versions") && remarks.includes("tidy"), remarks);
   });
 });
 

@@ -1,0 +1,63 @@
+/**
+ * Caches credentials for a bucket and renews them.
+ *
+ * Renewal runs in the background while the cached credentials are valid, so a slow or failing provider does not
+ * delay archiving. Credentials without an expiry are reloaded too, because files get rotated.
+ *
+ * @module
+ */
+
+/** Credentials as a provider returns them. */
+export interface ExpiringCredentials {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  readonly sessionToken?: string;
+  readonly expiration?: Date;
+}
+
+const renewBeforeExpiryMs = 300_000;
+const reloadEveryMs = 300_000;
+/** Minimum time between two calls of the provider: in the background, and when a request waits. */
+const backgroundPauseMs = 10_000;
+const foregroundPauseMs = 1_000;
+
+/**
+ * Returns a function that gives the current credentials. Its argument names those that the store has rejected.
+ *
+ * @param nowMs Wall-clock time, which expiry dates refer to.
+ */
+export function cachedCredentials(
+  load: () => Promise<ExpiringCredentials>,
+  nowMs: () => number = Date.now,
+): (rejected?: ExpiringCredentials) => Promise<ExpiringCredentials> {
+  let cached: ExpiringCredentials | undefined;
+  let failure: unknown;
+  let loading: Promise<void> | undefined;
+  let triedAtMs = -Infinity;
+  const leftMs = (): number => (cached?.expiration?.getTime() ?? Infinity) - nowMs();
+  const reload = async (): Promise<void> => {
+    try {
+      cached = await load();
+      failure = undefined;
+    } catch (error) {
+      failure = error;
+    }
+    triedAtMs = nowMs();
+    loading = undefined;
+  };
+  return async (rejected) => {
+    // The clock may have been set back.
+    const ageMs = Math.abs(nowMs() - triedAtMs);
+    if (cached !== undefined && cached !== rejected && leftMs() > 0) {
+      const isDue = cached.expiration === undefined
+        ? ageMs >= reloadEveryMs
+        : leftMs() <= renewBeforeExpiryMs && ageMs >= backgroundPauseMs;
+      if (isDue) loading ??= reload();
+      return cached;
+    }
+    if (ageMs >= foregroundPauseMs) loading ??= reload();
+    await loading;
+    if (cached === undefined || failure !== undefined) throw failure;
+    return cached;
+  };
+}

@@ -1,0 +1,110 @@
+/**
+ * The default credential chain of the AWS SDK: profiles, web identity, container and instance roles.
+ *
+ * The SDK is loaded by the first request that needs it. With keys in the environment it is never loaded, so such a
+ * node needs none of the permissions named here.
+ *
+ * @module
+ */
+import { ArchiveError } from "../../sharding/mod.ts";
+import { addressOf, awsEndpoint } from "./bucket_location.ts";
+import type { ExpiringCredentials } from "./credential_cache.ts";
+
+/** Deno permissions, by kind. */
+export type ChainPermissions = Readonly<Record<"env" | "sys" | "read" | "net", readonly string[]>>;
+
+const env = ["AWS_*", "HOME", "USERPROFILE", "HOMEPATH", "HOMEDRIVE", "_X_AMZN_TRACE_ID"];
+const sys = ["osRelease", "homedir", "uid"];
+const metadataMsMax = 3_000;
+const requestMsMax = 5_000;
+const loadMsMax = 30_000;
+
+/** Remarks of the SDK on sources that nobody has configured. */
+const unconfigured =
+  /^(Unable to find environment|AWS_PROFILE is set|Skipping SSO|Web identity configuration not|Profile \S+ (could not be found|did not contain credential_process)|Could not load credentials from any)/;
+
+/** Asks the chain once, without any cache. @throws {ArchiveError} `store_refused`. */
+export async function loadFromChain(region: string): Promise<ExpiringCredentials> {
+  // The chain's own error does not say why each source has failed. Its debug log does.
+  const reasons = new Set<string>();
+  const ignore = (): void => {};
+  const debug = (line: unknown): void => {
+    const reason = /^@smithy\/property-provider \S+ (.*)/.exec(String(line))?.[1];
+    if (reason !== undefined) reasons.add(reason);
+    // These two are asked last, and the SDK drops most of their errors.
+    if (String(line).endsWith("/fromContainerMetadata")) {
+      reasons.add("the container credentials endpoint has returned no credentials");
+    } else if (String(line).endsWith("::fromInstanceMetadata")) {
+      reasons.add("the instance metadata service has returned no role");
+    }
+  };
+  const late = Promise.withResolvers<never>();
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  try {
+    const { defaultProvider } = await import("@aws-sdk/credential-provider-node");
+    const provider = defaultProvider({
+      ignoreCache: true,
+      timeout: metadataMsMax,
+      maxRetries: 0,
+      logger: { debug, info: ignore, warn: ignore, error: ignore },
+      clientConfig: {
+        region,
+        requestHandler: { connectionTimeout: requestMsMax, socketTimeout: requestMsMax },
+      },
+    });
+    const message = `no response from the provider for ${loadMsMax / 1_000} s`;
+    timer = setTimeout(() => late.reject(new Error(message)), loadMsMax);
+    return await Promise.race([provider(), late.promise]);
+  } catch (error) {
+    reasons.add((error instanceof Error ? error.message : String(error)).split("\n")[0]);
+    const found = [...reasons].filter((reason) => !unconfigured.test(reason))
+      .map((reason) => reason.replace(/\.$/, "")).join("; ");
+    const message = "Cannot get credentials for the bucket: AWS_ACCESS_KEY_ID is not set, and " +
+      `the AWS credential chain has failed: ${found}`;
+    throw new ArchiveError("store_refused", message, { cause: error });
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** @throws {ArchiveError} `invalid_archive` if the process lacks the permissions to use the chain. */
+export function checkChainIsAllowed(): void {
+  const isAllowed = env.every((name) => {
+    const variable = name.replace("*", "PROFILE");
+    return Deno.permissions.querySync({ name: "env", variable }).state === "granted";
+  });
+  if (isAllowed) return;
+  const message =
+    "Cannot open the bucket: AWS_ACCESS_KEY_ID is not set; for a profile or a role, " +
+    `add ${env.join()} to --allow-env and ${sys.join()} to --allow-sys`;
+  throw new ArchiveError("invalid_archive", message);
+}
+
+/**
+ * Returns the permissions for the credential sources that the environment selects.
+ *
+ * @returns Undefined if it has keys, or selects no source.
+ */
+export function chainPermissions(
+  environment: (name: string) => string | undefined,
+  regions: readonly string[],
+): ChainPermissions | undefined {
+  if (regions.length === 0 || environment("AWS_ACCESS_KEY_ID")) return undefined;
+  const valuesOf = (...names: string[]): string[] =>
+    names.flatMap((name) => environment(name) || []);
+  const read = valuesOf("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE");
+  const hasProfile = read.length > 0 || Boolean(environment("AWS_PROFILE"));
+  if (hasProfile) read.push(...valuesOf("HOME").map((home) => `${home}/.aws`));
+  read.push(...valuesOf("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"));
+  const urls = valuesOf("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_EC2_METADATA_SERVICE_ENDPOINT");
+  if (environment("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")) urls.push("http://169.254.170.2");
+  if (urls.length === 0 && environment("AWS_EC2_METADATA_DISABLED") === "false") {
+    urls.push("http://169.254.169.254");
+  }
+  if (hasProfile || environment("AWS_WEB_IDENTITY_TOKEN_FILE")) {
+    const [custom] = valuesOf("AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL");
+    urls.push(...regions.map((region) => custom ?? awsEndpoint("sts", region)));
+  }
+  if (urls.length === 0) return undefined;
+  return { env, sys, read, net: urls.flatMap((url) => URL.parse(url) ?? []).map(addressOf) };
+}
