@@ -2,7 +2,7 @@
  * Changes of the membership and of the leadership.
  *
  * A leader hands over by itself in two cases: before it closes, and when it cannot work though its messages
- * get through, because its machine takes nothing or its disk does not answer. If the machine's data is
+ * get through, because its machine takes nothing or its disk alone is slow. If the machine's data is
  * damaged, its owner decides: others may have damage as well, and only the owner can ask them.
  *
  * @module
@@ -10,9 +10,15 @@
 import { buggify } from "../../storage/env/mod.ts";
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
+import { slowSyncMs } from "../log/sync_latency.ts";
 import { initialMembership, isSameMembership } from "../raft/membership.ts";
 import type { Membership, MembershipTarget, NodeId } from "../raft/types.ts";
 import type { GroupState } from "./state.ts";
+
+/** A successor's disk must be this many times faster than that of a slow leader. */
+const fasterFactor = 4;
+/** Time for which it must stay faster. When all disks slow down, the members do not notice at the same time. */
+const slowAloneMs = 1_000;
 
 interface Waiter {
   readonly deadlineMs: number;
@@ -42,6 +48,7 @@ export class GroupChanges {
   #membership: MembershipWaiter | undefined;
   #transfer: TransferWaiter | undefined;
   #handedOverAtMs = -Infinity;
+  #slowAlone: { readonly term: number; readonly sinceMs: number } | undefined;
   #stop: ConsensusError | undefined;
 
   constructor(group: GroupState<unknown>) {
@@ -101,10 +108,11 @@ export class GroupChanges {
   handOverIfStuck(nowMs: number, health: LeaderHealth): void {
     const { node, options, logger, groupId } = this.#group;
     if (node.role !== "leader" || node.transferTarget !== undefined) return;
-    const reason = this.#reasonToLeave(nowMs, health);
+    const faster = this.#fasterSuccessor(nowMs, nowMs - (health.appendingSinceMs ?? nowMs));
+    const reason = faster === undefined ? this.#reasonToLeave(health) : "its disk syncs are slow";
     if (reason === undefined || nowMs < this.#handedOverAtMs + options.electionTimeoutMs) return;
     this.#handedOverAtMs = nowMs;
-    const [target] = this.successors();
+    const target = faster ?? this.successors().at(0);
     if (target === undefined) return;
     logger.log("warn", "hand_over", { groupId, target, reason });
     node.transfer(target, nowMs);
@@ -169,15 +177,35 @@ export class GroupChanges {
     return this.#group.isLeading ? undefined : notLeader();
   }
 
-  #reasonToLeave(nowMs: number, health: LeaderHealth): string | undefined {
+  #reasonToLeave(health: LeaderHealth): string | undefined {
     const { applyFailure } = health;
     const isStuck = applyFailure !== undefined && applyFailure.code !== "corruption";
     if (isStuck) return "its machine takes nothing";
     if (buggify("leadership_given_up")) return "a simulation wants it";
-    const sinceMs = health.appendingSinceMs ?? Infinity;
-    return nowMs - sinceMs >= this.#group.options.stalledMs
-      ? "its disk does not answer"
-      : undefined;
+    return undefined;
+  }
+
+  /**
+   * Returns the voter that should take over because this leader's disk is slow and its own is not.
+   *
+   * @param pendingMs Age of the append in progress.
+   */
+  #fasterSuccessor(nowMs: number, pendingMs: number): NodeId | undefined {
+    const { node, log, options } = this.#group;
+    const isStalled = pendingMs >= options.stalledMs;
+    const ownMs = log.syncLatency.sustainedMs;
+    const successors = isStalled || ownMs >= slowSyncMs ? this.successors() : [];
+    const faster = node.followers().filter(({ nodeId, syncMs, heardAtMs }) =>
+      successors.includes(nodeId) && nowMs - heardAtMs < options.electionTimeoutMs &&
+      // Older releases do not report their latency.
+      (syncMs === undefined ? isStalled : fasterFactor * syncMs < ownMs)
+    );
+    if (faster.length === 0 || this.#slowAlone?.term !== node.term) this.#slowAlone = undefined;
+    if (faster.length === 0) return undefined;
+    this.#slowAlone ??= { term: node.term, sinceMs: nowMs };
+    const isLasting = nowMs - this.#slowAlone.sinceMs >= slowAloneMs && pendingMs >= slowSyncMs / 2;
+    if (!isStalled && !isLasting) return undefined;
+    return faster.find(({ matchIndex }) => matchIndex > node.commitIndex)?.nodeId;
   }
 
   /** Returns the data voters that follow closely, the one with the longest log first. */

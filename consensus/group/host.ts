@@ -48,8 +48,9 @@ export class GroupHost {
   constructor(config: GroupHostConfig, channel?: PeerChannel) {
     this.#config = { ...config, onFatal: (error) => this.#fail(config, error) };
     this.nodeId = config.nodeId;
-    this.#ticker = new GroupTicker(config.clock);
+    this.#ticker = new GroupTicker(config.clock, () => channel?.flush());
     if (channel === undefined) return;
+    channel.onCall((nowMs) => this.#ticker.keepAlive(nowMs));
     const watched = { channel, ticker: this.#ticker, groups: this.#groups };
     this.#server = new SnapshotServer(config, watched);
     this.#peers = {

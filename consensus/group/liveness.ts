@@ -74,6 +74,11 @@ export class NodeLiveness implements Ticked {
     for (const nodeId of nodes) this.#review(nodeId, nowMs);
   }
 
+  /** Pings the watched nodes, so that their quiet groups do not suspect this one. */
+  keepAlive(): void {
+    for (const nodeId of this.#watchedSinceMs.keys()) this.#watch.channel.ping(nodeId);
+  }
+
   close(): void {
     this.#isClosed = true;
     this.nextTickMs = Infinity;

@@ -19,16 +19,17 @@ const unknownNote = 1;
 
 /** Returns a message to be sent, with the note of this member's machine if it carries one. */
 export function withNote(
-  { machine, isLeading }: Pick<GroupState<unknown>, "machine" | "isLeading">,
+  { machine, isLeading, log }: Pick<GroupState<unknown>, "machine" | "isLeading" | "log">,
   message: Message,
 ): Message {
   if (message.kind === "heartbeat") {
     const note = isLeading ? machine.note?.() ?? 0 : 0;
     return { ...message, note, noteIndex: machine.appliedIndex };
   }
-  return message.kind === "heartbeatResponse"
-    ? { ...message, note: machine.note?.() ?? 0 }
-    : message;
+  if (message.kind !== "heartbeatResponse") return message;
+  const { appliedIndex } = machine;
+  const syncMs = log.syncLatency.sustainedMs;
+  return { ...message, note: machine.note?.() ?? 0, appliedIndex, syncMs };
 }
 
 /** Passes the leader's note to the machine. Call it after the core has taken the message. */

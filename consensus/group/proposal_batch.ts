@@ -49,6 +49,8 @@ export class ProposalBatch<Result> {
   gatheringSinceMs = 0;
   /** It becomes an entry even if the machine takes no more. */
   isUpkeep = false;
+  /** It has overtaken a backlog, and takes urgent commands only. */
+  isUrgent = false;
   /** The entry that it has become. */
   entry: Entry | undefined;
   /** The member that made it an entry does not lead any more. */
@@ -101,6 +103,7 @@ export class ProposalBatch<Result> {
     this.share = 0;
     this.deadlineMs = Infinity;
     this.isUpkeep = false;
+    this.isUrgent = false;
     this.entry = undefined;
     this.isOrphan = false;
   }

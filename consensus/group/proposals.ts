@@ -25,11 +25,15 @@ import {
 import { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { Entry, EntryId } from "../raft/types.ts";
+import { FlowControl } from "./flow_control.ts";
 import { type BatchReader, ProposalBatch } from "./proposal_batch.ts";
 import type { GroupState } from "./state.ts";
 
 /** Batches that are kept for another entry, with their memory. */
 const freeBatchCountMax = 2;
+
+/** Multiple of `waitingSizeBytesMax` up to which urgent commands are accepted. */
+const urgentHeadroom = 1.25;
 
 /** Options of a proposal. */
 export interface ProposeOptions {
@@ -37,6 +41,8 @@ export interface ProposeOptions {
   readonly deadlineMs: number;
   /** The command frees room: it has an entry of its own, even if the log or the machine takes no others. */
   readonly isUpkeep?: boolean;
+  /** The command releases locks: it overtakes a backlog, and is accepted when other commands no longer are. */
+  readonly isUrgent?: boolean;
   /** The part of an entry that the command takes by its work, whatever its size. With more than 1 it goes alone. */
   readonly share?: number;
 }
@@ -60,6 +66,10 @@ export class GroupProposals<Result> {
   #stop: ConsensusError | undefined;
   #onDecided: (() => void) | undefined;
   readonly #entryWait = new DurationHistogram();
+  #throttleTimer: Timer | undefined;
+  /** The throttle has just expired. One entry passes, even if the timer fired in the next pause. */
+  #hasWaited = false;
+  readonly flowControl: FlowControl;
   /** Memory of all proposals without an answer. */
   waitingBytes = 0;
   proposalCount = 0;
@@ -70,6 +80,7 @@ export class GroupProposals<Result> {
 
   constructor(group: GroupState<Result>) {
     this.#group = group;
+    this.flowControl = new FlowControl(group.node);
   }
 
   /** Number of entries without an answer. */
@@ -92,7 +103,12 @@ export class GroupProposals<Result> {
       return this.#refuse("not_leader", who);
     }
     const isUpkeep = options.isUpkeep === true;
-    let batch = isUpkeep ? this.#upkeepBatch() : this.#gatheringBatch();
+    const isUrgent = options.isUrgent === true;
+    let batch = isUpkeep
+      ? this.#upkeepBatch()
+      : isUrgent
+      ? this.#urgentBatch()
+      : this.#gatheringBatch();
     const sizeBytes = batch.encode(encode);
     const waitingBytes = this.waitingBytes + sizeBytes;
     if (sizeBytes > limits.proposalSizeBytesMax) {
@@ -102,7 +118,8 @@ export class GroupProposals<Result> {
         `${sizeBytes} of ${limits.proposalSizeBytesMax} bytes`,
       );
     }
-    const isTooMuch = this.waitingBytes > 0 && waitingBytes > limits.waitingSizeBytesMax;
+    const waitingBytesMax = limits.waitingSizeBytesMax * (isUrgent ? urgentHeadroom : 1);
+    const isTooMuch = this.waitingBytes > 0 && waitingBytes > waitingBytesMax;
     if (isTooMuch || (!isUpkeep && buggify("proposal_refused"))) {
       batch.discard();
       return this.#refuse("overloaded", `${this.waitingBytes} bytes wait already`);
@@ -110,7 +127,9 @@ export class GroupProposals<Result> {
     const { share = 0 } = options;
     const isFull = batch.sizeBytes > limits.entrySizeBytesMax || batch.share + share > 1;
     if (batch.count > 0 && isFull) {
-      const next = this.#newBatch();
+      const next = batch.isUrgent
+        ? this.#newUrgentBatch(this.#queue.indexOf(batch) + 1)
+        : this.#newBatch();
       batch.moveLastTo(next);
       batch = next;
     }
@@ -236,6 +255,7 @@ export class GroupProposals<Result> {
     this.#stop ??= error;
     this.#header = undefined;
     this.#paceTimer?.cancel();
+    this.#throttleTimer?.cancel();
     for (const batch of this.#queue.splice(0)) this.#reject(batch, error);
   }
 
@@ -263,6 +283,25 @@ export class GroupProposals<Result> {
     const batch = this.#free.pop() ??
       new ProposalBatch<Result>(this.#group.machine.headerSizeBytes);
     this.#queue.push(batch);
+    return batch;
+  }
+
+  /** Returns a batch ahead of the backlog; the usual one if there is no backlog. */
+  #urgentBatch(): ProposalBatch<Result> {
+    const first = this.#header === undefined ? 0 : 1;
+    const at = this.#queue.findIndex((one, place) =>
+      place >= first && !one.isUpkeep && !one.isUrgent
+    );
+    if (at === -1 || at === this.#queue.length - 1) return this.#gatheringBatch();
+    return at > first && this.#queue[at - 1].isUrgent
+      ? this.#queue[at - 1]
+      : this.#newUrgentBatch(at);
+  }
+
+  #newUrgentBatch(place: number): ProposalBatch<Result> {
+    const batch = this.#newBatch();
+    batch.isUrgent = true;
+    this.#queue.splice(place, 0, ...this.#queue.splice(-1));
     return batch;
   }
 
@@ -309,6 +348,7 @@ export class GroupProposals<Result> {
   /** Returns whether a batch can become an entry now. If only later, the loop runs again then. */
   #isReady(batch: ProposalBatch<Result>): boolean {
     if (this.#header !== undefined) return this.#header.isReady;
+    if (this.#isThrottled(batch)) return false;
     if (!this.#isLetPass(batch)) return false;
     const preparing = this.#group.machine.prepareHeader?.(batch.count);
     if (preparing === undefined) return true;
@@ -322,6 +362,20 @@ export class GroupProposals<Result> {
       this.#group.run();
     });
     return false;
+  }
+
+  /** Returns whether a batch waits for a lagging follower. The loop runs again after the pause. */
+  #isThrottled({ isUpkeep, isUrgent }: ProposalBatch<Result>): boolean {
+    if (!this.flowControl.isThrottling || this.#hasWaited || isUpkeep || isUrgent) return false;
+    const { clock } = this.#group;
+    const delayMs = this.flowControl.delayMs(clock.monotonicMs());
+    if (delayMs === 0) return false;
+    this.#throttleTimer ??= clock.setTimer(delayMs, () => {
+      this.#throttleTimer = undefined;
+      this.#hasWaited = true;
+      this.#group.run();
+    });
+    return true;
   }
 
   /** Refuses the batch whose header could not be prepared. */
@@ -397,6 +451,7 @@ export class GroupProposals<Result> {
     batch.entry = entry;
     this.#inFlight.push(batch);
     this.#startedAtMs = nowMs;
+    this.#hasWaited = false;
     this.entryCount++;
     this.entryBytes += payload.length;
   }

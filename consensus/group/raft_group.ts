@@ -28,7 +28,7 @@ import type { ByteWriter, DurationStatistics, Timer } from "../../storage/env/mo
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { isLoneVoter } from "../raft/membership.ts";
+import { isLoneVoter, quorumValue } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
 import type { FollowerStatus, Ready } from "../raft/ready.ts";
 import type { LogStand } from "../raft/takeover.ts";
@@ -49,6 +49,9 @@ import type { GroupHostConfig, GroupState } from "./state.ts";
 import type { GroupTicker, Ticked } from "./ticker.ts";
 import { GroupTruncation } from "./truncation.ts";
 import { WitnessMachine } from "./witness_machine.ts";
+
+/** Requests between two checks for overdue heartbeats. Each check reads the clock. */
+const keepAliveRequestCount = 4;
 
 /** The other nodes. */
 export interface GroupPeers {
@@ -114,6 +117,7 @@ export class RaftGroup<Result> implements Ticked {
   #appliedIndex: number;
   #durableIndex = 0;
   #replayedCount = 0;
+  #requestCount = 0;
 
   private constructor(
     host: GroupHostConfig,
@@ -225,6 +229,22 @@ export class RaftGroup<Result> implements Ticked {
     return this.#role.ledAtMs;
   }
 
+  /** Sustained sync latency of the log on this node. */
+  get syncMs(): number {
+    return this.#group.log.syncLatency.sustainedMs;
+  }
+
+  /** Sync latency that a commit of this leader waits for: its own, or that of the fastest quorum. */
+  get commitSyncMs(): number {
+    const { node, nodeId, log, clock, options } = this.#group;
+    const heardMs = clock.monotonicMs() - options.electionTimeoutMs;
+    const alive = node.followers().filter(({ heardAtMs }) => heardAtMs >= heardMs);
+    const quorumMs = -quorumValue(node.membership, (id) => {
+      return id === nodeId ? 0 : -(alive.find((one) => one.nodeId === id)?.syncMs ?? Infinity);
+    });
+    return Math.max(log.syncLatency.lastMs, Number.isFinite(quorumMs) ? quorumMs : 0);
+  }
+
   get nextTickMs(): number {
     if (this.#isStopped || this.#isClosing || this.#snapshots.isInstalling) return Infinity;
     return this.#group.node.nextTickMs;
@@ -269,11 +289,13 @@ export class RaftGroup<Result> implements Ticked {
    * if this member does not lead.
    */
   propose(encode: (out: ByteWriter) => void, options: ProposeOptions): Promise<Result> {
+    this.#countRequest();
     return this.#proposals.propose(encode, options);
   }
 
   /** Returns whether a linearizable read may look at the machine now, without asking other members. */
   holdsLease(): boolean {
+    this.#countRequest();
     return this.#reads.holdsLease();
   }
 
@@ -437,6 +459,7 @@ export class RaftGroup<Result> implements Ticked {
     this.#input((nowMs) => {
       this.#group.node.step(message, nowMs);
       takeNote(this.#group, message);
+      this.#shared.ticker.keepAlive(nowMs);
     });
   }
 
@@ -448,11 +471,22 @@ export class RaftGroup<Result> implements Ticked {
       this.#role.noteLed();
       takeFollowersNotes(this.#group, nowMs);
       this.#truncation.review();
+      this.#proposals.flowControl.review(nowMs);
       this.#changes.handOverIfStuck(nowMs, {
         applyFailure: this.#apply.failure,
         appendingSinceMs: this.#persistence.appendingSinceMs,
       });
     });
+  }
+
+  stalled(stallMs: number, nowMs: number): void {
+    this.#group.node.stalled(stallMs, nowMs);
+  }
+
+  keepAlive(): void {
+    for (const message of this.#group.node.keepAliveMessages()) {
+      this.#shared.peers?.channel.sendRaft(this.groupId, message);
+    }
   }
 
   /** Ends the group's sleep. */
@@ -478,6 +512,13 @@ export class RaftGroup<Result> implements Ticked {
   /** Returns a raft snapshot for another member. @throws {ConsensusError} @throws {StorageError} */
   serve(request: SnapshotRequest): Promise<GroupSnapshotSource> {
     return this.#snapshots.serve(request);
+  }
+
+  /** Keeps heartbeats going while a burst of requests holds the thread. */
+  #countRequest(): void {
+    if (++this.#requestCount < keepAliveRequestCount) return;
+    this.#requestCount = 0;
+    this.#shared.ticker.keepAlive(this.#group.clock.monotonicMs());
   }
 
   /** Runs an input of the core, and what follows from it. */

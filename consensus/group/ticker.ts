@@ -1,12 +1,23 @@
 /**
  * One timer for all groups on a node. A group that sleeps is left out and costs nothing.
  *
+ * The timer also detects a stalled event loop, which must not cause an election. When it fires late, peer
+ * messages may be waiting unread, so the delay does not count as their silence. While it is overdue, the work
+ * that holds the thread sends heartbeats through `keepAlive`.
+ *
  * @module
  */
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 
 /** Least time between two ticks: everything that is due in between shares one. */
 const tickMsMin = 5;
+/** Longest timer. A stall that ends before the timer is due goes unnoticed. */
+const tickMsMax = 100;
+/** Delay of the timer that counts as a stall. */
+const stallMsMin = 25;
+/** Time to read waiting messages after a stall. */
+const graceMs = 25;
+const keepAliveMs = 50;
 
 /** Something with work to do at given times. */
 export interface Ticked {
@@ -14,6 +25,10 @@ export interface Ticked {
   readonly nextTickMs: number;
   /** Must not throw. */
   tick(nowMs: number): void;
+  /** Called before the next tick if the event loop was stalled. May only postpone that tick. */
+  stalled?(stallMs: number, nowMs: number): void;
+  /** Sends heartbeats. Must change no state: it is called in the middle of other work. */
+  keepAlive?(): void;
 }
 
 export class GroupTicker {
@@ -21,9 +36,15 @@ export class GroupTicker {
   readonly #awake = new Set<Ticked>();
   #timer: Timer | undefined;
   #timerAtMs = Infinity;
+  #dueAtMs = Infinity;
   #isTicking = false;
+  #wasStalled = false;
+  #keepAliveAtMs = Infinity;
+  readonly #flush: () => void;
 
-  constructor(clock: Clock) {
+  /** @param flush Sends queued peer messages without waiting for the end of the turn. */
+  constructor(clock: Clock, flush: () => void = () => {}) {
+    this.#flush = flush;
     this.#clock = clock;
   }
 
@@ -40,7 +61,19 @@ export class GroupTicker {
       return;
     }
     this.#awake.add(ticked);
-    if (!this.#isTicking && nextTickMs < this.#timerAtMs) this.#arm(nextTickMs);
+    if (this.#isTicking || nextTickMs >= this.#timerAtMs) return;
+    // Replacing an overdue timer would hide the stall.
+    if (this.#timer === undefined || this.#clock.monotonicMs() < this.#dueAtMs) {
+      this.#arm(nextTickMs);
+    }
+  }
+
+  /** Sends heartbeats if the timer is overdue. Cheap enough for every request. */
+  keepAlive(nowMs: number): void {
+    if (nowMs < this.#keepAliveAtMs) return;
+    this.#keepAliveAtMs = nowMs + keepAliveMs;
+    for (const ticked of this.#awake) ticked.keepAlive?.();
+    this.#flush();
   }
 
   remove(ticked: Ticked): void {
@@ -50,8 +83,11 @@ export class GroupTicker {
 
   #arm(atMs: number): void {
     this.#disarm();
-    const delayMs = Math.max(tickMsMin, atMs - this.#clock.monotonicMs());
-    this.#timerAtMs = atMs;
+    const nowMs = this.#clock.monotonicMs();
+    this.#timerAtMs = Math.min(atMs, nowMs + tickMsMax);
+    const delayMs = Math.max(tickMsMin, this.#timerAtMs - nowMs);
+    this.#dueAtMs = nowMs + delayMs;
+    this.#keepAliveAtMs = this.#dueAtMs + stallMsMin;
     this.#timer = this.#clock.setTimer(delayMs, () => this.#fire());
   }
 
@@ -67,13 +103,20 @@ export class GroupTicker {
     this.#isTicking = true;
     let nextMs = Infinity;
     const nowMs = this.#clock.monotonicMs();
+    const lateMs = nowMs - this.#dueAtMs;
+    const isStalled = lateMs >= stallMsMin;
+    // One grace period in a row: timeouts still expire on a loop that is always late.
+    const stallMs = lateMs + (this.#wasStalled ? 0 : graceMs);
+    this.#wasStalled = isStalled;
     for (const ticked of this.#awake) {
+      if (isStalled) ticked.stalled?.(stallMs, nowMs);
       if (ticked.nextTickMs <= nowMs) ticked.tick(nowMs);
       const { nextTickMs } = ticked;
       if (nextTickMs === Infinity) this.#awake.delete(ticked);
       else if (nextTickMs < nextMs) nextMs = nextTickMs;
     }
     this.#isTicking = false;
+    if (isStalled) this.#flush();
     if (nextMs < Infinity && this.#awake.size > 0) this.#arm(nextMs);
   }
 }

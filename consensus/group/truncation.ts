@@ -18,13 +18,15 @@ import type { GroupState } from "./state.ts";
 
 /** Time that a follower which lags has at least to show that it gains. */
 const gainMs = 1_000;
+/** The same for a follower that makes progress: flow control needs time to take effect. */
+const throttledGainMs = 4_000;
 
 export class GroupTruncation {
   readonly #group: GroupState<unknown>;
   readonly #snapshots: { readonly heldIndex: number };
   #truncatedIndex = 0;
   /** Lag of followers at the time when the log had outgrown its bound. */
-  readonly #behind = new Map<NodeId, { readonly atMs: number; readonly count: number }>();
+  readonly #behind = new Map<NodeId, Readonly<Record<"atMs" | "count" | "matchIndex", number>>>();
 
   /** @param snapshots Followers that fetch a raft snapshot continue after its `heldIndex`. */
   constructor(group: GroupState<unknown>, snapshots: { readonly heldIndex: number }) {
@@ -57,9 +59,10 @@ export class GroupTruncation {
         this.#behind.delete(nodeId);
         continue;
       }
-      const isJudged = before === undefined || nowMs - before.atMs >= gainMs;
+      const isJudged = before === undefined ||
+        nowMs - before.atMs >= (matchIndex > before.matchIndex ? throttledGainMs : gainMs);
       if (isJudged && before !== undefined && count >= before.count) continue;
-      if (isJudged) this.#behind.set(nodeId, { atMs: nowMs, count });
+      if (isJudged) this.#behind.set(nodeId, { atMs: nowMs, count, matchIndex });
       index = Math.min(index, matchIndex);
     }
     return index;

@@ -64,6 +64,7 @@ import {
   type SegmentList,
   syncOrFail,
 } from "./segment.ts";
+import { SyncLatency } from "./sync_latency.ts";
 
 /** Pause after a failure to make room for a frame, in milliseconds. Each attempt takes all room left. */
 const roomRetryMs = 200;
@@ -125,6 +126,8 @@ interface Batch {
 export class NodeLog {
   /** The longest payload of an entry. */
   readonly payloadSizeBytesMax: number;
+  /** Latency of the syncs that appends wait for. */
+  readonly syncLatency: SyncLatency;
   readonly #config: NodeLogConfig;
   readonly #options: NodeLogOptions;
   readonly #frameSizeBytesMax: number;
@@ -159,6 +162,7 @@ export class NodeLog {
 
   private constructor(config: NodeLogConfig, options: NodeLogOptions, recovered: RecoveredLog) {
     this.#config = config;
+    this.syncLatency = new SyncLatency(config.clock);
     this.#options = options;
     this.#recovered = recovered;
     this.#groups = recovered.groups;
@@ -342,6 +346,7 @@ export class NodeLog {
     this.#isStopped = true;
     this.#markTimer?.cancel();
     while (this.#storing !== undefined) await this.#storing;
+    this.syncLatency.close();
     if (!this.#hasFailed) await this.#closeWithMark();
     await this.#segments.close();
   }
@@ -363,7 +368,9 @@ export class NodeLog {
     const batch = this.#batches.shift();
     if (batch === undefined) return this.#armMark();
     const isShared = batch.appendCount > 1;
+    this.syncLatency.started();
     this.#storing = this.#store(batch).then((error) => {
+      this.syncLatency.finished();
       // A group alone writes its next entry while it applies this one. Several hear first, and share a frame.
       if (!isShared) this.#goOn();
       if (error === undefined) batch.stored.resolve();
@@ -487,6 +494,7 @@ export class NodeLog {
     this.#isStopped = true;
     if (this.#hasFailed) return;
     this.#hasFailed = true;
+    this.syncLatency.close();
     this.#markTimer?.cancel();
     for (const { stored } of this.#batches.splice(0)) stored.reject(outcomeUnknown(error));
     this.#config.onFatal(error);

@@ -2,7 +2,8 @@
  * The channel between nodes: raft messages, calls and pings over any {@linkcode Transport}.
  *
  * Rooms register the kinds of calls that they answer, by name. Everything for one node in one turn
- * shares a frame (`frames.ts`). Large items take the bulk lane, so that they delay no heartbeat.
+ * shares a frame (`frames.ts`). Large items and heavy traffic take the bulk lane, so that they delay no
+ * heartbeat (`lane_selector.ts`).
  *
  * Invariants:
  *
@@ -40,6 +41,7 @@ import {
   type ItemTarget,
   readFrame,
 } from "./frames.ts";
+import { LaneSelector } from "./lane_selector.ts";
 import {
   decodeMany,
   encodeMany,
@@ -66,6 +68,8 @@ export interface CallOptions {
   readonly deadlineMs: number;
   /** Chosen by the size of the request unless given. */
   readonly lane?: Lane;
+  /** Set if it stays on the control lane under heavy traffic, unless it is large. */
+  readonly isUrgent?: boolean;
   /**
    * Set if it may travel with others of its kind (`many.ts`), behind all else of its turn. Then neither its
    * body nor that of its answer may change afterwards.
@@ -133,6 +137,7 @@ export class PeerChannel {
   readonly #logger: Logger;
   readonly #gatherer: FrameGatherer;
   readonly #many = new ManyGatherer((target, many) => this.#addMany(target, many));
+  readonly #lanes: LaneSelector;
   readonly #sentCalls: SentCalls;
   readonly #receivedCalls = new ReceivedCalls();
   readonly #callHandlers = new Map<string, CallHandler>();
@@ -141,6 +146,7 @@ export class PeerChannel {
   readonly #heardAtMs = new Map<NodeId, number>();
   readonly #connected = new Set<NodeId>();
   #onRaft: (source: NodeId, groupId: number, message: Message) => void = () => {};
+  #onCall: (nowMs: number) => void = () => {};
   #clocks: ClockExchange | undefined;
   #isClosed = false;
   #counts = {
@@ -159,6 +165,7 @@ export class PeerChannel {
     this.#transport = transport;
     this.#clock = clock;
     this.#logger = logger;
+    this.#lanes = new LaneSelector(clock);
     // The time tells apart two processes that start with the same seed.
     const incarnation = random.below(2 ** 20) * 2 ** 32 + clock.wallMicros() % 2 ** 32;
     this.#sentCalls = new SentCalls(clock, incarnation);
@@ -197,6 +204,16 @@ export class PeerChannel {
     this.#onRaft = handler;
   }
 
+  /** Sets the one function that runs before each outgoing call. It may send raft messages and flush. */
+  onCall(handler: (nowMs: number) => void): void {
+    this.#onCall = handler;
+  }
+
+  /** Sends everything that would otherwise leave at the end of the turn. */
+  flush(): void {
+    this.#gatherer.flush();
+  }
+
   /** Adds an observer of connections. */
   onPeer(observer: PeerObserver): void {
     this.#observers.push(observer);
@@ -231,7 +248,10 @@ export class PeerChannel {
     const sizeBytes = message.kind === "append"
       ? message.entries.reduce((sum, { payload }) => sum + payload.length, 0)
       : 0;
-    const item = { target: message.to, lane: laneOf(sizeBytes), kind: itemKinds.raft };
+    const lane: Lane = message.kind === "append"
+      ? this.#lanes.forAppend(message.to, groupId, sizeBytes)
+      : "control";
+    const item = { target: message.to, lane, kind: itemKinds.raft };
     this.#gatherer.add(item, (out, version) => {
       out.varint(groupId);
       encodeMessage(out, message, version);
@@ -288,7 +308,9 @@ export class PeerChannel {
     if (!this.#connected.has(target)) {
       return this.#notSent("unreachable", `node ${target} is not connected`);
     }
-    const lane = options.lane ?? laneOf(body.length);
+    this.#onCall(nowMs);
+    const lane = options.lane ??
+      (options.isUrgent ? laneOf(body.length) : this.#lanes.forPayload(target, body.length));
     const { number, promise } = this.#sentCalls.add(target, options.deadlineMs);
     const leftMs = Math.min(Math.ceil(options.deadlineMs - nowMs), callMsMax);
     const head = { incarnation: this.#sentCalls.incarnation, kind };
@@ -534,6 +556,7 @@ export class PeerChannel {
 
   #down(nodeId: NodeId): void {
     this.#connected.delete(nodeId);
+    this.#lanes.forget(nodeId);
     this.#sentCalls.lost(nodeId);
     for (const observer of this.#observers) observer.down?.(nodeId);
   }

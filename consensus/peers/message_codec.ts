@@ -28,6 +28,8 @@ export const protocolVersionMin = 3;
 export const protocolVersionMax = 14;
 
 const notesSince = 4;
+/** From this version on, a heartbeat response may end with the applied index and the sync latency. */
+const followerLoadSince = 14;
 
 // On the wire since version 1: never renumber. `stored` is not among them: a node sends it to itself only.
 const kinds = [
@@ -91,7 +93,9 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
       out.varint(message.round);
       out.varint(message.durableIndex);
       if (version >= notesSince) out.varint(message.note);
-      return;
+      if (version < followerLoadSince || message.appliedIndex === undefined) return;
+      out.varint(message.appliedIndex);
+      return out.varint(message.syncMs ?? 0);
     case "snapshot":
       out.varint(message.index);
       out.varint(message.indexTerm);
@@ -174,7 +178,12 @@ function readBody(
       const round = reader.varint();
       const durableIndex = reader.varint();
       const note = version < notesSince ? 0 : reader.varint();
-      return { kind, from, to, term, round, durableIndex, note };
+      if (version < followerLoadSince || reader.remaining === 0) {
+        return { kind, from, to, term, round, durableIndex, note };
+      }
+      const appliedIndex = reader.varint();
+      const syncMs = reader.varint();
+      return { kind, from, to, term, round, durableIndex, note, appliedIndex, syncMs };
     }
     case "snapshot": {
       const index = reader.varint();

@@ -42,6 +42,8 @@ const silenceMsMax = 2_500;
 const strangerCountMax = 64;
 const queueSizeBytesMaxDefault = 32 * 1_048_576;
 const drainMsMax = 250;
+/** Bulk bytes that are delivered before the control lane and the timers get a turn. */
+const bulkSliceSizeBytes = 4 * 1_048_576;
 const stableMs = 1_000;
 const nothing = new Uint8Array(0);
 const lanes: readonly Lane[] = ["control", "bulk"];
@@ -346,10 +348,14 @@ export class TcpTransport implements Transport {
       this.#handler?.bulkLost?.(peer.nodeId);
     }
     try {
-      for (;;) {
+      for (let sliceBytes = 0;;) {
         const frame = await connection.next();
         if (frame === undefined || connection.isClosed) break;
         if (frame.length > 0) this.#handler?.frame(peer.nodeId, frame, lane);
+        if (lane === "bulk") sliceBytes += frame.length;
+        if (sliceBytes < bulkSliceSizeBytes) continue;
+        sliceBytes = 0;
+        await new SystemClock().yield();
       }
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;

@@ -12,6 +12,8 @@
  * that cannot hear the leader disturbs nobody. The leader's lease relies on this (Raft §6.4.1), so the member
  * does not stand for election itself either, and after a restart it waits as if it had just heard a leader.
  *
+ * On slow disks and after failed elections the timeout grows (`election_timing.ts`).
+ *
  * Two elections are forced, and pass over a living leader: one that the leader asked for, as it has given up
  * its lease for the rest of its term; and one that an operator asked for, after which the new leader waits
  * before it commits.
@@ -33,6 +35,9 @@ const lostSpreadElectionTimeouts = 0.25;
 /** A reluctant member stands for election after so many timeouts: by then nobody else can lead. */
 const reluctantElectionTimeouts = 4;
 
+/** Extension of the timeout from which a member yields to another candidate: a split vote costs more. */
+const yieldFactorMin = 1.25;
+
 export function tickElection(core: RaftState): void {
   if (core.isQuiet) return;
   if (core.isAlone && core.role !== "candidate") return startElection(core, "the only voter");
@@ -40,7 +45,7 @@ export function tickElection(core: RaftState): void {
   if (!mayStand(core)) {
     core.leaderId = undefined;
     core.resetElectionTimer();
-  } else if (core.role === "candidate" && core.log.isStoring && core.log.durableTerm < core.term) {
+  } else if (core.timing.isSyncing && core.log.isStoring) {
     // Its own vote is still on its way to a slow disk. In another term that would begin again.
     core.resetElectionTimer();
   } else if (hearsLeader(core)) {
@@ -50,6 +55,29 @@ export function tickElection(core: RaftState): void {
   } else {
     startPreVote(core, core.isLeaderLost ? "leader lost" : "election time-out");
   }
+}
+
+/** Restarts the timer once the term and vote are durable: only then can the other members respond. */
+export function handleStored(core: RaftState): void {
+  if (!core.timing.isSyncing || core.log.isStoring || core.isHardStateDue) return;
+  core.timing.isSyncing = false;
+  core.awaitElection();
+}
+
+/** Discounts time during which this process could not read messages from the silence of its peers. */
+export function discountStall(core: RaftState, stallMs: number): void {
+  const { leader, nowMs } = core;
+  if (leader !== undefined) {
+    for (const progress of leader.followers) {
+      progress.sinceMs = Math.min(nowMs, progress.heardOrAwaitedAtMs + stallMs);
+    }
+    return;
+  }
+  // A closed connection is evidence that does not depend on the local event loop.
+  if (core.isLeaderLost && core.role === "follower" && core.term === core.log.lastTerm) return;
+  if (core.leaderId !== undefined) core.heardAtMs = Math.min(nowMs, core.heardAtMs + stallMs);
+  const latestMs = nowMs + core.electionTimeoutMs * core.timing.factor;
+  core.electionDeadlineMs += Math.max(0, Math.min(stallMs, latestMs - core.electionDeadlineMs));
 }
 
 /** Stands for election by request. Unless it is forced, a leader that is heard stays. */
@@ -102,16 +130,21 @@ export function handleVoteRequest(core: RaftState, request: VoteRequest): void {
     term: isPreVote && isGranted ? request.term : core.term,
     isGranted,
   };
+  if (isPreVote && isGranted) yieldTo(core, request);
   if (isPreVote) return core.sendOnceTermIsDurable(response);
   if (isGranted) {
     core.vote = from;
     core.resetElectionTimer();
+    core.timing.isSyncing ||= core.isHardStateDue;
   }
   core.sendAfterPersist(response);
 }
 
 export function handleVoteResponse(core: RaftState, response: VoteResponse): void {
   const { kind, from, isGranted } = response;
+  if (kind === "voteResponse" && isGranted && core.role !== "candidate") {
+    core.timing.lateVoteReceived(response.term, core.nowMs);
+  }
   if (core.role !== (kind === "preVoteResponse" ? "preCandidate" : "candidate")) return;
   // A late refusal of an earlier try does not take a vote back.
   if (core.votes.get(from) !== true) core.votes.set(from, isGranted);
@@ -168,7 +201,24 @@ function wakeFor(core: RaftState, from: number): void {
   core.resetElectionTimer();
 }
 
+/**
+ * Postpones this member's campaign after it has granted a Pre-Vote. The request for the vote follows one sync
+ * later, and on slow disks every member would be a candidate by then. Of two equal pre-candidates the lower
+ * id continues. A member yields only once in a row, because the other one may be unable to win.
+ */
+function yieldTo(core: RaftState, { from, lastIndex, lastTerm }: VoteRequest): void {
+  const { timing, log, role } = core;
+  if (timing.hasYielded || timing.factor < yieldFactorMin || role === "candidate") return;
+  if (role === "preCandidate") {
+    if (from > core.id && lastIndex === log.lastIndex && lastTerm === log.lastTerm) return;
+    stepDown(core, `yields to ${from}`);
+  }
+  timing.hasYielded = true;
+  core.awaitElection();
+}
+
 function startPreVote(core: RaftState, why: string): void {
+  core.timing.hasYielded = false;
   becomePreCandidate(core, why);
   core.votes.set(core.id, true);
   requestVotes(core, "preVote");

@@ -27,7 +27,9 @@ export function hearLeader(core: RaftState, from: NodeId): void {
   }
   core.isLeaderLost = false;
   core.heardAtMs = nowMs;
-  core.electionDeadlineMs = nowMs + core.electionTimeoutMs;
+  if (!core.isQuiet) core.timing.observeDelay(nowMs - (core.silentSinceMs ?? nowMs), nowMs);
+  core.silentSinceMs = nowMs;
+  core.electionDeadlineMs = nowMs + core.electionTimeoutMs + core.timing.toleranceMs(nowMs);
 }
 
 /** Adds the leader's entries, or answers where to go on (AppendEntries, Raft §3.5). */

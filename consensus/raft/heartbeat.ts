@@ -12,10 +12,10 @@
  * @module
  */
 import { buggify } from "../../storage/env/mod.ts";
-import { reviewTransfer, reviewWitness } from "./leader_transfer.ts";
+import { reviewTransfer, reviewWitness, transferTimeoutMs } from "./leader_transfer.ts";
 import { quorumValue } from "./membership.ts";
 import { continueChange, isChanging } from "./membership_change.ts";
-import type { HeartbeatResponse } from "./message.ts";
+import type { HeartbeatResponse, Message } from "./message.ts";
 import type { Progress } from "./progress.ts";
 import type { LeaderState, RaftState } from "./raft_state.ts";
 import { confirmReads } from "./read_index.ts";
@@ -30,10 +30,11 @@ export function tickLeader(core: RaftState, leader: LeaderState): void {
   const { nowMs, isWitness } = core;
   const { electionTimeoutMs } = core.options;
   leader.tickedAtMs = nowMs;
-  if (quorumValue(core.membership, leader.heardAtOf) < nowMs - electionTimeoutMs) {
+  const silenceMsMax = electionTimeoutMs + core.timing.toleranceMs(nowMs);
+  if (quorumValue(core.membership, leader.heardAtOf) < nowMs - silenceMsMax) {
     return stepDown(core, "check-quorum: no quorum was heard");
   }
-  if (isWitness && nowMs >= leader.sinceMs + witnessElectionTimeouts * electionTimeoutMs) {
+  if (isWitness && nowMs >= leader.sinceMs + witnessElectionTimeouts * transferTimeoutMs(core)) {
     return stepDown(core, "a witness that could not hand over");
   }
   // The log may have had no room for the entry that opens the term.
@@ -72,14 +73,33 @@ export function handleHeartbeatResponse(core: RaftState, response: HeartbeatResp
   progress.durableIndex = Math.max(progress.durableIndex, durableIndex);
   if (round > progress.round && round <= core.round) {
     progress.note = note;
+    progress.appliedIndex = response.appliedIndex;
+    progress.syncMs = response.syncMs;
     progress.round = round;
     // Undefined for a round that is long ago, or of an earlier term.
     progress.roundSentAtMs = leader.roundTimes.at(round - core.round - 1) ?? progress.roundSentAtMs;
+    core.timing.observeDelay(core.nowMs - progress.roundSentAtMs, core.nowMs);
     resume(core, progress);
     confirmReads(core);
     fallAsleep(core, leader);
   }
   reviewWitness(core, leader);
+}
+
+/**
+ * Returns messages that only tell the peers that this member is alive. They belong to no round, so they
+ * confirm no read and extend no lease. Changes no state.
+ */
+export function keepAliveMessages(core: RaftState): Message[] {
+  const { id: from, term, leader, leaderId } = core;
+  if (core.isQuiet || leaderId === undefined || core.log.durableTerm < term) return [];
+  const head = { from, term, round: 0, note: 0 };
+  if (leader === undefined) {
+    return [{ kind: "heartbeatResponse", ...head, to: leaderId, durableIndex: 0 }];
+  }
+  if (leader.quietRound !== 0) return [];
+  const body = { commitIndex: 0, safeIndex: 0, isQuiet: false, noteIndex: 0 };
+  return leader.followers.map(({ nodeId: to }) => ({ kind: "heartbeat", ...head, to, ...body }));
 }
 
 /** Ends the sleep of a leader. It is sure of nothing before a round has been answered. */

@@ -4,7 +4,7 @@
  * 1. The leader takes no proposals, and brings the target's log up to the end of its own.
  * 2. It tells the target to stand for election at once (TimeoutNow).
  * 3. It becomes a follower when it sees the newer term. If that does not happen within an election timeout,
- *    it gives up and goes on leading, without a lease (`read_index.ts`).
+ *    extended on slow disks, it gives up and goes on leading, without a lease (`read_index.ts`).
  *
  * A leader that an operator forced waits until it may commit before it tells anybody: its successor would not
  * wait for the end of the older leader's lease.
@@ -18,6 +18,20 @@ import type { Progress } from "./progress.ts";
 import type { LeaderState, RaftState } from "./raft_state.ts";
 import type { NodeId } from "./types.ts";
 
+/** The target syncs its last entries and then its vote, each behind syncs of other groups. */
+const syncsPerTransfer = 6;
+
+/** Returns the time that a transfer to a member may take; without a target, to the slowest one. */
+export function transferTimeoutMs(core: RaftState, target?: NodeId): number {
+  let slowestMs = 0;
+  for (const { nodeId, syncMs = core.timing.syncMs() } of core.leader?.followers ?? []) {
+    if (target === undefined || nodeId === target) slowestMs = Math.max(slowestMs, syncMs);
+  }
+  // Writes wait during a transfer, so a target with a stalled disk must not prolong it.
+  const usualMs = core.isWitness ? slowestMs : Math.min(slowestMs, 2 * core.timing.syncMs());
+  return core.options.electionTimeoutMs + syncsPerTransfer * usualMs;
+}
+
 /** Begins a transfer, or returns why it cannot. */
 export function startTransfer(core: RaftState, target: NodeId): { refused: string } | undefined {
   const { leader, membership } = core;
@@ -28,7 +42,7 @@ export function startTransfer(core: RaftState, target: NodeId): { refused: strin
   if (target === core.id) return { refused: "this member leads already" };
   if (!mayLead(core, target)) return { refused: `node ${target} is no voter` };
   if (isWitness(membership, target)) return { refused: `node ${target} keeps no data` };
-  const deadlineMs = core.nowMs + core.options.electionTimeoutMs;
+  const deadlineMs = core.nowMs + transferTimeoutMs(core, target);
   leader.transfer = { target, deadlineMs, isSent: false };
   reviewTransfer(core, leader);
   // An append to the target may have been lost: it is asked now, not after its next answer to a heartbeat.

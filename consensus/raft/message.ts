@@ -81,6 +81,9 @@ export interface HeartbeatResponse extends MessageHead {
   readonly durableIndex: number;
   /** A number from the follower's machine for the leader's; 0 if there is none. */
   readonly note: number;
+  /** Its last applied entry, and the sustained sync latency of its log. Reported since protocol 14. */
+  readonly appliedIndex?: number;
+  readonly syncMs?: number;
 }
 
 /** Tells that the leader's log lacks the entries needed: the follower fetches a raft snapshot (Raft §5). */

@@ -28,6 +28,8 @@
  */
 import {
   campaign,
+  discountStall,
+  handleStored,
   handleTimeoutNow,
   handleVoteRequest,
   handleVoteResponse,
@@ -42,7 +44,13 @@ import {
   snapshotInstalled,
   tellFull,
 } from "./follower.ts";
-import { handleHeartbeatResponse, nextLeaderTickMs, tickLeader, wakeLeader } from "./heartbeat.ts";
+import {
+  handleHeartbeatResponse,
+  keepAliveMessages,
+  nextLeaderTickMs,
+  tickLeader,
+  wakeLeader,
+} from "./heartbeat.ts";
 import { startTransfer } from "./leader_transfer.ts";
 import { isVoter } from "./membership.ts";
 import { changeMembership, isChanging } from "./membership_change.ts";
@@ -174,6 +182,17 @@ export class RaftNode {
     check(core);
   }
 
+  /** Records that this process could not read messages for a while. */
+  stalled(stallMs: number, nowMs: number): void {
+    this.#core.at(nowMs);
+    discountStall(this.#core, stallMs);
+  }
+
+  /** Returns messages that tell the peers that this member is alive. Not an input. */
+  keepAliveMessages(): Message[] {
+    return keepAliveMessages(this.#core);
+  }
+
   /** Takes a message, of another member or of its own. */
   step(message: Message, nowMs: number): void {
     const core = this.#enter(nowMs);
@@ -182,6 +201,7 @@ export class RaftNode {
       // Only this member can know.
       if (message.from !== core.id) return;
       core.log.acknowledge(message);
+      handleStored(core);
       advanceCommit(core);
     } else if (!isForEarlierLog(core, message) && settleTerm(core, message)) {
       if (isOfLeader(message) && message.from !== core.id) hearLeader(core, message.from);
@@ -398,6 +418,8 @@ export class RaftNode {
       matchIndex: progress.matchIndex,
       durableIndex: progress.durableIndex,
       note: progress.note,
+      appliedIndex: progress.appliedIndex,
+      syncMs: progress.syncMs,
       heardAtMs: progress.heardOrAwaitedAtMs,
       isFull: progress.isFull,
     }));

@@ -10,6 +10,7 @@
  * @module
  */
 import { buggify, invariant, type Random } from "../../storage/env/mod.ts";
+import { ElectionTiming } from "./election_timing.ts";
 import { isLoneVoter, membersOf } from "./membership.ts";
 import type { Message, SnapshotOffer } from "./message.ts";
 import { Progress } from "./progress.ts";
@@ -77,6 +78,8 @@ export interface RaftConfig {
    * the entry may still count on that log, and gets nothing of this member.
    */
   readonly floor?: EntryId;
+  /** Returns the current sync latency of the log; 0 by default. */
+  readonly syncMs?: () => number;
   readonly random: Random;
   /** Time on the monotonic clock. */
   readonly nowMs: number;
@@ -125,6 +128,9 @@ export class RaftState {
   readonly guardUntilMs: number;
   electionTimeoutMs: number;
   electionDeadlineMs: number;
+  readonly timing: ElectionTiming;
+  /** Time of the leader's last message, if it has been expected to send heartbeats ever since. */
+  silentSinceMs: number | undefined;
   /** Answers to the election in progress. */
   readonly votes: Map<NodeId, boolean> = new Map<NodeId, boolean>();
   /** The election in progress does not respect a living leader, as the leader or an operator asked for it. */
@@ -169,6 +175,7 @@ export class RaftState {
     this.isAnew = config.floor !== undefined && config.log.lastIndex === 0;
     this.options = options;
     this.random = random;
+    this.timing = new ElectionTiming(options.electionTimeoutMs, config.syncMs);
     this.nowMs = nowMs;
     this.log = new RaftLog(config.log, {
       cacheSizeBytes: options.cacheSizeBytes,
@@ -247,6 +254,12 @@ export class RaftState {
   resetElectionTimer(): void {
     this.electionTimeoutMs = this.#drawElectionTimeoutMs();
     this.electionDeadlineMs = this.nowMs + this.electionTimeoutMs;
+    this.silentSinceMs = undefined;
+  }
+
+  /** Gives an election that is in progress the time to finish. */
+  awaitElection(): void {
+    this.electionDeadlineMs = this.nowMs + this.electionTimeoutMs * this.timing.factor;
   }
 
   /** A witness waits twice as long, so that a member with data stands first. */

@@ -36,6 +36,7 @@ export function becomeFollower(
   if (term > core.term) {
     core.term = term;
     core.vote = 0;
+    core.timing.termEntered();
   }
   core.leader = undefined;
   core.forcedBy = undefined;
@@ -64,6 +65,7 @@ export function becomeCandidate(
   invariant(core.role !== "leader", "A leader does not campaign");
   core.term++;
   core.vote = core.id;
+  core.timing.campaignStarted(core.term, core.nowMs);
   core.forcedBy = forcedBy;
   core.why = why;
   enter(core, "candidate", undefined);
@@ -99,6 +101,7 @@ function enter(core: RaftState, role: Role, leaderId: NodeId | undefined): void 
   core.role = role;
   core.leaderId = leaderId;
   if (leaderId !== undefined) core.isLeaderLost = false;
+  if (leaderId !== undefined) core.timing.leaderFound();
   core.votes.clear();
   core.isQuiet = false;
   core.resetElectionTimer();

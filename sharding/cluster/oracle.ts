@@ -11,6 +11,8 @@
  * A version is a time in microseconds, strictly rising. The next leader must begin above all that this one has
  * given. So this one gives only versions of a **window**, whose end is committed in the log of the meta group.
  * While versions are asked for, a timer renews the window in time.
+ * On slow disks the window is extended, or it would end before it is committed. The next leader waits for the
+ * extension to pass, so that versions run no further ahead of the time than usual.
  *
  * A node has one question on its way. Whoever comes meanwhile shares the next one, because versions must be drawn
  * after their command has come.
@@ -50,6 +52,8 @@ export interface OracleGroup {
   /** The meta group. */
   readonly group: GroupView & {
     readonly term: number;
+    /** Sync latency that a commit waits for; 0 by default. */
+    readonly commitSyncMs?: number;
     holdsLease(): boolean;
     confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
   };
@@ -106,6 +110,9 @@ const roomCountMin = 10_000;
 /** Time for which the window is renewed after the last question. */
 const wantedMs = 2_000;
 const askMsMax = 1_000;
+/** A window must outlast its own commit and that of the next one, each of which may take two syncs. */
+const syncsPerWindow = 4;
+const extensionMsMax = 10_000;
 
 /** Gives versions, on the leader of the meta group, and asks for them on all other nodes. */
 export class Oracle implements VersionGiver {
@@ -116,6 +123,8 @@ export class Oracle implements VersionGiver {
   /** The last version given here, and the term in which it was. */
   #last = 0;
   #term = 0;
+  /** End of the previous leader's extension, on the monotonic clock. */
+  #resumeAtMs = -Infinity;
   #committing: Promise<unknown> | undefined;
   #next: Gathering | undefined;
   #asking: Promise<void> | undefined;
@@ -179,7 +188,10 @@ export class Oracle implements VersionGiver {
       if (!group.holdsLease()) await group.confirmRead({ deadlineMs });
       const base = this.#take(meta, question);
       if (base !== undefined) return base;
-      await this.#commitWindow(meta, question);
+      const { clock } = this.#config;
+      const waitMs = this.#resumeAtMs - clock.monotonicMs();
+      if (waitMs > 0) await clock.sleep(Math.min(Math.ceil(waitMs), renewMs));
+      else await this.#commitWindow(meta, question);
       checkDeadline(this.#config.clock.monotonicMs(), deadlineMs);
     }
   }
@@ -192,9 +204,14 @@ export class Oracle implements VersionGiver {
       this.#term = term;
       // Whoever led before has given nothing above its windows.
       this.#last = Math.max(this.#last, meta.windowEnd(), newestVersion());
+      const reached = Math.max(this.#config.time.wallMicros(), newestVersion());
+      const aheadMs = Math.floor((meta.windowEnd() - givenWindowMicros - reached) / 1_000);
+      // A larger lead comes from a wrong clock, which waiting does not correct.
+      this.#resumeAtMs = clock.monotonicMs() + (aheadMs <= extensionMsMax ? aheadMs : 0);
     }
     this.#wantedAtMs = clock.monotonicMs();
     this.#arm(meta);
+    if (this.#wantedAtMs < this.#resumeAtMs) return undefined;
     const base = this.#nextAbove(above);
     if (base + count - 1 > meta.windowEnd()) return undefined;
     this.#last = base + count - 1;
@@ -215,7 +232,7 @@ export class Oracle implements VersionGiver {
     const usualEnd = this.#config.time.wallMicros() + count + givenWindowMicros;
     const end = buggify("oracle_window_short")
       ? needed + 1
-      : Math.max(needed + roomCountMin, usualEnd);
+      : Math.max(needed + roomCountMin, usualEnd + extensionMicros(meta));
     const deadlineMs = this.#config.clock.monotonicMs() + askMsMax;
     this.#committing ??= meta.commitWindow(end, { deadlineMs }).finally(() => {
       this.#committing = undefined;
@@ -230,10 +247,11 @@ export class Oracle implements VersionGiver {
     const { clock } = this.#config;
     this.#timer = clock.setTimer(renewMs, () => {
       this.#timer = undefined;
-      const isWanted = clock.monotonicMs() - this.#wantedAtMs <= wantedMs;
+      const extension = extensionMicros(meta);
+      const isWanted = clock.monotonicMs() - this.#wantedAtMs <= wantedMs + extension / 1_000;
       if (!meta.group.isLeader || !isWanted) return;
       this.#arm(meta);
-      if (meta.windowEnd() - this.#nextAbove(0) > givenWindowMicros / 2) return;
+      if (meta.windowEnd() - this.#nextAbove(0) > givenWindowMicros / 2 + extension) return;
       // If that fails, the next question waits for another window.
       this.#commitWindow(meta, { count: 1, above: 0 }).catch(() => {});
     });
@@ -270,4 +288,10 @@ export class Oracle implements VersionGiver {
     }
     this.#asking = undefined;
   }
+}
+
+/** Returns the extension of a window; 0 while the usual one leaves enough time for its renewal. */
+function extensionMicros({ group: { commitSyncMs = 0 } }: OracleGroup): number {
+  const extensionMs = Math.round(syncsPerWindow * commitSyncMs) - renewMs;
+  return 1_000 * Math.max(0, Math.min(extensionMsMax, extensionMs));
 }

@@ -11,11 +11,12 @@ function openLeader() {
   const node = {
     role: "leader" as Role,
     leaderId: 1,
+    commitIndex: 8,
     membership: { ...votersOf(1, 2, 3, 4, 5, 6), witnesses: [4] },
     transferTarget: undefined as number | undefined,
     list: [
       followerOf(2, { matchIndex: 5 }),
-      followerOf(3, { matchIndex: 9 }),
+      followerOf(3, { matchIndex: 9, heardAtMs: 5_900 }),
       followerOf(4, { matchIndex: 20 }),
       followerOf(5, { matchIndex: 20, state: "probe" }),
       followerOf(6, { matchIndex: 20, isFull: true }),
@@ -23,7 +24,7 @@ function openLeader() {
     followers: () => node.list,
     transfer: (target: number) => void transfers.push(target),
   };
-  const group = groupOf({ node });
+  const group = groupOf({ node, log: { syncLatency: { sustainedMs: 0 } } });
   group.isLeading = true;
   return { group, node, changes: new GroupChanges(group), transfers };
 }

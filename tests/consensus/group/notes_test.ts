@@ -37,7 +37,7 @@ function open() {
     list: [] as FollowerStatus[],
     followers: () => node.list,
   };
-  const group = groupOf({ node });
+  const group = groupOf({ node, log: { syncLatency: { sustainedMs: 7 } } });
   return { group, node, machine: group.machine };
 }
 
@@ -53,7 +53,7 @@ Deno.test("heartbeats carry the note of a leader's machine, once that may be use
 Deno.test("answers carry the note of a follower's machine", () => {
   const { group, machine } = open();
   machine.ownNote = 44;
-  deepEqual(withNote(group, answer), { ...answer, note: 44 });
+  deepEqual(withNote(group, answer), { ...answer, note: 44, appliedIndex: 0, syncMs: 7 });
 });
 
 Deno.test("only the leader in force is believed", () => {
@@ -145,7 +145,7 @@ Deno.test("a machine without notes takes part, and sends none", () => {
   const machine = new WitnessMachine<string>();
   const quiet = { ...group, machine, isLeading: true };
   deepEqual(withNote(quiet, heartbeat), heartbeat);
-  deepEqual(withNote(quiet, answer), answer);
+  deepEqual(withNote(quiet, answer), { ...answer, appliedIndex: 0, syncMs: 7 });
   takeNote(quiet, { ...heartbeat, note: 9, noteIndex: 4 });
   node.list = [followerOf(2, { note: 9 })];
   takeFollowersNotes(quiet, 0);

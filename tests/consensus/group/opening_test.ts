@@ -108,8 +108,8 @@ Deno.test("a lone voter whose machine has no room for what the log holds does no
   const machine = new TextMachine();
   machine.onAdmission = () => Promise.reject(new StorageError("disk_full", "Cannot flush"));
   await rejects(openAlone(opened, machine), { code: "disk_full" });
-  equal(opened.clock.timerCount <= 1, true);
   await opened.log.close();
+  equal(opened.clock.timerCount, 0);
 });
 
 Deno.test("a lone voter opens though its log needs damaged data, and leads once that is readable", async () => {

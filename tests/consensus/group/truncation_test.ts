@@ -45,7 +45,10 @@ Deno.test("a log past its bound keeps entries for a follower only while that gai
   machine.durableIndex = 120;
   state.list = [follower(2, 110, 0), follower(3, 31, 0)];
   truncation.relieve();
-  deepEqual(truncated, [30, 110]);
+  deepEqual(truncated, [30, 31], "flow control gets time to help it");
+  clock.advance(3_000);
+  truncation.relieve();
+  deepEqual(truncated, [30, 31, 110]);
 });
 
 Deno.test("entries behind a raft snapshot in use stay, whatever the log's size", () => {

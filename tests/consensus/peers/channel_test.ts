@@ -80,7 +80,7 @@ Deno.test("PeerChannel.sendRaft() has large entries take the other lane", async 
     return send(target, frame, lane);
   };
   pair.a.sendRaft(2, append(new Uint8Array(65_536)));
-  pair.a.sendRaft(2, append(new Uint8Array(10)));
+  pair.a.sendRaft(3, append(new Uint8Array(10)));
   await pair.pass(5);
   deepEqual(lanes.toSorted(), ["bulk", "control"]);
   equal(pair.heard.length, 2);

@@ -52,7 +52,8 @@ Deno.test("R9: answers to an older round, late or doubled, confirm no newer read
   for (const answer of [...answers, ...answers]) step(answer);
   cluster.pump(1);
   deepEqual(cluster.member(1).reads, [{ context: 71, index: 1 }]);
-  cluster.run(200);
+  // Late responses extend check-quorum to at most three election timeouts.
+  cluster.run(400);
   deepEqual(cluster.member(1).reads, [
     { context: 71, index: 1 },
     { context: 72, index: undefined },
