@@ -3,7 +3,7 @@
  * [--before FOLDER]`.
  *
  * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, cluster, shards, split, move, oracle, failover, groups, access, encryption, backup, links
+ * indexed, build, drop, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links
  * and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -33,6 +33,7 @@ import { runManyKeysPart } from "./many_keys_part.ts";
 import { markdownReport, type RunInfo } from "./report.ts";
 import { runMovePart } from "./move_part.ts";
 import { runOraclePart } from "./oracle_part.ts";
+import { runOverloadPart } from "./overload_part.ts";
 import { postgresProgram } from "./peers.ts";
 import { runQueriesPart } from "./queries_part.ts";
 import { runReplayPart } from "./replay_part.ts";
@@ -67,6 +68,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     move: runMovePart,
     oracle: runOraclePart,
     failover: runFailoverPart,
+    overload: runOverloadPart,
     groups: runGroupsPart,
     backup: runBackupPart,
     encryption: runEncryptionPart,

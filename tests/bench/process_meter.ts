@@ -24,8 +24,8 @@ export function parseCpuSeconds(stat: string): number {
   return fields.slice(11, 15).reduce((sum, ticks) => sum + Number(ticks), 0) / ticksPerSecond;
 }
 
-/** Returns the memory that a process has resident, in MiB. */
-export function residentMebibytes(pid: number): number {
+/** Returns the memory that a process has resident, in MiB; with `VmHWM`, its peak. */
+export function residentMebibytes(pid: number, field: "VmRSS" | "VmHWM" = "VmRSS"): number {
   const status = Deno.readTextFileSync(`/proc/${pid}/status`);
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1] ?? NaN) / 1_024;
+  return Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(status)?.[1] ?? NaN) / 1_024;
 }
