@@ -289,6 +289,16 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
     "watermark_age_seconds",
   ],
   time_holders: ["gauge", "Snapshots in use", "snapshot_holders"],
+  time_expiry_lag_seconds: [
+    "gauge",
+    "Age of the oldest expiration that is due and not applied yet",
+    "expiry_lag_seconds",
+  ],
+  time_expiry_backlogs: [
+    "gauge",
+    "Expirations that are due and not applied yet, counted up to 10,000",
+    "expiry_backlog",
+  ],
   time_rules: ["gauge", "Retention rules for prefixes", "retention_rules"],
   indexes_declared: ["gauge", "Indexes in the shards of this node"],
   indexes_buildings: [
@@ -328,6 +338,8 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   commands_transaction: ["counter", "Transactions applied"],
   commands_revert: ["counter", "Keys set back to an old version"],
   commands_retention: ["counter", "Changes of retention rules applied"],
+  commands_expire: ["counter", "Log entries applied that expired at least one key"],
+  commands_expired_key: ["counter", "Keys that have expired, counted in the background"],
   commands_advance: ["counter", "Empty commands applied, which only move the version on"],
   commands_prepare: ["counter", "Parts of transactions over several shards prepared"],
   commands_decide: [

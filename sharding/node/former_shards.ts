@@ -52,9 +52,11 @@ export function plus<Figures extends object>(figures: Figures, counts?: object):
   return counts === undefined ? figures : sumOf([figures, counts]) as Figures;
 }
 
-function countsOf({ replica, group, engine, repair, gate, leader, comparison }: ShardParts) {
+function countsOf(
+  { replica, group, engine, repair, gate, leader, comparison, expiry }: ShardParts,
+) {
   return {
-    commands: { ...replica.counts },
+    commands: { ...replica.counts, ...expiry.counts },
     group: fieldsOf(group.statistics(), noGroupCounts),
     tree: fieldsOf(engine.statistics(), noTreeCounts),
     damage: { ...repair.counts, isDamaged: false },

@@ -32,6 +32,7 @@ import type { WatchHub } from "../shard/watch/hub.ts";
 import { ContentExchange } from "./content_exchange.ts";
 import type { NodeOptions } from "./options.ts";
 import { Repair } from "./repair.ts";
+import { ExpiryMeter } from "../shard/expiry_meter.ts";
 
 /** The data of one shard. */
 export interface ShardTree {
@@ -53,6 +54,7 @@ export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has
   readonly leader: Leader;
   readonly gate: ReadGate;
   readonly upkeep: Upkeep;
+  readonly expiry: ExpiryMeter;
   readonly comparison: StateComparison;
   readonly repair: Repair;
 }
@@ -126,7 +128,9 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     return shard.record.start <= hash && hash < shard.record.end;
   };
   const builder = openIndexWork({ ...shard, leader, gate, repair, has }, config);
-  const upkeep = openUpkeep({ ...shard, gate, repair, builder }, config);
+  const expiry = new ExpiryMeter({ ...config, ...shard });
+  opened.defer(() => expiry.stop());
+  const upkeep = openUpkeep({ ...shard, gate, repair, expiry, builder }, config);
   const comparison = openComparison(shard, config);
   opened.defer(() => repair.stop());
   if (holdsData) repair.start();
@@ -135,7 +139,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
   opened.defer(() => config.sampler.remove(shard));
   const sampleOf = (prefix: string, deadlineMs: number) =>
     config.sampler.sampleOf(shard, prefix, deadlineMs);
-  return { ...shard, leader, gate, upkeep, comparison, repair, reads, has, sampleOf };
+  return { ...shard, leader, gate, upkeep, expiry, comparison, repair, reads, has, sampleOf };
 }
 
 /** Returns the reads of one shard alone. */
@@ -214,9 +218,9 @@ function openIndexWork(
 }
 
 function openUpkeep(
-  { engine, replica, group, gate, repair, builder }:
+  { engine, replica, group, gate, repair, expiry, builder }:
     & ShardGroup
-    & Pick<ShardParts, "gate" | "repair">
+    & Pick<ShardParts, "gate" | "repair" | "expiry">
     & { readonly builder: IndexBuilder },
   { watches, clock, logger, options, oracle, opened, onFilled, sampler }: ShardConfig,
 ): Upkeep {
@@ -245,6 +249,7 @@ function openUpkeep(
     },
     applied: (entry) => {
       if (entry.earliestDue < Infinity) upkeep.written(entry.earliestDue);
+      expiry.applied(entry.earliestDue);
       builder.wake();
       sampler.applied();
       watches.applied(entry);
@@ -252,6 +257,7 @@ function openUpkeep(
     },
     restored: () => {
       gate.restored();
+      expiry.reset();
       sampler.applied();
       watches.restored();
       if (!replica.isServing && replica.tenure.isWhole) onFilled();

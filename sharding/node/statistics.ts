@@ -17,6 +17,7 @@ import type { Clock } from "../../storage/env/mod.ts";
 import { type BlockCache, type EngineStatistics, type MemoryBudget } from "../../storage/mod.ts";
 import type { ApplyCounts } from "../shard/apply.ts";
 import type { Holder } from "../shard/database.ts";
+import type { ExpiryBacklog, ExpiryCounts } from "../shard/expiry_meter.ts";
 import { holdersOf } from "../shard/holders.ts";
 import type { Leader } from "../shard/leader.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
@@ -99,13 +100,13 @@ export interface NodeStatistics {
   readonly nodeName: string;
   readonly uptimeMs: number;
   readonly progress: ProgressStatistics;
-  readonly time: TimeStatistics;
+  readonly time: TimeStatistics & ExpiryBacklog;
   /** The indexes in the shards of this node, and those among them that one of the shards is building. */
   readonly indexes: { readonly declaredCount: number; readonly buildingCount: number };
   readonly watch: WatchStatistics;
   readonly shards: ShardStatistics;
   /** Commands applied since the start, with the replay of the log. */
-  readonly commands?: Readonly<ApplyCounts>;
+  readonly commands?: Readonly<ApplyCounts & ExpiryCounts>;
   readonly memory: MemoryStatistics;
   readonly log: NodeLogStatistics;
   /** The groups of the shards, or the meta group on a router. A node without shards has the meta group's gauges. */
@@ -167,6 +168,7 @@ export interface StatisticsSources {
 
 /** The figures of no shard at all. */
 const noProgress = { appliedIndex: 0, durableIndex: 0, lastVersion: 0, watermark: 0 };
+const noBacklog: ExpiryBacklog = { expiryLagMs: 0, expiryBacklogCount: 0 };
 const noRepairs = { damageCount: 0, repairedCount: 0, fetchedBytes: 0, isDamaged: false };
 const noWork = {
   isLeader: false,
@@ -191,19 +193,23 @@ export function nodeStatistics(sources: StatisticsSources): NodeStatistics {
     nodeName: identity.nodeName,
     uptimeMs: clock.monotonicMs() - startedMs,
     progress: progressStatistics(shards),
-    time: timeStatistics(
-      isEmpty ? [sources.router.replica] : shards.map(({ replica }) => replica),
-      clock,
-    ),
+    time: {
+      ...timeStatistics(
+        isEmpty ? [sources.router.replica] : shards.map(({ replica }) => replica),
+        clock,
+      ),
+      ...shards.reduce((sum, { expiry }) => expiry.addBacklog(sum), noBacklog),
+    },
     indexes: {
       declaredCount: indexes.length,
       buildingCount: indexes.filter(isBeingBuilt).length,
     },
     watch: sources.router.watches.statistics(),
     shards: shardStatistics(sources),
-    commands: isEmpty
-      ? undefined
-      : plus({ ...sumOf(shards.map(({ replica }) => replica.counts)) }, former?.commands),
+    commands: isEmpty ? undefined : plus(
+      sumOf(shards.map(({ replica, expiry }) => ({ ...replica.counts, ...expiry.counts }))),
+      former?.commands,
+    ),
     memory: {
       memtableBytes: memory.usedBytes,
       memtableBytesMax: memory.capacityBytes,
