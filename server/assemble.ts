@@ -136,6 +136,15 @@ function whyStaysAlone({ credentials, setup, config }: AssembleOptions): string 
     "start both nodes with --cluster-secret-file";
 }
 
+function warnOfDeprecations({ settings }: ServerConfig, logger: Logger): void {
+  for (const { field: { name: setting, deprecation: reason }, source } of settings) {
+    if (reason === undefined || source === "default") continue;
+    // Client commands in the same environment still use this variable.
+    if (source === "environment ANKYLO_TLS_CA") continue;
+    logger.log("warn", "setting_deprecated", { setting, source, reason });
+  }
+}
+
 /** Warns if anybody can join past the tokens. */
 function warnOfJoiners({ credentials, setup }: AssembleOptions, logger: Logger): void {
   if (!isPeerPortOpen(credentials) || setup.machine !== undefined) return;
@@ -175,6 +184,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const { config, setup, credentials, parts = {}, closing, onFatal, frontCount = 0 } = options;
   const clock = parts.clock ?? new SystemClock();
   const logger = parts.logger ?? consoleLogger(config);
+  if (setup.machine === undefined) warnOfDeprecations(config, logger);
   const keyFile = config.text("encryptionKeyFile");
   const keys = readKeyRing(keyFile);
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
@@ -210,6 +220,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       replicaCount: config.number("replicas"),
       openArchive: (url) => Promise.resolve(openStore(url, storeAccess(config))),
       follow: followedArchive(config),
+      isExplicit: (setting) => config.source(setting) !== "default",
       cluster: transport && clusterConfig(options, transport, hasOwnSecret),
       executor,
       archives,

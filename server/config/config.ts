@@ -203,7 +203,8 @@ function findField(
   if (flag !== undefined) return { raw: flag, source: `flag ${flagOf(field)}` };
   const variable = environmentNameOf(field);
   const text = sources.environment?.(variable);
-  if (text !== undefined) return { raw: text, source: `environment ${variable}` };
+  const isUnset = text === undefined || (text === "" && field.deprecation !== undefined);
+  if (!isUnset) return { raw: text, source: `environment ${variable}` };
   if (!Object.hasOwn(file, field.name)) return undefined;
   return { raw: file[field.name], source: `file ${sources.file?.path}` };
 }

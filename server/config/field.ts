@@ -27,6 +27,8 @@ export interface ConfigField {
   readonly pattern?: RegExp;
   /** Set if there may be several values. Between them stand commas. */
   readonly isList?: true;
+  /** Set if the field is accepted and has no effect: the notice that a node logs. */
+  readonly deprecation?: string;
   /** Set if the value must never be printed. */
   readonly isSecret?: boolean;
 }

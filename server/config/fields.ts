@@ -469,6 +469,21 @@ const securityFields: readonly ConfigField[] = [
     description: "private key of the API, PEM; needs tlsCert",
   },
   {
+    name: "tlsCa",
+    kind: "text",
+    shape: "FILE",
+    description: "deprecated and ignored: nodes no longer call each other's API",
+    deprecation: "nodes forward requests over their peer connections; see --peer-tls-ca",
+  },
+  {
+    name: "tlsClientCa",
+    kind: "text",
+    shape: "FILE",
+    description: "deprecated and ignored: client certificates are not verified",
+    deprecation:
+      "client certificates are NOT verified; use access tokens, or a proxy that verifies them",
+  },
+  {
     name: "peerTlsCert",
     kind: "text",
     shape: "FILE",

@@ -291,6 +291,13 @@ export function isPlainFolder(disk: Disk, directory: string): boolean {
   return disk.exists(path) && parseFields(readText(disk, path), path).format !== identityFormat;
 }
 
+/** Reads the identity of a folder in format 2, the format of peer protocols 1 and 2. @throws {StorageError} */
+export function readLegacyIdentity(disk: Disk, directory: string): NodeIdentity | undefined {
+  const path = `${directory}/${identityName}`;
+  const isLegacy = disk.exists(path) && parseFields(readText(disk, path), path).format === 2;
+  return isLegacy ? readIdentityFile(disk, path) : undefined;
+}
+
 /** Reads an identity from a file of any name. @throws {StorageError} */
 export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   const fields = parseFields(readText(disk, path), path);

@@ -1,8 +1,8 @@
 /**
  * Opens the parts of a node in order, and notes how to close them:
  *
- * 1. the lock of the folder, and its keys (`cluster/folder_keys.ts`);
- * 2. the channel to other nodes, and the node's identity (`cluster/founding.ts`);
+ * 1. the lock of the folder;
+ * 2. the channel to other nodes, the keys (`cluster/folder_keys.ts`) and the node's identity (`cluster/founding.ts`);
  * 3. the folders, the node log, and the trees of the shards as of their last flush;
  * 4. the meta group and the groups of the shards;
  * 5. the services: watches, the administration of the cluster, the work on each shard (`shard.ts`), and
@@ -75,6 +75,11 @@ import {
 import type { StateDifference } from "../shard/state_comparison.ts";
 import { Sampler } from "../shard/statistics/sampler.ts";
 import { WriteRates } from "./write_rates.ts";
+import {
+  checkRollingUpgrade,
+  checkSameCluster,
+  watchConfiguredPeers,
+} from "../cluster/peer_checks.ts";
 
 /** A node's way into its cluster. */
 export interface NodeClusterConfig {
@@ -113,6 +118,8 @@ export interface NodeConfig extends StoresConfig {
   readonly openArchive?: OpenArchive;
   /** The archive that a new cluster is to follow. */
   readonly follow?: FollowedArchive;
+  /** Tells whether the operator has set a setting, as opposed to its default. */
+  isExplicit?(setting: "role" | "replicas" | "follow" | "delay"): boolean;
   /** Called on the leader if another member has a different state. */
   onDifference?(difference: StateDifference): void;
 }
@@ -146,7 +153,6 @@ export async function openParts(
   const lock = await lockDataFolder(config);
   opened.defer(() => lock.release());
   checkGathered(config);
-  await openFolderKeys(config);
   const stopping: Promise<void>[] = [];
   opened.defer(() => Promise.all(stopping).then(() => {}));
   const held = await openSound(config, { options, opened });
@@ -248,6 +254,12 @@ export async function openParts(
   opened.defer(() => {
     if (standby !== undefined) stopping.push(standby.stop());
   });
+  if (machineIn(identity) === undefined) {
+    const peers = { ...config, channel, addresses: configuredAddresses(config.cluster) };
+    const stop = watchConfiguredPeers(peers, { identity, members: () => machine.state.members });
+    opened.defer(() => void stopping.push(stop()));
+    warnOfIgnoredSettings(config, { identity, machine, standby });
+  }
   standby?.start();
   archives.start();
   if (holdsData) resharder.start();
@@ -278,6 +290,26 @@ export async function openParts(
     formerShards,
     damagedSetCount: damagedSetCount(config),
   };
+}
+
+/** Logs the settings that apply to a new node or cluster only, and contradict the stored state. */
+function warnOfIgnoredSettings(
+  { logger, cluster, replicaCount, follow, isExplicit }: NodeConfig,
+  { identity, machine: { state }, standby }: Pick<NodeParts, "identity" | "machine" | "standby">,
+): void {
+  const followed = state.standby?.end === undefined ? state.standby : undefined;
+  const settings = [
+    ["role", cluster?.introduction().role, (memberOfId(state, identity.nodeId) ?? identity).role],
+    ["replicas", replicaCount, state.shards?.replicaCount ?? state.replicaCount],
+    ["follow", follow?.url, standby?.isActive === false ? "none" : followed?.from],
+    ["delay", follow?.delayMs, followed?.delayMs],
+  ] as const;
+  for (const [setting, given, stored] of settings) {
+    if (given === undefined || stored === undefined || given === stored) continue;
+    if (isExplicit?.(setting) !== true) continue;
+    const reason = "it applies at the first start only, and the stored value differs";
+    logger.log("warn", "setting_ignored", { setting, stored, reason });
+  }
 }
 
 /** Opens the work on each shard, the router over all, and the administration of their groups. */
@@ -533,6 +565,8 @@ async function openSound(given: NodeConfig, setting: Setting): Promise<Held> {
   });
   setting.opened.defer(() => channel.close());
   await channel.start();
+  await checkRollingUpgrade({ ...config, channel, addresses: configuredAddresses(cluster) });
+  await openFolderKeys(config);
   await finishSettingAside(config);
   try {
     return await openHeld(config, setting, channel);
@@ -597,6 +631,7 @@ async function openMembership(config: NodeConfig, channel: PeerChannel): Promise
     closing: cluster?.closing,
     onWaiting: (why) => cluster?.onWaiting?.(why),
   });
+  await checkSameCluster({ ...config, channel, addresses: configuredAddresses(cluster) }, identity);
   const found = layoutText(identity);
   const asked = layoutText(layoutFrom(config.layout, identity));
   if (asked !== found) config.logger.log("warn", "shards_kept", { found, asked });

@@ -221,3 +221,32 @@ Deno.test("nodeOptions() has the defaults of the rooms, which their benchmarks m
     ]
   ) deepEqual({ ...defaults, ...given }, defaults);
 });
+
+Deno.test("assemble() warns of deprecated settings, and of those that contradict the folder", async () => {
+  await withFolder(async (folder) => {
+    const warningsOf = async (given: object) => {
+      const warnings: string[] = [];
+      const logger: Logger = {
+        log: (_, event, fields) => {
+          if (event.startsWith("setting_")) warnings.push(`${event} ${fields?.setting}`);
+        },
+      };
+      const flags = { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode, ...given };
+      const server = createServer({ config: readConfig({ flags }), parts: { logger } });
+      await server.start();
+      const put = await server.fetch(new Request("http://localhost/v1/kv/a", { method: "PUT" }));
+      await server.stop();
+      equal(put.status, 200);
+      return warnings;
+    };
+    deepEqual(await warningsOf({ replicas: 5, role: "data" }), []);
+    deepEqual(await warningsOf({ tlsCa: "ca.pem", tlsClientCa: "ca.pem" }), [
+      "setting_deprecated tlsCa",
+      "setting_deprecated tlsClientCa",
+    ]);
+    deepEqual(await warningsOf({ replicas: 3, follow: `file://${folder}/archive` }), [
+      "setting_ignored replicas",
+      "setting_ignored follow",
+    ]);
+  });
+});
