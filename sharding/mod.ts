@@ -21,6 +21,7 @@ export {
   type RestoreReport,
   type RestoreRequest,
 } from "./backup/restored_folder.ts";
+export { archivedJournal } from "./backup/archived_journal.ts";
 export { pausedText } from "./backup/restored_catalog.ts";
 export type { NodeId, PeerChannel } from "../consensus/mod.ts";
 export { auditDirectory, groupTitle } from "./cluster/data_folder.ts";
@@ -179,6 +180,7 @@ export {
   expireArchive,
   FolderStore,
   getPoint,
+  isArchiveName,
   keepMoment,
   type KnownManifests,
   type LocalPartition,
@@ -190,6 +192,7 @@ export {
   partitionUnits,
   pasts,
   points,
+  probeRestore,
   putPoint,
   type RestorePoint,
   S3Store,
@@ -199,9 +202,11 @@ export {
   surveyArchive,
   type SurveyedBackup,
   type SurveyedPast,
+  unrelatedTimelines,
   type VacuumReport,
   verifyArchive,
   versionMax,
+  withoutForeignObjects,
 } from "../storage/mod.ts";
 export {
   type LinkAdmin,

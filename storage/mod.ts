@@ -16,6 +16,9 @@ export {
   type RouteRequest,
 } from "./backup/archive_route.ts";
 export { type CatalogChanges, changesWithin, joinedChanges } from "./backup/catalog_changes.ts";
+export { isArchiveName, withoutForeignObjects } from "./backup/archive_layout.ts";
+export { unrelatedTimelines } from "./backup/lineage.ts";
+export { probeRestore } from "./backup/restore_probe.ts";
 export { Gatherer, type GatherOutcome } from "./backup/gatherer.ts";
 export {
   backUpNewer,

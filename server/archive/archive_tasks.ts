@@ -5,11 +5,13 @@
  * @module
  */
 import {
+  archivedJournal,
   checkStore,
   dropPast,
   expireArchive,
   keepMoment,
   type ObjectStore,
+  probeRestore,
   type Scratch,
   SealedStore,
   verifyArchive,
@@ -81,7 +83,14 @@ export async function runArchiveTask(
       // Only the cluster: the first key of anybody else may be one that it lacks.
       if (tools.past !== undefined) await sealed?.renewNotes();
       sealed?.usedKeyIds.clear();
-      const request = { store, clock, scratch: tools.scratch(), past, onProgress };
+      const request = {
+        store,
+        clock,
+        scratch: tools.scratch(),
+        past,
+        onProgress,
+        checkChanges: archivedJournal,
+      };
       const { problems, gaps, lastGood, keyIds, ...found } = await verifyArchive(request);
       return {
         ...found,
@@ -119,8 +128,11 @@ export async function runArchiveTask(
       const { version, sizeBytes } = await keepMoment(request);
       return { name, time: timeText(version), sizeBytes };
     }
-    case "check":
-      return { ...await checkStore({ store, clock }) };
+    case "check": {
+      const checked = await checkStore({ store, clock });
+      await probeRestore({ store, clock, scratch: tools.scratch(), past: past ?? tools.past });
+      return { ...checked };
+    }
   }
 }
 

@@ -18,9 +18,11 @@ import { resolve } from "node:path";
 import {
   ArchiveError,
   FolderStore,
+  isArchiveName,
   type ObjectStore,
   S3Store,
   SealedStore,
+  withoutForeignObjects,
 } from "../../sharding/mod.ts";
 import {
   DenoDisk,
@@ -88,7 +90,11 @@ export function openStore(url: string, access: StoreAccess): OpenedStore {
     ? openBucket(url, access)
     : openFolder(url, access);
   return {
-    store: new SealedStore(store, { keys, random: secureRandom, clock: new SystemClock() }),
+    store: new SealedStore(withoutForeignObjects(store), {
+      keys,
+      random: secureRandom,
+      clock: new SystemClock(),
+    }),
     ...place,
   };
 }
@@ -103,7 +109,7 @@ function openFolder(url: string, { directory = "." }: StoreAccess): Opened {
   }
   const { root, past } = splitPast(resolve(directory, decodedPath(url, path)));
   const options = { writer: crypto.randomUUID().slice(0, 8), clock: new SystemClock() };
-  const store = new FolderStore(new DenoDisk(), root, options);
+  const store = new FolderStore(new DenoDisk(), root, { ...options, isOwn: isArchiveName });
   const target = `file://${root}`;
   return { store, target, url: target.replaceAll(/[%?#]/g, encodeURIComponent), past };
 }

@@ -97,6 +97,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
             kind: "backup",
             // A dry run is not the running job that deletes, nor one name that which keeps another.
             parameters: { ...parameters, ...given },
+            isIsolated: true,
             async run(onProgress) {
               const { past } = archive;
               const scratch = () => node.scratch();

@@ -26,6 +26,7 @@ import { pause } from "../shard/pause.ts";
 import type { JobCounts, JobFigures, JobProgress } from "./archive_admin.ts";
 import { timeOf } from "./archive_event.ts";
 import type { ArchiveWork } from "./archive_work.ts";
+import { archivedJournal } from "./archived_journal.ts";
 import { drill, type DrillReport, lastDrill } from "./drill.ts";
 import { backUpFull, type BackupOutcome } from "./full_backup.ts";
 import { type BackupSchedule, dueJobs, gapPauseMsMin, type JobKind, jobKinds } from "./schedule.ts";
@@ -117,7 +118,7 @@ export class ArchiveJobs {
     const usable = backups.filter(({ flaw }) => flaw === undefined);
     const lastOf = (found: readonly SurveyedBackup[]) => {
       const last = found.at(-1);
-      return last && Math.floor(last.piece.to / 1_000);
+      return last && last.piece.to / 1_000;
     };
     return {
       job: this.#running,
@@ -398,7 +399,7 @@ export class ArchiveJobs {
 
   /** Reads the newest backup that nobody has read yet. */
   async #verify(onProgress: (progress: JobProgress) => void): Promise<object> {
-    const { clock, store, signal } = this.#work;
+    const { clock, store, scratch, signal } = this.#work;
     const { backups } = await this.#look(this.#nowMs);
     const backup = backups.findLast((backup) => this.#isUsable(backup) && !backup.isVerified);
     if (backup === undefined) return {};
@@ -408,7 +409,8 @@ export class ArchiveJobs {
       doneBytes += sizeBytes;
       onProgress({ doneBytes, totalBytes });
     };
-    const { problems } = await verifyBackup({ store, piece, clock, signal, onBytes });
+    const access = { store, scratch, clock, signal, onBytes, checkChanges: archivedJournal };
+    const { problems } = await verifyBackup({ ...access, piece });
     if (problems.length === 0) {
       this.#isExpireDue = true;
     } else {

@@ -44,6 +44,8 @@ export interface ArchivedState {
   readonly to: number;
   /** Only keys that begin so, one character a byte. */
   readonly prefix?: string;
+  /** Only the key that equals `prefix`. */
+  readonly isExactKey?: boolean;
 }
 
 /** Returns what a restore of a state reads, from listing and manifests alone. @throws {ArchiveError} */
@@ -64,7 +66,7 @@ export async function planArchived(
  */
 export async function* archivedKeys(
   reading: ArchiveReading,
-  { to, prefix = "" }: ArchivedState,
+  { to, prefix = "", isExactKey = false }: ArchivedState,
 ): AsyncGenerator<StoredEntry, void, undefined> {
   const { store, folder, disk, scratchDirectory: directory, clock } = reading;
   const scratch = openScratch({ disk, directory });
@@ -77,7 +79,9 @@ export async function* archivedKeys(
         `Cannot read ${versionName(to)}: the archive leads to ${versionName(route.reached)}`,
       );
     }
-    const range = treeRange(prefixRange(prefix));
+    const range = treeRange(
+      isExactKey ? { start: prefix, end: `${prefix}\0` } : prefixRange(prefix),
+    );
     const drops = route.changes?.drops;
     const merge = await PieceMerge.open(route.steps, {
       scratch,

@@ -37,22 +37,14 @@ import {
   versionName,
 } from "../../storage/mod.ts";
 import {
-  auditName,
   dataGroupIds,
   groupDirectory,
-  groupsDirectory,
   lockDataFolder,
   logDirectory,
   makeFolders,
   metaGroupId,
 } from "../cluster/data_folder.ts";
-import {
-  identityName,
-  loneIdentity,
-  restoreMarkName,
-  writeIdentity,
-  writeText,
-} from "../cluster/identity.ts";
+import { loneIdentity, restoreMarkName, writeIdentity, writeText } from "../cluster/identity.ts";
 import { MetaMachine } from "../cluster/meta_machine.ts";
 import { restoredMetaState } from "../cluster/meta_state.ts";
 import { layoutFrom, type ShardLayout } from "../cluster/shard_layout.ts";
@@ -63,6 +55,7 @@ import { carriedKeyOf, treeKeyOf, userKeyOf } from "../shard/key_codec.ts";
 import { encodeMachineState } from "../shard/machine_state.ts";
 import { type PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
 import { expiryFlag, withLaterExpiry } from "../shard/value.ts";
+import { isRestoring, removeUnfinished, restoreScratchName } from "./restore_target.ts";
 import { indexWarnings, RestoredCatalog } from "./restored_catalog.ts";
 
 /** A restore into a folder. */
@@ -74,6 +67,8 @@ export interface RestoreRequest {
   readonly to: number;
   /** Restores only keys that begin so, one character a byte. */
   readonly prefix?: string;
+  /** Restores only the key that equals `prefix`. */
+  readonly isExactKey?: boolean;
   /** Number of shards and partition rule; those of the archived cluster by default. */
   readonly layout?: Partial<ShardLayout>;
   /** Gives each key the time to live again that it had left at `to`. */
@@ -82,7 +77,7 @@ export interface RestoreRequest {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** Missing, empty, or with what is left of a restore that was broken off. */
+  /** Any folder without a node's data (`restore_target.ts`). */
   readonly dataDirectory: string;
   readonly nodeName: string;
   /** A node has its data on the same disk: so there must be room for twice as much. */
@@ -105,8 +100,6 @@ export interface RestoreReport extends Omit<BuildOutcome, "readBytes"> {
   readonly warnings: readonly string[];
 }
 
-const scratchName = "restore";
-const lockName = "LOCK";
 const clusterIdSizeBytes = 16;
 /** A clock that is a little behind the old leader's must not matter. */
 const marginMicros = 1_000_000;
@@ -119,7 +112,7 @@ const logOptions = { segmentSizeBytes: 65_536, logSizeBytesMax: 1_048_576 };
  * Fills a new data folder.
  *
  * @throws {ArchiveError} `not_covered` if the archive does not reach `to`; `invalid_archive` for a folder that
- * holds something else; what the store throws. @throws {StorageError} `disk_full`, `io`, `sync_failed`.
+ * holds a node's data; what the store throws. @throws {StorageError} `disk_full`, `io`, `sync_failed`.
  */
 export async function restoreFolder(request: RestoreRequest): Promise<RestoreReport> {
   const { store, folder, to, disk, clock, random, dataDirectory, renewsTtl = false } = request;
@@ -147,8 +140,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   await writeText(disk, { directory: dataDirectory, name: restoreMarkName, text });
   const groupIds = dataGroupIds({ role: "data", ...layout });
   // All is made anew, perhaps with fewer shards. Only fetched tables stay, in the scratch folder.
-  disk.removeDirectory(logDirectory(dataDirectory));
-  disk.removeDirectory(groupsDirectory(dataDirectory));
+  removeUnfinished(disk, dataDirectory);
   await makeFolders(disk, dataDirectory, groupIds);
   const newest = await newestVersion(store);
   // The versions of the new cluster may be ahead of the clock.
@@ -158,7 +150,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   const drawn = () =>
     abandoned ??= { after: to, before: firstVersionAfter(newest, clock.wallMicros()) };
   const map = new ShardMap(layout.shardCount, layout.partition);
-  const scratchDirectory = `${dataDirectory}/${scratchName}`;
+  const scratchDirectory = `${dataDirectory}/${restoreScratchName}`;
   const declared = new RestoredCatalog(to, renewsTtl ? renewedAt : to);
   const clusterId = random.bytes(clusterIdSizeBytes).toHex();
   const renewed = (envelope: Uint8Array, treeKey: string) =>
@@ -204,27 +196,6 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     sizeBytes,
     leftOut,
   };
-}
-
-/**
- * Tells whether a restore was broken off in a folder. False for an empty one.
- *
- * @throws {ArchiveError} `invalid_archive` for a folder with anything else.
- */
-function isRestoring(disk: Disk, directory: string): boolean {
-  if (!disk.exists(directory)) return false;
-  const names = disk.list(directory).map(({ name }) => name);
-  if (names.includes(identityName)) throw occupied(directory, "the data of a node is in it");
-  if (names.includes(restoreMarkName)) return true;
-  // A crash may come before the mark. Nobody should have to delete an audit for a restore.
-  const own = [lockName, `${restoreMarkName}.new`, auditName];
-  const other = names.find((name) => !own.includes(name));
-  if (other !== undefined) throw occupied(directory, `${other} is in it`);
-  return false;
-}
-
-function occupied(directory: string, found: string): ArchiveError {
-  return new ArchiveError("invalid_archive", `Cannot restore into ${directory}: ${found}`);
 }
 
 /** Checks that there is room for what will be read at least. @throws {StorageError} `disk_full` */

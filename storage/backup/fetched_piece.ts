@@ -91,10 +91,42 @@ export async function fetchPiece(piece: Piece, options: FetchOptions): Promise<F
     return { piece, backup, note, tables, runs: runsOf(tables), remove };
   } catch (error) {
     remove();
-    if (!isCorruption(error)) throw asStorageError(error);
-    const message = `Cannot use ${name}: ${error.message}`;
-    throw new ArchiveError("object_damaged", message, { cause: error });
+    throw fetchFailure(name, error);
   }
+}
+
+/**
+ * Fetches one table of a backup as a restore does, reads all its blocks, and removes it again.
+ *
+ * @returns The id of the key that encrypts it.
+ * @throws As `fetchPiece`.
+ */
+export async function checkTable(
+  folder: string,
+  table: ArchivedTable,
+  options: FetchOptions & { readonly threadShare?: number },
+): Promise<string> {
+  const tables: FetchedTable[] = [];
+  let reader: SstableReader | undefined;
+  try {
+    await fetchTable(folder, table, { ...options, tables });
+    reader = openTable(options.scratch, tables[0]);
+    const slices = options.clock && new Slices(options.clock, { threadShare: options.threadShare });
+    for (const _ of reader.verifyBlocks()) await slices?.next();
+    return reader.keyId;
+  } catch (error) {
+    throw fetchFailure(folder + table.name, error);
+  } finally {
+    reader?.close();
+    removeTables(options.scratch, tables.map(({ meta }) => meta));
+  }
+}
+
+function fetchFailure(name: string, error: unknown): unknown {
+  if (!isCorruption(error)) return asStorageError(error);
+  return new ArchiveError("object_damaged", `Cannot use ${name}: ${error.message}`, {
+    cause: error,
+  });
 }
 
 /** Reads the manifest of a backup. @param name Of its folder. @throws {ArchiveError} As `fetchPiece`. */

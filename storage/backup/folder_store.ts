@@ -2,7 +2,7 @@
  * An {@linkcode ObjectStore} in a folder: an object is a file of its name.
  *
  * A file is written under another name, synced, renamed, and then its folder is synced. So an object is there
- * whole, or not at all. Whoever uses a folder for the first time removes the parts that others have left in it.
+ * whole, or not at all. Whoever uses a folder for the first time removes the parts that other writers have left in it.
  * If one of them is still at work, its rename fails, and it puts the object again.
  *
  * @module
@@ -17,6 +17,8 @@ import {
 
 /** The end of a file's name until it is whole. */
 const partSuffix = ".part";
+/** Such a name: that of the object, then the writer and its counter. */
+const partPattern = /^(.+)-\w+-\d+\.part$/;
 
 /** Work between two chances for requests to run: bytes that are read, and files that are listed. */
 const readBytesPerTurn = 1 << 20;
@@ -26,6 +28,8 @@ const listedCountPerTurn = 64;
 export interface FolderStoreOptions {
   /** Different for each process that writes into the same folder. */
   readonly writer?: string;
+  /** Tells whether a file, or a folder with a "/" at its end, belongs to the store. Others are never opened. */
+  readonly isOwn?: (name: string) => boolean;
   /** Lets requests in between long reads and many deletes. */
   readonly clock?: Pick<Clock, "yield">;
 }
@@ -98,7 +102,11 @@ export class FolderStore implements ObjectStore {
     return this.#attempt(`list ${prefix}`, async () => {
       const found: StoredObject[] = [];
       const folder = prefix.slice(0, prefix.lastIndexOf("/") + 1);
-      await this.#listInto(found, folder, (name) => name > after && name.startsWith(prefix));
+      await this.#listInto(
+        found,
+        folder,
+        (name) => name > after && name.startsWith(prefix) && this.#isOwn(name),
+      );
       return found.sort((left, right) => left.name < right.name ? -1 : 1);
     });
   }
@@ -134,6 +142,7 @@ export class FolderStore implements ObjectStore {
     isWanted: (name: string) => boolean,
   ): Promise<void> {
     const directory = this.#pathOf(folder).replace(/\/$/, "");
+    if (folder !== "" && !this.#isOwn(folder)) return;
     for (const { name, isDirectory } of unlessGone(() => this.#disk.list(directory)) ?? []) {
       if (isDirectory) await this.#listInto(found, `${folder}${name}/`, isWanted);
       else if (isWanted(folder + name) && !name.endsWith(partSuffix)) {
@@ -143,6 +152,10 @@ export class FolderStore implements ObjectStore {
         if (count % listedCountPerTurn === 0) await this.#options.clock?.yield();
       }
     }
+  }
+
+  #isOwn(name: string): boolean {
+    return this.#options.isOwn?.(name) ?? true;
   }
 
   /** Names come from requests and manifests too. @throws {ArchiveError} `invalid_archive`. */
@@ -183,7 +196,8 @@ export class FolderStore implements ObjectStore {
     if (folder.length < this.#directory.length) return;
     for (const { name } of disk.list(folder)) {
       const path = `${folder}/${name}`;
-      if (!name.endsWith(partSuffix) || this.#parts.has(path)) continue;
+      const object = partPattern.exec(path.slice(this.#directory.length + 1))?.[1];
+      if (object === undefined || !this.#isOwn(object) || this.#parts.has(path)) continue;
       unlessGone(() => disk.remove(path));
     }
   }

@@ -59,6 +59,8 @@ export interface BuildRequest extends Omit<RouteRequest, "from">, FollowOptions 
   readonly directories: readonly string[];
   /** The layout of the new cluster. If the full backup has the same, its tree n becomes directory n. */
   readonly cluster: Pick<ArchivedCluster, "shardCount" | "partition">;
+  /** Takes only the key that equals `prefix`. */
+  readonly isExactKey?: boolean;
   /** Options of the trees, with the flag of values that expire. */
   readonly options: TreeOptions;
   /** Returns the place in `directories` of a user key, an entry of links, or a derived entry. */
@@ -215,7 +217,9 @@ async function mergeInto(
 ): Promise<void> {
   const { clock, prefix, signal, treeOf, indexKeyOf, envelopeOf, entriesOf } = request;
   const { expiryFlag } = request.options.table;
-  const range = prefix === undefined ? carriedKeys : { start: prefix, end: endOfPrefix(prefix) };
+  const range = prefix === undefined
+    ? carriedKeys
+    : { start: prefix, end: request.isExactKey === true ? `${prefix}\0` : endOfPrefix(prefix) };
   const merge = await PieceMerge.open(steps, { ...request, keeps: "newest", range });
   const slices = new Slices(clock, request);
   try {

@@ -1,20 +1,19 @@
 /**
- * Reading an archive back: every byte is fetched, and its checksums are compared.
+ * Reading an archive back: every byte is fetched and checked by the code that a restore uses.
  *
  * A backup that is whole gets the mark `verified` beside it, and one that is not loses it. `expire` relies on
  * backups with the mark only.
  *
  * @module
  */
-import { crc32 } from "node:zlib";
 import { type Clock, noKeyId } from "../env/mod.ts";
-import { readFooter, type TableMeta } from "../lsm/table_footer.ts";
-import { CopyPacer } from "./copy_pacer.ts";
-import { fetchManifest, fetchPiece } from "./fetched_piece.ts";
+import type { CatalogChanges } from "./catalog_changes.ts";
+import { checkTable, fetchManifest, fetchPiece } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { getNote, isNote } from "./note.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { parsePieceName, type Piece, pieceName, piecesIn } from "./piece.ts";
+import { jobThreadShare } from "./piece_merge.ts";
 import { gapsOf, reachOf, type Span } from "./reach.ts";
 import type { Scratch } from "./scratch.ts";
 
@@ -22,13 +21,15 @@ import type { Scratch } from "./scratch.ts";
 export interface VerifyAccess {
   readonly store: ObjectStore;
   readonly clock: Clock;
+  /** Holds a few tables at a time while they are checked. */
+  readonly scratch: Scratch;
   readonly signal?: AbortSignal;
   /** Called with the bytes of each object. */
   onBytes?(sizeBytes: number): void;
-  /** Called with each sound table of a backup. */
-  onTable?(
-    table: { readonly path: string; readonly meta: TableMeta; readonly bytes: Uint8Array },
-  ): void;
+  /** Called with the key of each sound table of a backup. */
+  onKey?(keyId: string): void;
+  /** Reads the catalog changes of a piece as a restore does. @throws {ArchiveError} `invalid_archive` */
+  checkChanges?(changes: CatalogChanges | undefined): unknown;
 }
 
 /** An object that is damaged or missing. */
@@ -59,23 +60,20 @@ export interface VerifyReport {
 type Damage = Pick<ArchiveProblem, "name" | "reason">;
 
 const readCountMax = 4;
-const checkedBytesPerTurn = 1 << 20;
 
 /**
  * Reads an archive back.
  *
- * @param request.scratch Holds pieces of the log while they are checked.
  * @param request.past One past only, or what is kept of it: a folder without "/" at its end.
  * @throws {ArchiveError} As the store, and `key_missing`. @throws {StorageError} As the scratch folder.
  */
 export async function verifyArchive(
-  request: Omit<VerifyAccess, "onBytes" | "onTable"> & {
-    readonly scratch: Scratch;
+  request: Omit<VerifyAccess, "onBytes" | "onKey"> & {
     readonly past?: string;
     onProgress?(done: { readonly doneBytes: number; readonly totalBytes: number }): void;
   },
 ): Promise<VerifyReport> {
-  const { store, scratch, past, onProgress } = request;
+  const { store, past, onProgress } = request;
   const prefix = past === undefined ? "" : `${past}/`;
   const objects = await store.list(prefix);
   const names = objects.map(({ name }) => name);
@@ -89,14 +87,7 @@ export async function verifyArchive(
     onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes });
   };
   const keyIds = new Set<string>();
-  const onTable: VerifyAccess["onTable"] = ({ path, meta, bytes }) => {
-    const readSync = (target: Uint8Array, position: number) => {
-      const read = bytes.subarray(position, position + target.length);
-      target.set(read);
-      return read.length;
-    };
-    keyIds.add(readFooter({ path, readSync }, meta, scratch.disk.keys).cipher?.keyId ?? noKeyId);
-  };
+  const onKey = (keyId: string) => void keyIds.add(keyId);
   let damaged = new Map<Piece, readonly Damage[]>();
   for (const piece of piecesIn(names, "verified")) {
     // A backup that was whole, and is not being deleted: that begins with the mark.
@@ -105,9 +96,9 @@ export async function verifyArchive(
     damaged.set(piece, [{ name: `${folder}manifest.json`, reason: "it is missing" }]);
   }
   await inParallel(pieces, readCountMax, async (piece) => {
-    const access = { ...request, piece, onBytes, onTable };
+    const access = { ...request, piece, onBytes, onKey };
     const { problems, keyId } = piece.job === undefined
-      ? await verifyLog({ ...access, scratch })
+      ? await verifyLog(access)
       : { ...await verifyBackup({ ...access, mayOnlyRead: true }), keyId: undefined };
     if (keyId !== undefined) keyIds.add(keyId);
     if (problems.length > 0) damaged.set(piece, problems);
@@ -154,24 +145,23 @@ export async function verifyArchive(
 export async function verifyBackup(
   request: VerifyAccess & { readonly piece: Piece; readonly mayOnlyRead?: boolean },
 ): Promise<{ readonly problems: readonly Damage[] }> {
-  const { store, clock, signal, piece, onBytes } = request;
+  const { store, piece } = request;
   const folder = pieceName(piece);
   const problems: Damage[] = [];
   const tables = await unlessDamaged(
     `${folder}manifest.json`,
     problems,
-    async () => (await fetchManifest(folder, store)).tables,
+    async () => {
+      const { tables, changes } = await fetchManifest(folder, store);
+      request.checkChanges?.(changes);
+      return tables;
+    },
   );
-  await inParallel(tables ?? [], readCountMax, async ({ name, meta, crc32: wanted }) => {
-    signal?.throwIfAborted();
-    await unlessDamaged(folder + name, problems, async () => {
-      const bytes = await store.get(folder + name);
-      if (bytes === undefined) throw new ArchiveError("object_damaged", "it is missing");
-      onBytes?.(bytes.length);
-      const found = await checksumOf(bytes, clock);
-      if (found === wanted) return request.onTable?.({ path: folder + name, meta, bytes });
-      throw new ArchiveError("object_damaged", `its checksum is ${found}, want ${wanted}`);
-    });
+  const options = { ...request, threadShare: jobThreadShare };
+  await inParallel(tables ?? [], readCountMax, async (table) => {
+    const check = () => checkTable(folder, table, options);
+    const keyId = await unlessDamaged(folder + table.name, problems, check);
+    if (keyId !== undefined) request.onKey?.(keyId);
   });
   const mark = `${folder}verified`;
   try {
@@ -186,13 +176,14 @@ export async function verifyBackup(
 
 /** Reads a piece of the log back. */
 export async function verifyLog(
-  request: VerifyAccess & { readonly piece: Piece; readonly scratch: Scratch },
+  request: VerifyAccess & { readonly piece: Piece },
 ): Promise<{ readonly problems: readonly Damage[]; readonly keyId?: string }> {
   const { piece, ...access } = request;
   const problems: Damage[] = [];
   const keyId = await unlessDamaged(pieceName(piece), problems, async () => {
     const fetched = await fetchPiece(piece, access);
     fetched.remove();
+    request.checkChanges?.(fetched.note.changes);
     return fetched.tables[0].keyId;
   });
   return { problems, ...keyId !== undefined && keyId !== noKeyId && { keyId } };
@@ -207,20 +198,11 @@ async function unlessDamaged<Result>(
   try {
     return await read();
   } catch (error) {
-    if (!(error instanceof ArchiveError) || error.code !== "object_damaged") throw error;
+    if (!(error instanceof ArchiveError)) throw error;
+    if (error.code !== "object_damaged" && error.code !== "invalid_archive") throw error;
     problems.push({ name, reason: error.message });
     return undefined;
   }
-}
-
-async function checksumOf(bytes: Uint8Array, clock: Clock): Promise<number> {
-  const pacer = new CopyPacer(clock);
-  let checksum = 0;
-  for (let at = 0; at < bytes.length; at += checkedBytesPerTurn) {
-    if (at > 0) await pacer.pause(0);
-    checksum = crc32(bytes.subarray(at, at + checkedBytesPerTurn), checksum);
-  }
-  return checksum;
 }
 
 function nameOfPiece(name: string): string {

@@ -71,8 +71,21 @@ Deno.test("runArchiveTask() keeps a moment of its own cluster, though a copy has
 });
 
 Deno.test("runArchiveTask() tries out a store, and leaves nothing there", async () => {
-  const store = await smallArchive();
+  await rejects(run("check"), { code: "object_damaged" }, "a restore could not read these tables");
+  const archive = new HandArchive();
+  await archive.full([write("a", december(3), "1")], december(3));
+  const { store } = archive;
   const count = (await store.list("")).length;
   deepEqual((await run("check", {}, { store })).remarks, []);
   equal((await store.list("")).length, count);
+});
+
+Deno.test("runArchiveTask() does not verify a declaration that a restore refuses", async () => {
+  const to = december(3);
+  const declarations = [to, to + 1].map((version) => ({ version, text: "\x7f" }));
+  const archive = new HandArchive({ changes: { drops: [], declarations } });
+  await archive.full([write("a", to, "1")], to);
+  await archive.log([], to, to + 1);
+  const { problems, lastGood } = await run("verify", {}, { store: archive.store });
+  deepEqual([(problems as object[]).length, lastGood], [2, null]);
 });

@@ -326,5 +326,5 @@ Deno.test("ArchiveJobs survives a broken invariant in a job on scratch data", as
   driven.write("b");
   await rejects(jobs.run("incremental"), { code: "invalid_archive" });
   store.get = get;
-  equal((await jobs.run("drill") as DrillReport).isPassed, true);
+  equal((await jobs.run("drill") as DrillReport).reason, undefined);
 });

@@ -94,8 +94,12 @@ export class HandArchive {
   }
 
   /** Puts a full backup with the writes up to `to`: one table with all of them. */
-  async full(writes: readonly PieceWrite[], to: number): Promise<Piece> {
-    const piece: Piece = { folder, from: 0, to, job: "1a2b" };
+  async full(
+    writes: readonly PieceWrite[],
+    to: number,
+    { past = folder, clusterId = this.#cluster.clusterId } = {},
+  ): Promise<Piece> {
+    const piece: Piece = { folder: past, from: 0, to, job: "1a2b" };
     const { disk, directory } = this.#scratch;
     const path = `${directory}/full.sst`;
     const options = { ...treeOptionsDefault.table, expiryFlag };
@@ -121,7 +125,7 @@ export class HandArchive {
       kind: "full",
       from: 0,
       to,
-      cluster: this.#cluster,
+      cluster: { ...this.#cluster, clusterId },
       rules: this.#note.rules,
       changes: changesWithin(this.#changes, { after: 0, to }),
       tables,

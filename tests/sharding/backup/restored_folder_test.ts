@@ -287,13 +287,21 @@ Deno.test("restoreFolder() refuses a moment that the archive lacks, and touches 
   }
 });
 
-Deno.test("restoreFolder() refuses a folder that is not empty, and touches nothing", async () => {
+Deno.test("restoreFolder() leaves foreign files alone, and refuses a folder with a node's data", async () => {
   const archive = await smallArchive();
   const disk = new MemoryDisk();
-  disk.createDirectory(dataDirectory);
-  disk.open(`${dataDirectory}/notes.txt`, "create").close();
-  await rejects(restore(archive, { to: start + 2, disk }), { message: /notes\.txt is in it/ });
-  deepEqual(disk.list(dataDirectory).map(({ name }) => name), ["notes.txt"]);
+  const foreign = ["notes.txt", "lost+found/1", "restore/a.sh", "log/app.log", "groups/staff"]
+    .map((name) => `${dataDirectory}/${name}`);
+  for (const path of foreign) {
+    disk.createDirectory(path.slice(0, path.lastIndexOf("/")));
+    disk.open(path, "create").close();
+  }
+  const signal = AbortSignal.abort(new Error("killed"));
+  await rejects(restore(archive, { to: start + 2, disk, signal }), { message: "killed" });
+  await restore(archive, { to: start + 2, disk });
+  await using node = await TestNode.openOn(disk, {});
+  equal(await node.text("a"), "2");
+  deepEqual(foreign.filter((path) => !disk.exists(path)), []);
   const used = new MemoryDisk();
   used.createDirectory(`${dataDirectory}/audit`);
   await restore(archive, { to: start + 2, disk: used });

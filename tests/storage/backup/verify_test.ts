@@ -1,4 +1,6 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { crc32 } from "node:zlib";
+import { decodeManifest, encodeManifest } from "../../../storage/backup/manifest.ts";
 import { putNote } from "../../../storage/backup/note.ts";
 import { ArchiveError } from "../../../storage/backup/object_store.ts";
 import { parsePieceName, pieceName } from "../../../storage/backup/piece.ts";
@@ -139,4 +141,19 @@ Deno.test("verifyArchive() names the keys of the tables, and takes a missing one
     archive.disk.keys = ringOf(id);
     await rejects(verifyArchive(archive), { code: "key_missing" });
   }
+});
+
+Deno.test("verifyArchive() finds a table that was damaged before its checksum was taken", async () => {
+  const archive = await filled();
+  const backup = pieceName({ folder, from: 0, to: 5, job: "a1" });
+  const path = `${backup}manifest.json`;
+  const manifest = decodeManifest(path, await contentOf(archive, path));
+  const [table] = manifest.tables;
+  const bytes = await contentOf(archive, backup + table.name);
+  bytes[3] ^= 1;
+  await archive.store.put(backup + table.name, bytes);
+  const tables = [{ ...table, crc32: crc32(bytes) }];
+  await archive.store.put(path, encodeManifest(path, { ...manifest, tables }));
+  const { problems, lastGood } = await verifyArchive(archive);
+  deepEqual([problems.map(({ name }) => name), lastGood], [[backup + table.name], undefined]);
 });

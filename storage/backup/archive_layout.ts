@@ -1,0 +1,73 @@
+/**
+ * The names that belong to an archive (`FORMAT.md`).
+ *
+ * Its folder or bucket may hold other things: `lost+found`, files of other programs, another archive. They are left
+ * out of every listing, so no job reads, reports or deletes them. A new kind of object must be added here.
+ *
+ * @module
+ */
+import type { ObjectStore, StoredObject } from "./object_store.ts";
+
+const timeline = String.raw`\d{8}T\d{6}-[0-9a-f]{8}`;
+const version = String.raw`(?:0|\d{8}T\d{6}\.\d{6})`;
+const label = String.raw`[A-Za-z0-9][\w.-]*`;
+
+const inTimeline: readonly string[] = [
+  `log/${version}-${version}[.]sst`,
+  `backup/${version}-${version}-[a-z0-9]+/(?:[0-9-]+[.]sst|manifest[.]json|verified)`,
+  `point/${label}`,
+  `drill/${version}[.]json`,
+];
+
+/** For each kind of object, the patterns of the segments of its name. */
+const layouts: readonly (readonly RegExp[])[] = [
+  ...inTimeline.flatMap((path) => [`${timeline}/${path}`, `${timeline}/kept/${label}/${path}`]),
+  `past/${timeline}[.]json`,
+  `check/${version}`,
+].map((path) => path.split("/").map((segment) => new RegExp(`^${segment}$`)));
+
+/** Restore points with a name such as `v1.2`. `README.txt` has the same form, so the content decides. */
+const dottedPointPattern = /\/point\/[^/]*\.[^/]*$/;
+/** A restore point, plain or encrypted, even if it is empty, zeroed or damaged at one end. */
+const pointContentPattern = /^\0*$|^\{"name":"|"checksum":"[0-9a-f]{8}"|^anky|^.{4}seal/s;
+const pointSizeBytesMax = 1_024;
+
+/** Tells whether a name is that of an object of an archive or, with a "/" at its end, of one of its folders. */
+export function isArchiveName(name: string): boolean {
+  const isFolder = name.endsWith("/");
+  const segments = (isFolder ? name.slice(0, -1) : name).split("/");
+  return layouts.some((layout) =>
+    (isFolder ? segments.length < layout.length : segments.length === layout.length) &&
+    segments.every((segment, index) => layout[index].test(segment))
+  );
+}
+
+/** Returns a view of a store that lists only the objects of the archive. It goes below encryption. */
+export function withoutForeignObjects(store: ObjectStore): ObjectStore {
+  return {
+    get remarks() {
+      return store.remarks;
+    },
+    get answeredAtMs() {
+      return store.answeredAtMs;
+    },
+    put: store.put.bind(store),
+    get: store.get.bind(store),
+    delete: store.delete.bind(store),
+    copy: store.copy?.bind(store),
+    async list(prefix, options) {
+      const own: StoredObject[] = [];
+      for (const object of await store.list(prefix, options)) {
+        // S3 consoles create empty objects that stand for folders.
+        if (object.name.endsWith("/") || !isArchiveName(object.name)) continue;
+        if (!dottedPointPattern.test(object.name) || await isPoint(store, object)) own.push(object);
+      }
+      return own;
+    },
+  };
+}
+
+async function isPoint(store: ObjectStore, { name, sizeBytes }: StoredObject): Promise<boolean> {
+  return sizeBytes <= pointSizeBytesMax &&
+    pointContentPattern.test(new TextDecoder().decode(await store.get(name)));
+}
