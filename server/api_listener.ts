@@ -11,6 +11,8 @@
  * Over TLS the runtime keeps a connection whose client never says hello, until the client closes it. So
  * the port stays closed until enough descriptors are free, and leaves these to files and other nodes.
  *
+ * It also drops its connections when the process is about to run out of memory (`admission/memory_guard.ts`).
+ *
  * New certificates need another server as well. The old one accepts nothing more and finishes its
  * requests. For some milliseconds nobody can connect.
  *
@@ -36,6 +38,8 @@ export interface ApiListenerOptions {
   /** Folder that the reserve opens. It may not exist yet. */
   readonly directory: string;
   handle(request: Request, info: Deno.ServeHandlerInfo<Deno.NetAddr>): Response | Promise<Response>;
+  /** Asked ten times a second. If it returns true, all connections are dropped. */
+  isOutOfMemory?(): boolean;
   /** Returns the log, once there is one. */
   logger(): Logger | undefined;
 }
@@ -66,6 +70,10 @@ export class ApiListener {
     this.#server = this.#serve(options.port);
     this.#look = setInterval(() => {
       if (!options.reserve.fill(options.directory)) this.#drop();
+      else if (options.isOutOfMemory?.() === true) {
+        this.#tell("the process is near its memory limit");
+        this.#drop();
+      }
     }, lookMs);
   }
 
@@ -129,7 +137,7 @@ export class ApiListener {
     const again = () => {
       if (this.#server !== server || this.#isRenewing || this.#isStopping) return;
       this.#drop();
-      this.#tell();
+      this.#tell("they had taken all file descriptors");
       this.#replace(server);
     };
     server.finished.then(again, again);
@@ -143,11 +151,10 @@ export class ApiListener {
   }
 
   /** Logs the loss, unless that was just done: a crowd that comes back is dropped again and again. */
-  #tell(): void {
+  #tell(reason: string): void {
     const nowMs = performance.now();
     if (nowMs - this.#toldMs < tellMsMin) return;
     this.#toldMs = nowMs;
-    const reason = "they had taken all file descriptors";
     this.#options.logger()?.log("warn", "connections_dropped", { reason });
   }
 

@@ -147,6 +147,8 @@ const configDefault = {
   valueSizeBytesMax: mebibyte,
   /** Requests in work at once: far more than two cores can serve, far fewer than fill the memory. */
   requestCountMax: 4_096,
+  /** Resident memory that the process must stay below. */
+  memoryLimitBytes: Infinity,
   /** Request bodies in memory at once: four of the largest batches. */
   bodySizeBytesInFlightMax: 256 * mebibyte,
   /** Large answers in memory at once: sixteen of the largest pages. */

@@ -77,6 +77,22 @@ groups:
           summary: "One sync in a hundred takes {{ $value }} s on {{ $labels.instance }}"
           runbook: deploy/runbooks/slow_node.md
 
+      - alert: AnkyloOverloaded
+        expr: rate(ankylo_admission_shed_total[5m]) > 1 or avg_over_time(ankylo_admission_queue_delay_seconds[5m]) > 0.5
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} delays or sheds requests"
+          runbook: deploy/runbooks/slow_node.md
+
+      - alert: AnkyloMemoryPressure
+        expr: ankylo_admission_memory_pressure == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is near its memory limit and throttles requests"
+          runbook: deploy/runbooks/slow_node.md
+
       - alert: AnkyloThreadFull
         expr: rate(ankylo_thread_cpu_seconds_total[5m]) > 0.8
         for: 10m

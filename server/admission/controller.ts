@@ -247,9 +247,13 @@ export class AdmissionController {
 
   #fits({ flow, lane, isUpload }: Slot, nowMs: number): boolean {
     if (!this.memory.allows(nowMs)) return false;
-    if (isUpload) return flow.bufferedBytes < uploadBytesMax;
-    const { window, isHeavy } = flow;
+    const { window, isHeavy, bufferedBytes, work } = flow;
     const limit = isHeavy && this.memory.isUnderPressure ? windowMin : window.limit;
+    if (isUpload) {
+      // Behind a full window, one more window of bodies is enough. Others might be read only to be shed.
+      const isFull = work.size > 0 || window.cost >= limit;
+      return bufferedBytes < Math.min(uploadBytesMax, isFull ? limit * bytesPerCost : Infinity);
+    }
     // No tenant waits for the requests of others to have one of its own in flight.
     return window.cost < limit || (lane.activeCount === 0 && window.cost < 2 * limit + 256);
   }

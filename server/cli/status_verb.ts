@@ -9,6 +9,7 @@
  */
 import type { Command } from "commander";
 import type { EncryptionView } from "../../sharding/mod.ts";
+import type { AdmissionStatus } from "../admission/controller.ts";
 import { sizeOf, type ThreadView, type TreeSize } from "../threads/advice.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
@@ -39,6 +40,7 @@ interface NodeStatus {
   /** Absent on older versions. */
   readonly encryption?: EncryptionView;
   readonly threads?: readonly ThreadView[];
+  readonly admission?: AdmissionStatus;
   readonly advice?: string | null;
   readonly statistics: { readonly tree?: TreeSize };
 }
@@ -105,6 +107,7 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       version: found?.version ?? null,
       uptimeMs: found?.uptimeMs ?? null,
       encryption: found?.encryption ?? null,
+      admission: found?.admission ?? null,
       advice: found?.advice ?? null,
       sizeBytes: found === undefined ? null : dataSizeBytes(found),
     };
@@ -150,7 +153,10 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
     ]),
   );
   for (const thread of asked.threads ?? []) await io.write(`${threadText(thread)}\n`);
-  for (const { name, advice } of nodes) {
+  for (const { name, advice, admission } of nodes) {
+    if (admission !== null && (name === asked.node || hasMetOverload(admission))) {
+      await io.write(`admission on ${name}: ${admissionText(admission)}\n`);
+    }
     if (advice !== null) await io.write(`${name}: ${visible(advice)}\n`);
   }
   for (const { severity, detail } of problems ?? []) {
@@ -174,6 +180,19 @@ function threadText(thread: ThreadView): string {
   return `thread ${visible(name)}: ${Math.round(busyRatio * 100)} % busy, delay ${delayMs} ms, ` +
     `${grouped(cpuSeconds, 1)} s of CPU, requests ${grouped(requestCount)}` +
     (restartCount ? `, restarts ${restartCount}` : "");
+}
+
+function hasMetOverload({ queuedCount, shedCount, memoryPressure }: AdmissionStatus): boolean {
+  return queuedCount > 0 || shedCount > 0 || memoryPressure;
+}
+
+function admissionText(admission: AdmissionStatus): string {
+  const { queuedCount, queueDelayMs, shedCount, memoryPressure, memoryLimitBytes } = admission;
+  return `${grouped(queuedCount)} queued, queue delay ${grouped(queueDelayMs)} ms, ` +
+    `${grouped(shedCount)} shed since the start` +
+    (memoryPressure
+      ? `, throttled near the memory limit of ${sizeText(memoryLimitBytes ?? 0)}`
+      : "");
 }
 
 function startingMember({ node: name, role }: NodeStatus): MemberRow {

@@ -94,7 +94,7 @@ export function narrowestCommand(
     allow("write", outermost(written)),
     // All of ours: a variable that may not be read would be ignored without a word.
     allow("env", ["ANKYLO_*", ...buckets.length > 0 ? chain?.env ?? bucketVariables : []]),
-    allow("sys", ["statfs", "osUptime", ...chain?.sys ?? []]),
+    allow("sys", ["statfs", "osUptime", "systemMemoryInfo", ...chain?.sys ?? []]),
     main,
     "serve",
     ...file.flatMap((path) => ["--config", path]),

@@ -18,6 +18,8 @@ export interface BodyLimits {
   readonly sizeBytesMax: number;
   /** Code of the error for a larger body. */
   readonly code: "value_too_large" | "request_too_large";
+  /** Set if many connections send large bodies. */
+  readonly isCrowded?: boolean;
 }
 
 /** Used part of an `Exchange`. */
@@ -35,6 +37,7 @@ export interface BodyOwner {
 
 // As many small bodies as there may be requests fit into the memory of the largest bodies.
 const smallSizeBytes = 65_536;
+const smallReadBytes = 32_768;
 
 /** Reads bodies, and counts the memory of large ones. */
 export class BodyReader {
@@ -69,7 +72,9 @@ export class BodyReader {
     const coding = owner.header("content-encoding");
     if (coding !== null) refuseCoding(coding);
     const declared = declaredLength(owner.header("content-length"), limits);
-    if (declared === undefined || declared > smallSizeBytes) return this.#readChunks(owner, limits);
+    if (declared === undefined || declared > smallSizeBytes || limits.isCrowded === true) {
+      return this.#readChunks(owner, limits);
+    }
     return this.#inTime(owner, owner.request.bytes()).then((bytes) => {
       if (bytes.length > limits.sizeBytesMax) throw tooLarge(limits, `${bytes.length} bytes`);
       return bytes;
@@ -85,7 +90,7 @@ export class BodyReader {
   async #readChunks(owner: BodyOwner, limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
     const { body } = owner.request;
     if (body === null) return new Uint8Array(0);
-    const reader = body.getReader();
+    const reader = limits.isCrowded === true ? smallReads(body) : body.getReader();
     const cancel = () => void reader.cancel().catch(() => undefined);
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
@@ -140,6 +145,25 @@ export class BodyReader {
         );
       });
     });
+  }
+}
+
+/**
+ * Returns a reader that asks for little at a time. The runtime keeps a buffer of two to four times the
+ * largest read for as long as a connection is open: 500 MiB for 2,000 of them, with its own read size.
+ */
+function smallReads(
+  body: ReadableStream<Uint8Array>,
+): Pick<ReadableStreamDefaultReader<Uint8Array>, "read" | "cancel"> {
+  try {
+    const reader = body.getReader({ mode: "byob" });
+    return {
+      read: () => reader.read(new Uint8Array(smallReadBytes)),
+      cancel: () => reader.cancel(),
+    };
+  } catch {
+    // A body from another node or thread is no byte stream.
+    return body.getReader();
   }
 }
 

@@ -298,7 +298,8 @@ export class Exchange {
     const waiting = isLarge && !this.isUnsheddable
       ? admission.admitUpload(this, workload, sizeBytes)
       : undefined;
-    const reading = waiting?.then(() => bodies.read(this, limits)) ?? bodies.read(this, limits);
+    const reading = waiting?.then(() => bodies.read(this, { ...limits, isCrowded: true })) ??
+      bodies.read(this, limits);
     return reading.then((bytes) =>
       this.admit(bytes.length, this.context.clock.monotonicMs())?.then(() => bytes) ?? bytes
     );

@@ -106,6 +106,11 @@ tests:
         values: "0+100x30"
       - { series: 'ankylo_thread_cpu_seconds_total{instance="a",thread="main"}', values: "0+55x30" }
       - { series: 'ankylo_thread_cpu_seconds_total{instance="b",thread="main"}', values: "0+40x30" }
+      - { series: 'ankylo_admission_shed_total{instance="a"}', values: "0+600x30" }
+      - { series: 'ankylo_admission_shed_total{instance="b"}', values: "0x25 9000x4" }
+      - { series: 'ankylo_admission_queue_delay_seconds{instance="b"}', values: "0.3x30" }
+      - { series: 'ankylo_admission_memory_pressure{instance="a"}', values: "1x30" }
+      - { series: 'ankylo_admission_memory_pressure{instance="b"}', values: "0x27 1x2" }
       - { series: 'ankylo_certificate_end_time{instance="a",use="api"}', values: "1000000x30" }
       - { series: 'ankylo_certificate_end_time{instance="b",use="api"}', values: "2000000x30" }
       - { series: 'ankylo_archive_rpo_seconds{target="a"}', values: "300x30" }
@@ -128,6 +133,8 @@ tests:
           - { value: 1, labels: '{alertname="AnkyloDataDamaged",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloClockWrong",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloCertificateEnds",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloOverloaded",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloMemoryPressure",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloDiskSlow",instance="a"}' }
           - { value: 1, labels: '{alertname="AnkyloThreadFull",instance="a",thread="main"}' }
           - { value: 1, labels: '{alertname="AnkyloLeaderChangesOften",group="a"}' }

@@ -173,6 +173,9 @@ Deno.test("small batches have many turns, and a lone get or a lone tenant needs 
     const body = { operations: gets.slice(0, getCount) };
     const answers = Array.from({ length: count }, () => h.post("/v1/batch", body, alice));
     await settled();
+    // The admission window widens while nothing completes.
+    h.clock.advance(250);
+    await settled();
     equal(calls.count, count);
     calls.open();
     deepEqual(await statusesOf(answers), new Set([200]));
