@@ -23,6 +23,7 @@ export type { NodeLogOptions } from "./log/options.ts";
 export type { LogRecord } from "./log/record.ts";
 export { checkLogKeys, segmentsIn } from "./log/recovery.ts";
 export type { NewestSegment } from "./log/segment.ts";
+export { slowSyncMs } from "./log/sync_latency.ts";
 export { protocolVersionMax } from "./peers/message_codec.ts";
 export { PeerCallError } from "./peers/calls.ts";
 export { PeerChannel, type PeerChannelStatistics } from "./peers/channel.ts";

@@ -28,7 +28,7 @@ export function withNote(
   }
   if (message.kind !== "heartbeatResponse") return message;
   const { appliedIndex } = machine;
-  const syncMs = log.syncLatency.sustainedMs;
+  const syncMs = Math.round(log.syncLatency.currentMs);
   return { ...message, note: machine.note?.() ?? 0, appliedIndex, syncMs };
 }
 

@@ -11,7 +11,7 @@ import type { Clock, Timer } from "../../storage/env/mod.ts";
 /** Sustained latency from which a disk is reported as slow. */
 export const slowSyncMs = 200;
 /** Age at which a measurement is discarded: an idle log cannot tell whether its disk has recovered. */
-export const syncLatencyExpiryMs = 30_000;
+const syncLatencyExpiryMs = 30_000;
 
 /** A single sync of this duration counts as sustained. */
 const stalledSyncMs = 1_000;

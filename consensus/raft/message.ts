@@ -81,7 +81,7 @@ export interface HeartbeatResponse extends MessageHead {
   readonly durableIndex: number;
   /** A number from the follower's machine for the leader's; 0 if there is none. */
   readonly note: number;
-  /** Its last applied entry, and the sustained sync latency of its log. Reported since protocol 14. */
+  /** Its last applied entry, and the current sync latency of its log. Reported since protocol 14. */
   readonly appliedIndex?: number;
   readonly syncMs?: number;
 }

@@ -31,7 +31,7 @@ export class Progress {
   durableIndex = 0;
   /** The last note of its machine; undefined until it has told one. */
   note: number | undefined;
-  /** Its last applied entry, and the sustained sync latency of its log. Reported since protocol 14. */
+  /** Its last applied entry, and the current sync latency of its log. Reported since protocol 14. */
   appliedIndex: number | undefined;
   syncMs: number | undefined;
   /** Time of its last answer. */

@@ -93,7 +93,7 @@ export interface FollowerStatus {
   readonly durableIndex: number;
   /** Undefined until it has told one in this term. */
   readonly note: number | undefined;
-  /** Its last applied entry, and the sustained sync latency of its log. Reported since protocol 14. */
+  /** Its last applied entry, and the current sync latency of its log. Reported since protocol 14. */
   readonly appliedIndex?: number;
   readonly syncMs?: number;
   /** Time of its last message, on the monotonic clock. Before the first, time since which one is awaited. */

@@ -47,6 +47,8 @@ export interface NodeFigures {
   readonly damage: string | null;
   readonly shortage: string | null;
   readonly clockProblem: string | null;
+  /** Absent while syncs are fast, and on older releases. */
+  readonly slowSyncMs?: number;
 }
 
 /** Returns the figures of this node. */
@@ -78,6 +80,7 @@ export function figuresOf(
     damage: cluster.damage ?? null,
     shortage: node.shortage ?? null,
     clockProblem: cluster.clockProblem ?? null,
+    slowSyncMs: cluster.slowSyncMs,
   };
 }
 

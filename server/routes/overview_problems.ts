@@ -13,6 +13,7 @@ export const problemCodes = [
   "data_damaged",
   "disk_full",
   "node_silent",
+  "disk_slow",
   "shard_lagging",
   "disk_filling",
   "archive_late",
@@ -85,10 +86,17 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     const some = late.length === 1 ? `Shard ${late[0].id} has` : `${late.length} shards have`;
     add("shard_lagging", [...new Set(names)], `${some} a copy that is behind`);
   }
-  for (const [name, { damage, shortage, clockProblem, disk }] of told) {
+  for (const [name, { damage, shortage, clockProblem, slowSyncMs, disk }] of told) {
     if (damage !== null) add("data_damaged", [name], `Data on ${name} is damaged: ${damage}`);
     if (shortage !== null) add("disk_full", [name], `The disk of ${name} is full: ${shortage}`);
     if (clockProblem !== null) add("clock_wrong", [name], `${name}: ${clockProblem}`);
+    if (slowSyncMs !== undefined) {
+      add(
+        "disk_slow",
+        [name],
+        `Disk syncs on ${name} are slow (${slowSyncMs} ms), which delays writes and elections`,
+      );
+    }
     const { totalBytes = null, freeBytes = null } = disk ?? {};
     if (shortage !== null || totalBytes === null || freeBytes === null) continue;
     const freePart = freeBytes / totalBytes;

@@ -31,8 +31,8 @@ type Answer<Name extends keyof Work> = Awaited<ReturnType<Work[Name]>>;
 
 /** The part of one thread. Questions and answers are plain data. */
 const threadWork = {
-  state: ({ node, cluster: { lagMs, damage, removal } }: Context, _: undefined) => (
-    { lagMs, damage, removal, shortage: node.shortage, encryption: node.encryption() }
+  state: ({ node, cluster: { lagMs, damage, removal, slowSyncMs } }: Context, _: undefined) => (
+    { lagMs, damage, removal, slowSyncMs, shortage: node.shortage, encryption: node.encryption() }
   ),
   figures: ({ node, meter }: Context, _: undefined) => (
     { load: meter?.load(), statistics: node.statistics() }
@@ -101,6 +101,7 @@ export async function machineState(context: Context) {
     lagMs: lagMs === Infinity ? undefined : lagMs,
     damage: states.find(({ damage }) => damage)?.damage,
     shortage: states.find(({ shortage }) => shortage)?.shortage,
+    slowSyncMs: states.find(({ slowSyncMs }) => slowSyncMs)?.slowSyncMs,
     encryption: { keyId: own.encryption.keyId, bytesByKeyId: sumByKeyId(sizes) },
     absence: absent.map(({ name, waiting = "it does not answer" }) => `${name}: ${waiting}`)
       .join("; "),

@@ -12,6 +12,7 @@ import {
   type NodeId,
   PeerCallError,
   type RoleChange,
+  slowSyncMs,
 } from "../../consensus/mod.ts";
 import { catalogSince } from "../shard/declarations.ts";
 import { linksSince } from "../shard/link/settings.ts";
@@ -338,6 +339,11 @@ export class ClusterControl implements ClusterAdmin {
       await clock.sleep(goneLookMs);
     }
     return false;
+  }
+
+  get slowSyncMs(): number | undefined {
+    const { syncMs } = this.#parts.metaGroup;
+    return syncMs >= slowSyncMs ? syncMs : undefined;
   }
 
   get clockProblem(): string | undefined {

@@ -25,7 +25,13 @@
  *
  * @module
  */
-import type { FollowerStatus, Membership, MembershipTarget, NodeId } from "../../consensus/mod.ts";
+import {
+  type FollowerStatus,
+  type Membership,
+  type MembershipTarget,
+  type NodeId,
+  slowSyncMs,
+} from "../../consensus/mod.ts";
 import { buggify, type Timer } from "../../storage/env/mod.ts";
 import { admit, isNewest, tellMoved } from "./admission.ts";
 import { idsCalled, siblingsAmong } from "./machines.ts";
@@ -254,7 +260,7 @@ export class ClusterKeeper {
     const member = machine.state.members.find(({ nodeId }) => nodeId === leaderId);
     const isApart = leaderId !== undefined && leaderId !== identity.nodeId &&
       channel.isConnected(leaderId) && member?.role === "data" && !member.isDraining &&
-      metaGroup.membership.voters.includes(leaderId);
+      metaGroup.membership.voters.includes(leaderId) && !hasSlowDisk(metaGroup, leaderId);
     const nowMs = clock.monotonicMs();
     if (!isApart) this.#apartSinceMs = Infinity;
     else if (this.#apartSinceMs === Infinity) this.#apartSinceMs = nowMs;
@@ -281,6 +287,7 @@ export class ClusterKeeper {
         follower.nodeId === target && !follower.isFull && isAbreast(follower, lastIndex)
       );
     if (!isReady || wasOrdered(state, clock.wallMicros())) return;
+    if (hasSlowDisk(group, target)) return;
     this.#spreadAtMs = nowMs;
     if (await this.#parts.isSoundAt(group, target)) await group.transfer(target, { deadlineMs });
   }
@@ -436,6 +443,13 @@ function hasCaughtUp(nodeId: NodeId, { followers, membership, lastIndex }: PlanI
   if (!membership.learners.includes(nodeId)) return false;
   const status = followers.find((follower) => follower.nodeId === nodeId);
   return status !== undefined && isAbreast(status, lastIndex);
+}
+
+/** Tells whether a follower reports slow syncs. Moving a leader there would stop writes for seconds. */
+function hasSlowDisk(group: AdminGroup, target: NodeId): boolean {
+  return group.followers().some(({ nodeId, syncMs = 0 }) =>
+    nodeId === target && syncMs >= slowSyncMs
+  );
 }
 
 function isAbreast({ state, matchIndex }: FollowerStatus, lastIndex: number): boolean {

@@ -335,6 +335,8 @@ export interface ClusterAdmin {
   readonly damage: string | undefined;
   /** The problem of the clocks, as this node sees them; undefined if there is none. */
   readonly clockProblem: string | undefined;
+  /** Sync latency of the log on this node, if it is slow enough to delay writes and elections. */
+  readonly slowSyncMs?: number;
   /** Largest possible lag of this node's data, in milliseconds; undefined while it holds none. */
   readonly lagMs: number | undefined;
   /** Returns the view of this node, with the lag of each member from the data leader. */

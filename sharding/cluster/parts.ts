@@ -26,6 +26,7 @@ export type AdminGroup = Pick<
   | "term"
   | "membership"
   | "appliedIndex"
+  | "syncMs"
   | "followers"
   | "changeMembership"
   | "transfer"

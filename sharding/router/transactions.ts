@@ -636,6 +636,7 @@ function offerOf(
     isRemembered: false,
     freesRoom: freesRoom(command, touched),
     isStep: true,
+    isUrgent: command.kind === "decide" || command.kind === "settle",
     ...options,
   };
 }

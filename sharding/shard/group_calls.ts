@@ -65,6 +65,8 @@ export interface GroupCall<Question, Answer> {
   readonly kind: CallKind<Question, Answer>;
   readonly group: GroupView;
   readonly question: Question;
+  /** Set if it must not queue behind bulk traffic, because its transaction holds locks. */
+  readonly isUrgent?: boolean;
 }
 
 /** Options of a call to the leader. */
@@ -170,7 +172,7 @@ export class GroupCalls {
    */
   async atNode<Question, Answer>(
     nodeId: NodeId,
-    { kind, group, question }: GroupCall<Question, Answer>,
+    { kind, group, question, isUrgent }: GroupCall<Question, Answer>,
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<Answer> {
     const bytes = kind.question.encode(question);
@@ -179,7 +181,7 @@ export class GroupCalls {
       out.bytes(bytes);
     });
     const { channel } = this.#config;
-    const options = { deadlineMs, isGathered: kind.isGathered };
+    const options = { deadlineMs, isGathered: kind.isGathered, isUrgent };
     return kind.answer.decode(await channel.call(nodeId, kind.name, body, options));
   }
 

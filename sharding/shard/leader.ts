@@ -51,7 +51,12 @@ export interface DataGroup extends GroupView {
   /** Appends a command to the log. Resolves with its result once it is applied. */
   propose(
     encode: (out: ByteWriter) => void,
-    options: { readonly deadlineMs: number; readonly isUpkeep?: boolean; readonly share?: number },
+    options: {
+      readonly deadlineMs: number;
+      readonly isUpkeep?: boolean;
+      readonly share?: number;
+      readonly isUrgent?: boolean;
+    },
   ): Promise<AppliedResult>;
   /** Resolves once a quorum has confirmed that this member leads. */
   confirmRead(options: { readonly deadlineMs: number }): Promise<void>;
@@ -111,6 +116,8 @@ export interface Offer {
   readonly isStep?: boolean;
   /** Set if it is answered `blocked` at once where a transaction holds a key, and does not wait. */
   readonly isImpatient?: boolean;
+  /** Set if it releases locks: it overtakes commands that wait for the log. */
+  readonly isUrgent?: boolean;
   /** This command, for the next one on its key. */
   readonly own?: OrderedCommand;
   /** The command before it on its key. */
@@ -132,7 +139,10 @@ export interface LeaderConfig {
 }
 
 /** A command that is proposed on this node. */
-type Proposal = Pick<Offer, "encode" | "touched" | "freesRoom" | "isStep" | "isImpatient">;
+type Proposal = Pick<
+  Offer,
+  "encode" | "touched" | "freesRoom" | "isStep" | "isImpatient" | "isUrgent"
+>;
 
 const blocked: AppliedResult = { outcome: "blocked" };
 
@@ -429,7 +439,15 @@ export class Leader {
     const isStep = command.kind === "prepare" || command.kind === "settle" ||
       command.kind === "reshard";
     const isImpatient = command.kind === "prepare" && !command.isPatient;
-    const offer = { encode, touched, freesRoom: freesRoom(command, touched), isStep, isImpatient };
+    const isUrgent = command.kind === "settle";
+    const offer = {
+      encode,
+      touched,
+      freesRoom: freesRoom(command, touched),
+      isStep,
+      isImpatient,
+      isUrgent,
+    };
     return await this.#propose(offer, deadlineMs);
   }
 
@@ -542,12 +560,12 @@ export class Leader {
 
   /** Proposes a command to the log of this node. On a full disk, one that frees room passes as upkeep does. */
   #offer(
-    { encode, touched, freesRoom }: Proposal,
+    { encode, touched, freesRoom, isUrgent }: Proposal,
     deadlineMs: number,
   ): Promise<AppliedResult> {
     const { group, replica, across } = this.#config;
     const share = entryShareOf(replica.catalog, touched);
-    const result = group.propose(encode, { deadlineMs, share });
+    const result = group.propose(encode, { deadlineMs, share, isUrgent });
     if (across !== undefined) this.#noteWrites(touched, result);
     if (freesRoom !== true) return result;
     return result.catch(async (error) => {
@@ -663,7 +681,7 @@ function send(
   const question = writePooled((out) => offer.encode(out));
   // A transaction holds keys elsewhere: it begins anew once another node leads, and does not wait.
   const effect = offer.isStep === true ? "idempotent" : options.effect;
-  const call = { kind: runKind, group, question };
+  const call = { kind: runKind, group, question, isUrgent: offer.isStep };
   return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
 }
 

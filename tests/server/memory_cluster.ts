@@ -51,6 +51,7 @@ export class MemoryCluster implements ClusterAdmin {
   leaderless: string | undefined;
   damage: string | undefined;
   clockProblem: string | undefined;
+  slowSyncMs: number | undefined;
   readonly #observers = new Set<{ readonly roleChanged: () => void }>();
   readonly leader: LeaderView & { leaderId: number | undefined } = {
     leaderId: 1,

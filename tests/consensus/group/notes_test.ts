@@ -37,7 +37,7 @@ function open() {
     list: [] as FollowerStatus[],
     followers: () => node.list,
   };
-  const group = groupOf({ node, log: { syncLatency: { sustainedMs: 7 } } });
+  const group = groupOf({ node, log: { syncLatency: { currentMs: 7 } } });
   return { group, node, machine: group.machine };
 }
 

@@ -35,6 +35,7 @@ export class FakeGroup {
   isLeader = true;
   isQuiet = false;
   commitIndex = 100;
+  syncMs = 0;
   isChanging = false;
   leaderId: NodeId | undefined = 1;
   term = 5;
