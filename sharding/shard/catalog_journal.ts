@@ -13,6 +13,7 @@ import {
   type Declaration,
   decodeDeclaration,
   encodeDeclaration,
+  journaledAs,
   withDeclaration,
 } from "./declarations.ts";
 
@@ -41,9 +42,10 @@ export function withJournaled(
   { version, horizon }: { readonly version: number; readonly horizon: number },
 ): Catalog {
   const changed = withDeclaration(catalog, declaration, version);
-  if (changed === catalog || declaration.action === "drop") return changed;
+  const entries = journaledAs(declaration).map((one) => declaredAt(one, version));
+  if (changed === catalog || entries.length === 0) return changed;
   // A shard may settle two declarations in another order than that of their versions.
-  const journal = [...catalog.declarations ?? [], declaredAt(declaration, version)]
+  const journal = [...catalog.declarations ?? [], ...entries]
     .sort((left, right) => left.version - right.version);
   return { ...changed, declarations: shortened(journal, horizon) };
 }

@@ -74,6 +74,7 @@ const scanSizeBytesDefault = 16_777_216;
 const overdueMicros = 1_000_000;
 /** Version of the peers' protocol from which on a shard has a range deleted that lies in another one. */
 const withinSince = 10;
+const ruleSettledMsMax = 1_000;
 const noBytes = new Uint8Array(0);
 const ownRead: SnapshotHolder = { kind: "read", owner: "node" };
 
@@ -126,6 +127,8 @@ export interface LocalDatabaseConfig {
   distant?(): DistantReads | undefined;
   /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
   olderMember?(version: number): string | undefined;
+  /** Tells whether there are several shards, and whether all members are known to support `set_retention`. */
+  retentionMode?(): "one_shard" | "atomic" | "shard_by_shard";
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
   standbyReason?(): string | undefined;
   /** Returns an identity for a command that needs one, since its keys are in several shards. */
@@ -326,6 +329,9 @@ export class LocalDatabase implements Database {
   }
 
   run(command: Command, options: WriteOptions): Promise<CommandResult> {
+    if (command.kind === "retention") {
+      return this.#unlessRefused(command, options, () => this.#setRetention(command, options));
+    }
     const isReadOnly = command.kind === "transaction" && command.mutations.length === 0;
     return isReadOnly && options.request === undefined
       ? this.#attempt(options, () => this.#readTransaction(command, options))
@@ -445,6 +451,32 @@ export class LocalDatabase implements Database {
     if (request === undefined) return Promise.reject(refusal);
     return this.remembers(firstKey(footprint(command)), { id: request.id, deadlineMs })
       .then((isRepeat) => isRepeat ? propose() : Promise.reject(refusal));
+  }
+
+  /** Changes a retention rule in all shards. */
+  async #setRetention(
+    command: Extract<Command, { kind: "retention" }>,
+    options: WriteOptions,
+  ): Promise<CommandResult> {
+    const mode = this.#config.retentionMode?.() ?? "one_shard";
+    if (mode === "one_shard" || this.#standby("write")) {
+      return await this.#propose(command, options);
+    }
+    const { deadlineMs } = options;
+    if (mode === "shard_by_shard") {
+      // An unavailable shard fails the request before any other has changed.
+      await this.catalog({ deadlineMs });
+      return await this.#propose(command, options);
+    }
+    const { prefix, rule } = command;
+    const declaration = { action: "set_retention", prefix, rule } as const;
+    const result = await this.#propose({ kind: "declare", declaration }, options);
+    // The other shards apply it after the decision. It is committed even if this wait for them fails.
+    const settledMs = Math.min(deadlineMs, this.#clock.monotonicMs() + ruleSettledMsMax);
+    await this.catalog({ deadlineMs: settledMs }).catch((error) => {
+      if (!(error instanceof ShardError)) throw error;
+    });
+    return result;
   }
 
   #propose(command: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {

@@ -11,6 +11,9 @@
  * 5 end_build:        varint length, fields | varint version of the index | u8 1 if it has failed
  *                     | 1: varint length, user key, twice
  * 6 set_links:        varint version of the settings before, or 0 | varint length, settings; its prefix is empty
+ * 7 set_retention:    term, as in `commands/retention.ts`
+ * 8 rebuild_index:    as create_index
+ * 9 replay_drop:      varint version of the drop
  * ```
  *
  * A declaration is one commit over all shards, which locks its prefix (`commands/declare.ts`). So at each closed
@@ -35,6 +38,7 @@ import {
   partitionUnits,
 } from "../../storage/mod.ts";
 import { decodeTreePrefix, treeKeyOf, userKeyOf } from "./key_codec.ts";
+import { decodeTerm, encodeTerm, type RetentionTerm } from "./retention_rules.ts";
 
 /** A change of the catalog, for the user keys under a prefix. */
 export type Declaration =
@@ -55,6 +59,12 @@ export type Declaration =
       & Pick<DeclaredIndex, "clash">
     /** Replaces the settings of links, if they have the version `before`. They are JSON (`link/settings.ts`). */
     | { readonly action: "set_links"; readonly before: number; readonly settings: string }
+    /** Sets or removes a retention rule. Rules are kept beside the catalog, and are not journaled. */
+    | { readonly action: "set_retention"; readonly rule: RetentionTerm | undefined }
+    /** Drops an index in the shards that have it, and creates it in all. It is journaled as these two. */
+    | { readonly action: "rebuild_index"; readonly fields: string; readonly isUnique: boolean }
+    /** Applies an earlier drop, at its original version, in the shards that have missed it. */
+    | { readonly action: "replay_drop"; readonly droppedAt: number }
   );
 
 /** Most indexes, and most partitioned prefixes. */
@@ -71,6 +81,9 @@ export function countDrops(drops: readonly Drop[]): number {
 /** Version of the peers' protocol from which on a program knows catalogs. */
 export const catalogSince = 11;
 
+/** The same for `set_retention`, and for the reconciliation after a forced recovery. */
+export const reconciliationSince = 14;
+
 const actions = [
   "create_index",
   "drop_index",
@@ -79,6 +92,9 @@ const actions = [
   "drop",
   "end_build",
   "set_links",
+  "set_retention",
+  "rebuild_index",
+  "replay_drop",
 ] as const;
 
 /** Appends a declaration. */
@@ -86,7 +102,11 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
   out.u8(actions.indexOf(declaration.action));
   out.latin1Prefixed(treeKeyOf(declaration.prefix));
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
-  if (declaration.action === "create_index") out.u8(declaration.isUnique ? 1 : 0);
+  if (declaration.action === "create_index" || declaration.action === "rebuild_index") {
+    out.u8(declaration.isUnique ? 1 : 0);
+  }
+  if (declaration.action === "set_retention") encodeTerm(out, declaration.rule);
+  if (declaration.action === "replay_drop") out.varint(declaration.droppedAt);
   if (declaration.action === "drop") out.varint(declaration.foundAt ?? 0);
   if (declaration.action === "end_build") {
     out.varint(declaration.indexVersion);
@@ -112,6 +132,7 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
   const prefix = userKeyOf(decodeTreePrefix(reader));
   switch (action) {
     case "create_index":
+    case "rebuild_index":
       return { action, prefix, fields: reader.latin1Prefixed(), isUnique: reader.u8() === 1 };
     case "drop_index":
       return { action, prefix, fields: reader.latin1Prefixed() };
@@ -133,6 +154,10 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
     }
     case "set_links":
       return { action, prefix, before: reader.varint(), settings: reader.latin1Prefixed() };
+    case "set_retention":
+      return { action, prefix, rule: decodeTerm(reader) };
+    case "replay_drop":
+      return { action, prefix, droppedAt: reader.varint() };
     default:
       return { action, prefix };
   }
@@ -238,7 +263,27 @@ export function withDeclaration(
     case "set_links":
       // They stand in the journal alone.
       return { ...catalog };
+    case "set_retention":
+      return catalog;
+    case "rebuild_index":
+      return journaledAs(declaration)
+        .reduce((before, part) => withDeclaration(before, part, version), catalog);
+    case "replay_drop": {
+      const drop = { prefix, version: declaration.droppedAt };
+      if (drops.some((one) => one.prefix === prefix && one.version === drop.version)) {
+        return catalog;
+      }
+      return { ...catalog, drops: byPrefix([...drops, drop]) };
+    }
   }
+}
+
+/** Returns the journal entries of a declaration that has changed a catalog. */
+export function journaledAs(declaration: Declaration): readonly Declaration[] {
+  if (declaration.action === "drop" || declaration.action === "replay_drop") return [];
+  if (declaration.action !== "rebuild_index") return [declaration];
+  const { prefix, fields } = declaration;
+  return [{ action: "drop_index", prefix, fields }, { ...declaration, action: "create_index" }];
 }
 
 /**

@@ -8,10 +8,12 @@
  * Invariants:
  *
  *  1. The horizon of no key ever falls.
- *  2. Rules are in order of their prefixes, each prefix once, at most `ruleCountMax` of them.
+ *  2. Rules are in order of their prefixes, each prefix once, at most `ruleCountMax` of them. A shard that
+ *     keeps retired rules for longer than the first shard may have more.
  *
  * @module
  */
+import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
 import { horizonOf, type Horizons, type RetentionRule } from "../../storage/mod.ts";
 
 /** Time for which versions are kept, in microseconds of versions, or their number. */
@@ -34,11 +36,11 @@ export const rulePrefixSizeBytesMax = 256;
 /** Adds a rule or replaces that of the same prefix. Returns undefined if there are too many. */
 export function withRule(
   horizons: Horizons,
-  rule: { readonly prefix: string; readonly term: RetentionTerm },
+  rule: { readonly prefix: string; readonly term: RetentionTerm; readonly countMax?: number },
 ): Horizons | undefined {
-  const { prefix, term } = rule;
+  const { prefix, term, countMax = ruleCountMax } = rule;
   const others = horizons.rules.filter((one) => one.prefix !== prefix);
-  if (others.length >= ruleCountMax) return undefined;
+  if (others.length >= countMax) return undefined;
   const added: RetentionRule = {
     prefix,
     retentionMicros: term.kind === "duration" ? term.retentionMicros : undefined,
@@ -81,6 +83,39 @@ export function withoutSpentRules(horizons: Horizons): Horizons {
     if (horizonOf(rest, rule.prefix) >= rule.version) current = rest;
   }
   return current;
+}
+
+// On disk: never renumber.
+const termNone = 0;
+const termDuration = 1;
+const termVersions = 2;
+
+/** Appends a term; undefined stands for the removal of a rule. */
+export function encodeTerm(out: ByteWriter, rule: RetentionTerm | undefined): void {
+  switch (rule?.kind) {
+    case undefined:
+      out.u8(termNone);
+      break;
+    case "duration":
+      out.u8(termDuration);
+      out.varint(rule.retentionMicros);
+      break;
+    case "versions":
+      out.u8(termVersions);
+      out.varint(rule.versionCount);
+  }
+}
+
+/** Reads a term. @throws {MalformedBytesError} */
+export function decodeTerm(reader: ByteReader): RetentionTerm | undefined {
+  const form = reader.u8();
+  if (form === termNone) return undefined;
+  const amount = reader.varint();
+  if (form === termDuration) return { kind: "duration", retentionMicros: amount };
+  if (form !== termVersions || amount === 0) {
+    throw new MalformedBytesError(`A retention has form ${form} and amount ${amount}`);
+  }
+  return { kind: "versions", versionCount: amount };
 }
 
 function sorted(rules: readonly RetentionRule[]): RetentionRule[] {

@@ -39,8 +39,12 @@ export function joinedChanges(
   const declarations = new Map<string, Declared>();
   for (const changes of all) {
     for (const drop of changes?.drops ?? []) drops.set(`${drop.version} ${drop.prefix}`, drop);
+    let previousVersion: number | undefined;
     // One write may end several builds.
     for (const one of changes?.declarations ?? []) {
+      // A rebuild drops and creates an index at one version. Another shard may have kept only the second entry.
+      if (one.version === previousVersion) declarations.delete(`${one.version} ${one.text}`);
+      previousVersion = one.version;
       declarations.set(`${one.version} ${one.text}`, one);
     }
   }

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { latin1Bytes, latin1Decode, type Random } from "../../../storage/env/mod.ts";
 import { type Catalog, keySizeBytesMax, standingDrops } from "../../../storage/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
@@ -20,10 +21,11 @@ import {
   withDeclaration,
 } from "../declarations.ts";
 import { noKeys } from "../footprint.ts";
-import { prefixRange, userKeyOf } from "../key_codec.ts";
+import { prefixRange, treeKeyOf, userKeyOf } from "../key_codec.ts";
 import { type LinkSettings, overlaps } from "../link/settings.ts";
 import { parseIndexFields, QuerySyntaxError } from "../query/language.ts";
-import { rulePrefixSizeBytesMax } from "../retention_rules.ts";
+import { identitySizeBytes, type RequestIdentity } from "../request_memory.ts";
+import { ruleCountMax, rulePrefixSizeBytesMax, withoutRule, withRule } from "../retention_rules.ts";
 import {
   type CommandKind,
   durationMicrosMax,
@@ -31,6 +33,7 @@ import {
   type Evaluating,
   isAmount,
 } from "./kind.ts";
+import { retention } from "./retention.ts";
 
 /** Changes the catalog. `deletedCount` is 1 if it has changed, and 0 if it was so already. */
 export interface Declare {
@@ -39,12 +42,17 @@ export interface Declare {
 }
 
 const noWrites: Effects["writes"] = new Map();
+// On disk: never change.
+const reconciliationTag = "reconcile ";
 
 export const declare: CommandKind<Declare> & Evaluating<Declare> = {
   code: 14,
   freesRoom: true,
 
   refusal({ declaration }) {
+    if (declaration.action === "set_retention") {
+      return retention.refusal?.({ ...declaration, kind: "retention" }, 0);
+    }
     const reason = whyInvalid(declaration);
     return reason === undefined
       ? undefined
@@ -67,6 +75,13 @@ export const declare: CommandKind<Declare> & Evaluating<Declare> = {
   }),
 
   evaluate({ declaration }, commit) {
+    // It restores definitions that were accepted before. This shard's own may be stale.
+    if (reconciliationIdOf(commit.request) !== undefined) {
+      return { result: commit.committed(), writes: noWrites };
+    }
+    if (declaration.action === "set_retention") {
+      return { result: resultOfRule(declaration, commit), writes: noWrites };
+    }
     const refusal = refusalBesideLinks(declaration, commit);
     if (refusal !== undefined) return { result: refusal, writes: noWrites };
     // Some replicas may have forgotten the other drops.
@@ -92,6 +107,32 @@ export const declare: CommandKind<Declare> & Evaluating<Declare> = {
     return result;
   },
 };
+
+/** Returns the identity for a declaration of a reconciliation (`node/reconciler.ts`). Clients' fingerprints are hashes. */
+export function reconciliationRequest(id: number, random: Random): RequestIdentity {
+  const fingerprint = latin1Bytes(`${reconciliationTag}${id}`.padEnd(identitySizeBytes));
+  return { id: random.bytes(identitySizeBytes), fingerprint };
+}
+
+/** Returns the reconciliation that a request belongs to; undefined for all other requests. */
+export function reconciliationIdOf(request: RequestIdentity | undefined): number | undefined {
+  const text = request === undefined ? "" : latin1Decode(request.fingerprint, 0, identitySizeBytes);
+  return text.startsWith(reconciliationTag)
+    ? Number(text.slice(reconciliationTag.length))
+    : undefined;
+}
+
+/** Returns the result that the command `retention` would have. */
+function resultOfRule(
+  { prefix: userPrefix, rule: term }: Extract<Declaration, { action: "set_retention" }>,
+  commit: Commit,
+): CommandResult {
+  const prefix = treeKeyOf(userPrefix);
+  if (term === undefined) return commit.committed(withoutRule(commit.horizons, prefix) ? 1 : 0);
+  return withRule(commit.horizons, { prefix, term }) === undefined
+    ? { outcome: "too_many_rules", limit: ruleCountMax }
+    : commit.committed();
+}
 
 /** Refuses what does not go with links: a join cannot be refused, and a drop names no keys. */
 function refusalBesideLinks(
@@ -127,7 +168,8 @@ export function refusalOfPrefixes(
 
 /** Says why no catalog can have a declaration; undefined if one can. */
 export function whyInvalid(declaration: Declaration): string | undefined {
-  const sizeBytesMax = declaration.action === "drop" ? keySizeBytesMax : rulePrefixSizeBytesMax;
+  const isDrop = declaration.action === "drop" || declaration.action === "replay_drop";
+  const sizeBytesMax = isDrop ? keySizeBytesMax : rulePrefixSizeBytesMax;
   if (declaration.prefix.length > sizeBytesMax) return `a prefix has up to ${sizeBytesMax} bytes`;
   if (declaration.action === "set_partitions") {
     return isAmount(declaration.keepMicros, 0, durationMicrosMax)

@@ -5,12 +5,15 @@
  * varint length, prefix of tree keys | u8 0 none, 1 duration, 2 versions | 1, 2: varint amount
  * ```
  *
+ * It changes one shard. Several shards change together by the declaration `set_retention`.
+ *
  * @module
  */
-import { type ByteReader, MalformedBytesError } from "../../../storage/env/mod.ts";
 import { noKeys } from "../footprint.ts";
 import { decodeTreePrefix, treeKeyOf, userKeyOf } from "../key_codec.ts";
 import {
+  decodeTerm,
+  encodeTerm,
   type RetentionTerm,
   ruleCountMax,
   rulePrefixSizeBytesMax,
@@ -29,10 +32,6 @@ export interface Retention {
 
 /** Most versions that a rule may keep. */
 export const versionCountMax = 1_000_000;
-
-const termNone = 0;
-const termDuration = 1;
-const termVersions = 2;
 
 export const retention: CommandKind<Retention> = {
   code: 6,
@@ -53,18 +52,7 @@ export const retention: CommandKind<Retention> = {
 
   encode(out, { prefix, rule }) {
     out.latin1Prefixed(treeKeyOf(prefix));
-    switch (rule?.kind) {
-      case undefined:
-        out.u8(termNone);
-        break;
-      case "duration":
-        out.u8(termDuration);
-        out.varint(rule.retentionMicros);
-        break;
-      case "versions":
-        out.u8(termVersions);
-        out.varint(rule.versionCount);
-    }
+    encodeTerm(out, rule);
   },
 
   decode(reader) {
@@ -87,14 +75,3 @@ export const retention: CommandKind<Retention> = {
     return commit.committed(rule === undefined && changed !== undefined ? 1 : 0);
   },
 };
-
-function decodeTerm(reader: ByteReader): RetentionTerm | undefined {
-  const form = reader.u8();
-  if (form === termNone) return undefined;
-  const amount = reader.varint();
-  if (form === termDuration) return { kind: "duration", retentionMicros: amount };
-  if (form !== termVersions || amount === 0) {
-    throw new MalformedBytesError(`A retention has form ${form} and amount ${amount}`);
-  }
-  return { kind: "versions", versionCount: amount };
-}

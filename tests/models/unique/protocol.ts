@@ -43,7 +43,7 @@ export function protocol(scenario: Scenario, mistake?: Mistake): Model<State> {
   const idle = { writes: {}, plan: {}, prepared: [], hasClash: false };
   const keys = [...new Set([stored, ...writes].flatMap(Object.keys))].filter(isKey);
   const initial: State = {
-    phase: builds === undefined ? "whole" : "building",
+    phase: builds === undefined || mistake === "staysWhole" ? "whole" : "building",
     ...{ stored, late: {}, mortal },
     passed: keys.filter((key) => !builds?.includes(key)),
     actors: [
@@ -53,14 +53,21 @@ export function protocol(scenario: Scenario, mistake?: Mistake): Model<State> {
   };
   const stepOf = (state: State, label: string, change: (next: State) => string | void) => {
     const next: State = JSON.parse(JSON.stringify(state));
-    return { label, state: next, violation: change(next) ?? whyWrong(next) };
+    return { label, state: next, violation: change(next) ?? whyWrong(next) ?? whyFailed(next) };
   };
+  const whyFailed = ({ phase }: State) =>
+    scenario.isRecovered && phase === "failed" && !hasTwoHolders(stored)
+      ? "a client has failed a revalidation"
+      : undefined;
+  const isFenced = ({ phase }: State, { writes }: Actor) =>
+    scenario.isRecovered && mistake !== "unfenced" && phase === "building" &&
+    Object.values(writes).some(Boolean);
   return {
     initial,
     nameOf: (state) => JSON.stringify(state),
     steps: (state): Step<State>[] => [
       ...state.actors.flatMap((actor, at) =>
-        mayGo(state, actor, mistake)
+        mayGo(state, actor, mistake) && !isFenced(state, actor)
           ? stepOf(state, `${at} ${actor.stage}`, (next) => go(next, next.actors[at], mistake))
           : []
       ),

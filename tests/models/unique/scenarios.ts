@@ -16,6 +16,8 @@ export interface Scenario {
   readonly sweeps?: readonly string[];
   /** Keys that the build has yet to pass. Without them the index is whole. */
   readonly builds?: readonly string[];
+  /** Set after a forced recovery: the index was whole, and the builds revalidate it. */
+  readonly isRecovered?: true;
 }
 
 const held = { A: "x", x: "A" };
@@ -34,6 +36,7 @@ const renewed: Scenario = {
 const second: Scenario = { stored: { A: "x" }, writes: [{ B: "x" }], builds: ["A"] };
 const twice: Scenario = { stored: { A: "x", B: "x" }, writes: [{ A: "y" }], builds: ["A", "B"] };
 const leaves: Scenario = { stored: held, writes: [{ A: "" }, { B: "x" }, { A: "x" }] };
+const lostClaim: Scenario = { ...second, isRecovered: true };
 
 export const small: Record<string, Scenario> = {
   "two takers of one value": takers,
@@ -45,6 +48,12 @@ export const small: Record<string, Scenario> = {
   "a build beside a renewal": renewed,
   "a build beside a second holder": second,
   "a build over two holders": twice,
+  "a recovery that has lost a claim": lostClaim,
+  "a recovery that has lost a delete": {
+    ...twice,
+    writes: [{ A: "" }, { C: "x" }],
+    isRecovered: true,
+  },
 };
 
 export const large: Record<string, Scenario> = {
@@ -74,6 +83,12 @@ export const mistakes = {
   sweepsBlindly: ["a sweep does not check the owner again", back, unclaimed],
   endsAlone: ["a shard ends the build without the others", twice, twoHolders],
   failsAfterwards: ["a second holder commits before the build has failed", second, unclaimed],
+  staysWhole: ["an index stays whole after a recovery", lostClaim, twoHolders],
+  unfenced: [
+    "clients write during a revalidation",
+    lostClaim,
+    "a client has failed a revalidation",
+  ],
 } satisfies Record<string, readonly [string, Scenario, string]>;
 
 export type Mistake = keyof typeof mistakes;
