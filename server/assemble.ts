@@ -42,6 +42,7 @@ import {
   treeOptionsDefault,
   WorkerCompactionExecutor,
 } from "../storage/mod.ts";
+import { hostMemoryLimitBytes } from "./admission/memory_guard.ts";
 import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
 import { ProtectionLog } from "./archive/protection_log.ts";
@@ -159,7 +160,10 @@ export interface Assembly {
   readonly logger: Logger;
   readonly clock: Clock;
   /** Counts the requests in work. */
-  readonly requests: Pick<RequestServer, "inWorkCount" | "idle" | "bodies" | "context">;
+  readonly requests: Pick<
+    RequestServer,
+    "inWorkCount" | "idle" | "bodies" | "context" | "admission"
+  >;
   /** Set if there are to be fronts. */
   readonly frontHost: FrontHost | undefined;
   /** Answers a request. Every request enters here, before the router. Never rejects. */
@@ -313,6 +317,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       isMetricsOpen: !config.isOn("metricsAuth"),
       valueSizeBytesMax: config.number("valueSizeMax"),
       requestCountMax: config.number("requestsMax"),
+      memoryLimitBytes: Math.min(config.number("memoryLimit") || Infinity, hostMemoryLimitBytes()),
       bodySizeBytesInFlightMax: config.number("bodyMemoryMax"),
       streamCountMax: config.number("streamsMax"),
       watchCountMax: config.number("watchesMax"),

@@ -521,6 +521,13 @@ const serviceFields: readonly ConfigField[] = [
     bounds: [1, 1_000_000],
   },
   {
+    name: "memoryLimit",
+    kind: "size",
+    shape: "SIZE",
+    description: "memory of the process, near which it sheds load; by default the cgroup's limit",
+    bounds: [256 * mebibyte, 16_384 * gibibyte],
+  },
+  {
     name: "bodyMemoryMax",
     kind: "size",
     shape: "SIZE",

@@ -35,6 +35,15 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   http_watches_open: ["gauge", "Open watches over HTTP"],
   http_rate_refused: ["counter", "Requests refused because of the rate of their token"],
 
+  admission_abandoned: ["counter", "Queued requests whose client disconnected"],
+  admission_memory_limit_bytes: ["gauge", "Memory limit of the process, if it has one"],
+  admission_memory_pressure: ["gauge", "1 while requests are throttled near the memory limit"],
+  admission_queue_delay_seconds: ["gauge", "Time that the oldest queued request has waited"],
+  admission_queued: ["gauge", "Requests that wait for admission"],
+  admission_shed: ["counter", "Requests shed by admission control"],
+  admission_wait_seconds: ["counter", "Time that requests have waited for admission"],
+  admission_waits: ["counter", "Waits for admission that have ended"],
+
   quotas: ["gauge", "Prefixes that have a quota; 0 on a node without data"],
   quotas_exceeded: ["gauge", "Prefixes whose writes are refused because of their quota"],
   quota_used_ratio_max: ["gauge", "Used part of the fullest quota; above 1 it is exceeded"],
