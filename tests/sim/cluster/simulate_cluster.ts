@@ -192,8 +192,6 @@ export async function simulateCluster(
   const easing = scheduler.after(mendedMsMax / 2, () => {
     // Rare ways are faults too: together they may let nothing through.
     rareWays[Symbol.dispose]();
-    // Under full load, a follower that lags may never gain.
-    if (kind.isNarrow) stage.isOver = true;
   });
   try {
     await scheduler.until(retire(run), mendedMsMax);

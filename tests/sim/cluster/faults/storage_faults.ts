@@ -4,7 +4,7 @@
  * @module
  */
 import { damages } from "../../disk_damage.ts";
-import { anyOf, type Faults, sleep } from "./fault.ts";
+import { anyOf, type Faults, leaderOf, sleep } from "./fault.ts";
 
 export const storageFaults: Faults = {
   "power loss of one": async (nemesis) => {
@@ -25,6 +25,16 @@ export const storageFaults: Faults = {
     member.latencyMs = 10 + nemesis.random.below(1_000);
     await sleep(nemesis, 4_000);
     member.latencyMs = member.world.latencyMs;
+  },
+  "slow disks on all nodes": async (nemesis) => {
+    const latencyMs = 100 + nemesis.random.below(1_100);
+    for (const member of nemesis.members) member.latencyMs = latencyMs;
+    await sleep(nemesis, 3 * latencyMs);
+    const leader = leaderOf(nemesis);
+    leader.kill();
+    await sleep(nemesis, 10 * latencyMs);
+    for (const member of nemesis.members) member.latencyMs = member.world.latencyMs;
+    leader.start();
   },
   "full disk": async (nemesis) => {
     const { disk } = anyOf(nemesis);
