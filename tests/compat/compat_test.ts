@@ -4,9 +4,13 @@
  *
  * @module
  */
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, fail, rejects } from "node:assert/strict";
 import { crc32 } from "node:zlib";
-import type { WatchEvent } from "../../sharding/mod.ts";
+import { ConsensusError } from "../../consensus/mod.ts";
+import { Node, type WatchEvent } from "../../sharding/mod.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
+import { InlineCompactionExecutor } from "../../storage/mod.ts";
+import { MemoryHub } from "../consensus/memory_transport.ts";
 import { putText, transaction } from "../sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../sharding/test_node.ts";
 import type { MemoryDisk } from "../storage/memory_disk.ts";
@@ -19,6 +23,7 @@ import {
   request,
   requested,
   togetherKeys,
+  token,
   writeFolder,
 } from "./write_folder.ts";
 
@@ -150,3 +155,49 @@ for (const { path, text } of later) {
     if (path.endsWith("/NODE")) deepEqual(left, files);
   });
 }
+
+Deno.test("every format of NODE has a stored folder", async () => {
+  const folders = await Promise.all(kept.map(readKept));
+  const formats = folders.map(({ files }) =>
+    JSON.parse(atob(files[`${dataDirectory}/NODE`])).format
+  );
+  // Format 8 is refused above, so a new format fails one of these tests.
+  deepEqual(new Set(formats), new Set([1, 2, 3, 4, 5, 6, 7]));
+});
+
+Deno.test("Node.open() refuses tree format 1, which no release has written", async () => {
+  const folder = await readKept("../unsupported/tree_format_1_1b68ddb2.json.gz");
+  await rejects(open(folder), { code: "unsupported_format" });
+});
+
+Deno.test("Node.open() leaves a folder unchanged while a peer speaks protocol 2", async () => {
+  const folder = await readKept("format_2_8d20e89a.json.gz");
+  // A new encryption key would cause the earliest write.
+  const disk = diskOf({ ...folder, key: "1a".repeat(32) });
+  const clock = new SystemClock();
+  const transport = new MemoryHub(clock).transport("new");
+  const refusal = "Cannot talk to old: it says: versions 3 to 14 are not spoken here";
+  transport.ask = () => Promise.reject(new ConsensusError("refused", refusal));
+  const introduction = () => ({ role: "data", zone: "", peerAddress: "new", apiUrl: "" }) as const;
+  const opening = Node.open({
+    disk,
+    clock,
+    dataDirectory,
+    nodeName: "renamed",
+    random: new SeededRandom(1),
+    logger: silentLogger,
+    executor: new InlineCompactionExecutor({ disk, clock }),
+    cluster: { transport, join: "old", introduction },
+    onFatal: (error) => fail(String(error)),
+  });
+  await rejects(opening, { code: "refused", message: /no rolling upgrade .* Stop all nodes/ });
+  deepEqual(filesOf(disk, dataDirectory), folder.files);
+});
+
+Deno.test("Node.open() keeps the tokens of STATE in format 2", async () => {
+  const folder = await readKept("token_ca9cb042.json.gz");
+  equal(JSON.parse(atob(folder.files[`${group(1)}/STATE`])).format, 2);
+  await using test = await open(folder);
+  const [{ id, digest, rights }] = test.node.cluster.access.tokens;
+  deepEqual([id, digest, rights], [token.id, token.digest, token.rights]);
+});

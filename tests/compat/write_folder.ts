@@ -2,7 +2,7 @@
  * Writes the data folder of a node that has done a little of everything, packed in one file:
  *
  * ```
- * deno run -A tests/compat/write_folder.ts NAME [SHARDS] [links] [encrypted]
+ * deno run -A tests/compat/write_folder.ts NAME [SHARDS] [links] [encrypted] [split|placed] [token]
  * ```
  *
  * The file is JSON under gzip: each file of the folder in base64, and what a later version has to find in it. Half of
@@ -51,6 +51,17 @@ export const requested = putText("once", "1");
 /** Keys that one transaction writes. With four shards they lie in several. */
 export const togetherKeys = Array.from({ length: 8 }, (_, at) => `together/${at}`);
 
+/** An API-issued token, which raises `STATE` to format 2. */
+export const token = {
+  id: "t_0123456789ab",
+  name: "shop",
+  rights: [{ prefix: "key/", can: "read" }],
+  digest: "ab".repeat(32),
+  makers: [],
+  tenant: "shop",
+  createdAtMicros: 1,
+} as const;
+
 const settings = JSON.stringify({
   ...{ name: "east", pasts: [{ identity: 5, after: 0 }], correctionMicros: 0 },
   ...{ prefixes: ["linked/"], formerPrefixes: [], policies: [] },
@@ -76,7 +87,11 @@ export function diskWith(key: string | undefined): MemoryDisk {
 export async function writeFolder(
   shardCount: number,
   hasLinks = false,
-  key?: string,
+  { key, reshard, hasToken }: {
+    readonly hasToken?: boolean;
+    readonly key?: string;
+    readonly reshard?: string;
+  } = {},
 ): Promise<KeptFolder> {
   const test = await TestNode.openOn(diskWith(key), { options, layout: { shardCount } });
   const histories: Record<string, ToldVersion[]> = {};
@@ -107,6 +122,10 @@ export async function writeFolder(
   const stateVersion = hasLinks
     ? await joinLinked(test, { settingsVersion, version: 1, before: 0 })
     : 0;
+  if (hasToken) {
+    await test.node.cluster.run({ kind: "access", change: { step: "create", token } }, test.soon);
+  }
+  if (reshard !== undefined) await changeShards(test, reshard);
   await test.node.flush();
   for (let at = 0; at < 12; at += 2) await put(`key/${at}`, `second ${at}`);
   for (const key of ["key/0", "key/1"]) note(key, await test.commit({ kind: "delete", key }));
@@ -128,6 +147,18 @@ export async function writeFolder(
     requestVersion: first.version,
     ...links,
   };
+}
+
+/** Splits a shard or places all shards, and waits until `NODE` records it. */
+async function changeShards(test: TestNode, change: string): Promise<void> {
+  const outcome = await test.node.cluster.run(
+    change === "split" ? { kind: "split", shard: 1 } : { kind: "rebalance", replicaCount: 1 },
+    test.soon,
+  );
+  if (!outcome.isDone) throw new Error(outcome.reason);
+  const identity = () =>
+    JSON.parse(atob(filesOf(test.disk, dataDirectory)[`${dataDirectory}/NODE`]));
+  while (identity().shards?.coming.length !== 0) await test.clock.sleep(50);
 }
 
 /** Adds 1 to `linked/sum`, and joins the amount of another cluster, which is 10 times its version. */
@@ -175,9 +206,16 @@ export function filesOf(disk: Disk, directory: string): Record<string, string> {
 }
 
 if (import.meta.main) {
-  const [name, shards = "1", links, encrypted] = Deno.args;
-  const key = encrypted === "encrypted" ? "1a".repeat(32) : undefined;
-  const text = JSON.stringify(await writeFolder(Number(shards), links === "links", key));
+  const [name, shards = "1", ...words] = Deno.args;
+  const key = words.includes("encrypted") ? "1a".repeat(32) : undefined;
+  const reshard = words.find((word) => word === "split" || word === "placed");
+  const text = JSON.stringify(
+    await writeFolder(Number(shards), words.includes("links"), {
+      key,
+      reshard,
+      hasToken: words.includes("token"),
+    }),
+  );
   const packed = new Blob([text]).stream().pipeThrough(new CompressionStream("gzip"));
   await Deno.writeFile(new URL(`folders/${name}.json.gz`, import.meta.url), packed);
 }
