@@ -6,7 +6,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { dirname } from "node:path";
 import { gunzipSync } from "node:zlib";
-import { cli, withNode } from "../server/cli/harness.ts";
+import { withNode, withStub } from "../server/cli/harness.ts";
 import { withFolder } from "../server/cli/serve_process.ts";
 import { isLongRun } from "../share.ts";
 import type { KeptArchive } from "./write_archive.ts";
@@ -28,13 +28,16 @@ for (const { name } of Deno.readDirSync(archives)) {
         const keys = encryptionKeyFile === undefined
           ? []
           : ["--encryption-key-file", encryptionKeyFile];
-        const { exitCode, stdout, stderr } = await cli([
-          ...args,
-          ...keys,
-          "--from",
-          `file://${folder}/archive`,
-        ]);
-        equal(exitCode, 0, stderr + stdout);
+        // The restore must not depend on a node at the default address.
+        await withStub(() => new Response(null, { status: 404 }), async (cli) => {
+          const { exitCode, stdout, stderr } = await cli([
+            ...args,
+            ...keys,
+            "--from",
+            `file://${folder}/archive`,
+          ]);
+          equal(exitCode, 0, stderr + stdout);
+        });
       };
       await run("backup", "verify");
       // The last point needs both backups and the log.
