@@ -185,8 +185,8 @@ export class Engine {
   }
 
   /**
-   * Adds a write of the entry that is being applied. Reads see it at once; `commit` or `retract` must
-   * follow in the same turn.
+   * Adds a write of the entry that is being applied. Reads see it at once; `commit`, `retract` or `suspend`
+   * must follow in the same turn.
    *
    * @param key A tree key: see `key_space.ts`.
    * @param version Above that of every entry committed before; per key not falling. A second write of
@@ -231,6 +231,19 @@ export class Engine {
     this.#memtables.drops = drops;
   }
 
+  /**
+   * Hides the entry that is being applied from readers until `resume`, so that other work can run. Its late writes
+   * are not hidden: the caller keeps readers away from those keys, as it did before the entry.
+   */
+  suspend(): void {
+    this.#memtables.suspend();
+  }
+
+  /** Continues a suspended entry. */
+  resume(): void {
+    this.#memtables.resume();
+  }
+
   /** Ends an applied entry. @param state Kept: not to be changed. @throws {StorageError} `closed`. */
   commit(state: AppliedState): void {
     this.#lifecycle.check();
@@ -243,7 +256,7 @@ export class Engine {
    * again from its start.
    */
   retract(): void {
-    this.#memtables.retract();
+    if (this.#closing === undefined) this.#memtables.retract();
   }
 
   /**
@@ -273,7 +286,7 @@ export class Engine {
    */
   entry(key: string, version: number): FoundEntry | undefined {
     this.#lifecycle.check();
-    let found = this.#memtables.active.get(key, version);
+    let found = this.#memtables.active.get(key, this.#visible(version));
     for (const { memtable } of this.#memtables.frozen) {
       if (found !== undefined) return found;
       found = memtable.get(key, version);
@@ -475,6 +488,10 @@ export class Engine {
     const { index } = this.applied;
     if (this.durableIndex >= index) return;
     if (this.#memtables.frozen.at(0)?.applied.index !== index) this.#memtables.freeze();
+    if (this.#memtables.deferredFreeze !== undefined) {
+      await this.#memtables.deferredFreeze;
+      this.#lifecycle.check();
+    }
     const [newest] = this.#memtables.frozen;
     this.#flushLane.retry();
     // It also leaves when another tree takes the place of this one.
@@ -691,6 +708,12 @@ export class Engine {
     for (const { id } of this.#snapshots.holders()) this.#snapshots.end(id);
   }
 
+  /** Caps the version of a read, so that it sees nothing of a suspended entry. */
+  #visible(version: number): number {
+    const memtables = this.#memtables;
+    return memtables.isSuspended ? Math.min(version, memtables.newestVersion) : version;
+  }
+
   /** Checks that all keys of a range can be read. @throws {StorageError} `version_vacuumed`. */
   #checkRange(version: number, { start, end }: TreeRange): void {
     // Mostly the version lies above all horizons, and this comparison is all that the question costs.
@@ -735,7 +758,9 @@ export class Engine {
     // The next possible key has a zero byte more at its end.
     const { inner, release } = openCursor(this.#tree, { start: key, end: `${key}\0` });
     try {
-      for (inner.seek(key, from); inner.isValid && inner.key === key; inner.next()) yield inner;
+      for (inner.seek(key, this.#visible(from)); inner.isValid && inner.key === key; inner.next()) {
+        yield inner;
+      }
     } finally {
       release();
     }

@@ -8,6 +8,7 @@
  *  2. Versions never fall from one entry to the next, so the state at a committed version never changes. Only
  *     a late write comes below: of a key that nobody could read at that version until then.
  *  3. Every version of a key in a newer memtable is above those in an older one.
+ *  4. While an entry is suspended, `newestVersion` and `drops` are those of the last committed entry.
  *
  * @module
  */
@@ -55,6 +56,10 @@ export class Memtables {
   #largestHorizon: number;
   #newestVersion: number;
   #isMidEntry = false;
+  /** The state of the current entry while it is suspended. */
+  #suspended: { readonly newestVersion: number; readonly drops: readonly Drop[] } | undefined;
+  /** Set while a freeze waits for the end of the current entry. */
+  #deferredFreeze: PromiseWithResolvers<void> | undefined;
   #tallies: { readonly prefix: string; count: number }[] = [];
 
   constructor(options: {
@@ -173,8 +178,33 @@ export class Memtables {
     return tally;
   }
 
+  get isSuspended(): boolean {
+    return this.#suspended !== undefined;
+  }
+
+  /** Resolves once a freeze that has met a suspended entry is done; undefined if there is none. */
+  get deferredFreeze(): Promise<void> | undefined {
+    return this.#deferredFreeze?.promise;
+  }
+
+  /** See `Engine.suspend`. */
+  suspend(): void {
+    invariant(this.#suspended === undefined, "A running entry is suspended");
+    this.#suspended = { newestVersion: this.#newestVersion, drops: this.drops };
+    this.#newestVersion = this.#applied.lastVersion;
+    this.drops = dropsOf(this.#applied.horizons);
+  }
+
+  resume(): void {
+    invariant(this.#suspended !== undefined, "A suspended entry is resumed");
+    this.#newestVersion = this.#suspended.newestVersion;
+    this.drops = this.#suspended.drops;
+    this.#suspended = undefined;
+  }
+
   /** Ends an entry, and completes its rules. Freezes a full memtable. */
   commit(state: AppliedState): void {
+    invariant(this.#suspended === undefined, "An entry is resumed before its commit");
     checkFollows(state, this.#applied);
     invariant(
       state.lastVersion >= this.#newestVersion,
@@ -186,14 +216,19 @@ export class Memtables {
     this.drops = dropsOf(horizons);
     this.#newestVersion = state.lastVersion;
     this.#isMidEntry = false;
-    if (this.fillFraction >= 1 || buggify("memtable_frozen_early")) this.freeze();
+    if (this.#deferredFreeze !== undefined) this.freeze();
+    else if (this.fillFraction >= 1 || buggify("memtable_frozen_early")) this.freeze();
     else this.#report();
   }
 
   /** Takes back the writes of an entry that could not be applied to its end. */
   retract(): void {
     this.drops = dropsOf(this.#applied.horizons);
-    if (!this.#isMidEntry) return;
+    if (this.#isMidEntry) this.#removeUncommitted();
+    if (this.#deferredFreeze !== undefined) this.freeze();
+  }
+
+  #removeUncommitted(): void {
     const { lastVersion } = this.#applied;
     const { index } = this.#applied;
     this.#active = this.#active.without((key, version) =>
@@ -207,8 +242,14 @@ export class Memtables {
     else this.#report();
   }
 
-  /** Freezes the active memtable; a fresh one takes over. */
+  /** Freezes the active memtable; a fresh one takes over. If an entry is suspended, that happens at its end. */
   freeze(): void {
+    if (this.#suspended !== undefined) {
+      this.#deferredFreeze ??= Promise.withResolvers();
+      return;
+    }
+    this.#deferredFreeze?.resolve();
+    this.#deferredFreeze = undefined;
     invariant(!this.#isMidEntry, "A memtable is frozen between two entries");
     this.#frozen.unshift({ memtable: this.#active, applied: this.#applied });
     this.#active = new Memtable();
@@ -239,7 +280,7 @@ export class Memtables {
 
   /** Forgets everything: another tree takes the place of this one. */
   replace(applied: AppliedState): void {
-    invariant(!this.#isMidEntry, "A tree is replaced between two entries");
+    invariant(!this.#isMidEntry && !this.isSuspended, "A tree is replaced between two entries");
     this.#active = new Memtable();
     this.#frozen = [];
     this.#late.clear();
@@ -252,6 +293,7 @@ export class Memtables {
   }
 
   close(): void {
+    this.#deferredFreeze?.resolve();
     this.#share.leave();
   }
 

@@ -6,6 +6,9 @@
  * again after a while. The same holds if it meets damage in the middle of an entry: it takes back what it
  * has done of it.
  *
+ * A long entry is applied in time slices. It counts as applied only after the last one, and is rolled back if the
+ * group is paused or stopped before.
+ *
  * Invariants:
  *
  *  1. An entry is applied only when it is committed and durable here.
@@ -13,7 +16,7 @@
  *
  * @module
  */
-import { buggify, invariant, type Timer } from "../../storage/env/mod.ts";
+import { buggify, invariant, type Steps, type Timer } from "../../storage/env/mod.ts";
 import { isCorruption, StorageError } from "../../storage/log/mod.ts";
 import type { Entry } from "../raft/types.ts";
 import type { GroupProposals } from "./proposals.ts";
@@ -38,6 +41,9 @@ export class GroupApply<Result> {
   #isStopped = false;
   #retryTimer: Timer | undefined;
   #onPaused: (() => void) | undefined;
+  /** The entry that waits for its next slice. */
+  #suspended: { readonly entry: Entry; readonly slices: Steps<Result[]> } | undefined;
+  #sliceEndMs: number | undefined;
   /** The refusal of the machine; undefined while it takes entries. */
   failure: StorageError | undefined;
   /** Number of commands' entries applied since the start. */
@@ -51,9 +57,15 @@ export class GroupApply<Result> {
   /** Applies entries until there are none, the machine refuses, or others on this thread are due. */
   run(): void {
     if (this.#isWaiting || this.#isPaused || this.#retryTimer !== undefined) return;
-    const { machine, node, clock, options } = this.#group;
+    const { machine, node, clock } = this.#group;
     const { proposals } = this.#waiting;
-    let sliceEndMs: number | undefined;
+    this.#sliceEndMs = undefined;
+    if (this.#suspended !== undefined) {
+      const { entry, slices } = this.#suspended;
+      this.#suspended = undefined;
+      this.#sliceEndMs = clock.monotonicMs() + this.#group.options.replaySliceMs;
+      if (!this.#applyOne(entry, slices)) return;
+    }
     while (machine.appliedIndex < node.commitIndex && !this.#isStopped) {
       const from = machine.appliedIndex + 1;
       const own = proposals.own(from);
@@ -65,9 +77,7 @@ export class GroupApply<Result> {
         if (!this.#applyOne(entry)) return;
         if (buggify("apply_interrupted")) return this.#waitFor(clock.yield(), false);
         if (entry.index === node.commitIndex) return;
-        const nowMs = clock.monotonicMs();
-        sliceEndMs ??= nowMs + options.replaySliceMs;
-        if (nowMs >= sliceEndMs) return this.#waitFor(clock.yield(), false);
+        if (this.#isSliceOver()) return this.#waitFor(clock.yield(), false);
         // The next entry may be this member's own.
         if (proposals.own(entry.index + 1) !== undefined) break;
       }
@@ -77,6 +87,7 @@ export class GroupApply<Result> {
   /** Stops until `resume`; resolves once nothing is being applied. */
   async pause(): Promise<void> {
     this.#isPaused = true;
+    this.#rollBack();
     this.#retryTimer?.cancel();
     this.#retryTimer = undefined;
     if (this.#isWaiting) {
@@ -106,12 +117,25 @@ export class GroupApply<Result> {
 
   stop(): void {
     this.#isStopped = true;
+    this.#rollBack();
     this.#retryTimer?.cancel();
   }
 
-  /** Returns false if the machine has met damage. Then nothing of the entry is applied. */
-  #applyOne(entry: Entry): boolean {
-    const { machine, node } = this.#group;
+  #isSliceOver(): boolean {
+    const nowMs = this.#group.clock.monotonicMs();
+    this.#sliceEndMs ??= nowMs + this.#group.options.replaySliceMs;
+    return nowMs >= this.#sliceEndMs;
+  }
+
+  #rollBack(): void {
+    const suspended = this.#suspended;
+    this.#suspended = undefined;
+    suspended?.slices.return([]);
+  }
+
+  /** Returns false if the entry needs another slice, or if the machine has met damage and applied none of it. */
+  #applyOne(entry: Entry, slices?: Steps<Result[]>): boolean {
+    const { machine, node, clock } = this.#group;
     const { index, term, kind, payload } = entry;
     invariant(index === machine.appliedIndex + 1, () => `${index} follows ${machine.appliedIndex}`);
     invariant(index <= node.commitIndex, () => `Entry ${index} is committed, and durable here`);
@@ -119,7 +143,18 @@ export class GroupApply<Result> {
     let results: Result[] | undefined;
     if (kind === "command") {
       try {
-        results = machine.apply({ index, term, payload });
+        slices ??= machine.applyInSlices?.(
+          entry,
+          () => this.#isSliceOver() || buggify("apply_interrupted"),
+        );
+        results = slices === undefined
+          ? machine.apply({ index, term, payload })
+          : slices.next().value;
+        if (slices !== undefined && results === undefined) {
+          this.#suspended = { entry, slices };
+          this.#waitFor(clock.yield(), false);
+          return false;
+        }
       } catch (error) {
         if (!isCorruption(error)) throw error;
         this.#pauseAfter(error);

@@ -9,11 +9,12 @@
  *
  * @module
  */
+import type { Steps } from "../../storage/env/mod.ts";
 import type { EntryId } from "../raft/types.ts";
 
 /** A committed entry with commands. */
 export interface CommittedEntry extends EntryId {
-  /** Header and commands. Valid during the call only; not to be modified. */
+  /** Header and commands. Valid until the entry is applied; not to be modified. */
   readonly payload: Uint8Array;
 }
 
@@ -60,6 +61,12 @@ export interface StateMachine<Result> {
    * entry is applied, and it comes again later. Any other error ends the process.
    */
   apply(entry: CommittedEntry): Result[];
+
+  /**
+   * As `apply`, for a machine whose entries may take long. It yields whenever `isSliceOver` says so. Until the last
+   * step, everybody else sees the machine as it was before the entry. Ending the generator early rolls the entry back.
+   */
+  applyInSlices?(entry: CommittedEntry, isSliceOver: () => boolean): Steps<Result[]>;
 
   /** Makes all applied entries durable in the machine, so that its log can be truncated. */
   flush(): Promise<void>;

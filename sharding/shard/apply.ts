@@ -13,7 +13,14 @@
  *
  * @module
  */
-import { invariant, MalformedBytesError } from "../../storage/env/mod.ts";
+import {
+  finishSteps,
+  invariant,
+  isSteps,
+  MalformedBytesError,
+  type Steps,
+  stepsOf,
+} from "../../storage/env/mod.ts";
 import { EntryKind, type Horizons } from "../../storage/mod.ts";
 import { ChangeRecordBuilder } from "./change_record.ts";
 import {
@@ -96,8 +103,13 @@ export class Applier {
     return this.#counts;
   }
 
+  /** Applies an entry without a pause. */
+  apply(...entry: Parameters<Applier["applyInSteps"]>): AppliedEntry {
+    return finishSteps(this.applyInSteps(...entry));
+  }
+
   /**
-   * Applies an entry.
+   * Applies an entry. No other entry may begin before this one has ended.
    *
    * @param payload Header and commands, as `consensus` frames them. Not modified, not kept.
    * @param options.base Version of the first command, from the header.
@@ -109,7 +121,7 @@ export class Applier {
    * @throws {MalformedBytesError} if it is no entry: the log's checksums have ruled that out.
    * @throws {StorageError} What reading the tree throws. The caller takes back the writes of the entry.
    */
-  apply(
+  *applyInSteps(
     payload: Uint8Array,
     options: {
       readonly base: number;
@@ -119,7 +131,7 @@ export class Applier {
       readonly tenure?: Tenure;
       readonly changes?: AppliedChange[];
     },
-  ): AppliedEntry {
+  ): Steps<AppliedEntry> {
     const { base, horizons, abandoned, following, tenure = firstTenure, changes } = options;
     const commit = this.#commit;
     this.locks.check(this.#store);
@@ -130,12 +142,12 @@ export class Applier {
     commit.earliestDue = Infinity;
     commit.observed = changes;
     this.#counted.length = 0;
-    let results: AppliedResult[];
+    let results: AppliedResult[] | undefined;
     try {
-      results = this.#applyCommands(payload, base);
-    } catch (error) {
-      this.#changes.discard();
-      throw error;
+      results = yield* this.#applyCommands(payload, base);
+    } finally {
+      if (results === undefined) this.#changes.discard();
+      this.locks.endEntry();
     }
     for (const name of this.#counted) this.#counts[name]++;
     invariant(results.length > 0, "An entry has a command");
@@ -151,7 +163,7 @@ export class Applier {
     };
   }
 
-  #applyCommands(payload: Uint8Array, base: number): AppliedResult[] {
+  *#applyCommands(payload: Uint8Array, base: number): Steps<AppliedResult[]> {
     const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
     const results: AppliedResult[] = [];
     let position = entryHeaderSizeBytes;
@@ -165,63 +177,67 @@ export class Applier {
         throw new MalformedBytesError("An entry ends inside a command");
       }
       this.#commit.version = base + results.length;
-      results.push(this.#applyCommand(decodeCommand(payload, start, position)));
+      if (this.#commit.meter.isDue(position - start)) yield;
+      results.push(yield* this.#applyCommand(decodeCommand(payload, start, position)));
     }
     return results;
   }
 
-  #applyCommand({ command, request, writer }: DecodedCommand): AppliedResult {
+  *#applyCommand({ command, request, writer }: DecodedCommand): Steps<AppliedResult> {
     const commit = this.#commit;
     commit.writer = writer;
     commit.request = request;
     this.#counted.push("part" in command && hasOnlyClaims(command.part) ? "claim" : command.kind);
     if (commit.tenure.cededAt > 0 && !kindsOfCeded.has(command.kind)) return { outcome: "blocked" };
     if (isFollowing(commit.following) && hasKeys(footprint(command))) return refusalOf(command);
-    if (request === undefined) return this.#evaluate(command);
+    if (request === undefined) return yield* this.#evaluate(command);
     // The outcome of an attempt is asked for beside that key. A part with claims may begin with another.
     const key = command.kind === "decide" ? command.attempt.firstKey : firstKey(footprint(command));
     const treeKey = requestTreeKey(key, request);
     const { version } = commit;
     const remembered = this.#memory.recall(treeKey, request, version);
-    if (command.kind === "decide") return this.#decide(command, { treeKey, request, remembered });
+    if (command.kind === "decide") {
+      return yield* this.#decide(command, { treeKey, request, remembered });
+    }
     if (remembered !== undefined) {
       this.#counted.push("remembered");
       return remembered;
     }
-    const result = this.#evaluate(command);
+    const result = yield* this.#evaluate(command);
     if (result.outcome === "blocked" || result.outcome === "unclaimed") return result;
     this.#memory.remember(treeKey, request, { version, result: asClientResult(result) });
     return result;
   }
 
   /** Decides a transaction over several shards, unless another attempt has. Lets its own locks here go. */
-  #decide(
+  *#decide(
     command: Extract<DecodedCommand["command"], { kind: "decide" }>,
     { treeKey, request, remembered }: {
       readonly treeKey: string;
       readonly request: RequestIdentity;
       readonly remembered: CommandResult | undefined;
     },
-  ): AppliedResult {
+  ): Steps<AppliedResult> {
     const { store, version, locks } = this.#commit;
     const { name } = command.attempt;
     const result: AppliedResult = remembered === undefined
-      ? applyCommand(command, this.#commit)
+      ? yield* stepsOf(applyCommand(command, this.#commit))
       : { outcome: "decided", isOwn: false, result: remembered };
-    locks.remove(name, { store, version });
+    yield* locks.remove(name, { store, version });
     if (result.outcome === "decided" && result.isOwn) {
       this.#memory.remember(treeKey, request, { version, result: result.result, attempt: name });
     }
     return result;
   }
 
-  #evaluate(command: DecodedCommand["command"]): AppliedResult {
+  *#evaluate(command: DecodedCommand["command"]): Steps<AppliedResult> {
     const { locks } = this.#commit;
     const isStep = command.kind === "prepare" || command.kind === "settle";
     if (locks.size > 0 && !isStep && locks.isBlocked(footprint(command))) {
       return { outcome: "blocked" };
     }
-    const result = applyCommand(command, this.#commit);
+    const work = applyCommand(command, this.#commit);
+    const result = isSteps(work) ? yield* work : work;
     if (result.outcome === "condition_failed" || result.outcome === "check_failed") {
       this.#counted.push("conflict");
     }

@@ -19,6 +19,7 @@ import {
   ByteReader,
   type ByteWriter,
   invariant,
+  type Steps,
   UnknownFormatError,
 } from "../../storage/env/mod.ts";
 import type { AppliedResult, CommandResult } from "./command_result.ts";
@@ -150,8 +151,11 @@ export function freesRoom(command: AnyCommand, touched: Footprint): boolean {
   return kindOf(command).freesRoom === true || touched.range !== undefined;
 }
 
-/** Applies a command. */
-export function applyCommand(command: DecodedCommand["command"], commit: Commit): AppliedResult {
+/** Applies a command, or returns the steps that do. */
+export function applyCommand(
+  command: DecodedCommand["command"],
+  commit: Commit,
+): AppliedResult | Steps<AppliedResult> {
   return kindOf(command).apply(command, commit);
 }
 

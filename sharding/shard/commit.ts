@@ -11,7 +11,13 @@
  *
  * @module
  */
-import { invariant, latin1Bytes } from "../../storage/env/mod.ts";
+import {
+  invariant,
+  latin1Bytes,
+  mapInSteps,
+  StepMeter,
+  type Steps,
+} from "../../storage/env/mod.ts";
 import {
   type Catalog,
   claimSpace,
@@ -51,6 +57,8 @@ import { encodeTombstone, TombstoneCause, valueExpiry, withLaterExpiry } from ".
 
 const noBytes = new Uint8Array(0);
 const tombstonesKeptMax = 64;
+/** The work for a key under an index or a link depends on its old value too. It counts as a whole step. */
+const unknownSizeBytes = Infinity;
 
 /** Effects that a command would have at the version of its commit. */
 export interface Effects {
@@ -79,6 +87,8 @@ export class Commit {
   readonly store: ReplicaStore;
   /** Those of the replica. */
   readonly locks: Locks;
+  /** Counts the work since the last step. Reads and writes of values add to it. */
+  readonly meter: StepMeter = new StepMeter();
   /** Set if there may be other shards. */
   isShared = false;
   version = 0;
@@ -147,13 +157,18 @@ export class Commit {
   }
 
   /** Gives claims their new owners, by name. One without an owner goes. */
-  claim(owners: ReadonlyMap<string, string>, version: number): void {
-    for (const [name, owner] of owners) this.#claim(name, latin1Bytes(owner), version);
+  *claim(owners: ReadonlyMap<string, string>, version: number): Steps {
+    for (const [name, owner] of owners) {
+      this.#claim(name, latin1Bytes(owner), version);
+      if (this.meter.isDue()) yield;
+    }
   }
 
   /** Returns the value of a key before the commit. */
   get(key: string): StoreValue | undefined {
-    return this.store.get(treeKeyOf(key), this.version);
+    const found = this.store.get(treeKeyOf(key), this.version);
+    this.meter.add(found?.bytes.length ?? 0);
+    return found;
   }
 
   /** Announces that `changeCount` changes follow, at least one. */
@@ -199,97 +214,110 @@ export class Commit {
   }
 
   /** Writes the effects of a client's command, unless links forbid them. Returns its answer. */
-  end(effects: Effects): CommandResult {
+  *end(effects: Effects): Steps<CommandResult> {
     const refusal = this.refusalOf(effects);
-    if (refusal === undefined) this.take(effects);
+    if (refusal === undefined) yield* this.take(effects);
     return refusal ?? effects.result;
   }
 
   /** Writes the effects of a command. */
-  take({ writes, intents, changes, entries }: Effects): void {
+  *take({ writes, intents, changes, entries }: Effects): Steps {
     const { links, store, version, writer } = this;
-    if (links === undefined) return this.write(writes);
+    if (links === undefined) return yield* this.write(writes);
     const context = { links, store, version, writer };
     const all: TreeWrite[] = [...entries ?? []];
     for (const [key, envelope] of writes) {
       all.push(...localWrites({ key, envelope, intent: intents?.get(key) }, context));
+      yield;
     }
     for (const [key, bytes] of changes ?? []) {
       all.push(...changeWrites(key, decodeLinkChange(bytes), context));
+      yield;
     }
-    this.writeTree(all);
+    yield* this.writeTree(all);
   }
 
   /** Writes keys and entries of links as they are, in a commit of these changes alone. */
-  writeTree(writes: readonly TreeWrite[]): void {
+  *writeTree(writes: readonly TreeWrite[]): Steps {
     if (writes.length > 0) this.begin(writes.length);
     for (const write of writes) {
       if ("entry" in write) this.#writeEntry(write, this.version, this.#changes);
       else if (write.envelope === undefined) this.remove(write.key, write.writer);
       else this.set(write.key, write.envelope);
+      if (this.meter.isDue()) yield;
     }
   }
 
   /** Gives keys new envelopes, and removes those without one. */
-  write(writes: ReadonlyMap<string, Uint8Array | undefined>): void {
+  *write(writes: ReadonlyMap<string, Uint8Array | undefined>): Steps {
     if (writes.size === 0) return;
     this.begin(writes.size);
     for (const [key, envelope] of writes) {
       if (envelope === undefined) this.remove(key);
       else this.set(key, envelope);
+      if (this.meter.isDue()) yield;
     }
   }
 
   /** Writes what an attempt has prepared, at the version at which another shard has committed it. */
-  settle(
+  *settle(
     { attempt, writes: all }: {
       readonly attempt: LockingAttempt;
       readonly writes: readonly LockedKey[];
     },
     version: number,
-  ): void {
+  ): Steps {
     invariant(version > attempt.version, () => `${version} commits ${attempt.version}, of before`);
     if (attempt.declaration !== undefined) return this.declare(attempt.declaration, version);
     const { store } = this;
     for (const { key, kind, envelope = noBytes } of all) {
       if (kind === LockKind.claim) this.#claim(key, envelope, version);
+      if (this.meter.isDue()) yield;
     }
     // A range has no key that has expired since the prepare.
-    const writes = attempt.range === undefined
+    const live = attempt.range &&
+      (yield* mapInSteps(
+        all,
+        ({ key }) => store.get(treeKeyOf(key), version)?.bytes.length,
+        (sizeBytes = 0) => sizeBytes,
+      ));
+    const writes = live === undefined
       ? all.filter(({ kind }) => kind !== LockKind.claim)
-      : all.filter(({ key }) => store.get(treeKeyOf(key), version) !== undefined);
+      : all.filter((_, at) => live[at] !== undefined);
     const { writer } = attempt;
     const { links } = this;
     const context = links && { links, store, version, writer };
     const prepared = stampOf(attempt.version);
-    const settled = writes.flatMap(({ key: locked, kind, envelope = noBytes, intent }) => {
-      if (kind === LockKind.link) {
-        invariant(context !== undefined, "A cluster that joins keys has settings of links");
-        return changeWrites(locked, decodeLinkChange(envelope), context);
-      }
-      // Only a key of this attempt can end in the version at which it was prepared.
-      const key = locked.endsWith(prepared)
-        ? stampedKey(locked.slice(0, -prepared.length), version)
-        : locked;
-      const value = kind === LockKind.setForTime
-        ? withLaterExpiry(envelope, version - attempt.version)
-        : envelope;
-      const write = { key, envelope: kind === LockKind.delete ? undefined : value, intent };
-      return context === undefined ? write : localWrites(write, context);
-    });
-    if (settled.length > 0) this.#writeLate(settled, { version, writer });
+    const settled =
+      (yield* mapInSteps(writes, ({ key: locked, kind, envelope = noBytes, intent }) => {
+        if (kind === LockKind.link) {
+          invariant(context !== undefined, "A cluster that joins keys has settings of links");
+          return changeWrites(locked, decodeLinkChange(envelope), context);
+        }
+        // Only a key of this attempt can end in the version at which it was prepared.
+        const key = locked.endsWith(prepared)
+          ? stampedKey(locked.slice(0, -prepared.length), version)
+          : locked;
+        const value = kind === LockKind.setForTime
+          ? withLaterExpiry(envelope, version - attempt.version)
+          : envelope;
+        const write = { key, envelope: kind === LockKind.delete ? undefined : value, intent };
+        return context === undefined ? write : localWrites(write, context);
+      }, (_, { envelope = noBytes }) => links ? unknownSizeBytes : envelope.length)).flat();
+    if (settled.length > 0) yield* this.#writeLate(settled, { version, writer });
   }
 
-  #writeLate(
+  *#writeLate(
     writes: readonly TreeWrite[],
     { version, writer }: { readonly version: number; readonly writer: string },
-  ): void {
+  ): Steps {
     const { store } = this;
     this.following = undefined;
     // It may lie before that of the last record.
     this.#lateChanges.discard();
     this.#lateChanges.begin(version, { writer, changeCount: writes.length });
     for (const write of writes) {
+      if (this.meter.isDue()) yield;
       if ("entry" in write) {
         this.#writeEntry(write, version, this.#lateChanges);
         continue;
@@ -321,9 +349,12 @@ export class Commit {
   }
 
   /** Removes tree keys, in a commit of these changes alone. */
-  removeAll(treeKeys: readonly string[]): void {
+  *removeAll(treeKeys: readonly string[]): Steps {
     if (treeKeys.length > 0) this.begin(treeKeys.length);
-    for (const treeKey of treeKeys) this.#bury(treeKey);
+    for (const treeKey of treeKeys) {
+      this.#bury(treeKey);
+      if (this.meter.isDue()) yield;
+    }
   }
 
   /** Returns the result of a command that has succeeded. */
@@ -345,7 +376,9 @@ export class Commit {
   /** Changes the entries of a key that is about to be written. */
   #index(key: string, envelope: Uint8Array | undefined, version: number): void {
     const { catalog } = this.horizons;
+    this.meter.add(envelope?.length ?? 0);
     if (catalog === undefined) return;
+    if (catalog.indexes.length > 0) this.meter.add(unknownSizeBytes);
     this.catalog = indexWrite(this.store, catalog, { key, envelope, version });
   }
 

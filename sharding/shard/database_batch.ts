@@ -50,6 +50,11 @@ const firstMsMax = 10_000;
 const readCountPerTurn = 256;
 const readCountAtOnce = 64;
 
+/** Operations start in time slices. The clock is read before each large one, and after a few small ones. */
+const sliceMsMax = 10;
+const smallSizeBytes = 16_384;
+const startCountPerCheck = 8;
+
 /** Dependencies of {@linkcode runBatch}. */
 export interface BatchTarget extends Pick<Database, "get"> {
   readonly clock: Clock;
@@ -103,7 +108,7 @@ async function runPlain(
   const readOptions = { deadlineMs: options.deadlineMs };
   await readEarly(early, { operations, results, target, ...readOptions });
   const run = (index: number) => runOne(operations[index], options, target);
-  await runInOrder(late, operations, { results, run });
+  await runInOrder(late, operations, { results, run, clock: target.clock });
   return complete(results);
 }
 
@@ -132,7 +137,7 @@ async function runRemembered(
   if (isRefused) return operations.map(() => first);
   const results: Results = new Array(operations.length);
   const others = operations.map((_, index) => index).slice(1);
-  await runInOrder(others, operations, { results, run });
+  await runInOrder(others, operations, { results, run, clock: target.clock });
   results[0] = await running;
   return complete(results);
 }
@@ -191,12 +196,14 @@ async function readOne(
 async function runInOrder(
   indexes: readonly number[],
   operations: readonly BatchOperation[],
-  target: { results: Results; run(index: number): Promise<BatchOperationResult> },
+  target: { results: Results; clock: Clock; run(index: number): Promise<BatchOperationResult> },
 ): Promise<void> {
   const pending: { readonly settled: Promise<void>; readonly sizeBytes: number }[] = [];
   let oldest = 0;
   let sizeBytesInFlight = 0;
   let readSizeBytes = 0;
+  const { clock } = target;
+  let sliceEndMs = clock.monotonicMs() + sliceMsMax;
   for (const index of indexes) {
     const operation = operations[index];
     const sizeBytes = operation.op === "set"
@@ -211,6 +218,14 @@ async function runInOrder(
       await pending[oldest].settled;
       sizeBytesInFlight -= pending[oldest].sizeBytes;
       oldest++;
+    }
+    if (
+      (sizeBytes > smallSizeBytes ||
+        pending.length % startCountPerCheck === startCountPerCheck - 1) &&
+      clock.monotonicMs() >= sliceEndMs
+    ) {
+      await clock.yield();
+      sliceEndMs = clock.monotonicMs() + sliceMsMax;
     }
     if (operation.op === "get" && readSizeBytes > readsSizeBytesMax) {
       target.results[index] = { kind: "failed", error: answerFull() };

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { type Clock, finishSteps, runSteps, StepMeter, type Steps } from "../../storage/env/mod.ts";
 import {
   type Catalog,
   claimSpace,
@@ -43,6 +44,10 @@ export interface Footprint {
   /** Old value that is read: the one that `key` had at `version`. */
   readonly past?: { readonly key: string; readonly version: number };
 }
+
+/** Keys that one step of a probe reads, each with a value of any size; and deleted keys that it skips. */
+const probedPerStep = 8;
+const skippedPerStep = 256;
 
 /** Keys of a footprint that has none. */
 export const noKeys: readonly string[] = [];
@@ -94,10 +99,58 @@ export function probe(
   for (const name of footprint.claims ?? noKeys) store.get(claimSpace + name, version);
   const writes = range === undefined || isDeclaration
     ? footprint.writes
-    : [...footprint.writes, ...probeRange(range, store, version)];
+    : [...footprint.writes, ...finishSteps(liveKeysOf(range, options)).map(userKeyOf)];
   const links = linksOf(catalog);
   if (links !== undefined) probeRecords(writes, footprint, { store, links, version });
   if (past !== undefined) probePast(past, store, version);
+}
+
+/** The replica that a command is probed on, and the command's request. */
+interface ProbeTarget {
+  readonly replica: {
+    readonly store: ReadStore;
+    readonly newestVersion: number;
+    readonly catalog: Catalog;
+  };
+  readonly request: RequestIdentity | undefined;
+  readonly clock: Pick<Clock, "monotonicMs" | "yield">;
+}
+
+/** As `probe`, in time slices. Returns a promise only if it has to pause, which it never does for a single key. */
+export function probeInSlices(footprint: Footprint, target: ProbeTarget): void | Promise<void> {
+  const { reads, writes, range, isDeclaration } = footprint;
+  const isLarge = reads.length + writes.length > probedPerStep ||
+    (range !== undefined && !isDeclaration);
+  return isLarge
+    ? runSteps(probeInSteps(footprint, target), target.clock)
+    : probeNow(footprint, target);
+}
+
+function probeNow(footprint: Footprint, { replica, request }: ProbeTarget): void {
+  const { store, newestVersion: version, catalog } = replica;
+  probe(footprint, { request, store, version, catalog });
+}
+
+function* probeInSteps(footprint: Footprint, target: ProbeTarget): Steps {
+  const { reads, writes, range, claims = noKeys, states, past, isPlain } = footprint;
+  probeNow({ reads: reads.slice(0, 1), writes: writes.slice(0, 1), states, past, isPlain }, target);
+  const { store, newestVersion: version, catalog } = target.replica;
+  const found = range === undefined ? noKeys : yield* liveKeysOf(range, { store, version });
+  const written = linksOf(catalog) !== undefined
+    ? [...writes, ...found.map(userKeyOf)]
+    : catalog.indexes.length > 0
+    ? writes
+    : noKeys;
+  const rest = { ...target, request: undefined };
+  for (
+    let at = 0;
+    at < Math.max(reads.length, written.length, claims.length);
+    at += probedPerStep
+  ) {
+    const some = (keys: readonly string[]) => keys.slice(at, at + probedPerStep);
+    yield;
+    probeNow({ reads: some(reads), writes: some(written), claims: some(claims), isPlain }, rest);
+  }
 }
 
 function probeRecords(
@@ -115,24 +168,31 @@ function probeRecords(
   refusalOfKeys(writes, reading);
 }
 
-/** Returns the keys that it has met. */
-function probeRange(
+/** Returns the tree keys of a range that have a value, and one more than `keyCountMax` at most. */
+export function* liveKeysOf(
   range: Required<Footprint>["range"],
-  store: ReadStore,
-  version: number,
-): string[] {
+  { store, version }: { readonly store: ReadStore; readonly version: number },
+): Steps<string[]> {
   const { start, end } = treeRange(range);
-  const keys: string[] = [];
-  if (start >= end) return keys;
-  const cursor = store.cursor({ start, end, version });
+  const treeKeys: string[] = [];
+  if (start >= end) return treeKeys;
+  const meter = new StepMeter();
+  const cursor = store.cursor({ start, end, version, pauseAfterCount: skippedPerStep });
   try {
-    for (; cursor.isValid && keys.length <= range.keyCountMax; cursor.next()) {
-      keys.push(userKeyOf(cursor.key));
+    while ((cursor.isValid || cursor.isPaused) && treeKeys.length <= range.keyCountMax) {
+      if (cursor.isPaused) {
+        yield;
+        cursor.resume();
+      } else {
+        treeKeys.push(cursor.key);
+        if (meter.isDue(cursor.valueEnd - cursor.valueStart)) yield;
+        cursor.next();
+      }
     }
   } finally {
     cursor.close();
   }
-  return keys;
+  return treeKeys;
 }
 
 function probePast(

@@ -22,6 +22,7 @@
  *
  *  1. A key that is locked for writing is neither read as of then nor written by anybody else.
  *  2. The table in memory is that of the tree, after every entry.
+ *  3. While an entry is suspended, the table is the one from before that entry.
  *
  * @module
  */
@@ -30,6 +31,8 @@ import {
   ByteWriter,
   invariant,
   MalformedBytesError,
+  StepMeter,
+  type Steps,
   UnknownFormatError,
 } from "../../storage/env/mod.ts";
 import { EntryKind, lockSpace, StorageError, versionMax } from "../../storage/mod.ts";
@@ -92,15 +95,19 @@ const noBytes = new Uint8Array(0);
 
 /** The locks of one replica. */
 export class Locks {
-  readonly #attempts = new Map<string, Held>();
+  #attempts = new Map<string, Held>();
   /** Attempts that hold each key. */
-  readonly #holders = new Map<string, Held[]>();
+  #holders = new Map<string, Held[]>();
   /** Attempts that change the catalog. */
-  readonly #declaring = new Set<Held>();
+  #declaring = new Set<Held>();
   /** Callers that wait for an attempt to end. */
   #waiting: (() => void)[] = [];
   /** The tree could not be read. */
   #isUnread = false;
+  /** The attempts before the current entry, once it has changed them. */
+  #before: readonly Held[] | undefined;
+  /** The table that is not in use: the old one while the entry runs, the new one while it is suspended. */
+  #other: Locks | undefined;
 
   /** Number of attempts that hold something. */
   get size(): number {
@@ -130,6 +137,37 @@ export class Locks {
       if (hasWrites && version < oldest) oldest = version;
     }
     return oldest;
+  }
+
+  /** Shows the locks as they were before the current entry, until `resume`. */
+  suspend(): void {
+    if (this.#before !== undefined && this.#other === undefined) {
+      const other = this.#other = new Locks();
+      for (const attempt of this.#before) {
+        const held = other.#begin(attempt);
+        for (const [key, kind] of attempt.keys) other.#hold(held, key, kind);
+      }
+    }
+    this.#swap();
+  }
+
+  resume(): void {
+    this.#swap();
+  }
+
+  /** Makes the changes of the current entry final. */
+  endEntry(): void {
+    // Waiters that were woken during the entry have seen the old table.
+    if (this.#other !== undefined) this.tell();
+    this.#before = this.#other = undefined;
+  }
+
+  #swap(): void {
+    const other = this.#other;
+    if (other === undefined) return;
+    [this.#attempts, other.#attempts] = [other.#attempts, this.#attempts];
+    [this.#holders, other.#holders] = [other.#holders, this.#holders];
+    [this.#declaring, other.#declaring] = [other.#declaring, this.#declaring];
   }
 
   /** Reads the locks of a tree. If that fails, the next entry that is applied meets the damage. */
@@ -214,12 +252,14 @@ export class Locks {
   }
 
   /** Gives keys to an attempt, at the version of the commit. */
-  add(
+  *add(
     attempt: LockingAttempt,
     keys: readonly LockedKey[],
     { store, version }: { readonly store: ReplicaStore; readonly version: number },
-  ): void {
+  ): Steps {
+    const meter = new StepMeter();
     invariant(!this.#attempts.has(attempt.name), "An attempt prepares a shard once");
+    this.#before ??= [...this.#attempts.values()];
     // The id may be a part of the entry, whose bytes are not to be kept.
     const requestId = attempt.requestId.slice();
     const held = this.#begin({ ...attempt, requestId });
@@ -237,14 +277,18 @@ export class Locks {
       out.bytes(envelope);
       write(lockSpace + attempt.name + key);
       this.#hold(held, key, kind);
+      if (meter.isDue(envelope.length)) yield;
     }
   }
 
   /** Returns the attempt of a name and what it writes; undefined if it holds nothing here. */
-  find(
+  *find(
     name: string,
     { store, version }: { readonly store: ReadStore; readonly version: number },
-  ): { readonly attempt: LockingAttempt; readonly writes: readonly LockedKey[] } | undefined {
+  ): Steps<
+    { readonly attempt: LockingAttempt; readonly writes: readonly LockedKey[] } | undefined
+  > {
+    const meter = new StepMeter();
     const held = this.#attempts.get(name);
     if (held === undefined) return undefined;
     const writes: LockedKey[] = [];
@@ -255,21 +299,25 @@ export class Locks {
       const reader = new ByteReader(found.bytes);
       const intended = reader.u8() >= intentFlag && { intent: decodeIntent(reader) };
       writes.push({ key, kind, ...intended, envelope: reader.bytes(reader.remaining) });
+      if (meter.isDue(found.bytes.length)) yield;
     }
     return { attempt: held, writes };
   }
 
   /** Lets an attempt go. Does nothing if it holds nothing here. */
-  remove(
+  *remove(
     name: string,
     { store, version }: { readonly store: ReplicaStore; readonly version: number },
-  ): void {
+  ): Steps {
+    const meter = new StepMeter();
     const held = this.#attempts.get(name);
     if (held === undefined) return;
+    this.#before ??= [...this.#attempts.values()];
     this.#attempts.delete(name);
     this.#declaring.delete(held);
     for (const key of ["", ...held.keys.keys()]) {
       store.write(lockSpace + name + key, version, EntryKind.tombstone, noBytes, 0, 0);
+      if (meter.isDue()) yield;
     }
     for (const key of held.keys.keys()) {
       const others = this.#holders.get(key)?.filter((other) => other !== held) ?? [];

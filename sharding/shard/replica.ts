@@ -23,6 +23,7 @@
  *     that is sealed and not applied.
  *  6. A hold that an applied horizon has passed is ended: on a follower the horizons are another's.
  *  7. An entry that meets damaged bytes leaves no write behind. Applied again, it must not read its own.
+ *  8. Between two slices of an entry, readers see the tree, the locks and the versions as they were before it.
  *
  * @module
  */
@@ -33,7 +34,7 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../consensus/mod.ts";
-import { invariant } from "../../storage/env/mod.ts";
+import { finishSteps, invariant, type Steps } from "../../storage/env/mod.ts";
 import {
   type AppliedState,
   type Catalog,
@@ -85,6 +86,8 @@ export type ReplicaEngine =
     | "durableIndex"
     | "commit"
     | "retract"
+    | "suspend"
+    | "resume"
     | "hold"
     | "holders"
     | "endHold"
@@ -423,6 +426,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   apply(entry: CommittedEntry): AppliedResult[] {
+    return finishSteps(this.applyInSlices(entry, () => false));
+  }
+
+  *applyInSlices(entry: CommittedEntry, isSliceOver: () => boolean): Steps<AppliedResult[]> {
     const before = this.#engine.applied;
     invariant(entry.index === before.index + 1, () => `${entry.index} follows ${before.index}`);
     const header = readEntryHeader(entry.payload);
@@ -435,8 +442,9 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
         (header.watermark === 0 && this.#tenure.pieceCount > 0),
       () => `The watermark falls from ${before.horizons.userVersion} to ${header.watermark}`,
     );
-    const changes: AppliedChange[] | undefined = this.#observer?.wantsChanges ? [] : undefined;
-    const applied = this.#applyWhole(entry.payload, {
+    // A watch may begin between two slices.
+    const changes: AppliedChange[] = [];
+    const steps = this.#applier.applyInSteps(entry.payload, {
       base: header.base,
       horizons: before.horizons,
       abandoned: this.#abandoned,
@@ -444,6 +452,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
       tenure: this.#tenure,
       changes,
     });
+    const applied = yield* this.#applyWhole(steps, isSliceOver);
     this.#versions.applied(header.windowEnd);
     const { abandoned, following, tenure } = applied;
     this.#tenure = tenure;
@@ -469,7 +478,10 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     if (!this.isLeading || isCut) this.#endPassedHolds(state.horizons);
     // Imports come without changes.
     if (hasBegun) this.#observer?.restored();
-    this.#observer?.applied({ changes: changes ?? noChanges, earliestDue: applied.earliestDue });
+    this.#observer?.applied({
+      changes: this.#observer.wantsChanges ? changes : noChanges,
+      earliestDue: applied.earliestDue,
+    });
     return applied.results;
   }
 
@@ -546,18 +558,44 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
   }
 
   /** Applies the commands of an entry, or none of them. @throws {StorageError} `corruption` */
-  #applyWhole(...entry: Parameters<Applier["apply"]>): ReturnType<Applier["apply"]> {
+  *#applyWhole(steps: Steps<AppliedEntry>, isSliceOver: () => boolean): Steps<AppliedEntry> {
     try {
-      return this.#applier.apply(...entry);
+      for (;;) {
+        const step = steps.next();
+        if (step.done) return step.value;
+        if (isSliceOver()) yield* this.#suspend(steps);
+      }
     } catch (error) {
       const isUnread = isCorruption(error) ||
         (error instanceof StorageError && error.code === "io");
       if (!isUnread) throw error;
-      this.#engine.retract();
-      this.#reloadLocks();
+      this.#rollBack();
       // A disk may fail for a moment only. If not, `Repair` finds that applying stands still.
       if (isCorruption(error)) this.#observer?.damaged(error);
       throw new StorageError("corruption", error.message, { cause: error });
+    }
+  }
+
+  #rollBack(): void {
+    this.#engine.retract();
+    this.#reloadLocks();
+  }
+
+  /** Hides a partly applied entry for one pause. Rolls it back if the caller does not continue. */
+  *#suspend(steps: Steps<unknown>): Steps {
+    let isContinued = false;
+    this.#engine.suspend();
+    this.locks.suspend();
+    try {
+      yield;
+      isContinued = true;
+    } finally {
+      this.#engine.resume();
+      this.locks.resume();
+      if (!isContinued) {
+        steps.return(undefined);
+        this.#rollBack();
+      }
     }
   }
 

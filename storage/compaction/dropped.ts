@@ -76,7 +76,8 @@ export class DroppedEntries {
     const keeperOf = (drop: Drop) =>
       tables.find(({ meta }) => memory.mayHave(meta, drop, horizons));
     const spent = new Set(passed.filter((drop) => keeperOf(drop) === undefined));
-    if (spent.size > 0) memtables.forget(spent);
+    // A suspended entry has its own list of drops. The next call forgets them.
+    if (spent.size > 0 && !memtables.isSuspended) memtables.forget(spent);
     const lingering = passed.filter((drop) => !spent.has(drop));
     if (lingering.length <= lingeringCountMax) return undefined;
     const keeper = keeperOf(

@@ -41,7 +41,7 @@ export const buggifyPoints = [
   "snapshot_refused",
   /** A group falls asleep as early as it may. */
   "sleep_early",
-  /** Other work runs between two entries that are applied. */
+  /** Other work runs between two entries that are applied, or between two steps of one (`steps.ts`). */
   "apply_interrupted",
   /** Other work runs in the middle of a range read. */
   "walk_interrupted",

@@ -52,3 +52,12 @@ export {
 export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logger.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
 export { secureRandom } from "./random_system.ts";
+export {
+  finishSteps,
+  isSteps,
+  mapInSteps,
+  runSteps,
+  StepMeter,
+  type Steps,
+  stepsOf,
+} from "./steps.ts";

@@ -251,8 +251,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...steps,
     name: "the commit of a transaction shares its change record with earlier ones",
-    find: "      commit.cutRecord();\n      commit.take(effects);",
-    replace: "      commit.take(effects);",
+    find: "      commit.cutRecord();\n      yield* commit.take(effects);",
+    replace: "      yield* commit.take(effects);",
     tests: ["tests/sharding/router/router_test.ts"],
   },
   {

@@ -46,6 +46,12 @@ export class ModelEngine extends ModelStore implements ReplicaEngine {
     this.late = [];
   }
 
+  suspend(): void {
+    throw new Error("The model cannot hide an entry: use a real engine");
+  }
+
+  resume(): void {}
+
   retract(): void {
     this.drops = dropsOf(this.applied.horizons);
     const { lastVersion } = this.applied;

@@ -27,6 +27,7 @@ import {
   type ByteWriter,
   invariant,
   latin1Bytes,
+  type Steps,
 } from "../../../storage/env/mod.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
@@ -118,22 +119,25 @@ export const prepare: CommandKind<Prepare, Prepare<LoggedPart>> = {
     part: decodePart(reader),
   }),
   footprint: ({ part }) => footprintOf(part),
-  apply({ attempt, part }, commit) {
+  *apply({ attempt, part }, commit) {
     const { store, version, locks, writer } = commit;
     const touched = partFootprint(part);
     if (locks.isBlocked(touched, attempt.name)) return blocked;
-    const effects = evaluatePart(part, commit);
+    const effects = yield* evaluatePart(part, commit);
     if (effects.notes !== undefined) return unclaimed(effects.notes);
-    const keys = lockedKeys(touched, effects, commit);
+    const keys = yield* lockedKeys(touched, effects, commit);
     if (locks.has(attempt.name) || !locks.hasRoom(keys.length)) return blocked;
     const declared = part.kind === "declare" && { declaration: part.declaration };
     const locking = { ...attempt, version, writer, range: touched.range, ...declared };
-    locks.add(locking, keys, { store, version });
+    yield* locks.add(locking, keys, { store, version });
     // Home answers for all shards. Others may not have settled the declarations before this one.
     if (declared) return { outcome: "prepared", result: commit.committed(), validUntil: Infinity };
     const { result, writes } = effects;
     // A deletion of a range has counted the keys that it deletes.
-    const dues = expiriesOf(touched.range === undefined ? touched.reads : writes.keys(), commit);
+    const dues = yield* expiriesOf(
+      touched.range === undefined ? touched.reads : writes.keys(),
+      commit,
+    );
     if (outlastsExpiry(part) && result.outcome === "committed" && dues.length > 0) {
       return { outcome: "prepared", result: { ...result, numbers: dues }, validUntil: Infinity };
     }
@@ -161,7 +165,7 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
     return { kind: "decide", attempt, validUntil, others, places, part: decodePart(reader) };
   },
   footprint: ({ part }) => footprintOf(part),
-  apply({ attempt, validUntil, others, places, part }, commit) {
+  *apply({ attempt, validUntil, others, places, part }, commit) {
     const { version, locks } = commit;
     const touched = partFootprint(part);
     if (locks.isBlocked(touched, attempt.name) || version >= validUntil) return blocked;
@@ -169,7 +173,7 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
     const isPreparedLater = ({ result }: PartAnswer) =>
       result.outcome === "committed" && result.version >= version;
     if (others.some(isPreparedLater)) return blocked;
-    const effects = evaluatePart(part, commit);
+    const effects = yield* evaluatePart(part, commit);
     if (effects.notes !== undefined) return unclaimed(effects.notes);
     const keyCountMax = touched.range?.keyCountMax ?? Infinity;
     const answers = outlastsExpiry(part) ? others.map((one) => countedAt(one, version)) : others;
@@ -181,10 +185,10 @@ export const decide: CommandKind<Decide, Decide<LoggedPart>> = {
       return { outcome: "unclaimed", notes: [], failure: result.failure };
     }
     if (result.outcome === "committed") {
-      if (effects.owners !== undefined) commit.claim(effects.owners, version);
+      if (effects.owners !== undefined) yield* commit.claim(effects.owners, version);
       // The other shards have change records of this version. It must not lie inside one with other commits.
       commit.cutRecord();
-      commit.take(effects);
+      yield* commit.take(effects);
       if (part.kind === "declare") commit.declare(part.declaration, version);
       commit.cutRecord();
     }
@@ -207,12 +211,14 @@ export const settle: CommandKind<Settle> = {
     return { kind: "settle", name, version };
   },
   footprint: () => ({ reads: noKeys, writes: noKeys }),
-  apply({ name, version }, commit) {
+  *apply({ name, version }, commit) {
     const { store, locks } = commit;
-    const found = locks.find(name, { store, version: commit.version });
+    const found = yield* locks.find(name, { store, version: commit.version });
     // A prepare that has come twice may hold keys again, behind the commit. Its values are written already.
-    if (found !== undefined && version > found.attempt.version) commit.settle(found, version);
-    locks.remove(name, { store, version: commit.version });
+    if (found !== undefined && version > found.attempt.version) {
+      yield* commit.settle(found, version);
+    }
+    yield* locks.remove(name, { store, version: commit.version });
     return commit.committed();
   },
 };
@@ -222,15 +228,16 @@ function footprintOf(part: LoggedPart | Uint8Array): Footprint {
 }
 
 /** Returns all keys of a part, with what it is to write once it commits. */
-function lockedKeys(
+function* lockedKeys(
   { reads, writes }: Footprint,
   { writes: effects, owners, intents, changes = [] }: PartEffects,
   commit: Commit,
-): LockedKey[] {
+): Steps<LockedKey[]> {
   const keys = new Map<string, LockedKey>();
   const read = new Set(reads);
   for (const key of [...reads, ...writes]) keys.set(key, { key, kind: LockKind.read });
   for (const [key, envelope] of effects) {
+    if (commit.meter.isDue()) yield;
     if (envelope === undefined) {
       keys.set(key, { key, kind: LockKind.delete });
       continue;
@@ -252,12 +259,13 @@ function lockedKeys(
 }
 
 /** Returns the versions at which some values expire. */
-function expiriesOf(keys: Iterable<string>, { store, version }: Commit): number[] {
+function* expiriesOf(keys: Iterable<string>, { store, version, meter }: Commit): Steps<number[]> {
   const dues: number[] = [];
   for (const key of keys) {
     const found = store.get(treeKeyOf(key), version);
     const due = found === undefined ? Infinity : valueExpiry(found.bytes, 0, found.bytes.length);
     if (due !== Infinity) dues.push(due);
+    if (meter.isDue(found?.bytes.length)) yield;
   }
   return dues;
 }

@@ -59,7 +59,7 @@ export const build: CommandKind<Build> = {
 
   footprint: () => ({ reads: noKeys, writes: noKeys }),
 
-  apply(step, commit) {
+  *apply(step, commit) {
     const { store, version, locks, catalog } = commit;
     const index = indexOfVersion(catalog, step.indexVersion);
     if (index?.position !== step.position || !isBeingBuilt(index)) return commit.committed();
@@ -78,6 +78,7 @@ export const build: CommandKind<Build> = {
         const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
         sizeBytes += envelope.length;
         arrayFields |= indexValue(store, index, { key, envelope, version });
+        yield;
       }
     } finally {
       cursor.close();

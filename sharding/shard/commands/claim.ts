@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { type Steps } from "../../../storage/env/mod.ts";
 import type { AppliedResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { noKeys } from "../footprint.ts";
@@ -40,33 +41,38 @@ export const claim: CommandKind<Claim> = {
 
   footprint: ({ notes }) => ({ reads: noKeys, writes: notes.map(lockedKeyOf) }),
 
-  apply: ({ notes }, commit) => takeClaims(new Map(), commit, notes) ?? commit.committed(),
+  *apply({ notes }, commit) {
+    return (yield* takeClaims(new Map(), commit, notes)) ?? commit.committed();
+  },
 };
 
 /**
  * Takes the claims of writes that follow at once. Returns the answer if they must not: a refusal, or `unclaimed` if
  * it takes a transaction over shards.
  */
-export function takeClaims(
+export function* takeClaims(
   writes: Effects["writes"],
   commit: Commit,
   wanted: readonly ClaimNote[] = [],
-): AppliedResult | undefined {
-  const judge = new ClaimJudge(writes, commit);
+): Steps<AppliedResult | undefined> {
+  const judge = yield* ClaimJudge.of(writes, commit);
   const notes = [...wanted, ...judge.needs];
   if (notes.length === 0) return undefined;
   if (commit.isShared) return unclaimed(notes);
   const plan = new ClaimPlan();
   plan.amend(notes);
+  yield;
   // Nothing changes meanwhile: one round finds the owners, and one more those that keep their values.
-  let verdict = judge.judge(plan.checks);
-  for (; verdict.outcome === "unclaimed"; verdict = judge.judge(plan.checks)) {
+  let verdict = yield* judge.judge(plan.checks);
+  for (; verdict.outcome === "unclaimed"; verdict = yield* judge.judge(plan.checks)) {
     plan.amend(verdict.notes);
   }
-  if (verdict.outcome === "claimed") return void commit.claim(verdict.owners, commit.version);
+  if (verdict.outcome === "claimed") {
+    return void (yield* commit.claim(verdict.owners, commit.version));
+  }
   if (verdict.outcome === "invalid" || verdict.failure === undefined) return verdict;
   commit.declare(verdict.failure, commit.version);
-  return takeClaims(writes, commit, wanted);
+  return yield* takeClaims(writes, commit, wanted);
 }
 
 /** Returns the answer of a shard that has notes for the coordinator. That gives up before there are too many. */

@@ -8,10 +8,11 @@
  *
  * @module
  */
-import { MalformedBytesError } from "../../../storage/env/mod.ts";
+import { MalformedBytesError, type Steps } from "../../../storage/env/mod.ts";
 import { userSpace } from "../../../storage/mod.ts";
+import type { CommandResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
-import { noKeys } from "../footprint.ts";
+import { liveKeysOf, noKeys } from "../footprint.ts";
 import { overloadOf } from "../index/load.ts";
 import { decodeUserKey, type KeyRange, treeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
 import {
@@ -74,7 +75,7 @@ export const deletion: CommandKind<Delete> = {
 /** A deletion of a range in the log. */
 export type LoggedRangeDeletion = DeleteRange;
 
-export const rangeDeletion: CommandKind<DeleteRange> & Evaluating<DeleteRange> = {
+export const rangeDeletion: CommandKind<DeleteRange> & Evaluating<DeleteRange, Steps<Effects>> = {
   code: 3,
   freesRoom: true,
 
@@ -105,51 +106,35 @@ export const rangeDeletion: CommandKind<DeleteRange> & Evaluating<DeleteRange> =
     range: { ...range, keyCountMax },
   }),
 
-  evaluate({ range, keyCountMax }, commit) {
-    const treeKeys = keysOf(range, keyCountMax, commit);
-    const limit = limitOf(treeKeys, keyCountMax, commit);
+  *evaluate({ range, keyCountMax }, commit) {
+    const treeKeys = yield* liveKeysOf({ ...range, keyCountMax }, commit);
+    const limit = yield* limitOf(treeKeys, keyCountMax, commit);
     return treeKeys.length > limit
       ? { result: { outcome: "too_many_keys", limit }, writes: new Map() }
       : { result: commit.committed(treeKeys.length), writes: removalsOf(treeKeys) };
   },
 
-  apply({ range, keyCountMax }, commit) {
-    const treeKeys = keysOf(range, keyCountMax, commit);
-    const limit = limitOf(treeKeys, keyCountMax, commit);
+  *apply({ range, keyCountMax }, commit): Steps<CommandResult> {
+    const treeKeys = yield* liveKeysOf({ ...range, keyCountMax }, commit);
+    const limit = yield* limitOf(treeKeys, keyCountMax, commit);
     if (treeKeys.length > limit) return { outcome: "too_many_keys", limit };
     if (commit.links !== undefined) {
-      return commit.end({
+      return yield* commit.end({
         result: commit.committed(treeKeys.length),
         writes: removalsOf(treeKeys),
       });
     }
-    commit.removeAll(treeKeys);
+    yield* commit.removeAll(treeKeys);
     return commit.committed(treeKeys.length);
   },
 };
 
 /** Returns the number of keys that may go at once: fewer if their entries in indexes are too much. */
-function limitOf(treeKeys: readonly string[], keyCountMax: number, commit: Commit): number {
+function* limitOf(treeKeys: readonly string[], keyCountMax: number, commit: Commit): Steps<number> {
   if (treeKeys.length > keyCountMax || commit.catalog.indexes.length === 0) return keyCountMax;
-  return overloadOf(removalsOf(treeKeys), commit)?.count ?? keyCountMax;
+  return (yield* overloadOf(removalsOf(treeKeys), commit))?.count ?? keyCountMax;
 }
 
 function removalsOf(treeKeys: readonly string[]): Effects["writes"] {
   return new Map(treeKeys.map((treeKey) => [userKeyOf(treeKey), undefined]));
-}
-
-/** Returns the tree keys of a range that have a value, and one more than `keyCountMax` at most. */
-function keysOf(range: KeyRange, keyCountMax: number, { store, version }: Commit): string[] {
-  const { start, end } = treeRange(range);
-  const treeKeys: string[] = [];
-  if (start >= end) return treeKeys;
-  const cursor = store.cursor({ start, end, version });
-  try {
-    for (; cursor.isValid && treeKeys.length <= keyCountMax; cursor.next()) {
-      treeKeys.push(cursor.key);
-    }
-  } finally {
-    cursor.close();
-  }
-  return treeKeys;
 }

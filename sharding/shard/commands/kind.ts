@@ -11,7 +11,12 @@
  *
  * @module
  */
-import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
+import {
+  type ByteReader,
+  type ByteWriter,
+  type Steps,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
 import type { AppliedResult, CommandResult } from "../command_result.ts";
 import type { Commit, Effects } from "../commit.ts";
 import type { Footprint } from "../footprint.ts";
@@ -56,17 +61,17 @@ export interface CommandKind<Asked, Logged = Asked> {
   footprint(command: Asked | Logged): Footprint;
   /**
    * Applies the command. State and command alone decide the outcome. Unless that is `committed`, no
-   * user key has changed.
+   * user key has changed. A command that may take long returns steps.
    */
-  apply(command: Logged, commit: Commit): AppliedResult;
+  apply(command: Logged, commit: Commit): AppliedResult | Steps<AppliedResult>;
 }
 
 export type { Effects };
 
 /** A kind of command that can be a part of a transaction over shards. */
-export interface Evaluating<Logged> {
+export interface Evaluating<Logged, Evaluated = Effects> {
   /** Returns what a command would do, without writing anything. */
-  evaluate(command: Logged, commit: Commit): Effects;
+  evaluate(command: Logged, commit: Commit): Evaluated;
 }
 
 /** Requirement on a key before a write of it. */

@@ -84,9 +84,9 @@ export const link: CommandKind<Link, Link<Uint8Array>> & Evaluating<Link<Uint8Ar
     return { result: commit.committed(), writes: noWrites, changes, entries };
   },
 
-  apply(command, commit) {
+  *apply(command, commit) {
     const effects = link.evaluate(command, commit);
-    commit.take(effects);
+    yield* commit.take(effects);
     return effects.result;
   },
 };

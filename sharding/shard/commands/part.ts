@@ -16,7 +16,13 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  MalformedBytesError,
+  type Steps,
+  stepsOf,
+} from "../../../storage/env/mod.ts";
 import { type CommandResult, decodeClientResult, encodeResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { type Footprint, hasKeys } from "../footprint.ts";
@@ -244,14 +250,15 @@ export function hasOnlyClaims(part: LoggedPart): boolean {
 }
 
 /** Evaluates a part without writing anything. */
-export function evaluatePart(part: LoggedPart, commit: Commit): PartEffects {
-  const effects = kindOf(part).evaluate(part, commit);
+export function* evaluatePart(part: LoggedPart, commit: Commit): Steps<PartEffects> {
+  const effects = yield* stepsOf(kindOf(part).evaluate(part, commit));
   const refusal = commit.refusalOf(effects);
   if (refusal !== undefined) return { result: refusal, writes: new Map() };
   const { claimChecks = [] } = part;
   const mayClaim = claimChecks.length > 0 || commit.hasUniqueIndex;
   if (!mayClaim || effects.result.outcome !== "committed") return effects;
-  const verdict = new ClaimJudge(effects.writes, commit).judge(claimChecks);
+  const judge = yield* ClaimJudge.of(effects.writes, commit);
+  const verdict = yield* judge.judge(claimChecks);
   if (verdict.outcome === "claimed") return { ...effects, owners: verdict.owners };
   if (verdict.outcome === "unclaimed") return { ...effects, notes: verdict.notes };
   return { result: verdict, writes: new Map() };
@@ -259,7 +266,7 @@ export function evaluatePart(part: LoggedPart, commit: Commit): PartEffects {
 
 interface PartKind {
   footprint(part: LoggedPart): Footprint;
-  evaluate(part: LoggedPart, commit: Commit): Effects;
+  evaluate(part: LoggedPart, commit: Commit): Effects | Steps<Effects>;
 }
 
 function kindOf({ kind }: LoggedPart): PartKind {

@@ -9,6 +9,9 @@
  *
  * @module
  */
+import { type Steps } from "../../../storage/env/mod.ts";
+import type { AppliedResult } from "../command_result.ts";
+import type { Commit } from "../commit.ts";
 import { noKeys } from "../footprint.ts";
 import { decodeUserKey } from "../key_codec.ts";
 import {
@@ -74,15 +77,19 @@ export const put: CommandKind<Put, Put<Uint8Array>> & Evaluating<Put<Uint8Array>
   apply(command, commit) {
     const refusal = unmetCondition(command, commit);
     if (refusal !== undefined) return refusal;
+    if (commit.hasUniqueIndex || commit.links !== undefined) return applyInSteps(command, commit);
     const { key, value } = command;
-    const unmet = commit.hasUniqueIndex && takeClaims(new Map([[key, value]]), commit);
-    if (unmet) return unmet;
-    if (commit.links !== undefined) {
-      commit.writer = valueWriter(value, 0, value.length);
-      return commit.end(put.evaluate(command, commit));
-    }
     commit.begin(1, valueWriter(value, 0, value.length));
     commit.set(key, settledEnvelope(value, commit.version));
     return commit.committed();
   },
 };
+
+/** Applies a put that may take claims or write the record of a link. */
+function* applyInSteps(command: Put<Uint8Array>, commit: Commit): Steps<AppliedResult> {
+  const { key, value } = command;
+  const unmet = commit.hasUniqueIndex && (yield* takeClaims(new Map([[key, value]]), commit));
+  if (unmet) return unmet;
+  commit.writer = valueWriter(value, 0, value.length);
+  return yield* commit.end(put.evaluate(command, commit));
+}

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { ByteWriter } from "../../../storage/env/mod.ts";
+import { ByteWriter, type Steps } from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import { decodeUserKey, treeKeyOf } from "../key_codec.ts";
 import { refusalOfKeys, treeWrites, without, writesOver } from "../link/change.ts";
@@ -56,7 +56,7 @@ export const resolve: CommandKind<Resolve> = {
 
   footprint: ({ key }) => ({ reads: [key], writes: [key] }),
 
-  apply(command, commit): CommandResult {
+  *apply(command, commit): Steps<CommandResult> {
     const { key, name, take } = command;
     const { store, links, version, writer, catalog } = commit;
     if (links === undefined) return { outcome: "no_value", key };
@@ -73,7 +73,7 @@ export const resolve: CommandKind<Resolve> = {
     const fewer = isRunning ? before.writes : without(before.writes, [lost], version);
     if (take === "shown" && !fewer.includes(lost)) {
       const outcome = { writes: fewer, isTold: true };
-      commit.writeTree(treeWrites(key, { before, outcome }, context));
+      yield* commit.writeTree(treeWrites(key, { before, outcome }, context));
       const numbers = before.shown && [before.shown.version];
       return { ...commit.committed(), ...numbers && { numbers } };
     }
@@ -91,7 +91,7 @@ export const resolve: CommandKind<Resolve> = {
       return { outcome: "invalid", key, reason };
     }
     const write = { key, envelope: taken && writtenBy(writer, taken), decided: [lost] };
-    commit.writeTree(
+    yield* commit.writeTree(
       writesOver({ ...before, writes: lost.isAmount ? fewer : before.writes }, write, context),
     );
     return commit.committed();

@@ -85,11 +85,11 @@ export const revert: CommandKind<Revert> & Evaluating<Revert> = {
     return { result: commit.committed(), writes: writes.set(key, out.view()) };
   },
 
-  apply(command, commit) {
+  *apply(command, commit) {
     const { result, writes } = revert.evaluate(command, commit);
-    const unmet = commit.hasUniqueIndex && takeClaims(writes, commit);
+    const unmet = commit.hasUniqueIndex && (yield* takeClaims(writes, commit));
     if (unmet) return unmet;
-    return commit.end({ result, writes });
+    return yield* commit.end({ result, writes });
   },
 };
 

@@ -16,7 +16,12 @@
  *
  * @module
  */
-import { UnknownFormatError } from "../../../storage/env/mod.ts";
+import {
+  finishSteps,
+  StepMeter,
+  type Steps,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import type { Commit } from "../commit.ts";
 import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "../index/load.ts";
@@ -75,7 +80,7 @@ export interface LoggedTransaction extends Transaction<Uint8Array> {
 
 export const transaction:
   & CommandKind<Transaction, LoggedTransaction>
-  & Evaluating<LoggedTransaction> = {
+  & Evaluating<LoggedTransaction, Steps<Effects>> = {
     code: 4,
 
     refusal({ mutations }, valueSizeBytesMax) {
@@ -130,26 +135,27 @@ export const transaction:
       writes: mutations.map(({ key }) => key),
     }),
 
-    evaluate(command, commit) {
+    *evaluate(command, commit) {
       const { store, version, request } = commit;
       const sizeBytesMax = request === undefined ? readsSizeBytesMax : rememberedReadsSizeBytesMax;
-      const answer = evaluateReads(command, { store, version, sizeBytesMax });
+      const answer = yield* evaluateReadsInSteps(command, { store, version, sizeBytesMax });
       if (answer.outcome !== "committed") return { result: answer, writes: noWrites };
       const overlay: Overlay = new Map();
       const numbers: number[] = [];
-      const refusal = evaluateMutations(command, { overlay, numbers }, commit);
+      const refusal = yield* evaluateMutations(command, { overlay, numbers }, commit);
       if (refusal !== undefined) return { result: refusal, writes: noWrites };
       // A delete of a key without a value would only be a tombstone to carry along.
       for (const [key, envelope] of overlay) {
         if (envelope === undefined && commit.get(key) === undefined) overlay.delete(key);
+        if (envelope === undefined && commit.meter.isDue()) yield;
       }
-      const key = overloadOf(overlay, commit)?.key;
+      const key = (yield* overloadOf(overlay, commit))?.key;
       if (key !== undefined) {
         const reason =
           `the old and new values under indexes, with their entries, come to more than ${loadBytesMax} bytes`;
         return { result: { outcome: "invalid", key, reason }, writes: noWrites };
       }
-      const merged = mergeOverloadOf(overlay, commit);
+      const merged = yield* mergeOverloadOf(overlay, commit);
       if (merged !== undefined) {
         const reason =
           `the old and new values under the policy merge come to more than ${mergedBytesMax} bytes`;
@@ -160,38 +166,46 @@ export const transaction:
       return { result, writes: overlay, intents: intentsOf(command.mutations) };
     },
 
-    apply(command, commit) {
-      const effects = transaction.evaluate(command, commit);
+    *apply(command, commit) {
+      const effects = yield* transaction.evaluate(command, commit);
       const { writes } = effects;
       // Claims are written at once, so a refusal has to come first.
       const unmet = commit.hasUniqueIndex &&
-        (commit.refusalOf(effects) ?? takeClaims(writes, commit));
+        (commit.refusalOf(effects) ?? (yield* takeClaims(writes, commit)));
       if (unmet) return unmet;
-      return commit.end(effects);
+      return yield* commit.end(effects);
     },
   };
 
 const noWrites: Effects["writes"] = new Map();
+
+/** As `evaluateReadsInSteps`, without a pause. */
+export function evaluateReads(...given: Parameters<typeof evaluateReadsInSteps>): CommandResult {
+  return finishSteps(evaluateReadsInSteps(...given));
+}
 
 /**
  * Evaluates checks and reads on the state as seen at `version`.
  *
  * @returns `committed` at that version with the values of the reads, or the check that failed.
  */
-export function evaluateReads(
+export function* evaluateReadsInSteps(
   { checks, reads }: Pick<Transaction, "checks" | "reads">,
   options: {
     readonly store: Pick<ReadStore, "get">;
     readonly version: number;
     readonly sizeBytesMax: number;
   },
-): CommandResult {
+): Steps<CommandResult> {
   const { store, version, sizeBytesMax } = options;
   const failedChecks: number[] = [];
-  checks.forEach((check, index) => {
-    const current = store.get(treeKeyOf(check.key), version)?.version ?? null;
+  const meter = new StepMeter();
+  for (const [index, check] of checks.entries()) {
+    const found = store.get(treeKeyOf(check.key), version);
+    const current = found?.version ?? null;
     if (current !== check.version) failedChecks.push(index);
-  });
+    if (meter.isDue(found?.bytes.length)) yield;
+  }
   if (failedChecks.length > 0) return { outcome: "check_failed", failedChecks };
   const values: (StoredValue | undefined)[] = [];
   let sizeBytes = 0;
@@ -203,6 +217,7 @@ export function evaluateReads(
       return { outcome: "invalid", key, reason };
     }
     values.push(found === undefined ? undefined : decodeValue(found.bytes, found.version));
+    if (meter.isDue(found?.bytes.length)) yield;
   }
   return { outcome: "committed", version, deletedCount: 0, reads: values };
 }
@@ -237,11 +252,11 @@ function stepOf(mutation: Mutation<Uint8Array>): Intent | undefined {
 type Overlay = Map<string, Uint8Array | undefined>;
 
 /** Fills the overlay and the numbers. Returns the answer if a mutation fails. */
-function evaluateMutations(
+function* evaluateMutations(
   { mutations, valueSizeBytesMax }: LoggedTransaction,
   { overlay, numbers }: { readonly overlay: Overlay; readonly numbers: number[] },
   commit: Commit,
-): CommandResult | undefined {
+): Steps<CommandResult | undefined> {
   const { version, writer } = commit;
   const context = { version, writer, valueSizeBytesMax, buffers: new AppendBuffers() };
   let sizeBytes = 0;
@@ -254,6 +269,7 @@ function evaluateMutations(
       : overlay.has(key)
       ? overlay.get(key)
       : commit.get(key)?.bytes;
+    if (commit.meter.isDue(current?.length)) yield;
     const outcome = evaluateMutation(mutation, current, context);
     sizeBytes -= overlay.get(key)?.length ?? 0;
     switch (outcome.kind) {

@@ -27,7 +27,13 @@
  */
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import {
+  finishSteps,
+  latin1Decode,
+  mapInSteps,
+  StepMeter,
+  type Steps,
+} from "../../../storage/env/mod.ts";
 import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
 import type { CommandResult } from "../command_result.ts";
 import { endOfBuild, isBuiltFor } from "../declarations.ts";
@@ -86,7 +92,7 @@ export function claimsOf(
   key: string,
   envelope: Uint8Array | undefined,
 ): Claims {
-  return named(heldOf(indexes, key, envelope));
+  return finishSteps(named(heldOf(indexes, key, envelope)));
 }
 
 /** The same for a value that is parsed. */
@@ -95,29 +101,42 @@ export function claimsIn(
   key: string,
   document: Document | undefined,
 ): Claims {
-  return named(heldIn(indexes, key, document));
+  return finishSteps(named(heldIn(indexes, key, document)));
 }
 
-function heldOf(indexes: readonly DeclaredIndex[], key: string, envelope?: Uint8Array): Held {
+function* heldOf(
+  indexes: readonly DeclaredIndex[],
+  key: string,
+  envelope?: Uint8Array,
+): Steps<Held> {
   if (envelope === undefined || !indexes.some((index) => isClaiming(index, key))) {
     return nothingHeld;
   }
-  return heldIn(indexes, key, documentIn(envelope));
+  yield;
+  return yield* heldIn(indexes, key, documentIn(envelope));
 }
 
-function heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Document): Held {
+function* heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Document): Steps<Held> {
+  const meter = new StepMeter();
   const held = new Map<string, DeclaredIndex>();
   for (const index of indexes.filter((one) => isClaiming(one, key))) {
     // The name must be known before the version of the commit.
     for (const value of valuesOf(fieldsOf(index)[0], withoutStamp(key), document)) {
       if (value !== null) held.set(`${index.version} ${typeof value} ${value}`, index);
+      if (meter.isDue()) yield;
     }
   }
   return held;
 }
 
-function named(held: Held): Claims {
-  return new Map([...held].map(([text, index]) => [nameOf(text), index]));
+function* named(held: Steps<Held>): Steps<Claims> {
+  const claims = new Map<string, DeclaredIndex>();
+  const meter = new StepMeter();
+  for (const [text, index] of yield* held) {
+    claims.set(nameOf(text), index);
+    if (meter.isDue()) yield;
+  }
+  return claims;
 }
 
 function nameOf(text: string): string {
@@ -133,18 +152,36 @@ export function ownerIn({ bytes, version }: StoreValue): string {
 export class ClaimJudge {
   readonly #writes: ReadonlyMap<string, Uint8Array | undefined>;
   readonly #state: ClaimState;
+  readonly #meter = new StepMeter();
   readonly #after = new Map<string, Claims>();
   /** The claims that the writes have to take. They end after the first that is too much for a commit. */
   readonly needs: ClaimNote[] = [];
 
-  constructor(writes: ReadonlyMap<string, Uint8Array | undefined>, state: ClaimState) {
+  private constructor(writes: ReadonlyMap<string, Uint8Array | undefined>, state: ClaimState) {
     this.#writes = writes;
     this.#state = state;
+  }
+
+  /** Returns a judge that knows the claims that the writes need. */
+  static *of(
+    writes: ReadonlyMap<string, Uint8Array | undefined>,
+    state: ClaimState,
+  ): Steps<ClaimJudge> {
+    const judge = new ClaimJudge(writes, state);
+    yield* judge.#findNeeds();
+    return judge;
+  }
+
+  *#findNeeds(): Steps {
+    const state = this.#state;
     const { indexes } = state.catalog;
-    for (const [key, envelope] of writes) {
-      const after = heldOf(indexes, key, envelope);
-      const before = after.size === 0 ? nothingHeld : heldOf(indexes, key, this.#before(key));
+    for (const [key, envelope] of this.#writes) {
+      const after = yield* heldOf(indexes, key, envelope);
+      const before = after.size === 0
+        ? nothingHeld
+        : yield* heldOf(indexes, key, this.#before(key));
       for (const [text, index] of after) {
+        if (this.#meter.isDue()) yield;
         if (before.has(text) && isBuiltFor(index, key)) continue;
         const claimant = claimantOf(key, state.version);
         if (this.needs.push({ role: "taker", name: nameOf(text), claimant }) > lockCountMax) return;
@@ -153,16 +190,22 @@ export class ClaimJudge {
   }
 
   /** Returns the verdict on the checks of this shard. */
-  judge(checks: readonly ClaimNote[]): ClaimVerdict {
+  *judge(checks: readonly ClaimNote[]): Steps<ClaimVerdict> {
     const { store, version } = this.#state;
-    const listed = new Set(
-      checks.flatMap((one) => one.role === "taker" ? one.name + one.claimant : []),
-    );
-    const notes = this.needs.filter(({ name, claimant }) => !listed.has(name + claimant));
-    const needed = new Set(this.needs.map(({ name, claimant }) => name + claimant));
+    const listed = new Set<string>();
+    yield* mapInSteps(checks, (one) => one.role === "taker" && listed.add(one.name + one.claimant));
+    const notes: ClaimNote[] = [];
+    const needed = new Set<string>();
+    for (const need of this.needs) {
+      const text = need.name + need.claimant;
+      if (!listed.has(text)) notes.push(need);
+      needed.add(text);
+      if (this.#meter.isDue()) yield;
+    }
     const owners = new Map<string, Claimant>();
     let refusal: Extract<ClaimVerdict, { outcome: "not_unique" }> | undefined;
     for (const { role, name, claimant, taker = "" } of checks) {
+      if (this.#meter.isDue()) yield;
       if (role === "owner") {
         if (this.#writes.has(name)) {
           return {
@@ -178,7 +221,7 @@ export class ClaimJudge {
         continue;
       }
       if (role === "taker" && needed.has(name + claimant)) continue;
-      const index = this.#claimsAfter(keyOfClaimant(claimant, version)).get(name);
+      const index = (yield* this.#claimsAfter(keyOfClaimant(claimant, version))).get(name);
       if ((role === "taker") === (index !== undefined)) continue;
       if (index === undefined || taker === "") notes.push({ role: "leaver", name, claimant });
       // A refusal goes before the end of another index's build.
@@ -199,20 +242,23 @@ export class ClaimJudge {
     return this.#state.store.get(treeKeyOf(key), this.#state.version)?.bytes;
   }
 
-  #claimsAfter(key: string): Claims {
+  *#claimsAfter(key: string): Steps<Claims> {
     const claims = this.#after.get(key) ??
-      this.#claimsOf(key, this.#writes.has(key) ? this.#writes.get(key) : this.#before(key));
+      (yield* this.#claimsOf(
+        key,
+        this.#writes.has(key) ? this.#writes.get(key) : this.#before(key),
+      ));
     this.#after.set(key, claims);
     return claims;
   }
 
-  #claimsOf(key: string, envelope: Uint8Array | undefined): Claims {
+  *#claimsOf(key: string, envelope: Uint8Array | undefined): Steps<Claims> {
     const { store, catalog: { indexes } } = this.#state;
     const last = lastLarge.get(store);
     const isSame = envelope !== undefined && last?.key === key && last.indexes === indexes &&
       Buffer.compare(last.envelope, envelope) === 0;
     if (isSame) return last.claims;
-    const claims = claimsOf(indexes, key, envelope);
+    const claims = yield* named(heldOf(indexes, key, envelope));
     if (envelope !== undefined && claims.size > stepClaimCountMax) {
       lastLarge.set(store, { indexes, key, envelope: new Uint8Array(envelope), claims });
     }

@@ -6,7 +6,8 @@
  *
  * @module
  */
-import { claimSpace } from "../../../storage/mod.ts";
+import { finishSteps, type Steps, stepsOf } from "../../../storage/env/mod.ts";
+import { claimSpace, StorageError } from "../../../storage/mod.ts";
 import { ChangeRecordBuilder } from "../change_record.ts";
 import { applyCommand, decodeCommand, footprint } from "../command.ts";
 import { Commit } from "../commit.ts";
@@ -40,7 +41,8 @@ export class Foresight {
     const unchanging: ReplicaStore = {
       get: (key, version) => {
         if (key.startsWith(claimSpace)) this.#claims.add(key.slice(claimSpace.length));
-        return store.get(key, version);
+        // A real commit may take the version of this one during a pause.
+        return store.get(key, Math.min(version, this.#commit.version - 1));
       },
       entry: (key, version) => store.entry(key, version),
       versions: (key, from) => store.versions(key, from),
@@ -54,8 +56,12 @@ export class Foresight {
     this.#commit.isShared = isShared;
   }
 
-  /** Tries a command out. @throws {StorageError} */
   foresee(bytes: Uint8Array): Foreseen {
+    return finishSteps(this.foreseeInSteps(bytes));
+  }
+
+  /** Tries a command out, one at a time. @throws {StorageError} */
+  *foreseeInSteps(bytes: Uint8Array): Steps<Foreseen> {
     const { horizons, catalog, newestVersion } = this.#replica;
     const { command, request } = decodeCommand(bytes, 0, bytes.length);
     const commit = this.#commit;
@@ -68,7 +74,13 @@ export class Foresight {
     }
     this.#changes.discard();
     this.#claims.clear();
-    const result = applyCommand(command, commit);
-    return result.outcome === "unclaimed" ? { notes: result.notes } : { claims: [...this.#claims] };
+    try {
+      const result = yield* stepsOf(applyCommand(command, commit));
+      if (result.outcome === "unclaimed") return { notes: result.notes };
+    } catch (error) {
+      // The horizon has passed the version during a pause. The log finds the remaining claims.
+      if (!(error instanceof StorageError) || error.code !== "version_vacuumed") throw error;
+    }
+    return { claims: [...this.#claims] };
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Bounds on the work that indexes add to one entry of the log. It is applied in one turn and into one memtable, on
+ * Bounds on the work that indexes add to one entry of the log. It is applied into one memtable, on
  * every replica and again after a restart. A few bytes of a command may stand for megabytes of entries.
  *
  * A **pair** is a written key and one of its indexes. Its entries are bounded (`entries.ts`).
@@ -12,6 +12,7 @@
  *
  * @module
  */
+import { type Steps } from "../../../storage/env/mod.ts";
 import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
 import type { Commit } from "../commit.ts";
 import { declaredCountMax } from "../declarations.ts";
@@ -54,10 +55,10 @@ export function entryShareOf(
 }
 
 /** Returns the first key under `merge` whose documents a command has no room for; undefined if all fit. */
-export function mergeOverloadOf(
+export function* mergeOverloadOf(
   writes: ReadonlyMap<string, Uint8Array | undefined>,
   commit: Pick<Commit, "links" | "get">,
-): string | undefined {
+): Steps<string | undefined> {
   const { links } = commit;
   if (links === undefined) return undefined;
   let loadBytes = 0;
@@ -67,6 +68,7 @@ export function mergeOverloadOf(
       loadBytes += Math.min(length, documentSizeBytesMax);
     }
     if (loadBytes > mergedBytesMax) return key;
+    yield;
   }
   return undefined;
 }
@@ -76,10 +78,10 @@ export function mergeOverloadOf(
  *
  * @param writes The new envelopes; undefined for a key that is removed.
  */
-export function overloadOf(
+export function* overloadOf(
   writes: ReadonlyMap<string, Uint8Array | undefined>,
   commit: Pick<Commit, "catalog" | "get">,
-): { readonly key: string; readonly count: number } | undefined {
+): Steps<{ readonly key: string; readonly count: number } | undefined> {
   const { indexes } = commit.catalog;
   if (writes.size * indexes.length <= declaredCountMax) return undefined;
   let loadBytes = 0;
@@ -89,6 +91,7 @@ export function overloadOf(
     for (const envelope of own.length === 0 ? [] : [commit.get(key)?.bytes, written]) {
       if (envelope === undefined) continue;
       loadBytes += envelope.length;
+      yield;
       const document = documentIn(envelope);
       for (const index of own) {
         for (const { length } of entriesOf(index, key, document).keys) {

@@ -142,3 +142,27 @@ Deno.test("GroupApply stops before an entry that meets damage, and applies it on
   clock.advance(100);
   deepEqual([told.length, apply.failure], [4, undefined]);
 });
+
+Deno.test("GroupApply answers a long entry after its last slice, and rolls it back for a pause", async () => {
+  const { node, apply, told, machine, clock } = open();
+  let endedCount = 0;
+  clock.yield = () => Promise.resolve();
+  Object.assign(machine, {
+    *applyInSlices(entry: Entry) {
+      try {
+        yield;
+        yield;
+        return machine.apply(entry);
+      } finally {
+        endedCount++;
+      }
+    },
+  });
+  node.commitIndex = 2;
+  apply.run();
+  await apply.pause();
+  deepEqual([told.length, machine.appliedIndex, endedCount], [0, 0, 1]);
+  apply.resume();
+  await settle();
+  deepEqual([told.length, machine.appliedIndex, endedCount], [2, 2, 3]);
+});

@@ -4,7 +4,7 @@ import { ChangeRecordBuilder, decodeChangeRecord } from "../../../sharding/shard
 import { Commit } from "../../../sharding/shard/commit.ts";
 import { expiryTreeKey } from "../../../sharding/shard/expiry_index.ts";
 import { encodeHead } from "../../../sharding/shard/value.ts";
-import { ByteWriter, InvariantError } from "../../../storage/env/mod.ts";
+import { ByteWriter, finishSteps, InvariantError } from "../../../storage/env/mod.ts";
 import { ModelStore } from "../model_store.ts";
 
 function envelope(expiry?: number): Uint8Array {
@@ -50,8 +50,8 @@ Deno.test("Commit.removeAll() names the writer in tombstones", () => {
   const { store, commit, commits } = made();
   commit.writer = "n/t";
   commit.version = 5;
-  commit.removeAll(["ka"]);
-  commit.removeAll([]);
+  finishSteps(commit.removeAll(["ka"]));
+  finishSteps(commit.removeAll([]));
   deepEqual([...store.written.get("ka")?.[0].bytes ?? []], [0, 0x6e, 0x2f, 0x74]);
   deepEqual(commits(), [{ version: 5, writer: "n/t", changes: [{ key: "a", kind: 0 }] }]);
 });
@@ -61,7 +61,7 @@ Deno.test("Commit.remove() keeps writers apart, however many there are", () => {
   for (let index = 0; index < 200; index++) {
     commit.version = index + 1;
     commit.writer = `n/${index % 70}`;
-    commit.removeAll([`k${index}`]);
+    finishSteps(commit.removeAll([`k${index}`]));
   }
   for (let index = 0; index < 200; index++) {
     const bytes = store.written.get(`k${index}`)?.[0].bytes.subarray(1);

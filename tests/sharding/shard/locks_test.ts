@@ -1,3 +1,4 @@
+import { finishSteps } from "../../../storage/env/mod.ts";
 import { deepEqual, equal, throws } from "node:assert/strict";
 import type { Footprint } from "../../../sharding/shard/footprint.ts";
 import { stampedKey } from "../../../sharding/shard/key_codec.ts";
@@ -56,7 +57,7 @@ Deno.test("Locks.isWritten() knows the stamped key of a commit whose version is 
     { key: "log", kind: LockKind.read },
     { key: stampedKey("log", 1), kind: LockKind.delete },
   ];
-  locks.add(held, keys, { store, version: 1 });
+  finishSteps(locks.add(held, keys, { store, version: 1 }));
   const later = stampedKey("log", 9);
   deepEqual(["log", later, stampedKey("lo", 9)].map((one) => locks.isWritten(one)), [
     false,
@@ -73,7 +74,9 @@ Deno.test("Locks.isBlocked() says for whom a command has to wait, before and aft
       const store = new ModelStore();
       const locks = new Locks();
       for (const [at, one] of held.entries()) {
-        locks.add(attemptOf(`t${at}`, at + 1, one), lockedOf(one), { store, version: at + 1 });
+        finishSteps(
+          locks.add(attemptOf(`t${at}`, at + 1, one), lockedOf(one), { store, version: at + 1 }),
+        );
       }
       const reopened = new Locks();
       reopened.reload(store);
@@ -89,7 +92,7 @@ Deno.test("Locks.isBlocked() says for whom a command has to wait, before and aft
         equal(known.oldestVersion, locks.oldestVersion);
       }
       for (const at of held.keys()) {
-        locks.remove(attemptOf(`t${at}`, 0, asked).name, { store, version: 10 + at });
+        finishSteps(locks.remove(attemptOf(`t${at}`, 0, asked).name, { store, version: 10 + at }));
       }
       equal(locks.isBlocked(footprint), false);
       equal(locks.oldestVersion, Infinity);
@@ -104,19 +107,19 @@ Deno.test("Locks.whenChanged() resolves once an attempt lets go", async () => {
   const store = new ModelStore();
   const locks = new Locks();
   const one: Touched = { reads: [], writes: ["a"], range: undefined };
-  locks.add(attemptOf("one", 1, one), lockedOf(one), { store, version: 1 });
+  finishSteps(locks.add(attemptOf("one", 1, one), lockedOf(one), { store, version: 1 }));
   let hasChanged = false;
   const changed = locks.whenChanged().then(() => hasChanged = true);
   await Promise.resolve();
   equal(hasChanged, false);
-  locks.remove(attemptOf("one", 1, one).name, { store, version: 2 });
+  finishSteps(locks.remove(attemptOf("one", 1, one).name, { store, version: 2 }));
   await changed;
 });
 
 Deno.test("Locks.reload() refuses locks of a kind that a later version has", () => {
   const store = new ModelStore();
   const one: Touched = { reads: ["a"], writes: [], range: undefined };
-  new Locks().add(attemptOf("one", 1, one), lockedOf(one), { store, version: 1 });
+  finishSteps(new Locks().add(attemptOf("one", 1, one), lockedOf(one), { store, version: 1 }));
   for (const [treeKey, [{ bytes }]] of store.written) if (treeKey.endsWith("a")) bytes[0] = 6;
   throws(() => new Locks().reload(store), { code: "unsupported_format" });
 });
@@ -136,11 +139,16 @@ Deno.test("Locks.isBlocked() keeps a stamped key and a range that it may fall in
   const range = { start: stampedKey("log", 5), end: "m", keyCountMax: 9 };
   const none = { reads: [], writes: [], range: undefined };
   const [deleting, stamping] = [new Locks(), new Locks()];
-  deleting.add(attemptOf("d", 1, { ...none, range }), [], { store: new ModelStore(), version: 1 });
+  finishSteps(
+    deleting.add(attemptOf("d", 1, { ...none, range }), [], {
+      store: new ModelStore(),
+      version: 1,
+    }),
+  );
   equal(deleting.isBlocked({ ...none, writes: ["log"] }), true);
   equal(deleting.isBlocked({ ...none, writes: ["lo"] }), false);
   const keys = lockedOf({ ...none, reads: ["log"], writes: [stampedKey("log", 1)] });
-  stamping.add(attemptOf("s", 1, none), keys, { store: new ModelStore(), version: 1 });
+  finishSteps(stamping.add(attemptOf("s", 1, none), keys, { store: new ModelStore(), version: 1 }));
   equal(stamping.isBlocked({ ...none, range }), true);
   equal(stamping.isBlocked({ ...none, range: { ...range, start: "log\x03" } }), false);
 });

@@ -11,7 +11,7 @@ import {
 import type { Command, RequestIdentity } from "../../../../sharding/shard/database.ts";
 import { treeKeyOf } from "../../../../sharding/shard/key_codec.ts";
 import { decodeValue } from "../../../../sharding/shard/value.ts";
-import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
+import { ByteReader, ByteWriter, finishSteps } from "../../../../storage/env/mod.ts";
 import { changeSpace, lockSpace, versionMax } from "../../../../storage/mod.ts";
 import { DrivenReplica, SetClock } from "../../driven_replica.ts";
 import { buildEntry, identity, putText } from "../../entry_building.ts";
@@ -167,7 +167,9 @@ Deno.test("Locks are in the tree: they outlive a restart, in the same order", ()
   deepEqual(after.replica.locks.attempts, shard.replica.locks.attempts);
   // Otherwise the change records of two replicas would differ.
   const writesOf = ({ replica: { locks, store } }: DrivenReplica) =>
-    locks.find(attemptOf("one").name, { store, version: versionMax })?.writes.map(({ key }) => key);
+    finishSteps(locks.find(attemptOf("one").name, { store, version: versionMax }))?.writes.map((
+      { key },
+    ) => key);
   deepEqual(writesOf(after), writesOf(shard));
 });
 

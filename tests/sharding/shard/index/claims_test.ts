@@ -255,7 +255,7 @@ Deno.test("A leader spreads writes with many claims over entries of the log", as
   const puts = ["a", "b"].map((name) => putUser(name, numbersTo(2_100).map((n) => name + n)));
   const entryCount = () =>
     countCalls(
-      [Replica.prototype, "apply"],
+      [Replica.prototype, "applyInSlices"],
       () => scheduler.until(Promise.all(puts.map((put) => node.database.run(put, soon)))),
     );
   equal(await entryCount(), 2);

@@ -51,14 +51,14 @@ Deno.test("A leader spreads writes under many indexes over entries of the log", 
   await createIndexes(cluster, "c/", ...fields.slice(0, 32));
   const { node, scheduler, soon } = cluster.member();
   const entryCountOf = async (commands: readonly Command[]) => {
-    const { apply } = Replica.prototype;
+    const { applyInSlices } = Replica.prototype;
     let count = 0;
-    Replica.prototype.apply = function (entry) {
+    Replica.prototype.applyInSlices = function (...given) {
       count++;
-      return apply.call(this, entry);
+      return applyInSlices.apply(this, given);
     };
     const running = Promise.all(commands.map((one) => node.database.run(one, soon)));
-    await scheduler.until(running).finally(() => Replica.prototype.apply = apply);
+    await scheduler.until(running).finally(() => Replica.prototype.applyInSlices = applyInSlices);
     return count;
   };
   const deletions = (prefix: string) =>

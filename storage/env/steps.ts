@@ -1,0 +1,105 @@
+/**
+ * Cooperative time slicing of synchronous work.
+ *
+ * Long work is written as a generator that yields wherever it may be paused. Its result does not depend on whether
+ * or where it is paused. Work that fits into one slice completes synchronously.
+ *
+ * @module
+ */
+import { buggify } from "./buggify.ts";
+import type { Clock } from "./clock.ts";
+
+/** Work that may be paused at each `yield`. Nothing happens until it is run. */
+export type Steps<Result = void> = Generator<undefined, Result, undefined>;
+
+const sliceMsMax = 5;
+/** A step covers 64 small items, or this many bytes. */
+const stepSizeBytes = 32_768;
+const itemSizeBytes = 512;
+
+/** Groups small items into steps: a `yield` and a clock reading for each would cost as much as the item. */
+export class StepMeter {
+  #sizeBytes = 0;
+
+  /** Counts work towards the current step. */
+  add(sizeBytes: number): void {
+    this.#sizeBytes += sizeBytes;
+  }
+
+  /** Counts one item. Returns true if the caller should yield. */
+  isDue(sizeBytes = 0): boolean {
+    this.#sizeBytes += itemSizeBytes + sizeBytes;
+    if (this.#sizeBytes < stepSizeBytes && !buggify("apply_interrupted")) return false;
+    this.#sizeBytes = 0;
+    return true;
+  }
+}
+
+/** Distinguishes steps from a result that needed none. */
+export function isSteps<Result extends object>(
+  work: Result | Steps<Result>,
+): work is Steps<Result> {
+  return "next" in work;
+}
+
+/** Returns the steps of work that may be complete already. */
+export function* stepsOf<Result extends object>(work: Result | Steps<Result>): Steps<Result> {
+  return isSteps(work) ? yield* work : work;
+}
+
+/** Runs all steps without a pause. */
+export function finishSteps<Result>(steps: Steps<Result>): Result {
+  for (;;) {
+    const step = steps.next();
+    if (step.done) return step.value;
+  }
+}
+
+/** Runs steps in time slices, and yields to the event loop between them. Returns a promise only if it has to pause. */
+export function runSteps<Result>(
+  steps: Steps<Result>,
+  clock: Pick<Clock, "monotonicMs" | "yield">,
+): Result | Promise<Result> {
+  for (let endMs: number | undefined;;) {
+    const step = steps.next();
+    if (step.done) return step.value;
+    // Most work has a single step, and never reads the clock.
+    const nowMs = clock.monotonicMs();
+    endMs ??= nowMs + sliceMsMax;
+    if (nowMs >= endMs || buggify("apply_interrupted")) return runRest(steps, clock);
+  }
+}
+
+async function runRest<Result>(
+  steps: Steps<Result>,
+  clock: Pick<Clock, "monotonicMs" | "yield">,
+): Promise<Result> {
+  for (;;) {
+    await clock.yield();
+    const endMs = clock.monotonicMs() + sliceMsMax;
+    do {
+      const step = steps.next();
+      if (step.done) {
+        // The caller continues with a new slice.
+        await clock.yield();
+        return step.value;
+      }
+    } while (clock.monotonicMs() < endMs);
+  }
+}
+
+/** As `Array.map`, in steps. @param sizeOf Returns the bytes that an item has taken to process. */
+export function* mapInSteps<Item, Mapped>(
+  items: readonly Item[],
+  map: (item: Item, index: number) => Mapped,
+  sizeOf?: (mapped: Mapped, item: Item) => number,
+): Steps<Mapped[]> {
+  const meter = new StepMeter();
+  const all: Mapped[] = [];
+  for (const item of items) {
+    const mapped = map(item, all.length);
+    all.push(mapped);
+    if (meter.isDue(sizeOf?.(mapped, item))) yield;
+  }
+  return all;
+}
