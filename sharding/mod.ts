@@ -81,6 +81,7 @@ export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./node/chec
 export { sumOf } from "./node/figures.ts";
 export { joinedReports } from "./node/vacuum.ts";
 export { checkFolderIndexes } from "./node/index_check.ts";
+export { previewRecovery, type RecoveryPreview } from "./node/recovery_preview.ts";
 export {
   type IndexFigures,
   joinedIndexFigures,

@@ -149,7 +149,8 @@ export class ClusterJournal {
 
 function levelOf({ kind }: ClusterEvent): LogLevel {
   const isSerious = kind === "damage" || kind === "recovered" || kind === "restored" ||
-    kind === "replace" || kind === "conflicts_dropped" || kind === "clock_skew" ||
+    kind === "reconciled" || kind === "replace" || kind === "conflicts_dropped" ||
+    kind === "clock_skew" ||
     (archiveKinds.has(kind) && kind !== "archive_back");
   return isSerious ? "warn" : "info";
 }

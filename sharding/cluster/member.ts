@@ -7,6 +7,7 @@ import type { NodeId } from "../../consensus/mod.ts";
 import type { LeaderView } from "../shard/group_calls.ts";
 import type { HashRange, MappedShard, PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
 import type { AccessChange, AccessState } from "./access_state.ts";
+import type { ReconciliationView } from "./reconciliation_state.ts";
 
 /**
  * The roles of a node. `data` holds data and votes, `learner` holds data and does not vote, `witness`
@@ -204,6 +205,8 @@ export interface ClusterEvent {
     | "clock"
     | "recovered"
     | "restored"
+    /** A repair after a forced recovery, or its result. */
+    | "reconciled"
     /** An archive cannot be reached, and takes the log again. */
     | "archive_late"
     | "archive_back"
@@ -300,6 +303,10 @@ export type AdminOutcome =
     readonly moves?: readonly MoveView[];
     /** The shards that an order recovers. */
     readonly recoveries?: readonly RecoveryView[];
+    /** The repairs after the last forced recovery. */
+    readonly reconciliation?: ReconciliationView;
+    /** The reason why recovered shards cannot be reconciled yet. */
+    readonly whyUnreconciled?: string;
   }
   /** Nothing was changed. Codes: `unknown_member`, `already_there`, `last_voter`, `unsafe`, `changing`… */
   | { readonly isDone: false; readonly code: string; readonly reason: string };

@@ -30,6 +30,13 @@ import {
   withSourcesTogether,
 } from "./placement_state.ts";
 import {
+  type Reconciliation,
+  type ReconciliationChange,
+  type StaleShard,
+  startedReconciliation,
+  withReconciliationChange,
+} from "./reconciliation_state.ts";
+import {
   type Recovery,
   shardIdOf,
   type ShardsChange,
@@ -64,6 +71,8 @@ export interface MetaState {
   readonly replicaCount?: number;
   /** Absent while the cluster has the shards with which it was made. */
   readonly shards?: ShardsState;
+  /** Absent until the first forced recovery of a cluster with several shards. */
+  readonly reconciliation?: Reconciliation;
   readonly nextSequence: number;
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
@@ -138,6 +147,8 @@ export type MetaCommand =
   | { readonly kind: "links"; readonly positions: readonly LinkPosition[] }
   /** Known since version 13. */
   | { readonly kind: "access"; readonly change: AccessChange }
+  /** Known since version 14, as is `stale`, with which a forced recovery starts a reconciliation. */
+  | { readonly kind: "reconcile"; readonly change: ReconciliationChange }
   /**
    * Removes lost members at once, and begins the recovery of the shards that they stop. This and `inherit` are
    * proposed only after all other members have answered a call that came with them (`shard_recovery.ts`).
@@ -148,6 +159,7 @@ export type MetaCommand =
     /** The step of the list of shards that was looked at. */
     readonly after: number;
     readonly groupIds: readonly number[];
+    readonly stale?: readonly StaleShard[];
     readonly term: number;
   }
   | Required<Recovery> & {
@@ -158,6 +170,7 @@ export type MetaCommand =
   /** Makes a new cluster with one member, after the majority was lost. */
   | {
     readonly kind: "recover";
+    readonly stale?: readonly StaleShard[];
     readonly clusterId: string;
     readonly nodeId: NodeId;
     /** Those that serve on that member; absent if it has heard of no split or merge. */
@@ -241,6 +254,9 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
     }
     case "shards": {
       if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
+      if (state.reconciliation?.phase === "reconciling") {
+        refused("changing", "The shards are being reconciled after a forced recovery: try again");
+      }
       const changed = withShardsChange(state.shards, command.change);
       if ("code" in changed) refused(changed.code, changed.reason);
       const { kind, reason } = changed.event;
@@ -281,6 +297,8 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return recover(state, command, atMicros);
     case "give_up":
       return giveUp(state, command, atMicros);
+    case "reconcile":
+      return reconcile(state, command.change, atMicros);
     case "inherit":
       return inherit(state, command, atMicros);
     case "remove":
@@ -489,7 +507,7 @@ function replace(
 
 function recover(
   state: MetaState,
-  { clusterId, nodeId, shards }: Extract<MetaCommand, { kind: "recover" }>,
+  { clusterId, nodeId, shards, stale }: Extract<MetaCommand, { kind: "recover" }>,
   atMicros: number,
 ): MetaApplied {
   if (state.clusterId === clusterId) return done(state);
@@ -503,6 +521,9 @@ function recover(
     // They may have commits that are lost here: other pasts begin.
     archives: [],
     ...shards && { shards },
+    // An unfinished one may name shards that this member does not have.
+    ...state.reconciliation && { reconciliation: { ...state.reconciliation, phase: "done" } },
+    ...stale && { reconciliation: startedReconciliation(state.reconciliation, stale) },
   };
   const names = lost.map(({ name }) => name).join(", ");
   const reason = `a new cluster of one; given up: ${names === "" ? "nobody" : names}`;
@@ -512,7 +533,7 @@ function recover(
 
 function giveUp(
   before: MetaState,
-  { nodeIds, after, groupIds, term }: Extract<MetaCommand, { kind: "give_up" }>,
+  { nodeIds, after, groupIds, term, stale }: Extract<MetaCommand, { kind: "give_up" }>,
   atMicros: number,
 ): MetaApplied {
   let { shards } = before;
@@ -535,6 +556,7 @@ function giveUp(
     // Nobody waits for their votes, or connects with them again.
     leaving: state.leaving.filter(({ nodeId }) => !nodeIds.includes(nodeId)),
     shards: withRecovery({ members: state.members, shards }, groupIds, { term }),
+    ...stale && { reconciliation: startedReconciliation(state.reconciliation, stale) },
   };
   if (groupIds.length === 0) return done(state);
   const archives = state.archives.map((one) => ({ ...one, epoch: one.epoch + 1, isAhead: true }));
@@ -555,6 +577,19 @@ function inherit(
   const shards = withRecovery({ members, shards: known }, [groupId], { term, heir });
   const event = { ...text("recovered", "", reason), groupId, term };
   return done(withEvent({ ...state, shards }, event, atMicros));
+}
+
+function reconcile(state: MetaState, change: ReconciliationChange, atMicros: number): MetaApplied {
+  const reconciliation = withReconciliationChange(state.reconciliation, change);
+  if (reconciliation === undefined) {
+    refused("changing", "The reconciliation has advanced meanwhile");
+  }
+  const lines = reconciliation.report.slice(state.reconciliation?.report.length);
+  if (reconciliation.phase === "done") lines.push("finished: all shards have the same definitions");
+  return done(lines.reduce<MetaState>(
+    (before, line) => withEvent(before, text("reconciled", "", line), atMicros),
+    { ...state, reconciliation },
+  ));
 }
 
 /** Removes a member, and its further threads. */

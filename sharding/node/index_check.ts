@@ -16,6 +16,7 @@ import {
 import { groupDirectory } from "../cluster/data_folder.ts";
 import { heldShards, readIdentity } from "../cluster/identity.ts";
 import { threadDirectory, threadsIn } from "../cluster/thread_folders.ts";
+import { reachHere } from "../router/placed_shard.ts";
 import { toShardError } from "../shard/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../shard/index/check.ts";
 import { spanOf, type SpanReader } from "../shard/index/claim_check.ts";
@@ -26,11 +27,12 @@ import { CheckDisk, type FolderCheckRequest, lockForCheck, openLog } from "./che
 import type { NodeParts } from "./opening.ts";
 import type { ShardParts } from "./shard.ts";
 
+const attemptCountMax = 8;
 const spanMsMax = 10_000;
 const folderCacheBytes = 67_108_864;
 
 /** Compares indexes and keys on a running node. @throws {ShardError} */
-export function checkNodeIndexes(
+export async function checkNodeIndexes(
   parts: Pick<NodeParts, "shards" | "router" | "clock">,
 ): Promise<IndexCheckReport> {
   const { clock, router } = parts;
@@ -38,11 +40,19 @@ export function checkNodeIndexes(
     const options = { at, deadlineMs: clock.monotonicMs() + spanMsMax };
     const shard = parts.shards.find(({ has }) => has(treeKey.slice(1)));
     if (shard === undefined) return await router.placed.reads.span(treeKey, options);
-    await shard.gate.reach(at, options);
+    await reachHere(shard, at, options);
     return spanOf(shard.replica, treeKey);
   };
-  return checkIndexes(parts.shards.map(({ replica }) => replica), clock, readSpan)
-    .catch((error) => Promise.reject(toShardError(error)));
+  for (let count = 1;; count++) {
+    const replicas = parts.shards.map(({ replica }) => replica);
+    try {
+      return await checkIndexes(replicas, clock, readSpan);
+    } catch (error) {
+      // A shard that was moved, split or merged meanwhile is closed here. Check those that serve now.
+      const hasChanged = replicas.some(({ isServing }) => !isServing);
+      if (!hasChanged || count === attemptCountMax) throw toShardError(error);
+    }
+  }
 }
 
 /**
@@ -54,28 +64,34 @@ export function checkNodeIndexes(
 export async function checkFolderIndexes(
   request: Omit<FolderCheckRequest, "onProgress">,
 ): Promise<IndexCheckReport> {
+  await using opened = new AsyncDisposableStack();
+  const shards = await openFolderShards(request, opened);
+  return await checkIndexes(shards.map(({ replica }) => replica), request.clock, (treeKey) => {
+    const shard = shards.find(({ has }) => has(treeKey.slice(1)));
+    return Promise.resolve(shard && spanOf(shard.replica, treeKey));
+  });
+}
+
+/** Locks a closed data folder, and opens the shards of all its threads read-only. */
+export async function openFolderShards(
+  request: FolderCheckRequest,
+  opened: AsyncDisposableStack,
+): ReturnType<typeof shardsIn> {
   const lock = lockForCheck(request.disk, request.dataDirectory);
-  try {
-    await using opened = new AsyncDisposableStack();
-    const shards = await shardsIn(request, opened);
-    for (const number of threadsIn(request)) {
-      const dataDirectory = threadDirectory(request.dataDirectory, number);
-      shards.push(...await shardsIn({ ...request, dataDirectory }, opened));
-    }
-    return await checkIndexes(shards.map(({ replica }) => replica), request.clock, (treeKey) => {
-      const shard = shards.find(({ has }) => has(treeKey.slice(1)));
-      return Promise.resolve(shard && spanOf(shard.replica, treeKey));
-    });
-  } finally {
-    lock.release();
+  opened.defer(() => lock.release());
+  const shards = await shardsIn(request, opened);
+  for (const number of threadsIn(request)) {
+    const dataDirectory = threadDirectory(request.dataDirectory, number);
+    shards.push(...await shardsIn({ ...request, dataDirectory }, opened));
   }
+  return shards;
 }
 
 /** Opens the shards that serve. Each has applied its whole log, in memory. */
 async function shardsIn(
   request: FolderCheckRequest,
   opened: AsyncDisposableStack,
-): Promise<Pick<ShardParts, "replica" | "has">[]> {
+): Promise<Pick<ShardParts, "groupId" | "replica" | "has">[]> {
   const { clock, dataDirectory } = request;
   const disk = new CheckDisk(request.disk);
   const identity = readIdentity(disk, dataDirectory);
@@ -114,7 +130,7 @@ async function shardsIn(
       const hash = hashOfKey(key, identity.partition);
       return start <= hash && hash < end;
     };
-    shards.push({ replica, has });
+    shards.push({ groupId, replica, has });
   }
   return shards;
 }

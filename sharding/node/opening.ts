@@ -41,6 +41,7 @@ import { LocalDatabase } from "../shard/database_local.ts";
 import { GroupCalls } from "../shard/group_calls.ts";
 import { memberOfId } from "../cluster/meta_state.ts";
 import { keeps } from "../cluster/placement_state.ts";
+import { fenceOf } from "../cluster/reconciliation_state.ts";
 import { mapOf, type ShardRecord } from "../cluster/shards_state.ts";
 import { proposeMeta } from "../cluster/parts.ts";
 import { type FollowedArchive, type OpenArchive, Standby } from "../backup/standby.ts";
@@ -362,6 +363,8 @@ function openShards(
   opened.defer(() => router.stop());
   stores.elsewhere.current = {
     get heldVersion() {
+      // A stale shard may lack a retention rule, and the others must not forget the drops that it has missed.
+      if (fenceOf(machine.state, identity)?.phase === "reconciling") return 0;
       return router.placed.heldVersion;
     },
     get closedVersion() {
@@ -510,6 +513,7 @@ function openShards(
       shardCount: Math.max(1, serving.length, shards.serving.length),
       oracle: replica.isShared ? stores.oracle : undefined,
       across: replica.isShared ? router.transactions : undefined,
+      fence: replica.isShared ? () => fenceOf(machine.state, { clusterId, groupId }) : undefined,
       database,
       watches: router.watchesOf(replica),
       successor: () => replica.isServing || shardOf(groupId) !== undefined ? undefined : router,

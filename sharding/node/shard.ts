@@ -24,6 +24,7 @@ import { sweepClaims } from "../shard/index/sweeper.ts";
 import { type AcrossShards, Leader } from "../shard/leader.ts";
 import { hashOfKey, type PartitionKeyRule } from "../shard/shard_map.ts";
 import { ReadGate } from "../shard/read_gate.ts";
+import type { FenceState } from "../shard/recovery_fence.ts";
 import type { Replica } from "../shard/replica.ts";
 import { StateComparison, type StateDifference } from "../shard/state_comparison.ts";
 import type { Sampler } from "../shard/statistics/sampler.ts";
@@ -72,6 +73,8 @@ export interface ShardConfig {
   /** The source of versions, and who runs what spans several shards; unless the shard has versions of its own. */
   readonly oracle: VersionGiver | undefined;
   readonly across: AcrossShards | undefined;
+  /** Returns the restrictions on the shard after a forced recovery. */
+  fence?(): FenceState | undefined;
   /** All shards, for the work on unique indexes. */
   readonly database: Pick<Database, "catalog" | "getMany" | "run">;
   /** Returns the way to all shards once others have taken the place of this one; undefined until then. */
@@ -102,6 +105,7 @@ export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
     ...shared,
     across,
     met,
+    fence: config.fence,
     successor: () => config.successor()?.leader,
   });
   const gate = new ReadGate({

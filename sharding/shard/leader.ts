@@ -44,6 +44,7 @@ import { type Foreseen, Foresight } from "./index/foresight.ts";
 import { entryShareOf } from "./index/load.ts";
 import type { KeyRange } from "./key_codec.ts";
 import { LockQueue, type QueuePlace } from "./lock_queue.ts";
+import { type FenceState, whyFenced } from "./recovery_fence.ts";
 import type { Replica } from "./replica.ts";
 
 /** The data group, as commands and reads use it. */
@@ -134,6 +135,8 @@ export interface LeaderConfig {
   readonly across?: AcrossShards;
   /** Returns the way to the shards that have taken the place of this one; undefined if none has. */
   successor?(): Pick<Leader, "run"> | undefined;
+  /** Returns the restrictions after a forced recovery; undefined if there are none. */
+  fence?(): FenceState | undefined;
   /** Is told what reading failed with. @returns Whether other members can mend it. */
   met(error: unknown): boolean;
 }
@@ -150,6 +153,8 @@ const blocked: AppliedResult = { outcome: "blocked" };
 const lockLookMs = 1_000;
 /** Time before a command is offered again that was blocked, though nobody holds its keys any more. */
 const blockedPauseMs = 10;
+/** Time between two checks of a command that waits for a reconciliation. */
+const fencedPauseMs = 100;
 /** Time for an entry of a new leader, and before another attempt. */
 const beginMsMax = 1_000;
 const beginPauseMs = 20;
@@ -462,6 +467,11 @@ export class Leader {
     if (offer.isStep !== true && (this.#hasCeded || !replica.isServing)) {
       return Promise.reject(resharding());
     }
+    if (this.#whyFenced(offer) !== undefined) {
+      // A transaction must not wait here: its locks in other shards would delay the reconciliation.
+      if (offer.isStep === true) return Promise.resolve(blocked);
+      return this.#whenUnfenced(offer, deadlineMs).then(() => this.#propose(offer, deadlineMs));
+    }
     const foreseen = offer.isStep === true ? undefined : this.#foresee(offer);
     const notes = foreseen?.notes;
     if (foreseen?.claims !== undefined) {
@@ -472,6 +482,26 @@ export class Leader {
       return this.#offerUnlocked(offer, deadlineMs);
     }
     return across.run(bytesOf(offer), { deadlineMs, notes });
+  }
+
+  #whyFenced(offer: Proposal): string | undefined {
+    const fence = this.#config.fence?.();
+    if (fence === undefined && offer.touched.isDeclaration !== true) return undefined;
+    const bytes = bytesOf(offer);
+    const { catalog } = this.#config.replica;
+    return whyFenced(decodeCommand(bytes, 0, bytes.length), { fence, catalog });
+  }
+
+  /** Waits until a reconciliation admits a command. @throws {ShardError} `contended`. @throws {ConsensusError} */
+  async #whenUnfenced(offer: Proposal, deadlineMs: number): Promise<void> {
+    const { clock, group } = this.#config;
+    for (let why = this.#whyFenced(offer); why !== undefined; why = this.#whyFenced(offer)) {
+      if (clock.monotonicMs() + fencedPauseMs + answerMsMax >= deadlineMs) {
+        throw new ShardError("contended", `Cannot write yet: ${why}`);
+      }
+      await clock.sleep(fencedPauseMs);
+      if (!group.isLeader) throw new ConsensusError("not_leader", "Cannot run: another node leads");
+    }
   }
 
   /** Returns the claims that a command is likely to need. @throws {StorageError} */
@@ -519,6 +549,7 @@ export class Leader {
 
   /** Proposes a step to the log of this node, in its turn at some keys. @throws {ShardError} `contended`. */
   proposeInTurn(offer: Pick<Offer, "encode" | "touched">, deadlineMs: number): Promise<unknown> {
+    if (this.#whyFenced(offer) !== undefined) return Promise.resolve(blocked);
     return this.#offerUnlocked({ ...offer, isStep: true }, deadlineMs);
   }
 
@@ -539,6 +570,7 @@ export class Leader {
     { term, deadlineMs }: { readonly term: number; readonly deadlineMs: number },
   ): Promise<AppliedResult> {
     const { group } = this.#config;
+    if (this.#whyFenced(offer) !== undefined) return Promise.resolve(blocked);
     if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);
     return Promise.reject(new ConsensusError("not_leader", "Cannot decide: another leader may"));
   }
