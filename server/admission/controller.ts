@@ -51,6 +51,7 @@ const uploadMsMax = 250;
 /** Least time that a request keeps for its work. A write that starts later may end in doubt. */
 const workMsMin = 1_000;
 const sweepMs = 50;
+const reviewMsMax = 2_000;
 
 /** A request, as the controller sees it. */
 export interface Applicant {
@@ -75,6 +76,8 @@ export interface Slot {
   /** Start of its wait; once it is granted, of its work. */
   sinceMs: number;
   granted: PromiseWithResolvers<void> | undefined;
+  /** Time at which a sweep next looks at its client and its deadline. */
+  reviewAtMs: number;
 }
 
 /** Counters of a controller. They only rise. */
@@ -226,7 +229,16 @@ export class AdmissionController {
     }
     const flow = sizeBytes > smallBodyBytes ? flows.large : flows.small;
     const lane = (isUpload ? flow.uploads : flow.work).laneOf(applicant.caller.tenant);
-    return { flow, lane, applicant, isUpload, sizeBytes, sinceMs, granted: undefined };
+    return {
+      flow,
+      lane,
+      applicant,
+      isUpload,
+      sizeBytes,
+      sinceMs,
+      granted: undefined,
+      reviewAtMs: 0,
+    };
   }
 
   #enter(slot: Slot): Promise<void> | undefined {
@@ -304,8 +316,11 @@ export class AdmissionController {
   /** Rejects a waiter if its client is gone, or too little time is left. Returns true if it did. */
   #evict(slot: Slot, nowMs: number): boolean {
     // The runtime begins to watch a connection when its signal is first read, which costs as much as a get.
-    const isGone = nowMs - slot.sinceMs >= 2 * sweepMs && slot.applicant.request.signal.aborted;
-    if (!isGone && nowMs < latestStartMs(slot)) return false;
+    const isGone = nowMs - slot.sinceMs >= sweepMs && slot.applicant.request.signal.aborted;
+    const shedAtMs = latestStartMs(slot);
+    // Ever more rarely: thousands may wait, and each is checked again before it starts.
+    slot.reviewAtMs = Math.min(shedAtMs, nowMs + Math.min(nowMs - slot.sinceMs, reviewMsMax));
+    if (!isGone && nowMs < shedAtMs) return false;
     this.#leave(slot, nowMs);
     this.counts[isGone ? "abandonedCount" : "shedCount"]++;
     const cause = this.memory.isUnderPressure ? "near its memory limit" : "overloaded";
@@ -330,7 +345,7 @@ export class AdmissionController {
       for (const upload of flow.receiving) {
         if (nowMs - upload.sinceMs >= uploadMsMax) endUpload(upload);
       }
-      for (const slot of slots) this.#evict(slot, nowMs);
+      for (const slot of slots) if (nowMs >= slot.reviewAtMs) this.#evict(slot, nowMs);
     }
     if (this.#waiting.size > 0) this.#loop.drain();
   }

@@ -53,7 +53,9 @@ export class FairQueue<Item extends { readonly lane: Lane<Item> }> {
 
   /** Returns a copy of all waiting items. */
   items(): Item[] {
-    return [...this.#waiting].flatMap(({ items }) => [...items]);
+    const all: Item[] = [];
+    for (const { items } of this.#waiting) for (const item of items) all.push(item);
+    return all;
   }
 
   #newLane(tenant: string): Lane<Item> {

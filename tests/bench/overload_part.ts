@@ -7,6 +7,7 @@
  * @module
  */
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
+import { until } from "./ankylo_node.ts";
 import { AnkyloCluster, startCluster } from "./cluster_peers.ts";
 import { linePlots } from "./line_plot.ts";
 import { type Shape, shapes } from "./overload_shapes.ts";
@@ -109,6 +110,7 @@ async function measure(
       ? follower
       : leader;
     const run = await warmUp({ port, script: shape.script, fill: shape.fill?.script }, settings);
+    await untilBalanced(processes);
     const termsBefore = await termSum(leader);
     const result = await run(clientCount);
     const peaks = processes.running.map(({ pid }) => residentMebibytes(pid, "VmHWM"));
@@ -153,9 +155,16 @@ async function warmUp(
 
 /** Returns the sum of the Raft terms of all groups. */
 async function termSum(port: number): Promise<number> {
-  const text = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
-  return text.matchAll(/^ankylo_raft_term\S* (\d+)/gm).reduce(
-    (sum, [, term]) => sum + Number(term),
-    0,
-  );
+  const response = await fetch(`http://127.0.0.1:${port}/v1/events`);
+  const { events }: { events: { group?: string; term?: number }[] } = await response.json();
+  return Map.groupBy(events, ({ group }) => group).values()
+    .reduce((sum, some) => sum + Math.max(...some.map(({ term }) => term ?? 0)), 0);
+}
+
+/** Waits until a new cluster has spread its leaders: each transfer starts a term. */
+async function untilBalanced(processes: ClusterProcesses): Promise<void> {
+  await until("balanced leaders", async () => {
+    const leaders = (await processes.picture(processes.nodes[0]))?.shardLeaders ?? [null];
+    return !leaders.includes(null) && new Set(leaders).size === Math.min(3, leaders.length);
+  });
 }

@@ -4,12 +4,12 @@
  * @module
  */
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { setImmediate } from "node:timers";
 import { ReadTurns } from "../../../server/middleware/read_turns.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { grant } from "../access/made_tokens.ts";
 import { servingCount, withFronts } from "../application.ts";
 import { type Harness, harness, problem } from "../harness.ts";
+import { heldUp, settled } from "../held_calls.ts";
 import { message } from "../kv_connect/kv_client.ts";
 import { ManualClock } from "../manual_clock.ts";
 
@@ -21,24 +21,6 @@ const bob = { authorization: "Bearer b" };
 const keys = Array.from({ length: 100 }, (_, index) => `k${index}`);
 const gets = keys.map((key) => ({ op: "get", key }));
 const write = { op: "set", key: "written", value: 1 };
-
-/** Lets requests get to where they wait. Nothing here takes real time. */
-async function settled(): Promise<void> {
-  for (let turn = 0; turn < 10; turn++) await new Promise((resolve) => setImmediate(resolve));
-}
-
-/** Holds up the calls of a method of the database until `open` is called, and counts them. */
-function heldUp(h: Harness, method: "batch" | "run" | "scan" | "history" | "conflicts") {
-  const { promise, resolve: open } = Promise.withResolvers<void>();
-  const calls = { count: 0, open };
-  const real = h.database[method];
-  Reflect.set(h.database, method, async (...args: unknown[]) => {
-    calls.count++;
-    await promise;
-    return await Reflect.apply(real, h.database, args);
-  });
-  return calls;
-}
 
 function batch(h: Harness, who: Who): Promise<Response> {
   return h.post("/v1/batch", { operations: [...gets, write] }, who);

@@ -9,6 +9,7 @@ import { type ClusterNemesis, type Faults, sleep } from "./faults/fault.ts";
 import { lossFaults } from "./faults/loss_faults.ts";
 import { networkFaults } from "./faults/network_faults.ts";
 import { operatorFaults } from "./faults/operator_faults.ts";
+import { overloadFaults } from "./faults/overload_faults.ts";
 import { processFaults } from "./faults/process_faults.ts";
 import { recoveryFaults } from "./faults/recovery_faults.ts";
 import { rotFaults } from "./faults/rot_faults.ts";
@@ -24,6 +25,7 @@ export const clusterFaults: Faults = {
   ...recoveryFaults,
   ...clockFaults,
   ...operatorFaults,
+  ...overloadFaults,
 };
 
 /** The names of all, so that a table shows what never happened. */

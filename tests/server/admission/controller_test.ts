@@ -1,0 +1,138 @@
+/**
+ * Admission control as clients meet it, over a database whose calls are held up.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { windowInitial } from "../../../server/admission/window.ts";
+import { grant } from "../access/made_tokens.ts";
+import { type Harness, harness, problem } from "../harness.ts";
+import { heldUp, settled } from "../held_calls.ts";
+
+const brief = { "ankylo-timeout": "200ms" };
+const set = { op: "set", key: "k", value: 1 };
+
+function put(h: Harness, key: string, headers = {}, init: RequestInit = {}) {
+  return h.send("PUT", `/v1/kv/${key}`, { body: "v", headers, ...init });
+}
+
+/** Sends more requests than the windows of all threads take. */
+async function flood(send: (at: number) => Promise<Response>, count = 4 * windowInitial) {
+  const responses = Array.from({ length: count }, (_, at) => send(at));
+  await settled();
+  return responses;
+}
+
+async function pass(h: Harness, ms: number) {
+  h.clock.advance(ms);
+  await settled();
+}
+
+const ways: [string, Parameters<typeof heldUp>[1], (h: Harness) => Promise<Response>][] = [
+  ["puts", "run", (h) => put(h, "k", brief)],
+  ["deletes", "run", (h) => h.send("DELETE", "/v1/kv/k", { headers: brief })],
+  ["range deletes", "run", (h) => h.send("DELETE", "/v1/kv?prefix=k", { headers: brief })],
+  ["transactions", "run", (h) => h.post("/v1/txn", { mutations: [set] }, brief)],
+  ["batches", "batch", (h) => h.post("/v1/batch", { operations: [set] }, brief)],
+  ["lists", "scan", (h) => h.send("GET", "/v1/kv", { headers: brief })],
+  ["counts", "count", (h) => h.send("GET", "/v1/kv?count_only", { headers: brief })],
+  ["queue items", "run", (h) => h.post("/v1/queue/q", 1, brief)],
+];
+
+for (const [name, method, send] of ways) {
+  Deno.test(`admission: ${name} that cannot finish in time get 429, and never start`, async () => {
+    const h = harness();
+    const calls = heldUp(h, method);
+    const sent = await flood(() => send(h));
+    await pass(h, 100);
+    calls.open();
+    const responses = await Promise.all(sent);
+    const shed = responses.filter(({ ok }) => !ok);
+    ok(shed.length > 0 && calls.count > 0);
+    equal(calls.count, responses.length - shed.length);
+    deepEqual(
+      new Set(shed.map(({ status, headers }) => `${status} ${headers.get("retry-after")}`)),
+      new Set(["429 1"]),
+    );
+    const { admission } = await (await h.send("GET", "/v1/status")).json();
+    deepEqual([admission.shedCount, admission.queuedCount], [shed.length, 0]);
+  });
+}
+
+Deno.test("admission: a flood holds up no health check, other workload or other tenant", async () => {
+  const h = harness({ tokens: [{ name: "a", token: "a" }, { name: "b", token: "b" }] });
+  const headers = { authorization: "Bearer a" };
+  const calls = heldUp(h, "run");
+  const sent = await flood(() => put(h, "k", headers));
+  equal((await h.send("GET", "/livez")).status, 200);
+  equal((await h.send("GET", "/v1/kv/k", { headers })).status, 404);
+  const before = calls.count;
+  sent.push(put(h, "k", { authorization: "Bearer b" }));
+  await settled();
+  equal(calls.count, before + 1);
+  calls.open();
+  ok((await Promise.all(sent)).every(({ ok }) => ok));
+});
+
+Deno.test("admission: requests that are blocked do not keep the others out", async () => {
+  const h = harness();
+  const calls = heldUp(h, "run");
+  const sent = await flood(() => put(h, "k"));
+  ok(calls.count < sent.length);
+  for (let step = 0; step < 4; step++) await pass(h, 250);
+  equal(calls.count, sent.length);
+  calls.open();
+  await Promise.all(sent);
+});
+
+Deno.test("admission: a queued write is dropped once its client or its token is gone", async () => {
+  const h = harness({ tokens: [{ name: "a", token: "a" }] });
+  const shop = await grant(h.cluster, { name: "shop" }, { "": "write" });
+  const calls = heldUp(h, "run");
+  const sent = await flood(() => put(h, "k", shop));
+  const leaving = new AbortController();
+  const gone = put(h, "gone", shop, { signal: leaving.signal });
+  const revoked = put(h, "revoked", shop);
+  await settled();
+  const before = calls.count;
+  leaving.abort();
+  await pass(h, 100);
+  await problem(await gone, 408, "request_timeout");
+  const headers = { authorization: "Bearer a" };
+  ok((await h.send("DELETE", "/v1/admin/tokens/shop", { headers })).ok);
+  await settled();
+  calls.open();
+  await problem(await revoked, 401, "unauthorized");
+  await Promise.all(sent);
+  equal(calls.count, before);
+});
+
+function upload(h: Harness, pull: (controller: ReadableStreamDefaultController) => void) {
+  const body = new ReadableStream({ pull }, { highWaterMark: 0 });
+  return put(h, "k", { "content-length": "500000" }, { body });
+}
+
+Deno.test("admission: large bodies stay unread while they wait", async () => {
+  const h = harness();
+  const calls = heldUp(h, "run");
+  let readCount = 0;
+  const sent = await flood(() =>
+    upload(h, (controller) => {
+      readCount++;
+      controller.enqueue(new Uint8Array(500_000));
+      controller.close();
+    }), 80);
+  ok(readCount <= 60, `${readCount}`);
+  calls.open();
+  ok((await Promise.all(sent)).every(({ ok }) => ok));
+});
+
+Deno.test("admission: clients that do not send their bodies keep nobody out", async () => {
+  const h = harness();
+  const silent = await flood(() => upload(h, () => {}), 60);
+  const sent = put(h, "k", { "content-length": "500000" }, { body: new Uint8Array(500_000) });
+  for (let step = 0; step < 4; step++) await pass(h, 300);
+  equal((await sent).status, 200);
+  await pass(h, 6_000);
+  ok((await Promise.all(silent)).every(({ status }) => status === 408));
+});

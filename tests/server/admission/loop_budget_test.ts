@@ -1,0 +1,41 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { budgetMs, LoopBudget } from "../../../server/admission/loop_budget.ts";
+import { ManualClock } from "../manual_clock.ts";
+
+function loop() {
+  const clock = new ManualClock();
+  const deferred: (() => void)[] = [];
+  clock.defer = (run) => void deferred.push(run);
+  return { clock, deferred, iterate: () => deferred.splice(0).forEach((run) => run()) };
+}
+
+Deno.test("LoopBudget stops arrivals until the next iteration", () => {
+  const { clock, iterate } = loop();
+  const budget = new LoopBudget(clock, () => false);
+  deepEqual([0, budgetMs - 1, budgetMs, 100].map((ms) => budget.allows(ms)), [
+    true,
+    true,
+    false,
+    false,
+  ]);
+  iterate();
+  equal(budget.allows(100), true);
+});
+
+Deno.test("LoopBudget spreads queued work over iterations, and then rests", () => {
+  const { clock, deferred, iterate } = loop();
+  let left = 100;
+  new LoopBudget(clock, () => {
+    if (left === 0) return false;
+    left--;
+    clock.advance(1);
+    return true;
+  }).drain();
+  let longestMs = 0;
+  while (deferred.length > 0) {
+    const startMs = clock.monotonicMs();
+    iterate();
+    longestMs = Math.max(longestMs, clock.monotonicMs() - startMs);
+  }
+  deepEqual([left, longestMs], [0, budgetMs]);
+});

@@ -1,0 +1,44 @@
+import { equal, ok } from "node:assert/strict";
+import { AdmissionWindow, windowInitial } from "../../../server/admission/window.ts";
+
+/** Keeps a window full for some rounds. Returns the requests and the latency of the last. */
+function saturate(
+  window: AdmissionWindow,
+  cost: number,
+  latencyOf: (count: number, round: number) => number,
+) {
+  let [nowMs, count, latencyMs] = [0, 0, 0];
+  for (let round = 0; round < 200; round++) {
+    for (count = 0; window.cost < window.limit; count++) window.start(cost, nowMs);
+    latencyMs = latencyOf(count, round);
+    nowMs += latencyMs;
+    for (let at = 0; at < count; at++) window.end(cost, nowMs, latencyMs);
+  }
+  return { count, latencyMs, nowMs };
+}
+
+Deno.test("AdmissionWindow settles at a short queue, whatever a request costs", () => {
+  for (const [cost, serviceMs] of [[1, 0.03], [1, 10], [8, 5], [128, 30]]) {
+    const { latencyMs } = saturate(
+      new AdmissionWindow(cost > 1),
+      cost,
+      (count) => 2 + count * serviceMs,
+    );
+    ok(latencyMs > 50 && latencyMs < 400, `${latencyMs} ms at ${serviceMs} ms a request`);
+  }
+});
+
+Deno.test("AdmissionWindow does not take a slower disk for a queue", () => {
+  const small = saturate(new AdmissionWindow(false), 1, (_, round) => round < 50 ? 2 : 300);
+  ok(small.count > 4_000, `${small.count}`);
+  const large = saturate(new AdmissionWindow(true), 128, (_, round) => round < 50 ? 2 : 1_500);
+  ok(large.count >= 4, `${large.count}`);
+});
+
+Deno.test("AdmissionWindow starts small again after a pause", () => {
+  const window = new AdmissionWindow(false);
+  const { nowMs } = saturate(window, 1, () => 5);
+  ok(window.limit > 4_000);
+  window.start(1, nowMs + 10_000);
+  equal(window.limit, windowInitial);
+});

@@ -1,0 +1,28 @@
+/**
+ * Holds up calls of the database, so that requests stay in flight.
+ *
+ * @module
+ */
+import { setImmediate } from "node:timers";
+import type { Harness } from "./harness.ts";
+
+/** Lets requests get to where they wait. Nothing here takes real time. */
+export async function settled(): Promise<void> {
+  for (let turn = 0; turn < 10; turn++) await new Promise((resolve) => setImmediate(resolve));
+}
+
+/** Holds up the calls of a method of the database until `open` is called, and counts them. */
+export function heldUp(
+  h: Harness,
+  method: "batch" | "run" | "scan" | "count" | "history" | "conflicts",
+) {
+  const { promise, resolve: open } = Promise.withResolvers<void>();
+  const calls = { count: 0, open };
+  const real = h.database[method];
+  Reflect.set(h.database, method, async (...args: unknown[]) => {
+    calls.count++;
+    await promise;
+    return await Reflect.apply(real, h.database, args);
+  });
+  return calls;
+}
