@@ -434,3 +434,14 @@ Deno.test("whenCaughtUp() waits for the entries before one that is refused", asy
   equal(await a, "1:a");
   end(opened);
 });
+
+Deno.test("urgent proposals overtake a backlog in their own order, even if it is full", () =>
+  TestCluster.run({ count: 1, options: { waitingSizeBytesMax: 1_100 } }, async (cluster) => {
+    const leader = await cluster.led();
+    const outcomes = await Promise.allSettled([..."abcdefghiXY"].map((text) => {
+      const options = { ...cluster.deadline(leader), share: 1, isUrgent: "XY".includes(text) };
+      return leader.group.propose((out) => out.latin1(text), options);
+    }));
+    equal(outcomes[8].status, "rejected");
+    equal(leader.machine.texts.join(""), "XYabcdefgh");
+  }));

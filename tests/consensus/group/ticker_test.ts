@@ -1,5 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { GroupTicker } from "../../../consensus/group/ticker.ts";
+import { TestCluster } from "../cluster_fixture.ts";
 import { ManualClock } from "../log_fixture.ts";
 
 function tickedEvery(periodMs: number, clock: ManualClock) {
@@ -56,3 +57,31 @@ Deno.test("GroupTicker keeps ticks a few milliseconds apart", () => {
   equal(busy.ticks.length, 4);
   ticker.remove(busy);
 });
+
+Deno.test("members whose event loops were stalled neither campaign nor step down", () =>
+  TestCluster.run({ count: 3 }, async (cluster) => {
+    await cluster.propose("a");
+    await cluster.settled();
+    const before = cluster.running.flatMap(({ roles }) => roles);
+    for (const { running } of cluster.running) running?.clock.pause();
+    await cluster.pass(2_000);
+    for (const { running } of cluster.running) running?.clock.resume();
+    await cluster.pass(1_000);
+    deepEqual(cluster.running.flatMap(({ roles }) => roles), before);
+  }));
+
+Deno.test("a leader sends heartbeats while requests keep its timers from firing", () =>
+  TestCluster.run({ count: 3 }, async (cluster) => {
+    const leader = await cluster.led();
+    await cluster.settled();
+    const before = cluster.running.flatMap(({ roles }) => roles);
+    leader.running?.clock.pause();
+    for (let count = 0; count < 200; count++) {
+      await cluster.pass(10);
+      const hasLease = leader.group.holdsLease();
+      if (count >= 10) equal(hasLease, false, "these heartbeats extend no lease");
+    }
+    leader.running?.clock.resume();
+    await cluster.pass(1_000);
+    deepEqual(cluster.running.flatMap(({ roles }) => roles), before);
+  }));

@@ -1,0 +1,50 @@
+import { deepEqual, equal } from "node:assert/strict";
+import { FlowControl } from "../../../consensus/group/flow_control.ts";
+import { TestCluster } from "../cluster_fixture.ts";
+import { followerOf } from "../group_fixture.ts";
+
+/** Returns the pause after each sample, for a leader that commits 100 entries a sample. */
+function pauses(follower: { lag: number; rate: number; syncMs?: number }): number[] {
+  let appliedIndex = 0;
+  const source = {
+    commitIndex: follower.lag,
+    followers: () => [followerOf(2, { appliedIndex, syncMs: follower.syncMs })],
+  };
+  const control = new FlowControl(source);
+  return Array.from({ length: 40 }, (_, sample) => {
+    source.commitIndex += 100;
+    appliedIndex = Math.min(source.commitIndex, appliedIndex + follower.rate);
+    control.review(sample * 500);
+    return control.delayMs(sample * 500);
+  });
+}
+
+Deno.test("FlowControl ignores a follower that is current, fast, stuck or on a slow disk", () => {
+  equal(Math.max(...pauses({ lag: 50, rate: 100 })), 0);
+  equal(Math.max(...pauses({ lag: 5_000, rate: 300 })), 0);
+  equal(Math.max(...pauses({ lag: 0, rate: 0 })), 0);
+  equal(Math.max(...pauses({ lag: 5_000, rate: 100, syncMs: 700 })), 0);
+});
+
+Deno.test("FlowControl has a bound, and gives up on a follower that it cannot help", () => {
+  const all = pauses({ lag: 5_000, rate: 10 });
+  deepEqual([Math.max(...all), all.at(-1)], [75, 0]);
+});
+
+Deno.test("a follower that is slower than the writes catches up while they continue", () =>
+  TestCluster.run({ count: 3, syncMs: 8 }, async (cluster) => {
+    const leader = await cluster.led();
+    const [slow] = cluster.running.filter((node) => node !== leader);
+    slow.machine.onAdmission = () => cluster.pass(12);
+    cluster.hub.isolate(`node${slow.nodeId}`);
+    let isWriting = true;
+    const writing = (async () => {
+      while (isWriting) await cluster.propose("a");
+    })();
+    await cluster.pass(4_000);
+    cluster.hub.heal();
+    const lag = () => leader.group.appliedIndex - slow.group.appliedIndex;
+    await cluster.until(() => lag() < 100, "the lag is below a second of writes", 15_000);
+    isWriting = false;
+    await writing;
+  }));
