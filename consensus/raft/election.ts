@@ -35,7 +35,7 @@ const lostSpreadElectionTimeouts = 0.25;
 /** A reluctant member stands for election after so many timeouts: by then nobody else can lead. */
 const reluctantElectionTimeouts = 4;
 
-/** Extension of the timeout from which a member yields to another candidate: a split vote costs more. */
+/** Extension of the timeout from which a follower yields to another candidate: a split vote costs more. */
 const yieldFactorMin = 1.25;
 
 export function tickElection(core: RaftState): void {
@@ -208,7 +208,8 @@ function wakeFor(core: RaftState, from: number): void {
  */
 function yieldTo(core: RaftState, { from, lastIndex, lastTerm }: VoteRequest): void {
   const { timing, log, role } = core;
-  if (timing.hasYielded || timing.factor < yieldFactorMin || role === "candidate") return;
+  if (timing.hasYielded || role === "candidate") return;
+  if (role === "follower" && timing.factor < yieldFactorMin) return;
   if (role === "preCandidate") {
     if (from > core.id && lastIndex === log.lastIndex && lastTerm === log.lastTerm) return;
     stepDown(core, `yields to ${from}`);

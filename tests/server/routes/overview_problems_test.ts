@@ -71,6 +71,10 @@ Deno.test("findProblems() names each problem with its nodes, worst first", () =>
   );
 });
 
+Deno.test("findProblems() names a node with slow disk syncs", () => {
+  deepEqual(codesOf({}, { slowSyncMs: 700 }), ["disk_slow node1"]);
+});
+
 Deno.test("findProblems() tells a full disk from one that fills, and an archive that nobody knows", () => {
   const little = { ...disk, totalBytes: 100, freeBytes: 9 };
   deepEqual(codesOf({}, { disk: little }), ["disk_filling node1"]);
