@@ -51,6 +51,7 @@ export {
   folderLayouts,
   listIfReadable,
   ownEntries,
+  ownFiles,
   removeFolder,
   removeFolderSync,
 } from "./own_files.ts";

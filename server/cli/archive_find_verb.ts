@@ -13,16 +13,22 @@ import {
   prefixRange,
 } from "../../sharding/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
+import { timelineUrl } from "../archive/open_store.ts";
 import { keyJson } from "../wire/entries.ts";
 import { keyText } from "../wire/keys.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
 import { surveyPasts } from "./archive_moment.ts";
-import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
+import {
+  type ArchiveOptions,
+  keyFileOptions,
+  openArchive,
+  withArchive,
+} from "./archive_options.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { prefixText } from "./key_argument.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
-import { printTable, Progress, shellWord, writerText } from "./output.ts";
+import { printTable, Progress, shellOptions, visible, writerText } from "./output.ts";
 import { diskOf, wholeNumber, withExamples } from "./verb_options.ts";
 
 interface FindOptions extends ArchiveOptions {
@@ -84,12 +90,14 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   };
   const writes: ArchivedWrite[] = [];
   const gaps: FoundWrites["gaps"][number][] = [];
+  let timeline = "";
   try {
     for (const { folder } of pasts.toReversed()) {
       // What is kept there is a copy.
       if (folder.includes("/kept/") || writes.length >= limit) continue;
       const search = { range, kind, after, limit: limit - writes.length };
       const found = await findWrites({ ...reading, folder }, search);
+      if (writes.length === 0) timeline = folder;
       writes.push(...found.writes);
       gaps.push(...found.gaps);
     }
@@ -130,12 +138,23 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   if (newest === undefined) {
     return io.writeError("the archived log has no such write\n");
   }
-  const before = versionstampText(newest.version - 1);
-  const from = options.from === undefined ? "" : `--from ${shellWord(options.from)} `;
-  const what = shellWord(key ?? prefix ?? "");
+  const hasOthers = pasts.some(({ folder }) => !folder.startsWith(timeline));
+  const source = hasOthers
+    ? { from: timelineUrl(archive.url, timeline) }
+    : { from: options.from, target: options.target };
+  const given = key ?? prefix ?? "";
+  // Control characters do not survive a terminal.
+  const isBase64 = keyBase64 === true || visible(given) !== given;
+  const flags = shellOptions({
+    url: options.url,
+    "tls-ca": options.tlsCa,
+    ...source,
+    to: versionstampText(newest.version - 1),
+    [key === undefined ? "prefix" : "key"]: isBase64 ? btoa(named) : given,
+  });
   await io.write(
-    `just before the newest: ankylo restore ${from}--to ${before} --prefix ${what}` +
-      `${keyBase64 === true ? " --key-base64" : ""} --diff\n`,
+    `just before the newest: ankylo restore${keyFileOptions(options)}${flags}` +
+      `${isBase64 ? " --key-base64" : ""} --diff\n`,
   );
 }
 

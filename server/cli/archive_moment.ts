@@ -10,8 +10,10 @@ import {
   points,
   surveyArchive,
   type SurveyedPast,
+  unrelatedTimelines,
 } from "../../sharding/mod.ts";
 import { timelineUrl } from "../archive/open_store.ts";
+import { versionstampText } from "../wire/times.ts";
 import { CliError } from "./cli_error.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
 import { shellWord } from "./output.ts";
@@ -72,6 +74,7 @@ export async function findMoment(
     const message = `Cannot restore from ${target}: there is no whole full backup in ${place}`;
     throw new CliError("not_covered", message);
   }
+  if (asked.kind !== "point") await refuseShadowed(archive, pasts, text);
   if (asked.kind === "latest") {
     const past = pasts.find(({ folder }) => folder === `${archive.own}/`) ?? latestOf(pasts);
     const end = endOf(past.reach);
@@ -79,11 +82,19 @@ export async function findMoment(
     const isAlive = ({ reach }: SurveyedPast) => endOf(reach) > end - quietMicros;
     const isBeside = ({ reach }: SurveyedPast) => endOf(reach) > past.reach[0].from;
     refuseDoubt(archive, past, pasts.filter((other) => isAlive(other) && isBeside(other)));
+    const unrelated = await unrelatedTo(archive, past);
+    if (unrelated.length > 0) {
+      const message =
+        `Cannot tell which timeline is meant: ${past.folder} is not known to continue ` +
+        "the earlier ones, as when a node restarts with an empty data folder; " +
+        `choose ${choicesText(archive, [...unrelated, past])}`;
+      throw new CliError("not_covered", message);
+    }
     return { past, version: end };
   }
   const { version, among } = asked.kind === "version"
     ? { version: asked.version, among: pasts }
-    : await findPoint(store, pasts, asked.name);
+    : await findPoint(archive, pasts, asked.name);
   const found = among.filter(({ reach }) =>
     reach.some(({ from, to }) => version >= from && version <= to)
   );
@@ -106,19 +117,56 @@ export async function findMoment(
  * @throws {CliError} `not_covered`.
  */
 function refuseDoubt(
-  { own, target, url = target }: OpenArchive,
+  archive: OpenArchive,
   { folder }: SurveyedPast,
   found: readonly SurveyedPast[],
 ): void {
   // What was kept is a copy of its past.
-  const living = found.filter((past) => !past.folder.includes("/kept/"));
-  if (living.length < 2 || folder === `${own}/`) return;
-  const choices = living.map((past) =>
-    `--from ${shellWord(timelineUrl(url, past.folder))} (up to ${localTimeText(endOf(past.reach))})`
-  );
-  const message = `Cannot tell which cluster is meant: ${living.length} have written there at ` +
-    `that time; choose ${choices.join(" or ")}`;
+  const distinct = [...new Map(found.map((past) => [timelineOf(past.folder), past])).values()];
+  if (distinct.length < 2 || folder === `${archive.own}/`) return;
+  const message = `Cannot tell which cluster is meant: ${distinct.length} have written there at ` +
+    `that time; choose ${choicesText(archive, distinct)}`;
   throw new CliError("not_covered", message);
+}
+
+/** Refuses a time, or `latest`, that is also the name of a kept moment. @throws {CliError} `not_covered` */
+async function refuseShadowed(
+  archive: OpenArchive,
+  pasts: readonly SurveyedPast[],
+  text: string,
+): Promise<void> {
+  const folder = pasts.find(({ folder }) => folder.endsWith(`/kept/${text}/`))?.folder;
+  const point = folder === undefined ? undefined : await getPoint(archive.store, folder, text);
+  if (point === undefined) return;
+  const asked = readMoment(text, Date.now());
+  const version = asked.kind === "version" ? asked.version : endOf(latestOf(pasts).reach);
+  if (version === point.version) return;
+  const message = `Cannot tell what ${text} means: a kept moment has that name; choose ` +
+    `--to "${localTimeText(point.version)}" for that one, or --to "${localTimeText(version)}"`;
+  throw new CliError("not_covered", message);
+}
+
+/** Returns the earlier timelines that one does not continue; none if the user has chosen it. */
+export async function unrelatedTo(
+  { store, past }: OpenArchive,
+  { folder }: SurveyedPast,
+): Promise<readonly SurveyedPast[]> {
+  return past === undefined ? await unrelatedTimelines(store, folder) : [];
+}
+
+/** Returns the options that select each of some timelines. */
+export function choicesText(archive: OpenArchive, pasts: readonly SurveyedPast[]): string {
+  return pasts.map(({ folder, reach }) =>
+    `${fromOption(archive, folder)} (up to ${localTimeText(endOf(reach))})`
+  ).join(" or ");
+}
+
+function fromOption({ target, url = target }: OpenArchive, folder: string): string {
+  return `--from ${shellWord(timelineUrl(url, timelineOf(folder)))}`;
+}
+
+function timelineOf(folder: string): string {
+  return folder.replace(/kept\/[^/]+\/$/, "");
 }
 
 /** Returns the past with the newest moment: a copy that was tried out a month ago is not the latest. */
@@ -132,18 +180,37 @@ function endOf(reach: SurveyedPast["reach"]): number {
 
 /** Returns the version of a restore point, and its past with what was kept of it: others may have the same time. */
 async function findPoint(
-  store: ObjectStore,
+  archive: OpenArchive,
   pasts: readonly SurveyedPast[],
   name: string,
 ): Promise<{ readonly version: number; readonly among: readonly SurveyedPast[] }> {
-  const rootOf = (folder: string) => folder.replace(/kept\/[^/]+\/$/, "");
+  const { store, own } = archive;
+  const found: { readonly timeline: string; readonly version: number }[] = [];
+  for (const { folder } of pasts) {
+    const point = await getPoint(store, folder, name);
+    if (point !== undefined) found.push({ timeline: timelineOf(folder), version: point.version });
+  }
+  const owned = found.filter(({ timeline }) => timeline === `${own}/`);
+  const candidates = owned.length > 0 ? owned : found;
+  const choices = new Set(
+    candidates.map(({ timeline, version }) =>
+      `${fromOption(archive, timeline)} --to ${versionstampText(version)} (${
+        localTimeText(version)
+      })`
+    ),
+  );
+  if (choices.size > 1) {
+    const message =
+      `Cannot tell which restore point is meant: ${choices.size} are named ${name}; ` +
+      `choose ${[...choices].join(" or ")}`;
+    throw new CliError("not_covered", message);
+  }
+  if (choices.size === 1) {
+    const [{ timeline, version }] = candidates;
+    return { version, among: pasts.filter(({ folder }) => timelineOf(folder) === timeline) };
+  }
   const names: string[] = [];
   for (const { folder } of pasts.toReversed()) {
-    const point = await getPoint(store, folder, name);
-    if (point !== undefined) {
-      const among = pasts.filter((past) => rootOf(past.folder) === rootOf(folder));
-      return { version: point.version, among };
-    }
     names.push(...(await points(store, folder)).map((other) => other.name));
   }
   const known = names.length === 0

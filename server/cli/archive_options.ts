@@ -9,7 +9,7 @@ import { type OpenedStore, openStore } from "../archive/open_store.ts";
 import { usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { queryOf } from "./key_argument.ts";
-import { ageText } from "./output.ts";
+import { ageText, shellOptions, shellWord } from "./output.ts";
 import {
   clientOf,
   keyFileOf,
@@ -69,7 +69,18 @@ export async function openArchive(
     keyFile: keyFile === undefined || keyFile === noKeyId ? keyFile : givenPath(io, keyFile),
     encryptionKeyFile: keyFileOf(io, options),
   });
+  if (
+    archive === undefined && options.target !== undefined &&
+    targetOf(options.target) !== opened.target
+  ) {
+    throw usageError("Cannot choose an archive: --from and --target name different ones");
+  }
   return { ...opened, own: archive?.past };
+}
+
+/** Returns the key files among the options, for a command that is printed. */
+export function keyFileOptions({ keyFile, encryptionKeyFile }: ArchiveOptions): string {
+  return shellOptions({ "key-file": keyFile, "encryption-key-file": encryptionKeyFile });
 }
 
 /** Returns the path of a route with the archive that is meant. */
@@ -109,8 +120,8 @@ export async function archiveOf(io: CliIo, options: TargetOptions): Promise<Clus
   const path = "/v1/admin/archive?up_to_now=true";
   const answer = await clientOf(io, options).json(path, { headers: patience });
   const archives = answer.archives as readonly ClusterArchive[];
-  const names = archives.map(({ target }) => target).join(" or ");
-  const { target: wanted = archives.length === 1 ? names : undefined } = options;
+  const names = archives.map(({ target }) => shellWord(target)).join(" or ");
+  const { target: wanted = archives.length === 1 ? archives[0].target : undefined } = options;
   const archive = archives.find(({ target }) => target === targetOf(wanted ?? ""));
   if (archive === undefined) {
     const advice = names === "" ? "the cluster has none; use --from" : `use --target with ${names}`;

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { openScratch } from "../../sharding/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { readQuery } from "../wire/fields.ts";
-import { versionstampText } from "../wire/times.ts";
+import { parseTime, versionstampText } from "../wire/times.ts";
 import { type ArchiveTask, runArchiveTask, taskQuery } from "../archive/archive_tasks.ts";
 import {
   type BackupsView,
@@ -15,10 +15,12 @@ import {
   type PastView,
   readBackups,
 } from "../archive/backups_view.ts";
+import { timelineUrl } from "../archive/open_store.ts";
 import {
   archiveOf,
   type ArchiveOptions,
   archivePath,
+  keyFileOptions,
   openArchive,
   type TargetOptions,
   withArchive,
@@ -28,7 +30,7 @@ import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { queryOf } from "./key_argument.ts";
 import { runJob } from "./job_follower.ts";
-import { readMoment } from "./moment_argument.ts";
+import { localTimeText, readMoment } from "./moment_argument.ts";
 import { momentText, reachText, zoneText } from "./moment_text.ts";
 import {
   ageText,
@@ -166,6 +168,7 @@ async function runMaking(io: CliIo, type: string, options: TargetOptions): Promi
   const path = archivePath(route, options, { type });
   const made = await runJob(io, clientOf(io, options), { path, name: "backup" });
   await print(io, made, options, type === "drill" ? drillText : madeText);
+  for (const warning of (made.warnings ?? []) as readonly string[]) io.writeError(`${warning}\n`);
   if (made.isPassed === false) {
     throw new CliError("drill_failed", `Cannot restore from the archive: ${made.reason}`);
   }
@@ -290,7 +293,7 @@ function findBackup({ older, ...newest }: BackupsView, name: string): BackupView
 async function printBackups(
   io: CliIo,
   { target, url = target, older, ...newest }: BackupsView,
-  { from = url, keyFile }: ArchiveOptions,
+  options: ArchiveOptions,
 ): Promise<void> {
   const nowMs = Date.now();
   await io.write(`${target}   times are ${zoneText(nowMs)}\n`);
@@ -299,11 +302,13 @@ async function printBackups(
     await io.write(`\nanother past of this archive (${past.past})\n`);
     await printPast(io, past, nowMs);
   }
-  const last = [newest, ...older].find(({ to }) => to !== null)?.to;
-  if (typeof last === "string") {
-    const key = keyFile === undefined ? "" : ` --key-file ${shellWord(keyFile)}`;
-    const moment = `--to "${momentText(last)}"`;
-    await io.write(`\nankylo restore --from ${shellWord(from)}${key} ${moment} --data-dir DIR\n`);
+  const restorable = [newest, ...older].filter(({ to }) => to !== null);
+  if (restorable.length > 0) await io.write("\n");
+  for (const { past, to } of restorable) {
+    const from = older.length === 0 ? options.from ?? url : timelineUrl(url, `${past}/`);
+    const moment = `--to "${localTimeText(parseTime(to ?? "") ?? 0)}"`;
+    const keys = keyFileOptions(options);
+    await io.write(`ankylo restore --from ${shellWord(from)}${keys} ${moment} --data-dir DIR\n`);
   }
 }
 

@@ -43,5 +43,6 @@ export function usageError(message: string): CliError {
 
 /** Returns a text without line breaks. */
 export function oneLine(text: string): string {
-  return text.replaceAll(/\s+/g, " ").trim();
+  // Plain spaces may be part of a path in a suggested command.
+  return text.replaceAll(/\s+/g, (run) => /^ +$/.test(run) ? run : " ").trim();
 }

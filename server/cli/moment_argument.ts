@@ -20,7 +20,13 @@ export const momentHelp =
   '14:05, "yesterday 14:05", 2026-12-03T14:05:00Z, a versionstamp, a restore point, or latest';
 
 const localPattern =
-  /^(?:(today|yesterday|\d{4}-\d\d-\d\d)[ T])?(\d{1,2}):(\d\d)(?::(\d\d)(?:\.(\d{1,6}))?)?$/;
+  /^(?:(today|yesterday|\d{4}-\d\d-\d\d)[ T])?(\d{1,2}):(\d\d)(?::(\d\d)(?:\.(\d{1,6})\d{0,3})?)?$/;
+/** Looser than RFC 3339: the forms that the command line prints have spaces, or no seconds. */
+const zonedPattern =
+  /^(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(:\d\d(?:\.\d{1,9})?)? ?(?:Z|UTC|([+-]\d\d:\d\d))$/;
+/** A time in UTC as the names in an archive have it. */
+const compactPattern = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d\.\d{6})$/;
+const dayMs = 86_400_000;
 const pointPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
 /**
@@ -29,15 +35,20 @@ const pointPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
  * @throws {CliError} `invalid_usage`.
  */
 export function readMoment(text: string, nowMs: number): AskedMoment {
-  if (text === "latest") return { kind: "latest" };
+  if (text === "latest" || text === "now") return { kind: "latest" };
   const version = parseVersionstamp(text) ?? parseTime(text) ?? localVersion(text, nowMs);
   if (version !== undefined) return { kind: "version", version };
   if (pointPattern.test(text)) return { kind: "point", name: text };
   throw usageError(`Cannot read the moment ${JSON.stringify(text)}: use ${momentHelp}`);
 }
 
-/** Returns the version of a time of this machine's zone; undefined for any other text. @throws {CliError} */
+/** Returns the version of a time, in this machine's zone unless it has an offset; undefined for any other text. @throws {CliError} */
 export function localVersion(text: string, nowMs: number): number | undefined {
+  const zoned = zonedPattern.exec(text.replace(compactPattern, "$1-$2-$3T$4:$5:$6Z"));
+  if (zoned !== null) {
+    const [, day, minute, second = ":00", zone = "Z"] = zoned;
+    return parseTime(`${day}T${minute}${second}${zone}`);
+  }
   const match = localPattern.exec(text);
   if (match === null) return undefined;
   const [, day = "today", hour, minute, second = "0", fraction = ""] = match;
@@ -53,7 +64,23 @@ export function localVersion(text: string, nowMs: number): number | undefined {
   if (match[1] === undefined && version > nowMs * 1_000) {
     throw usageError(`Cannot use ${text}: it is still to come today; say "yesterday ${text}"`);
   }
-  return version;
+  const twin = repeatedVersion(version);
+  if (twin === undefined) return version;
+  const choices = [version, twin].map((one) => `"${localTimeText(one)}"`).join(" or ");
+  throw usageError(
+    `Cannot use the time ${text}: it occurs twice, because the clocks go back; use ${choices}`,
+  );
+}
+
+/** Returns the other version with the same local time, when daylight saving time ends; else undefined. */
+export function repeatedVersion(version: number): number | undefined {
+  const offsetMsAt = (timeMs: number) => new Date(timeMs).getTimezoneOffset() * 60_000;
+  const atMs = Math.floor(version / 1_000);
+  for (const offsetMs of [atMs - dayMs, atMs + dayMs].map(offsetMsAt)) {
+    const shiftMs = offsetMs - offsetMsAt(atMs);
+    if (shiftMs !== 0 && offsetMsAt(atMs + shiftMs) === offsetMs) return version + shiftMs * 1_000;
+  }
+  return undefined;
 }
 
 /** Returns a version as a time of this machine's zone, with its offset. */

@@ -5,10 +5,9 @@
  */
 import type { PastView } from "../archive/backups_view.ts";
 import { parseTime } from "../wire/times.ts";
-import { localTimeText } from "./moment_argument.ts";
+import { localTimeText, repeatedVersion } from "./moment_argument.ts";
 import { ageText } from "./output.ts";
 
-const microsPerSecond = 1_000_000;
 const gapCountMax = 5;
 /** Age of the newest moment up to which it counts as now. */
 const nowMsMax = 2_000;
@@ -18,9 +17,16 @@ export function zoneText(atMs: number): string {
   return localTimeText(atMs * 1_000).split(" ")[2];
 }
 
-/** Returns a moment such as `2026-12-03 14:05:07`. @param time RFC 3339, as answers have it. */
+/**
+ * Returns a moment such as `2026-12-03 14:05:07.250000`. It is never rounded, which would name another state, and has
+ * an offset if the local time occurs twice.
+ *
+ * @param time RFC 3339, as responses have it.
+ */
 export function momentText(time: string): string {
-  return localSecond(parseTime(time) ?? 0);
+  const version = parseTime(time) ?? 0;
+  const text = localTimeText(version);
+  return repeatedVersion(version) === undefined ? text.slice(0, text.lastIndexOf(" ")) : text;
 }
 
 /** Returns one line about what can be restored: `2026-12-03 03:00:00 to now, but for …`. */
@@ -30,31 +36,12 @@ export function reachText(
 ): string {
   if (from === null || to === null) return "nothing yet: there is no whole full backup";
   if (from === to) return `only ${localTimeText(parseTime(to) ?? 0)}`;
-  // No whole second lies in it.
-  if (firstSecond(from) > momentText(to) && Date.parse(to) - Date.parse(from) < 1_000) {
-    return [from, to].map((time) => localTimeText(parseTime(time) ?? 0)).join(" to ");
-  }
   const ageMs = nowMs - Date.parse(to);
   const end = ageMs <= nowMsMax ? "now" : `${momentText(to)} (${ageText(ageMs)} ago)`;
-  const shown = gaps.slice(-gapCountMax).map((gap) => spanText(momentText(gap.from), gap.to));
+  const shown = gaps.slice(-gapCountMax).map((gap) =>
+    `${momentText(gap.from)} to ${momentText(gap.to)}`
+  );
   if (gaps.length > gapCountMax) shown.unshift(`${gaps.length - gapCountMax} older gaps`);
   const but = shown.length === 0 ? "" : `, but for ${shown.join(" and ")}`;
-  return `${firstSecond(from)} to ${end}${but}`;
-}
-
-/** Returns a span, without the day of its end if that is the same. */
-function spanText(start: string, to: string): string {
-  const end = firstSecond(to);
-  const [day, clock] = end.split(" ");
-  return `${start} to ${start.startsWith(day) ? clock : end}`;
-}
-
-/** Returns the first second all of whose moments come after a time. */
-function firstSecond(time: string): string {
-  return localSecond(Math.ceil((parseTime(time) ?? 0) / microsPerSecond) * microsPerSecond);
-}
-
-function localSecond(version: number): string {
-  const [day, clock] = localTimeText(version).split(" ");
-  return `${day} ${clock.split(".")[0]}`;
+  return `${momentText(from)} to ${end}${but}`;
 }

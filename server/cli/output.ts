@@ -174,5 +174,11 @@ export function writerText(
 
 /** Returns a text as one word of a command, in which a shell runs nothing. */
 export function shellWord(text: string): string {
-  return /^[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+  return /^(?!=)[\w/.:=+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
+/** Returns the options that have a value, each after a space, quoted for a shell. */
+export function shellOptions(options: Readonly<Record<string, string | undefined>>): string {
+  return Object.entries(options)
+    .map(([name, value]) => value === undefined ? "" : ` --${name} ${shellWord(value)}`).join("");
 }

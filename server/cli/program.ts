@@ -88,7 +88,9 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
     .configureOutput({
       writeOut: print,
       // `runCli` prints the message of commander's error.
-      writeErr: () => {},
+      outputError: () => {},
+      // The help of a command that lacks its subcommand.
+      writeErr: print,
       getOutHelpWidth: () => 100,
       getErrHelpWidth: () => 100,
       // Commander would read variables of the environment without permission.
@@ -195,7 +197,9 @@ function failureOf(error: unknown): { code: string; message: string; exitCode: n
   }
   if (error instanceof CommanderError) {
     if (error.exitCode === 0) return { code: error.code, message: "", exitCode: exitCodes.done };
-    const message = oneLine(error.message.replace(/^error: /, ""));
+    const message = error.code === "commander.help"
+      ? "missing subcommand"
+      : oneLine(error.message.replace(/^error: /, ""));
     return { code: "invalid_usage", message, exitCode: exitCodes.usage };
   }
   if (error instanceof Deno.errors.BrokenPipe) {

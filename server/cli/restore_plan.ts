@@ -31,13 +31,18 @@ export async function showPlan(
   io: CliIo,
   options: KeyOptions & {
     readonly prefix?: string;
+    readonly isExactKey?: boolean;
     readonly keyBase64?: boolean;
     readonly output: OutputForm;
   },
   { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
 ): Promise<void> {
   const { past: { folder }, version: to } = moment;
-  const state = { to, prefix: prefixText(options.prefix, options.keyBase64) };
+  const state = {
+    to,
+    prefix: prefixText(options.prefix, options.keyBase64),
+    isExactKey: options.isExactKey,
+  };
   const { totalBytes, pieceCount, shardCount } = await planArchived({
     store: archive.store,
     folder,

@@ -3,7 +3,7 @@
  *
  * ```
  * --data-dir DIR                 everything, or one prefix, into a new folder   (sharding/backup/restored_folder.ts)
- * --prefix P                     one prefix into the running cluster            (restore_prefix.ts)
+ * --prefix P, --key K            one prefix or key into the running cluster     (restore_prefix.ts)
  * neither                        everything into an empty running cluster       (restore_into_cluster.ts)
  * ```
  *
@@ -13,13 +13,19 @@ import type { Command } from "commander";
 import { ArchiveError, pausedText, restoreFolder } from "../../sharding/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
-import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
+import {
+  choicesText,
+  findMoment,
+  type FoundMoment,
+  type OpenArchive,
+  unrelatedTo,
+} from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { prefixText } from "./key_argument.ts";
 import { localTimeText, momentHelp, withLocalTimes } from "./moment_argument.ts";
-import { ageText, grouped, printJson, Progress, sizeText } from "./output.ts";
+import { ageText, grouped, printJson, Progress, shellOptions, sizeText } from "./output.ts";
 import { restoreIntoCluster } from "./restore_into_cluster.ts";
 import { showPlan } from "./restore_plan.ts";
 import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
@@ -27,6 +33,7 @@ import { diskOf, wholeNumber, withExamples } from "./verb_options.ts";
 
 interface RestoreOptions extends ArchiveOptions, PrefixOptions {
   readonly to: string;
+  readonly key?: string;
   readonly dataDir?: string;
   readonly shards?: number;
   readonly dryRun?: boolean;
@@ -39,15 +46,15 @@ export function addRestore(program: Command, io: CliIo): void {
   const command = program
     .command("restore")
     .description("bring a past state back: into a new data folder, or into the running cluster")
-    .requiredOption("--to <moment>", `the state then, itself included: ${momentHelp}`)
+    .requiredOption("--to <moment>", `the state then, itself included: ${momentHelp}`, once("--to"))
     .option("--data-dir <dir>", "a new folder, which `serve` opens as a cluster of its own")
     .option(
       "--shards <n>",
       "number of shards in the new folder; as before by default",
       wholeNumber(1, 64),
     )
-    .option("-p, --prefix <prefix>", "only keys with this prefix")
-    .option("--key-base64", "prefixes are given as base64")
+    .option("-p, --prefix <prefix>", "only keys with this prefix", once("--prefix"))
+    .option("--key-base64", "the key or the prefixes are given as base64")
     .option("--into-prefix <prefix>", "in the running cluster: the keys begin with this instead")
     .option("--diff", "in the running cluster: only show what would change")
     .option("--delete-new", "in the running cluster: delete keys that did not exist then")
@@ -62,14 +69,28 @@ export function addRestore(program: Command, io: CliIo): void {
     "restore --from s3://bucket/shop --to latest --data-dir ./restored --shards 4",
     'restore --to "yesterday 18:00" --prefix city/FR/ --diff',
     'restore --to "yesterday 18:00" --prefix city/FR/',
+    "restore --to 14:05 --key user/1",
     "restore --from s3://bucket/shop --to latest --url http://new-cluster:4512",
   ]);
   command.action((options: RestoreOptions) => runRestore(io, options));
 }
 
+/** Returns the parser of an option that must not be given with two different values. */
+function once(name: string): (value: string, previous: string | undefined) => string {
+  return (value, previous) => {
+    if (previous === undefined || previous === value) return value;
+    throw usageError(`Cannot restore: ${name} is given twice`);
+  };
+}
+
 async function runRestore(io: CliIo, options: RestoreOptions): Promise<void> {
+  const { key, prefix, intoPrefix } = options;
+  if (key === "") throw usageError("Cannot restore: --key is empty");
+  if (key !== undefined && (prefix ?? intoPrefix) !== undefined) {
+    throw usageError("Cannot restore: --key cannot be combined with --prefix or --into-prefix");
+  }
   try {
-    await restore(io, options);
+    await restore(io, { ...options, prefix: key ?? prefix, isExactKey: key !== undefined });
   } catch (error) {
     if (!(error instanceof ArchiveError)) throw error;
     throw new CliError(error.code, withLocalTimes(error.message), { cause: error });
@@ -85,6 +106,12 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   io.writeError(
     `the state of ${localTimeText(version)}, out of ${past.folder || archive.target}\n`,
   );
+  const unrelated = await unrelatedTo(archive, past);
+  if (unrelated.length > 0) {
+    io.writeError(
+      `this timeline is not known to continue earlier ones: ${choicesText(archive, unrelated)}\n`,
+    );
+  }
   if (version === past.reach.at(-1)?.to && past.logEnd > version) {
     io.writeError(
       `the cluster went on until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
@@ -115,7 +142,7 @@ function refuseOthers(
   const isForCluster = intoPrefix !== undefined || diff === true || deleteNew === true;
   if (isForCluster && (dataDir !== undefined || prefix === undefined)) {
     throw usageError(
-      "Cannot restore so: --into-prefix, --diff and --delete-new go with --prefix and without --data-dir",
+      "Cannot restore so: --into-prefix, --diff and --delete-new go with --prefix or --key, and without --data-dir",
     );
   }
   if (shards !== undefined && dataDir === undefined) {
@@ -136,6 +163,7 @@ async function restoreInto(
       folder: moment.past.folder,
       to: moment.version,
       prefix: prefixText(options.prefix, options.keyBase64),
+      isExactKey: options.isExactKey,
       layout: { shardCount: options.shards },
       renewsTtl: options.renewTtl,
       disk: diskOf(io, options),
@@ -149,13 +177,13 @@ async function restoreInto(
     progress.stop();
     for (const what of report.leftOut) io.writeError(`passed over: ${what}\n`);
     for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
+    for (const warning of report.warnings) io.writeError(`${warning}\n`);
     const tookMs = Math.round(performance.now() - startMs);
     if (options.output === "json") return await printJson(io, { ...report, tookMs });
-    const { encryptionKeyFile: keyFile } = options;
-    const keys = keyFile === undefined ? "" : ` --encryption-key-file ${keyFile}`;
+    const flags = { "data-dir": options.dataDir, "encryption-key-file": options.encryptionKeyFile };
     await io.write(
       `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +
-        `ankylo serve --data-dir ${options.dataDir}${keys}\n`,
+        `ankylo serve${shellOptions(flags)}\n`,
     );
   } finally {
     progress.stop();

@@ -12,6 +12,7 @@ import { flag, required } from "../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../wire/schemas.ts";
 import { timeText } from "../wire/times.ts";
 import { archiveTarget } from "./backups.ts";
+import { shellWord } from "./query_plans.ts";
 
 const archiveSchema = objectSchema("Archive", {
   target: described("string", "URL of the archive, without secrets"),
@@ -120,7 +121,7 @@ function unattended(target: string, node: string | null): string {
   return `nobody works for it: ${
     node ?? "its node"
   } is away, was started without it, or lacks a majority. Only if the archive is ` +
-    `not used any more: ankylo archive forget ${target}`;
+    `not used any more: ankylo archive forget ${shellWord(target)}`;
 }
 
 function archiveObject(
@@ -132,6 +133,9 @@ function archiveObject(
   const node = archiverOf(context, state) ?? null;
   const timeOf = (atMs: number | undefined) =>
     atMs === undefined ? null : new Date(atMs).toISOString();
+  // To the microsecond: a time just before the first backup cannot be restored.
+  const exactTimeOf = (atMs: number | undefined) =>
+    atMs === undefined ? null : timeText(Math.round(atMs * 1_000));
   const { job, lastDrill, gaps = [] } = status ?? {};
   return {
     target,
@@ -151,8 +155,8 @@ function archiveObject(
       totalBytes: job.totalBytes,
       startedAt: timeOf(job.startedAtMs),
     },
-    lastFull: timeOf(status?.lastFullAtMs),
-    lastBackup: timeOf(status?.lastBackupAtMs),
+    lastFull: exactTimeOf(status?.lastFullAtMs),
+    lastBackup: exactTimeOf(status?.lastBackupAtMs),
     lastDrill: lastDrill === undefined ? null : {
       time: timeOf(lastDrill.atMs),
       passed: lastDrill.isPassed,

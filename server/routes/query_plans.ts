@@ -143,6 +143,7 @@ export function indexAdvice(request: QueryRequest, catalog: Catalog): string | u
   if (index === undefined || prefix === undefined) return undefined;
   if (index.version === 0) {
     const words = [prefix, ...parseIndexFields(index.fields).map(fieldText)].map(shellWord);
+    if (words.some((word) => /^'?-/.test(word))) words.unshift("--");
     return `An index would help: ankylo index create ${words.join(" ")}`;
   }
   const name = `The index ${keyText(index.fields)} would help`;
@@ -151,7 +152,7 @@ export function indexAdvice(request: QueryRequest, catalog: Catalog): string | u
   return forced === undefined || forced === index.fields ? undefined : `${name}: leave out index=`;
 }
 
-function shellWord(text: string): string {
+export function shellWord(text: string): string {
   return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 

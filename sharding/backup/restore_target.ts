@@ -4,7 +4,13 @@
  * @module
  */
 import type { Disk } from "../../storage/env/mod.ts";
-import { ArchiveError } from "../../storage/mod.ts";
+import {
+  ArchiveError,
+  folderLayouts,
+  listIfReadable,
+  ownFiles,
+  removeFolderSync,
+} from "../../storage/mod.ts";
 import { groupsDirectory, logDirectory, threadsDirectory } from "../cluster/data_folder.ts";
 import { identityName, restoreMarkName } from "../cluster/identity.ts";
 
@@ -30,13 +36,11 @@ export function isRestoring(disk: Disk, directory: string): boolean {
   }
   const mark = entries.find(({ name }) => name === restoreMarkName);
   if (mark?.isDirectory === false && isMark(disk, `${directory}/${mark.name}`)) return true;
-  const reserved = mark ?? entries.find(({ name }) => name === restoreScratchName);
-  if (reserved !== undefined) throw occupied(`a restore needs the name ${reserved.name}`);
+  if (mark !== undefined) throw occupied(`a restore needs the name ${mark.name}`);
   const [leftover] = [
     ...pathsIn(disk, directory, nodeStatePattern),
     ...pathsIn(disk, threadsDirectory(directory), /^\d+$/),
-    ...segmentsIn(disk, directory),
-    ...groupsIn(disk, directory),
+    ...dataFoldersIn(disk, directory).flatMap(ownFiles),
   ];
   if (leftover !== undefined) throw occupied(`${leftover} is part of the data of a node`);
   return false;
@@ -44,20 +48,18 @@ export function isRestoring(disk: Disk, directory: string): boolean {
 
 /** Removes the log and the trees of an interrupted restore. */
 export function removeUnfinished(disk: Disk, directory: string): void {
-  for (const path of segmentsIn(disk, directory)) disk.remove(path);
-  for (const path of groupsIn(disk, directory)) disk.removeDirectory(path);
+  for (const folder of dataFoldersIn(disk, directory)) removeFolderSync(folder);
 }
 
-function segmentsIn(disk: Disk, directory: string): readonly string[] {
-  return pathsIn(disk, logDirectory(directory), /^[0-9a-f]{16}\.log$/);
-}
-
-function groupsIn(disk: Disk, directory: string): readonly string[] {
-  return pathsIn(disk, groupsDirectory(directory), /^[0-9a-f]{16}$/);
+function dataFoldersIn(disk: Disk, directory: string): readonly Parameters<typeof ownFiles>[0][] {
+  return [
+    { disk, directory: logDirectory(directory), layout: folderLayouts.log },
+    { disk, directory: groupsDirectory(directory), layout: folderLayouts.groups },
+  ];
 }
 
 function pathsIn(disk: Disk, directory: string, pattern: RegExp): readonly string[] {
-  const entries = disk.exists(directory) ? disk.list(directory) : [];
+  const entries = listIfReadable(disk, directory) ?? [];
   return entries.filter(({ name }) => pattern.test(name)).map(({ name }) => `${directory}/${name}`);
 }
 

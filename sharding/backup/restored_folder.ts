@@ -31,6 +31,7 @@ import {
   openScratch,
   piecesIn,
   planRoute,
+  removeFolderSync,
   type RetentionRule,
   StorageError,
   treeOptions,
@@ -170,7 +171,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     options: treeOptions({ table: { ...treeOptions().table, expiryFlag } }),
     cluster: layout,
   });
-  disk.removeDirectory(scratchDirectory);
+  removeFolderSync({ disk, directory: scratchDirectory });
   const reason = `with the state of ${new Date(to / 1_000).toISOString()}, out of ${folder}`;
   await MetaMachine.begin(
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },

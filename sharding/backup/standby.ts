@@ -16,7 +16,9 @@ import {
   planRoute,
   removeFolder,
   removeFolderSync,
+  unrelatedTimelines,
   versionMax,
+  versionName,
 } from "../../storage/mod.ts";
 import type { ClusterControl } from "../cluster/control.ts";
 import type { AdminOutcome } from "../cluster/member.ts";
@@ -393,6 +395,11 @@ export class Standby {
       const { reached, totalBytes } = plan;
       newest = Math.max(newest, reached);
       if (reached !== until && (until !== versionMax || reached === 0)) continue;
+      const rivals = past === undefined ? await rivalTimelines(store, { name, names, until }) : [];
+      if (rivals.length > 0) {
+        const choices = [...rivals, name].join(" or ");
+        return notCovered(`Several timelines could be meant: set "past" to ${choices}`);
+      }
       const { disk, directory } = this.#config;
       const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
       // The pieces and the data lie side by side for a while.
@@ -403,7 +410,9 @@ export class Standby {
     return notCovered(
       newest === 0
         ? "The archive has no full backup to begin with"
-        : `The archive does not lead to that moment: the last one before it is ${newest}`,
+        : `The archive does not lead to that moment: the last one before it is ${
+          versionName(newest)
+        }`,
     );
   }
 
@@ -432,4 +441,23 @@ function refused(code: string, reason: string): AdminOutcome {
 
 function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
+}
+
+/** Returns the timelines that a restore target could mean as well as the one of a name. */
+async function rivalTimelines(
+  store: ObjectStore,
+  { name, names, until }: {
+    readonly name: string;
+    readonly names: readonly string[];
+    readonly until: number;
+  },
+): Promise<readonly string[]> {
+  const isLatest = until === versionMax;
+  const reachedIn = async (past: string) =>
+    (await planRoute({ store, folder: `${past}/`, from: 0, to: until })).reached;
+  const unrelated = isLatest ? await unrelatedTimelines(store, `${name}/`) : [];
+  const rivals = new Set(unrelated.map(({ folder }) => folder.slice(0, -1)));
+  const end = isLatest ? await reachedIn(name) : until;
+  for (const other of names) if (other !== name && await reachedIn(other) >= end) rivals.add(other);
+  return [...rivals];
 }

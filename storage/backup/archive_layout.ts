@@ -16,13 +16,16 @@ const inTimeline: readonly string[] = [
   `log/${version}-${version}[.]sst`,
   `backup/${version}-${version}-[a-z0-9]+/(?:[0-9-]+[.]sst|manifest[.]json|verified)`,
   `point/${label}`,
-  `drill/${version}[.]json`,
+  `(?:drill|config)/${version}[.]json`,
+  `pending/${version}-${version}-[0-9a-f]{8}/${version}-${version}[.]sst`,
+  `pending/${version}-${version}-[0-9a-f]{8}/config/${version}[.]json`,
 ];
 
 /** For each kind of object, the patterns of the segments of its name. */
 const layouts: readonly (readonly RegExp[])[] = [
   ...inTimeline.flatMap((path) => [`${timeline}/${path}`, `${timeline}/kept/${label}/${path}`]),
   `past/${timeline}[.]json`,
+  "revoked/[0-9a-f]{16}",
   `check/${version}`,
 ].map((path) => path.split("/").map((segment) => new RegExp(`^${segment}$`)));
 

@@ -31,6 +31,7 @@ import { dropsInside } from "../mvcc/drops.ts";
 import { expiringKeyOf, expiryOf } from "../mvcc/expiry.ts";
 import { endOfPrefix } from "../mvcc/retention.ts";
 import { levelCount, type TreeOptions } from "../options.ts";
+import { folderLayouts, removeFolderSync } from "../own_files.ts";
 import { type FollowOptions, followRoute, type RouteRequest } from "./archive_route.ts";
 import type { CatalogChanges } from "./catalog_changes.ts";
 import { type FetchedPiece, type FetchedTable, removeTables } from "./fetched_piece.ts";
@@ -55,7 +56,7 @@ export interface BuildRequest extends Omit<RouteRequest, "from">, FollowOptions 
   readonly clock: Clock;
   /** The part of the time that the build may take from other work; all by default. */
   readonly threadShare?: number;
-  /** The folders of the trees. What they have is removed. */
+  /** The folders of the trees. Earlier trees in them are removed. */
   readonly directories: readonly string[];
   /** The layout of the new cluster. If the full backup has the same, its tree n becomes directory n. */
   readonly cluster: Pick<ArchivedCluster, "shardCount" | "partition">;
@@ -270,7 +271,7 @@ class NewTree {
     this.#directory = directory;
     this.#nextNumber = firstNumber;
     attempt(() => {
-      disk.removeDirectory(directory);
+      removeFolderSync({ disk, directory, layout: folderLayouts.group });
       disk.createDirectory(directory);
     });
     this.users = this.#writer(options);

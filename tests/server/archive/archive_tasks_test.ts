@@ -71,13 +71,14 @@ Deno.test("runArchiveTask() keeps a moment of its own cluster, though a copy has
 });
 
 Deno.test("runArchiveTask() tries out a store, and leaves nothing there", async () => {
-  await rejects(run("check"), { code: "object_damaged" }, "a restore could not read these tables");
   const archive = new HandArchive();
   await archive.full([write("a", december(3), "1")], december(3));
   const { store } = archive;
   const count = (await store.list("")).length;
   deepEqual((await run("check", {}, { store })).remarks, []);
   equal((await store.list("")).length, count);
+  await store.put((await store.list(""))[0].name, new Uint8Array(3));
+  await rejects(run("check", {}, { store }), { code: "object_damaged" });
 });
 
 Deno.test("runArchiveTask() does not verify a declaration that a restore refuses", async () => {

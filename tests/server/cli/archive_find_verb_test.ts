@@ -38,11 +38,16 @@ Deno.test("archive find lists writes, newest first, and the command that shows t
     const { key, op, versionstamp } = JSON.parse(json.stdout);
     deepEqual([key, op, versionstamp], ["city/a", "put", versionstampText(start + 1)]);
     match((await cli([...from, "--key", "town", "--op", "delete"])).stderr, /has no such write/);
-    match((await cli([...from, "--key", "$(it's)"])).stdout, /--prefix '\$\(it'\\''s\)' --diff\n$/);
+    match((await cli([...from, "--key", "$(it's)"])).stdout, /--key '\$\(it'\\''s\)' --diff\n$/);
     equal((await cli(from)).exitCode, 2);
     // A restore begins another past, and the log of the old one stays.
     const newer = writes.map((one) => ({ ...one, version: one.version + 100 }));
     await archive.log(newer, start + 100, start + 109, "20261224T071405-3f2a91c5/");
+    match(
+      (await cli([...from, "--key", "town", "--url", "http://127.0.0.1:1", "--key-file", "none"]))
+        .stdout,
+      /restore --key-file none --url \S+:1 --from \S+-3f2a91c5 --to \w+ --key town --diff\n$/,
+    );
     const both = await cli([...from, "--prefix", "city/", "--op", "delete", "--output", "json"]);
     const stamps = both.stdout.trim().split("\n").map((line) => JSON.parse(line).versionstamp);
     deepEqual(stamps, [versionstampText(start + 103), versionstampText(start + 3)]);

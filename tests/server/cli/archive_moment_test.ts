@@ -90,6 +90,38 @@ Deno.test("findMoment() takes a restore point from its own past, not from anothe
   await rejects(findMoment({ store, target }, "own"), { code: "not_covered" });
 });
 
+Deno.test("findMoment() does not take the timeline of a cluster that started empty for the latest", async () => {
+  const archive = new HandArchive();
+  const [before, after] = [23, 24].map((day) => Date.UTC(2026, 11, day, 12) * 1_000);
+  const [old, empty] = [folder.slice(0, -1), "20261224T000000-00000002"];
+  await archive.full([write("a", before, "1")], before);
+  await archive.full([], after, { past: `${empty}/`, clusterId: "other" });
+  const open = { store: archive.store, target };
+  const message = new RegExp(`--from ${target}/${old} .* or --from ${target}/${empty} `);
+  for (const own of [undefined, empty]) {
+    await rejects(findMoment({ ...open, own }, "latest"), { code: "not_covered", message });
+  }
+  equal((await findMoment({ ...open, past: old }, "latest")).version, before);
+  equal((await findMoment({ ...open, past: empty }, "latest")).version, after);
+});
+
+Deno.test("findMoment() refuses a name that means two moments", async () => {
+  const cases = [["20261224T000000-00000002/", "v2"], [`${folder}kept/v2/`, "v2"], [
+    `${folder}kept/latest/`,
+    "latest",
+  ]];
+  for (const [past, name] of cases) {
+    const archive = new HandArchive();
+    const { store } = archive;
+    await archive.full([], start + 9);
+    await putPoint(store, folder, { name: "v2", version: start + 9 });
+    equal((await findMoment({ store, target }, name)).version, start + 9);
+    await archive.full([], start, { past });
+    await putPoint(store, past, { name, version: start });
+    await rejects(findMoment({ store, target }, name), { message: /choose .*--to .* or .*--to / });
+  }
+});
+
 /** An archive with a full backup, its log up to 10, and another backup at 20. */
 async function archived(): Promise<{ readonly store: HandArchive["store"] }> {
   const archive = new HandArchive();

@@ -34,7 +34,7 @@ Deno.test("backup list shows a chain as a tree, without any server", async () =>
     match(stdout, /│ └ 2026-12-05 \S+ +│ incremental .*│ 1 of its 1 tables are missing +│ cccc /);
     match(stdout, /\nkept year: 2026-12-03 \S+, /);
     match(stdout, /\n`ankylo backup full` begins anew/);
-    match(stdout, /\nankylo restore --from file:\S+ --to "2026-\S+ \S+" --data-dir DIR\n$/);
+    match(stdout, /\nankylo restore --from file:\S+ --to "2026-\S+ \S+ \S+" --data-dir DIR\n$/);
     const json = JSON.parse((await cli(["backup", "--from", url, "-o", "json"])).stdout);
     equal(json.backups.length, 3);
   });

@@ -52,7 +52,41 @@ Deno.test("localTimeText() is read back as the same moment", () => {
     const version = at(2026, 11, 3, 14, 5).version + micros;
     const text = localTimeText(version);
     match(text, /^2026-12-03 14:05:00(\.\d{6})? [+-]\d\d:\d\d$/);
-    const again = readMoment(text.replace(" ", "T").replace(" ", ""), now);
+    const again = readMoment(text, now);
     equal(again.kind === "version" && again.version, version);
   }
+});
+
+Deno.test("readMoment() reads every form in which a time is printed", () => {
+  const version = Date.UTC(2026, 11, 3, 14, 5) * 1_000;
+  const forms = [
+    "2026-12-03 10:35:00 -03:30",
+    "2026-12-03T14:05Z",
+    "20261203T140500.000000",
+    "2026-12-03T14:05:00.000000999Z",
+  ];
+  for (const text of forms) deepEqual(readMoment(text, now), { kind: "version", version }, text);
+  throws(() => readMoment("2026-02-30 10:00:00 +01:00", now), { code: "invalid_usage" });
+});
+
+Deno.test("readMoment() refuses a local time that occurs twice, and such a time is printed with its offset", async () => {
+  const source = (name: string) =>
+    JSON.stringify(import.meta.resolve(`../../../server/cli/${name}.ts`));
+  const script = `
+    import { readMoment } from ${source("moment_argument")};
+    import { momentText } from ${source("moment_text")};
+    for (const time of ["01:59", "02:30", "03:00"]) {
+      try { readMoment("2026-10-25 " + time, 0); } catch ({ message }) { console.log(message.split("; ")[1]); }
+    }
+    for (const hour of [0, 1, 2]) console.log(momentText("2026-10-25T0" + hour + ":30:00Z"));`;
+  // The time zone is global to a process.
+  const options = { args: ["eval", script], env: { TZ: "Europe/Berlin" } };
+  const { stdout } = await new Deno.Command(Deno.execPath(), options).output();
+  const [first, second] = ["2026-10-25 02:30:00 +02:00", "2026-10-25 02:30:00 +01:00"];
+  deepEqual(new TextDecoder().decode(stdout).trim().split("\n"), [
+    `use "${first}" or "${second}"`,
+    first,
+    second,
+    "2026-10-25 03:30:00",
+  ]);
 });

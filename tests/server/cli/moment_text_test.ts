@@ -9,7 +9,7 @@ const at = (day: number, hour: number, minute = 0, second = 0, micros = 0) =>
 const nowMs = Date.parse(at(16, 14, 5, 7));
 
 Deno.test("momentText() prints what `--to` reads", () => {
-  equal(momentText(at(3, 3, 0, 0, 7)), "2026-12-03 03:00:00");
+  equal(momentText(at(3, 3, 0, 0, 7)), "2026-12-03 03:00:00.000007");
   const version = Date.parse(at(3, 3)) * 1_000;
   equal(
     JSON.stringify(readMoment("2026-12-03 03:00:00", nowMs)),
@@ -22,7 +22,7 @@ Deno.test("reachText() says what can be had, and what is missing in between", ()
   const gap = { from: at(9, 14, 5, 7), to: at(9, 14, 31, 40) };
   equal(
     reachText({ from: at(3, 3), to: at(16, 14, 5, 6), gaps: [gap] }, nowMs),
-    "2026-12-03 03:00:00 to now, but for 2026-12-09 14:05:07 to 14:31:40",
+    "2026-12-03 03:00:00 to now, but for 2026-12-09 14:05:07 to 2026-12-09 14:31:40",
   );
   equal(
     reachText({ from: at(3, 3), to: at(16, 13, 5, 7), gaps: [] }, nowMs),
@@ -34,14 +34,14 @@ Deno.test("reachText() says what can be had, and what is missing in between", ()
   match(many, /but for 3 older gaps and 2026-12-09/);
 });
 
-Deno.test("reachText() begins with the first second that can be asked for", () => {
+Deno.test("reachText() begins with the first moment that can be asked for", () => {
   match(
     reachText({ from: at(3, 3, 0, 0, 1), to: at(15, 1), gaps: [] }, nowMs),
-    /^2026-12-03 03:00:01 to/,
+    /^2026-12-03 03:00:00\.000001 to/,
   );
 });
 
 Deno.test("reachText() shows a span within one second exactly", () => {
   const span = { from: at(3, 3, 0, 0, 100_000), to: at(3, 3, 0, 0, 900_000), gaps: [] };
-  match(reachText(span, nowMs), /^2026-12-03 03:00:00\.1\d* \S+ to 2026-12-03 03:00:00\.9/);
+  match(reachText(span, nowMs), /^2026-12-03 03:00:00\.1\d* to 2026-12-03 03:00:00\.9/);
 });

@@ -60,3 +60,10 @@ Deno.test("runCli() does not print what a reader that has gone cannot read", asy
   deepEqual([found.exitCode, found.stderr], [1, ""]);
   equal(found.stdout, "");
 });
+
+Deno.test("runCli() prints the help of a command that lacks its subcommand", async () => {
+  const { exitCode, stdout, stderr } = await cli(["link"]);
+  equal(exitCode, 2);
+  match(stdout, /^Usage: ankylo link/);
+  equal(stderr, "ankylo: invalid_usage: missing subcommand\n");
+});

@@ -14,7 +14,7 @@ function targetWith(name: string, text = "mine"): MemoryDisk {
 Deno.test("isRestoring() refuses whatever a restore would overwrite, and trusts only its own mark", () => {
   const id = "1".padStart(16, "0");
   const ofNodes = ["NODE", "DAMAGED", "threads/1/NODE", `log/${id}.log`, `groups/${id}/STATE`];
-  for (const name of [...ofNodes, "RESTORE", "RESTORE/a", "RESTORE.scratch/a"]) {
+  for (const name of [...ofNodes, "RESTORE", "RESTORE/a"]) {
     throws(() => isRestoring(targetWith(name), "/target"), { code: "invalid_archive" }, name);
   }
   equal(isRestoring(targetWith("log/app.log"), "/target"), false);

@@ -290,7 +290,13 @@ Deno.test("restoreFolder() refuses a moment that the archive lacks, and touches 
 Deno.test("restoreFolder() leaves foreign files alone, and refuses a folder with a node's data", async () => {
   const archive = await smallArchive();
   const disk = new MemoryDisk();
-  const foreign = ["notes.txt", "lost+found/1", "restore/a.sh", "log/app.log", "groups/staff"]
+  const foreign = [
+    "notes.txt",
+    "lost+found/1",
+    "restore/a.sh",
+    "log/app.log",
+    "groups/0000000000000002/.DS_Store",
+  ]
     .map((name) => `${dataDirectory}/${name}`);
   for (const path of foreign) {
     disk.createDirectory(path.slice(0, path.lastIndexOf("/")));

@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { ArchiveError, versionMax } from "../../../storage/mod.ts";
+import { ArchiveError, putPast, versionMax } from "../../../storage/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../faulty_store.ts";
 import { numbersTo, withShare } from "../../share.ts";
@@ -10,6 +10,7 @@ import { dataDirectory } from "../../sim/single_node.ts";
 import { foundersOf, SimMember, simWorld } from "../cluster/sim_members.ts";
 import { putText } from "../entry_building.ts";
 import { target, TestStore } from "./archive_fixture.ts";
+import { HandArchive } from "./hand_archive.ts";
 import {
   done,
   ended,
@@ -278,4 +279,23 @@ Deno.test("Standby.follow() renews no time to live beside a member that would no
   const refused = await follow(true);
   equal(refused.isDone || refused.code, "older_version");
   done(await follow(false));
+});
+
+Deno.test("Standby.follow() does not choose between unrelated timelines", async () => {
+  const pairs = await PairArchive.begun();
+  const [empty, name] = [new HandArchive(), "20261224T000000-00000002"];
+  for (const to of [pairs.position, pairs.position + 1]) {
+    await empty.full([], to, { past: `${name}/` });
+  }
+  for (const { name } of await empty.store.list("")) {
+    await pairs.store.put(name, await empty.store.get(name) ?? new Uint8Array());
+  }
+  await putPast(pairs.store, { name, beganAt: 2, clusterId: "other", reason: "new" });
+  const [member] = await openThree(pairs);
+  for (const until of [versionMax, pairs.position]) {
+    const outcome = await member.scheduler.until(
+      standbyOf(member).follow({ from: url, until }, member.soon),
+    );
+    match(outcome.isDone ? "" : outcome.reason, /"past" to \S+1 or \S+2$/);
+  }
 });

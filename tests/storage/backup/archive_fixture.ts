@@ -24,7 +24,7 @@ import { treeOptionsDefault } from "../../../storage/options.ts";
 import { MemoryDisk } from "../memory_disk.ts";
 
 /** The folder of the past that tests write to. */
-export const folder = "past-00000001/";
+export const folder = "19700101T000000-00000001/";
 
 export const note = { clusterId: "ab", rules: [] };
 

@@ -13,7 +13,7 @@ import { SimClock } from "../../sim/sim_clock.ts";
 import { MemoryDisk } from "../memory_disk.ts";
 import * as fc from "../../fast_check.ts";
 
-const past = "past-00000001";
+const past = "19700101T000000-00000001";
 const folder = `${past}/`;
 const clock = new SystemClock();
 

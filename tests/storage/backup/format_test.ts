@@ -2,6 +2,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { FolderStore } from "../../../storage/backup/folder_store.ts";
 import { decodeManifest, encodeManifest } from "../../../storage/backup/manifest.ts";
 import { pieceName } from "../../../storage/backup/piece.ts";
+import { writeLogPiece } from "../../../storage/backup/piece_table.ts";
 import { SealedStore } from "../../../storage/backup/sealed_store.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { exampleBehind } from "../format_example.ts";
@@ -16,10 +17,14 @@ const to = Date.UTC(2026, 11, 17, 14, 5, 7) * 1_000 + 123_456;
 
 Deno.test("FORMAT.md shows the first block of a log piece as it is written", async () => {
   const archive = new TestArchive();
-  const piece = await archive.log(from, to, [write("kapple", to - 5, "red"), write("kpear", to)]);
-  const bytes = await archive.store.get(pieceName(piece));
+  const piece = { folder: "past-00000001/", from, to, job: undefined };
+  const writes = [write("kapple", to - 5, "red"), write("kpear", to)];
+  const bytes = await writeLogPiece(piece, writes, {
+    ...archive,
+    note: { clusterId: "ab", rules: [] },
+  });
   const shown = exampleBehind(document, "<!-- log example");
-  equal(bytes?.toHex().slice(0, shown.length), shown);
+  equal(bytes.toHex().slice(0, shown.length), shown);
   ok(document.includes(pieceName({ ...piece, folder: "" })));
 });
 
