@@ -46,6 +46,8 @@ export const smallBodyBytes = 16_384;
 const bytesPerCost = 8_192;
 /** Bodies of one workload that are being received or wait for a slot. The others stay in their sockets. */
 const uploadBytesMax = 8 * 1_048_576;
+const multiplexedBytesMax = 64 * 1_048_576;
+const shedPauseMsMax = 3_500;
 /** Time after which an unfinished upload stops counting, so that a slow client holds up nobody. */
 const uploadMsMax = 250;
 /** Least time that a request keeps for its work. A write that starts later may end in doubt. */
@@ -154,10 +156,33 @@ export class AdmissionController {
     workload: Workload,
     sizeBytes: number,
   ): Promise<void> | undefined {
-    // A declared length proves nothing, so one upload never takes all.
-    const countedBytes = Math.min(sizeBytes, uploadBytesMax / 4);
-    const nowMs = this.#clock.monotonicMs();
-    return this.#enter(this.#newSlot(applicant, workload, countedBytes, nowMs, true));
+    return this.#enter(this.#newUpload(applicant, workload, sizeBytes));
+  }
+
+  /**
+   * As `admitUpload`, for HTTP/2. An unread body would use up the flow-control window that all streams of its
+   * connection share, so it cannot wait. It is buffered at once, or else the caller discards it.
+   *
+   * @returns A promise if it is shed. That rejects after a pause, which paces clients that retry at once.
+   */
+  admitMultiplexedUpload(
+    applicant: Applicant,
+    workload: Workload,
+    sizeBytes: number,
+  ): Promise<never> | undefined {
+    const slot = this.#newUpload(applicant, workload, sizeBytes);
+    const { flow, lane, sinceMs: nowMs } = slot;
+    expireUploads(flow, nowMs);
+    const isFirstOfTenant = lane.activeCount === 0 &&
+      flow.work.laneOf(applicant.caller.tenant).items.size === 0;
+    const bytesMax = this.memory.isUnderPressure ? uploadBytesMax : multiplexedBytesMax;
+    if (flow.bufferedBytes < bytesMax || isFirstOfTenant) {
+      this.#grant(slot, nowMs);
+      return undefined;
+    }
+    const pauseMs = Math.min(shedPauseMsMax, (applicant.deadlineMs - nowMs) * 0.7);
+    applicant.queuedMs += pauseMs;
+    return this.#clock.sleep(pauseMs).then(() => Promise.reject(this.#shed()));
   }
 
   /** Frees the slot of a request, if it has one. @param status That of its response, if it has finished. */
@@ -212,6 +237,12 @@ export class AdmissionController {
     for (const name of Object.keys(counts) as (keyof AdmissionCounts)[]) {
       this.counts[name] += counts[name];
     }
+  }
+
+  #newUpload(applicant: Applicant, workload: Workload, sizeBytes: number): Slot {
+    // A declared length proves nothing, so one upload never takes all.
+    const countedBytes = Math.min(sizeBytes, uploadBytesMax / 4);
+    return this.#newSlot(applicant, workload, countedBytes, this.#clock.monotonicMs(), true);
   }
 
   #newSlot(
@@ -322,17 +353,22 @@ export class AdmissionController {
     slot.reviewAtMs = Math.min(shedAtMs, nowMs + Math.min(nowMs - slot.sinceMs, reviewMsMax));
     if (!isGone && nowMs < shedAtMs) return false;
     this.#leave(slot, nowMs);
-    this.counts[isGone ? "abandonedCount" : "shedCount"]++;
-    const cause = this.memory.isUnderPressure ? "near its memory limit" : "overloaded";
-    slot.granted?.reject(
-      isGone
-        ? new RequestError("request_timeout", "Cannot start the request: the client disconnected")
-        : new RequestError(
-          "overloaded",
-          `Cannot finish the request by its deadline: the node is ${cause}; it was not applied`,
-        ),
-    );
+    slot.granted?.reject(isGone ? this.#abandon() : this.#shed());
     return true;
+  }
+
+  #abandon(): RequestError {
+    this.counts.abandonedCount++;
+    return new RequestError("request_timeout", "Cannot start the request: the client disconnected");
+  }
+
+  #shed(): RequestError {
+    this.counts.shedCount++;
+    const cause = this.memory.isUnderPressure ? "near its memory limit" : "overloaded";
+    return new RequestError(
+      "overloaded",
+      `Cannot finish the request in time: the node is ${cause}; it was not applied`,
+    );
   }
 
   #sweep(): void {
@@ -342,9 +378,7 @@ export class AdmissionController {
       const slots = queue.items();
       const [{ flow }] = slots;
       flow.window.widenIfStalled(nowMs);
-      for (const upload of flow.receiving) {
-        if (nowMs - upload.sinceMs >= uploadMsMax) endUpload(upload);
-      }
+      expireUploads(flow, nowMs);
       for (const slot of slots) if (nowMs >= slot.reviewAtMs) this.#evict(slot, nowMs);
     }
     if (this.#waiting.size > 0) this.#loop.drain();
@@ -361,6 +395,13 @@ function queueOf({ flow, isUpload }: Slot): FairQueue<Slot> {
 
 function costOf({ flow, sizeBytes }: Slot): number {
   return flow.baseCost + Math.floor(sizeBytes / bytesPerCost);
+}
+
+function expireUploads({ receiving }: Flow, nowMs: number): void {
+  for (const upload of receiving) {
+    if (nowMs - upload.sinceMs < uploadMsMax) return;
+    endUpload(upload);
+  }
 }
 
 function endUpload(slot: Slot): void {

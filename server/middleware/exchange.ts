@@ -53,7 +53,7 @@ import type { freshnessQuery } from "../wire/parameters.ts";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
 import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
-import type { BodyLimits, BodyReader } from "./body.ts";
+import { type BodyLimits, type BodyReader, discardBody } from "./body.ts";
 import { GzipPieces, isCompressible, plainSizeBytesMax, takesGzip } from "./compression.ts";
 import type { ReadTurns } from "./read_turns.ts";
 import type { SharedBody } from "./shared_body.ts";
@@ -291,18 +291,33 @@ export class Exchange {
   /** Reads the body, and waits for admission. @throws {RequestError} as {@linkcode BodyReader.read} does. */
   readBody(limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
     const { workload } = this;
-    const { admission, bodies } = this.#host;
+    const { bodies } = this.#host;
     if (workload === undefined) return bodies.read(this, limits);
     const sizeBytes = Number(this.header("content-length") ?? chunkedSizeBytes);
     const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax;
-    const waiting = isLarge && !this.isUnsheddable
-      ? admission.admitUpload(this, workload, sizeBytes)
-      : undefined;
-    const reading = waiting?.then(() => bodies.read(this, { ...limits, isCrowded: true })) ??
-      bodies.read(this, limits);
+    const reading = isLarge && !this.isUnsheddable
+      ? this.#upload(workload, sizeBytes, limits)
+      : bodies.read(this, limits);
     return reading.then((bytes) =>
       this.admit(bytes.length, this.context.clock.monotonicMs())?.then(() => bytes) ?? bytes
     );
+  }
+
+  /** Receives a large body once there is memory for it. */
+  #upload(
+    workload: Workload,
+    sizeBytes: number,
+    limits: BodyLimits,
+  ): Promise<Uint8Array<ArrayBuffer>> {
+    const { admission, bodies } = this.#host;
+    // HTTP/2 has no `Host`, and a request from another node has no connection.
+    if (this.connection !== undefined && this.header("host") === null) {
+      const shedding = admission.admitMultiplexedUpload(this, workload, sizeBytes);
+      if (shedding === undefined) return bodies.read(this, limits);
+      return shedding.finally(discardBody(this.request));
+    }
+    return admission.admitUpload(this, workload, sizeBytes)
+      ?.then(() => bodies.read(this, { ...limits, isCrowded: true })) ?? bodies.read(this, limits);
   }
 
   /**

@@ -6,6 +6,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { windowInitial } from "../../../server/admission/window.ts";
 import { grant } from "../access/made_tokens.ts";
+import { servingCount } from "../application.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { heldUp, settled } from "../held_calls.ts";
 
@@ -107,9 +108,16 @@ Deno.test("admission: a queued write is dropped once its client or its token is 
   equal(calls.count, before);
 });
 
-function upload(h: Harness, pull: (controller: ReadableStreamDefaultController) => void) {
+const multiplexed = { "content-length": "500000" };
+const large = { ...multiplexed, host: "localhost" };
+
+function upload(
+  h: Harness,
+  pull: (controller: ReadableStreamDefaultController) => void,
+  headers = large as object,
+) {
   const body = new ReadableStream({ pull }, { highWaterMark: 0 });
-  return put(h, "k", { "content-length": "500000" }, { body });
+  return put(h, "k", headers, { body });
 }
 
 Deno.test("admission: large bodies stay unread while they wait", async () => {
@@ -130,9 +138,29 @@ Deno.test("admission: large bodies stay unread while they wait", async () => {
 Deno.test("admission: clients that do not send their bodies keep nobody out", async () => {
   const h = harness();
   const silent = await flood(() => upload(h, () => {}), 60);
-  const sent = put(h, "k", { "content-length": "500000" }, { body: new Uint8Array(500_000) });
+  const sent = put(h, "k", large, { body: new Uint8Array(500_000) });
   for (let step = 0; step < 4; step++) await pass(h, 300);
   equal((await sent).status, 200);
   await pass(h, 6_000);
   ok((await Promise.all(silent)).every(({ status }) => status === 408));
+});
+
+Deno.test("admission: over HTTP/2 no body stays unread, and the excess is shed", async () => {
+  const h = harness();
+  const calls = heldUp(h, "run");
+  const chunk = new Uint8Array(500_000);
+  let readCount = 0;
+  const sent = await flood(() =>
+    upload(h, (controller) => {
+      readCount++;
+      controller.enqueue(chunk);
+      controller.close();
+    }, multiplexed), 150 * servingCount());
+  equal(readCount, sent.length);
+  calls.open();
+  await sent[120];
+  await pass(h, 3_500);
+  const statuses = (await Promise.all(sent)).map(({ status }) => status);
+  deepEqual(new Set(statuses), new Set([200, 429]));
+  equal(calls.count, statuses.filter((status) => status === 200).length);
 });
