@@ -22,9 +22,27 @@ interface Recovery {
   readonly lastWrite: string | null;
 }
 
+interface Reconciliation {
+  readonly phase: keyof typeof phaseTexts;
+  readonly report: readonly string[];
+}
+
+const pollMs = 250;
+/** A large unique index takes longer. The cluster finishes it without this command. */
+const pollCountMax = 60;
+
+const phaseTexts = {
+  reconciling: "The shards are still being reconciled, and writes to the recovered ones wait. " +
+    "Run this again to see the result.",
+  validating: "Unique indexes are still being revalidated, and new values under them wait. " +
+    "`ankylo index` shows the progress.",
+  done: "All shards have the same indexes, retention rules, partitions and links.",
+};
+
 const loss = [
   "Writes to these shards that only the lost nodes had are gone, even acknowledged ones.",
   "Of the last transactions over several shards, a part may be gone.",
+  "Unique indexes are rebuilt, and new values under them wait for that. Links pause until resumed.",
 ];
 
 export function addGiveUp(program: Command, io: CliIo): void {
@@ -40,6 +58,17 @@ export function addGiveUp(program: Command, io: CliIo): void {
 async function run(io: CliIo, names: readonly string[], options: GiveUpOptions): Promise<void> {
   const dryRun = options.yes !== true;
   const answer = await order(clientOf(io, options), "give-up", { names, dryRun });
+  const reconciliation = () => answer.reconciliation as Reconciliation | undefined;
+  for (let count = 0; count < pollCountMax && !dryRun && answer.changing !== true; count++) {
+    if ((reconciliation()?.phase ?? "done") === "done") break;
+    await new Promise((resolve) => setTimeout(resolve, pollMs));
+    // The nodes are given up already, so a failed poll must not hide the report.
+    const polled = await order(clientOf(io, options), "give-up", { names, dryRun: true }).catch(
+      () => undefined,
+    );
+    if (polled?.reconciliation === undefined) break;
+    answer.reconciliation = polled.reconciliation;
+  }
   const recoveries = (answer.recoveries ?? []) as readonly Recovery[];
   if (options.output === "json") await printJson(io, answer);
   else await printReport(io, recoveries);
@@ -48,6 +77,15 @@ async function run(io: CliIo, names: readonly string[], options: GiveUpOptions):
     throw new CliError("recovery_waits", `Cannot finish: ${found}; run this again to learn why`);
   }
   if (options.output === "json") return;
+  const { phase, report = [] } = reconciliation() ?? {};
+  for (const line of report) await io.write(`  ${line}\n`);
+  if (phase !== undefined) await io.write(`${phaseTexts[phase]}\n`);
+  if (answer.unreconciled !== undefined) {
+    await io.write(
+      `warning: shards are not reconciled and unique indexes not rebuilt while ${answer.unreconciled}. ` +
+        "Finish the upgrade, then run this again with --yes.\n",
+    );
+  }
   await io.write(
     dryRun
       ? "Nothing was changed. Make sure that these nodes never run again, then add --yes.\n"

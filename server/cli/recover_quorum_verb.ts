@@ -6,7 +6,13 @@
  * @module
  */
 import type { Command } from "commander";
-import { groupTitle, recoverQuorum, type RecoverReport } from "../../sharding/mod.ts";
+import {
+  groupTitle,
+  previewRecovery,
+  recoverQuorum,
+  type RecoverReport,
+  type RecoveryPreview,
+} from "../../sharding/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
@@ -38,7 +44,7 @@ export function addRecoverQuorum(program: Command, io: CliIo): void {
 }
 
 async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
-  const report = await recoverQuorum({
+  const request = {
     disk: diskOf(io, options),
     clock: new SystemClock(),
     random: new SeededRandom(seedFromHost()),
@@ -46,8 +52,19 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
     dataDirectory: givenPath(io, options.dataDir),
     isConfirmed: options.yes === true,
     isForced: options.force === true,
+  };
+  const report = await recoverQuorum(request);
+  // Damaged tables must not keep the last copy from being recovered.
+  const { shards, repairs } = await previewRecovery(request).catch((error): RecoveryPreview => {
+    io.writeError(`warning: cannot tell how new the shards are: ${error}\n`);
+    return { shards: [], repairs: [] };
   });
-  if (options.output === "json") return await printJson(io, report);
+  const groups = report.groups.map((group) => {
+    const { lastVersion = 0 } = shards.find(({ groupId }) => groupId === group.groupId) ?? {};
+    const lastWrite = lastVersion === 0 ? null : new Date(lastVersion / 1_000).toISOString();
+    return { ...group, lastWrite };
+  });
+  if (options.output === "json") return await printJson(io, { ...report, groups, repairs });
   await printPairs(io, [
     ["node", report.nodeName],
     ["cluster", report.clusterId],
@@ -55,15 +72,23 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   ]);
   await printTable(
     io,
-    ["group", "last term", "last index", "committed"],
-    report.groups.map(({ groupId, lastTerm, lastIndex, committedIndex }) => [
+    ["group", "last term", "last index", "committed", "has writes up to"],
+    groups.map(({ groupId, lastTerm, lastIndex, committedIndex, lastWrite }) => [
       groupTitle(groupId, { shardCount: report.groups.length - 1 }) +
       (report.newGroupIds.includes(groupId) ? " (new, may be lost)" : ""),
       String(lastTerm),
       String(lastIndex),
       String(committedIndex),
+      lastWrite ?? "",
     ]),
   );
+  if (report.newClusterId !== undefined) {
+    await io.write("Later writes are lost, even acknowledged ones. Links pause until resumed.\n");
+  }
+  if (repairs.length > 0 && report.lackingGroupIds.length === 0) {
+    await io.write("Repairs at the first start (`ankylo events` then shows the results):\n");
+    for (const line of repairs) await io.write(`  ${line}\n`);
+  }
   await io.write(advice(report));
 }
 

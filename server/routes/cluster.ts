@@ -264,6 +264,11 @@ export const clusterRoutes: readonly Route[] = [
         })),
         "Shards that have lost their majority",
       ),
+      "reconciliation?": objectSchema("Reconciliation", {
+        phase: { type: "string", enum: ["reconciling", "validating", "done"] },
+        report: described(listSchema({ type: "string" }), "Repairs, and results of validations"),
+      }),
+      "unreconciled?": described("string", "Reason why recovered shards cannot be reconciled yet"),
     }),
     problems: [...writeProblems, "not_found", "refused", "changing"],
     async handle(exchange) {
@@ -278,11 +283,15 @@ export const clusterRoutes: readonly Route[] = [
       const outcome = await context.cluster.run(command, { deadlineMs });
       if (outcome.isDone) {
         const { nodeId = null, isChanging, ranges, moves, recoveries } = outcome;
+        const { reconciliation, whyUnreconciled } = outcome;
         const more = {
           ...isChanging && { changing: true },
           ...ranges && { ranges },
           ...moves && { moves },
           ...recoveries && { recoveries: recoveries.map(recoveryObject) },
+          ...reconciliation &&
+            { reconciliation: { phase: reconciliation.phase, report: reconciliation.report } },
+          ...whyUnreconciled && { unreconciled: whyUnreconciled },
         };
         return exchange.answerObject({ done: true, nodeId, ...more });
       }

@@ -8,6 +8,7 @@ import {
   type RetentionTerm,
   type RetentionView,
   rulePrefixSizeBytesMax,
+  ShardError,
 } from "../../sharding/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
@@ -28,6 +29,7 @@ import { durationText, oldestDetails, versionstampText } from "../wire/times.ts"
 import { runCommand } from "./commands.ts";
 
 const path = "/v1/admin/retention";
+const catchUpMsMax = 3_000;
 const oldest = { oldest: versionstamp, oldestTime: time };
 const termFields = {
   retention: duration(0, ruleRetentionMsMax),
@@ -55,8 +57,18 @@ export const retentionRoutes: readonly Route[] = [
     summary: "Shows how long versions are kept",
     forms: jsonOrMsgpack,
     answer: retentionSchema,
-    handle(exchange) {
-      const view = exchange.context.database.retention();
+    async handle(exchange) {
+      const { database, clock } = exchange.context;
+      const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + catchUpMsMax);
+      try {
+        // The first waits until the local replicas have all acknowledged rules. The second updates a front's copy.
+        await database.catalog({ deadlineMs });
+        await database.reach(await database.fresh({ deadlineMs }), { deadlineMs });
+      } catch (error) {
+        // Without a leader the node still shows the rules that it knows.
+        if (!(error instanceof ShardError)) throw error;
+      }
+      const view = database.retention();
       return exchange.answerObject(retentionObject(view, exchange.form === "msgpack"));
     },
   }),

@@ -14,7 +14,7 @@ import {
   type RoleChange,
   slowSyncMs,
 } from "../../consensus/mod.ts";
-import { catalogSince } from "../shard/declarations.ts";
+import { catalogSince, reconciliationSince } from "../shard/declarations.ts";
 import { linksSince } from "../shard/link/settings.ts";
 import { toCallError } from "../shard/failures.ts";
 import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_calls.ts";
@@ -70,6 +70,7 @@ import { serveRecovery } from "./shard_recovery.ts";
 import { mapOf, recoveredShards, shardIdOf, type ShardsState } from "./shards_state.ts";
 import { type CopyReport, serveCopies, shardsView } from "./shards_view.ts";
 import { answerSpare, serveSpare } from "./sparing.ts";
+import { isStandby } from "./standby_state.ts";
 import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./view.ts";
 
 /** An older program answers null to an order that it does not know. */
@@ -451,6 +452,11 @@ export class ClusterControl implements ClusterAdmin {
       const message = `${who.name} runs an older version, which knows no rights: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
+    if (machine.state.reconciliation && (asked.protocolVersion ?? 0) < reconciliationSince) {
+      const message = `${who.name} runs an older version, and the cluster has had a forced ` +
+        "recovery: upgrade it first";
+      throw new PeerCallError("refused", message);
+    }
     if (members.some(isThread) && (asked.protocolVersion ?? 0) < threadsSince) {
       const message = `${who.name} runs an older version, which knows no threads: upgrade it first`;
       throw new PeerCallError("refused", message);
@@ -537,7 +543,19 @@ export class ClusterControl implements ClusterAdmin {
       // The folder was turned into a new cluster (`recover_quorum.ts`).
       const { nodeId } = identity;
       const shards = recoveredShards(shardsOf(this.#parts), this.#parts.servingShards());
-      await proposeMeta(this.#parts, { kind: "recover", clusterId, nodeId, shards }, {
+      const copies = this.#parts.dataGroups.map(({ groupId }) => (
+        { groupId, lastVersion: this.#parts.replicaData?.(groupId)?.lastVersion ?? 0 }
+      ));
+      // A standby takes its definitions from the archive.
+      const mayDiffer = copies.length > 1 && !isStandby(machine.state.standby);
+      const isSupported = this.#parts.channel.ownProtocol >= reconciliationSince;
+      if (mayDiffer && !isSupported) {
+        const reason = "the node runs with an older --peer-protocol; stop it, run recover-quorum " +
+          "again and start it without that flag";
+        this.#parts.logger.log("error", "reconciliation_skipped", { reason });
+      }
+      const stale = mayDiffer && isSupported ? copies : undefined;
+      await proposeMeta(this.#parts, { kind: "recover", clusterId, nodeId, shards, stale }, {
         deadlineMs,
       });
       return;

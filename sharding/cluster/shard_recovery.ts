@@ -6,6 +6,7 @@
  * fence      each member stores that, and takes the term as the floor of its replica: the logs stand still
  * choose     the meta leader compares them (`survivors.ts`), and the meta group notes the best one
  * take over  that replica appends a membership of its own, and is elected. The rest is a move (`keeper.ts`)
+ * reconcile  the shard gets the definitions that it has missed (`reconciliation_state.ts`)
  * ```
  *
  * All steps after the order follow from the state of the meta group. So they go on after any crash. If another node
@@ -21,11 +22,13 @@
  */
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
+import { reconciliationSince } from "../shard/declarations.ts";
 import { jsonKind } from "../shard/group_calls.ts";
 import type { AdminCommand, AdminOutcome, RecoveryView } from "./member.ts";
 import { memberOfId, memberOfName, type MetaState } from "./meta_state.ts";
 import { type ClusterParts, groupsOf, proposeMeta, shardsOf } from "./parts.ts";
 import { floorOf, keeps } from "./placement_state.ts";
+import type { StaleShard } from "./reconciliation_state.ts";
 import { shardIdOf, type ShardRecord, type ShardsRefusal, stepOf } from "./shards_state.ts";
 import { canGoOn, heirsOf, membershipOf, type Survivor } from "./survivors.ts";
 
@@ -87,14 +90,37 @@ export async function giveUp(
     !canGoOn(survivorsOf(record, reports, state), floorOf(record.placement))
   );
   const recoveries: RecoveryView[] = [];
+  // An earlier recovery may have run on a release without reconciliation.
+  const stale: StaleShard[] = state.shards.current
+    .filter(({ placement }) => placement?.recovery && state.reconciliation === undefined)
+    .map(({ groupId }) => ({ groupId, lastVersion: 0 }));
   for (const record of stopped) {
     const heirs = heirsOf(survivorsOf(record, reports, state), record.placement?.floor);
     if (typeof heirs === "string") return refused(heirs, whyNoHeirs(record, heirs));
     const { nodeId, data } = heirs.copy;
     const [shard, from] = [shardIdOf(record.groupId), nameOf(state, nodeId)];
     recoveries.push({ shard, from, lastVersion: data?.lastVersion ?? 0 });
+    stale.push({ groupId: record.groupId, lastVersion: data?.lastVersion ?? 0 });
   }
-  if (isDry === true || lost.length + stopped.length === 0) return { isDone: true, recoveries };
+  const { channel, identity } = parts;
+  const older = state.members.find(({ nodeId, isExpected }) =>
+    !isExpected && !nodeIds.includes(nodeId) &&
+    (nodeId === identity.nodeId ? channel.ownProtocol : channel.protocolOf(nodeId)) <
+      reconciliationSince
+  );
+  const mayDiffer = stale.length > 0 && state.shards.current.length > 1;
+  const reconciles = mayDiffer && older === undefined;
+  const done = (): AdminOutcome => {
+    if (mayDiffer && older !== undefined) {
+      const whyUnreconciled = `${older.name} runs an older version or --peer-protocol`;
+      return { isDone: true, recoveries, whyUnreconciled };
+    }
+    // The last reconciliation says nothing about a further loss.
+    const isCurrent = lost.length + stopped.length === 0 || (reconciles && isDry !== true);
+    const { reconciliation } = parts.machine.state;
+    return { isDone: true, recoveries, ...isCurrent && reconciliation && { reconciliation } };
+  };
+  if (isDry === true || (lost.length + stopped.length === 0 && !reconciles)) return done();
   const terms = [
     ...reports.flatMap(({ replicas }) => replicas.map(({ term }) => term)),
     ...stopped.map(({ placement }) => placement?.recovery?.term ?? 0),
@@ -105,8 +131,9 @@ export async function giveUp(
     after: stepOf(state.shards),
     groupIds: stopped.map(({ groupId }) => groupId),
     term: Math.max(0, ...terms) + termLeap,
+    ...reconciles && { stale },
   }, options);
-  return outcome.isDone ? { isDone: true, recoveries } : outcome;
+  return outcome.isDone ? done() : outcome;
 }
 
 /** Takes the steps of all recoveries that are due on this node. @throws {ConsensusError} */

@@ -7,6 +7,9 @@
  * | `taken`     | the knowledge, and the place in each peer's log         | each page             |
  * | `directory` | the rows of all clusters, and what each of them has met | links, and each 5 s   |
  *
+ * The settings, which all shards have, hold a copy of the link definitions. So these survive a forced recovery of
+ * the first shard from a stale replica.
+ *
  * A commit names the versions that it has read. So two nodes that both work for links do no harm.
  * On disk: fields may be added, never changed.
  *
@@ -307,8 +310,22 @@ export class States {
       Object.assign(this.#contents, { [name]: content });
       this.#versions[name] = version;
     }
+    const copy = links?.bookCopy;
+    if (copy !== undefined && copy.version > this.#versions.book) {
+      this.#contents.book = recoveredBook(this.book, { ...copy, identity: this.identity });
+    }
     this.#isStale = false;
     this.wake();
+  }
+
+  /** In a change: copies the link definitions into the settings, if they have changed. */
+  async copyBook(): Promise<void> {
+    const { book, settings: { bookCopy, isRestored } } = this;
+    // The settings of a restored cluster stay marked as such until a link is resumed.
+    if (isRestored && book.links.every(({ identity }) => identity !== this.identity)) return;
+    const text = new TextEncoder().encode(JSON.stringify(definitionsOf(book))).toBase64();
+    if (text === bookCopy?.text) return;
+    await this.declare({ bookCopy: { version: this.#versions.book, text } });
   }
 
   /** In a change: commits new states, and changes of keys with them. Returns the version. */
@@ -378,6 +395,36 @@ export class States {
     if (result.outcome !== "refused") throw new StaleError();
     throw catalogRefusal(result);
   }
+}
+
+/** The part of the book that does not change with traffic. */
+interface BookCopy extends Pick<Book, "removedIds" | "url"> {
+  readonly links: readonly Omit<Definition, "givenAt" | "heldAt" | "status">[];
+}
+
+function definitionsOf({ links, removedIds, url }: Book): BookCopy {
+  return {
+    links: links.map(({ id, identity, peer, former, address, prefixes, direction, terms }) => (
+      { id, identity, peer, former, address, prefixes, direction, terms }
+    )),
+    removedIds,
+    url,
+  };
+}
+
+/** Returns a stale book with the definitions of a newer copy. It knows no recovery, so a new timeline begins. */
+function recoveredBook(
+  stale: Book,
+  { text, version, identity }: NonNullable<LinkSettings["bookCopy"]> & {
+    readonly identity: number;
+  },
+): Book {
+  const copy: BookCopy = JSON.parse(new TextDecoder().decode(Uint8Array.fromBase64(text)));
+  const status = { state: "copying", sinceMicros: version } as const;
+  const links = copy.links.map((link) => (
+    { givenAt: 0, heldAt: 0, status, ...stale.links.find(({ id }) => id === link.id), ...link }
+  ));
+  return { ...stale, ...copy, links, recoveries: { identity, names: [] } };
 }
 
 /** Returns the refusal of a prefix that the catalog has something against. */

@@ -130,6 +130,7 @@ export class Work {
       await this.setbacks.noteRecoveries();
       await this.setbacks.noteStart();
       for (const link of states.book.links) await this.#note(link);
+      await states.copyBook();
       const { rows, directory } = states;
       if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });
       const { correctionMicros: before, prefixes } = states.settings;

@@ -5,6 +5,7 @@
  */
 import { hasLinks } from "../../storage/mod.ts";
 import { olderMember } from "../backup/archiver.ts";
+import { fenceOf } from "../cluster/reconciliation_state.ts";
 import { LinkHolds } from "../links/holds.ts";
 import { Links, linksConfigDefault } from "../links/links.ts";
 import { LinkReads } from "../links/reads.ts";
@@ -77,7 +78,11 @@ export function openLinks(
       options?.raft?.proposalSizeBytesMax ?? Infinity,
       commandSizeBytesMax,
     ),
-    first: () => router.isPlaced ? router.placed.shards.at(0) : local()?.group,
+    first: () => {
+      // Its link settings may be stale. Requests wait as they do for a leader.
+      if (fenceOf(parts.machine.state, identity)?.phase === "reconciling") return undefined;
+      return router.isPlaced ? router.placed.shards.at(0) : local()?.group;
+    },
     hasLinks: () => holdsData && hasLinks(local()?.replica.horizons.catalog),
     mayHaveLinks: () =>
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,

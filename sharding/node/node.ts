@@ -23,10 +23,12 @@ import type { PeerChannel } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
 import type { ClusterAdmin, Standings } from "../cluster/member.ts";
+import { whyUnknown } from "../cluster/placement_orders.ts";
 import type { LinkAdmin } from "../links/link_admin.ts";
 import type { Database } from "../shard/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
+import { reconciliationSince } from "../shard/declarations.ts";
 import type { IndexCheckReport } from "../shard/index/check.ts";
 import { PartitionKeeper } from "../shard/partition_keeper.ts";
 import { StandbyGate } from "../shard/standby_gate.ts";
@@ -39,6 +41,7 @@ import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
 import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
 import { nodeOptions } from "./options.ts";
 import { prefixBytes, type ShardBytes } from "./prefix_bytes.ts";
+import { Reconciler } from "./reconciler.ts";
 import {
   type NodeStatistics,
   nodeStatistics,
@@ -110,6 +113,10 @@ export class Node {
       watches,
       identify: (touched) => router.identify(touched),
       olderMember: (version) => olderMember(parts, version)?.name,
+      retentionMode: () => {
+        if (parts.control.shardMap.count === 1) return "one_shard";
+        return whyUnknown(parts, reconciliationSince) === undefined ? "atomic" : "shard_by_shard";
+      },
       standbyReason: () => parts.standby?.reason,
       distant: () => router.isPlaced ? router.placed.reads : undefined,
       // The holders of placed shards mend their own reads.
@@ -130,6 +137,11 @@ export class Node {
       },
     });
     opened.defer(() => keeper.stop());
+    if (parts.holdsData) {
+      const random = config.random.fork("reconciler");
+      const reconciler = new Reconciler({ ...config, parts, database, random });
+      opened.defer(() => reconciler.stop());
+    }
     this.cluster = parts.control;
     this.archives = parts.archives;
     this.links = openLinks({ ...config, ...this.linkData, parts, database }, opened);

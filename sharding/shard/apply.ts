@@ -141,6 +141,7 @@ export class Applier {
     commit.tenure = tenure;
     commit.earliestDue = Infinity;
     commit.observed = changes;
+    commit.declaredRuleCount = 0;
     this.#counted.length = 0;
     let results: AppliedResult[] | undefined;
     try {
@@ -150,6 +151,7 @@ export class Applier {
       this.locks.endEntry();
     }
     for (const name of this.#counted) this.#counts[name]++;
+    this.#counts.retention += commit.declaredRuleCount;
     invariant(results.length > 0, "An entry has a command");
     this.#changes.flush();
     return {

@@ -52,6 +52,7 @@ import type { Intent } from "./link/rule.ts";
 import { type Links, linksOf } from "./link/settings.ts";
 import type { ReplicaStore, StoreValue } from "./replica_store.ts";
 import type { RequestIdentity } from "./request_memory.ts";
+import { withoutRule, withRule } from "./retention_rules.ts";
 import { firstTenure, type Tenure } from "./tenure.ts";
 import { encodeTombstone, TombstoneCause, valueExpiry, withLaterExpiry } from "./value.ts";
 
@@ -103,6 +104,8 @@ export class Commit {
   tenure: Tenure = firstTenure;
   /** Earliest expiry that was written; `Infinity` if none was. */
   earliestDue = Infinity;
+  /** Retention rules that declarations have set or removed in this entry. */
+  declaredRuleCount = 0;
   /** Receives every change, if set. */
   observed: AppliedChange[] | undefined;
   readonly #changes: ChangeRecordBuilder;
@@ -142,6 +145,16 @@ export class Commit {
 
   /** Changes the catalog, at the version of this commit or of one in another shard. */
   declare(declaration: Declaration, version: number): void {
+    if (declaration.action === "set_retention") {
+      const [prefix, term] = [treeKeyOf(declaration.prefix), declaration.rule];
+      // The first shard has checked the limit for all.
+      const changed = term === undefined
+        ? withoutRule(this.horizons, prefix)
+        : withRule(this.horizons, { prefix, term, countMax: Infinity });
+      if (changed !== undefined) this.horizons = changed;
+      this.declaredRuleCount++;
+      return;
+    }
     // An import would replace it.
     this.following = undefined;
     const horizon = this.horizons.changeVersion;

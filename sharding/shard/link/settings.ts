@@ -43,6 +43,8 @@ export interface LinkSettings {
   /** Prefixes that were linked once. A key there that has a record keeps it up; no key gets a new one. */
   readonly formerPrefixes: readonly string[];
   readonly policies: readonly ConflictPolicy[];
+  /** The link definitions as base64 of JSON, and the version of the book that had them (`links/states.ts`). */
+  readonly bookCopy?: { readonly version: number; readonly text: string };
 }
 
 /** The settings that are in force. */

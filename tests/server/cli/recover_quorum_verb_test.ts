@@ -13,7 +13,7 @@ Deno.test("recover-quorum tells what it would do, and does it with --yes", async
     const asked = await cli(args);
     equal(asked.exitCode, 0);
     match(asked.stdout, /Nothing was changed\./);
-    match(asked.stdout, /data +│ \d+ +│ \d+ +│ \d+/);
+    match(asked.stdout, /data +│ \d+ +│ \d+ +│ \d+ +│ 20\d\d-/);
     const told = JSON.parse((await cli([...args, "-o", "json"])).stdout);
     equal(told.clusterId, before.clusterId, "nothing was changed by asking");
     const done = JSON.parse((await cli([...args, "--yes", "-o", "json"])).stdout);

@@ -318,3 +318,43 @@ Deno.test("A silent peer costs a new past only after a start of all nodes, and n
   deepEqual([await pastCount(), "last" in await c.texts()], [16, true]);
   deepEqual(a.events("link").filter((text) => text.includes("set back")), []);
 });
+
+Deno.test("A recovered first shard gets the links that were added and removed without it", {
+  ignore: !isLongRun,
+}, async () => {
+  await using all = await LinkedClusters.open({ a: { nodeCount: 5, shardCount: 2 }, b: {}, c: {} });
+  const [a, b] = all.sites.values();
+  await all.clock.sleep(1_500);
+  await command(all, a, { kind: "rebalance", replicaCount: 3 });
+  for (const [shard, wanted] of [[2, ["a1", "a2", "a3"]], [1, ["a3", "a4", "a5"]]] as const) {
+    for (const to of wanted) {
+      const { replicas } = (await a.node.cluster.shards(a.soon))[shard - 1];
+      const from = replicas.find(({ node }) => !wanted.some((one) => one === node))?.node ?? "";
+      if (replicas.some(({ node }) => node === to)) continue;
+      await command(all, a, { kind: "move", shard, from, to });
+    }
+  }
+  await all.link("a", "c");
+  await command(all, a, { kind: "drain", name: "a3" });
+  for (const lost of ["a4", "a5"]) a.hub.cut("a3:4513", `${lost}:4513`);
+  await all.clock.sleep(5_000);
+  await a.links.order("c", "remove", a.soon);
+  await all.link("a", "b");
+  for (const key of keysOf("k", 8)) await a.put(key, "x");
+  await all.until("b has all", async () => Object.keys(await b.texts()).length === 8);
+  await a.stop(["a4", "a5"]);
+  a.hub.heal();
+  await all.clock.sleep(3_000);
+  await command(all, a, { kind: "give_up", names: ["a4", "a5"] });
+  await all.clock.sleep(3_000);
+  deepEqual((await a.links.list(a.soon)).links.map(({ name, reason }) => [name, reason]), [[
+    "b",
+    "recovered",
+  ]]);
+  ok(Object.keys(await a.texts()).length < 8);
+  await a.links.order("b", "resume", a.soon);
+  await a.put("later", "x");
+  for (const site of [a, b]) {
+    await all.until("both have all", async () => Object.keys(await site.texts()).length === 9);
+  }
+});
