@@ -69,6 +69,8 @@ export class GroupLog implements StoredLog {
   /** Has the group's machine flush, so that the log can be truncated; never rejects. */
   relieve: (() => Promise<void>) | undefined;
   isRelieving = false;
+  /** See `NodeLog.watchHeadroom`. */
+  headroom: { readonly shortage: Error | undefined } | undefined;
   /** Set while the record of its removal is on its way. Never rejects. */
   removal: Promise<void> | undefined;
 
@@ -87,7 +89,7 @@ export class GroupLog implements StoredLog {
   }
 
   get isShort(): boolean {
-    return this.#segments.isShort;
+    return this.#segments.isShort || this.headroom?.shortage !== undefined;
   }
 
   get memberships(): StoredMembership[] {

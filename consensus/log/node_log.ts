@@ -304,6 +304,11 @@ export class NodeLog {
     this.#groups.of(groupId).relieve = relieve;
   }
 
+  /** Has a group treat its log as short of space while its state machine lacks disk headroom. */
+  watchHeadroom(groupId: number, headroom: { readonly shortage: Error | undefined }): void {
+    this.#groups.of(groupId).headroom = headroom;
+  }
+
   /**
    * Forgets a closed group, durably: it pins no segment any more. If it comes back, it begins empty.
    *
@@ -332,8 +337,9 @@ export class NodeLog {
   }
 
   /** The failure for which the log takes no more, or only what frees room; undefined while it has room. */
-  get shortage(): DiskError | undefined {
-    return this.#segments.isShort ? this.#segments.spareFailure : undefined;
+  get shortage(): Error | undefined {
+    if (this.#segments.isShort) return this.#segments.spareFailure;
+    return this.#groups.values().find(({ headroom }) => headroom !== undefined)?.headroom?.shortage;
   }
 
   /** Waits for the appends that were taken, states durably how far the log goes, and closes the files. */

@@ -60,6 +60,7 @@ export interface StoresConfig {
 export interface Stores {
   readonly log: NodeLog;
   readonly memory: MemoryBudget;
+  readonly headroom: DiskHeadroom;
   readonly blockCache: BlockCache;
   /** Those that the folder has at the start: the serving ones in order, then the coming ones. */
   readonly trees: readonly ShardTree[];
@@ -216,6 +217,7 @@ export async function openStores(
   return {
     log,
     memory,
+    headroom,
     blockCache,
     trees,
     oracle,
@@ -282,6 +284,7 @@ export async function openGroups(
         recovery: known?.find((other) => other.groupId === groupId)?.placement?.recovery,
       }),
     });
+    log.watchHeadroom(groupId, given.headroom);
     const setFlushes = (membership: Membership) => {
       engine.memtableFullFraction = memtableFullFraction(membership, identity.nodeId);
     };
