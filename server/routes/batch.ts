@@ -12,12 +12,18 @@ import {
   commandOfOperation,
   type Condition,
 } from "../../sharding/mod.ts";
-import { invariant } from "../../storage/env/mod.ts";
+import { invariant, mapInSteps, runSteps, StepMeter, type Steps } from "../../storage/env/mod.ts";
 import { refusals } from "../access/audit_notes.ts";
 import { admitCommand, shownResult } from "../access/gate.ts";
 import { problemBody, problemOf, RequestError } from "../errors.ts";
 import { inDoubtHeader } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import {
+  answerInSlices,
+  jsonAnswer,
+  packedAnswer,
+  readLargeMessage,
+} from "../middleware/large_messages.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
 import { entryObject, keyJson, readValue, storedJson, valueFields } from "../wire/entries.ts";
 import {
@@ -47,7 +53,7 @@ import {
 } from "../wire/schemas.ts";
 import { freshnessQuery } from "../wire/parameters.ts";
 import { parseConditionVersion, versionstampText } from "../wire/times.ts";
-import { identityOf, refusalOf } from "./commands.ts";
+import { identityInSteps, refusalOf } from "./commands.ts";
 import { readArithmetic, readTouch } from "./transaction.ts";
 
 const operationFields = {
@@ -96,17 +102,20 @@ export const batchRoutes: readonly Route[] = [route({
   answer: objectSchema("BatchResults", { results: listSchema(result) }),
   problems: writeProblems,
   async handle(exchange, query) {
-    const { deadlineMs, caller, context: { database } } = exchange;
-    const { form, bytes, value } = await exchange.readMessage({ sizeBytesMax: batchSizeBytesMax });
-    const asked = readBatch(exchange, value);
+    const { deadlineMs, caller, context: { clock, database } } = exchange;
+    const { form, bytes, value } = await readLargeMessage(exchange, batchSizeBytesMax);
+    const asked = await runSteps(readBatch(exchange, value), clock);
     exchange.touched = { asked };
     exchange.countOperations(asked.length);
     const operations = asked.filter((one): one is BatchOperation => !(one instanceof RequestError));
-    const request = identityOf(exchange, () => ({
-      scope: ["POST", "/v1/batch", operations[0]?.key ?? ""],
-      content: [form],
-      body: bytes,
-    }));
+    const request = await runSteps(
+      identityInSteps(exchange, () => ({
+        scope: ["POST", "/v1/batch", operations[0]?.key ?? ""],
+        content: [form],
+        body: bytes,
+      })),
+      clock,
+    );
     const count = operations.filter(({ op }) => op === "get").length;
     if (count > 0) exchange.admitAnswer();
     const freshness = exchange.freshness(query);
@@ -117,24 +126,26 @@ export const batchRoutes: readonly Route[] = [route({
     if (found !== undefined) {
       return answerResults(exchange, asked, [{ kind: "read", result: found }]);
     }
-    const results = await exchange.inTurn(
+    // The turn lasts until the response counts against its own memory limit.
+    return await exchange.inTurn(
       { count, sizeBytesMax: batchAnswerSizeBytesMax },
-      () =>
-        database.batch(operations, {
+      async () => {
+        const results = await database.batch(operations, {
           deadlineMs,
           writer: caller.id,
           request,
           freshness,
           refusalOf: exchange.quotas.refusalOf,
-        }),
+        });
+        // Others may have taken the room meanwhile.
+        if (count > 0 && count === operations.length) exchange.admitAnswer();
+        // Then nothing has run.
+        if (results.length > 0 && results.every(isMismatch)) {
+          throw refusalOf({ outcome: "request_mismatch" });
+        }
+        return answerResults(exchange, asked, results);
+      },
     );
-    // Others may have taken the room meanwhile.
-    if (count > 0 && count === operations.length) exchange.admitAnswer();
-    // Then nothing has run.
-    if (results.length > 0 && results.every(isMismatch)) {
-      throw refusalOf({ outcome: "request_mismatch" });
-    }
-    return answerResults(exchange, asked, results);
   },
 })];
 
@@ -143,18 +154,22 @@ export const batchRoutes: readonly Route[] = [route({
  *
  * @throws {RequestError} without a list of operations, or for one that is too long.
  */
-function readBatch(exchange: Exchange, body: unknown): readonly (BatchOperation | RequestError)[] {
+function readBatch(exchange: Exchange, body: unknown): Steps<(BatchOperation | RequestError)[]> {
   const sizeBytesMax = exchange.context.config.valueSizeBytesMax;
-  return readFields(batchFields, body).operations.map((given, index) => {
-    try {
-      const operation = readOperation(given, `operations[${index}]`, sizeBytesMax);
-      admitCommand(exchange, commandOfOperation(operation));
-      return operation;
-    } catch (error) {
-      if (error instanceof RequestError) return error;
-      throw error;
-    }
-  });
+  return mapInSteps(
+    readFields(batchFields, body).operations,
+    (given, index) => {
+      try {
+        const operation = readOperation(given, `operations[${index}]`, sizeBytesMax);
+        admitCommand(exchange, commandOfOperation(operation));
+        return operation;
+      } catch (error) {
+        if (error instanceof RequestError) return error;
+        throw error;
+      }
+    },
+    (one) => one instanceof RequestError ? Infinity : one.op === "set" ? one.value.bytes.length : 0,
+  );
 }
 
 function readOperation(given: unknown, where: string, sizeBytesMax: number): BatchOperation {
@@ -201,10 +216,27 @@ function answerResults(
   exchange: Exchange,
   asked: readonly (BatchOperation | RequestError)[],
   results: readonly BatchOperationResult[],
-): Response {
+): Response | Promise<Response> {
+  return answerInSlices(exchange, {
+    items: results,
+    sizeOf: (one) => one.kind === "read" ? one.result.value?.bytes.length ?? 0 : 0,
+    isRead: results.every(({ kind }) => kind === "read"),
+    build: (isLarge) => buildResults(exchange, { asked, results, isLarge }),
+  });
+}
+
+function* buildResults(
+  exchange: Exchange,
+  { asked, results, isLarge }: {
+    readonly asked: readonly (BatchOperation | RequestError)[];
+    readonly results: readonly BatchOperationResult[];
+    readonly isLarge: boolean;
+  },
+): Steps<Response> {
+  const meter = new StepMeter();
   const rest = results.values();
   let room = batchAnswerSizeBytesMax;
-  const shown = asked.map((operation) => {
+  const show = (operation: BatchOperation | RequestError) => {
     if (operation instanceof RequestError) return problemOf(operation).problem;
     const { value: result } = rest.next();
     invariant(result !== undefined, "Every operation has a result");
@@ -216,6 +248,7 @@ function answerResults(
       const detail = "Cannot read the key: it has no value";
       return problemBody("key_not_found", detail, keyDetails(key));
     }
+    meter.add(value.bytes.length);
     room -= value.bytes.length;
     if (room < 0) {
       return problemBody("overloaded", "Cannot show the value: the answer is full, ask again");
@@ -223,14 +256,23 @@ function answerResults(
     return exchange.form === "msgpack"
       ? { status: 200, ...entryObject(key, value) }
       : `{"status":200,${keyJson(key)},${storedJson(value)}}`;
-  });
+  };
+  const shown: ReturnType<typeof show>[] = [];
+  for (const operation of asked) {
+    shown.push(show(operation));
+    if (meter.isDue()) yield;
+  }
   exchange.touched = { asked, shown };
   exchange.isPartlyRefused = shown.some((one) =>
     typeof one !== "string" && "status" in one && refusals.has(one.status)
   );
-  if (exchange.form === "msgpack") return exchange.answerObject({ results: shown });
-  const texts = shown.map((result) => typeof result === "string" ? result : JSON.stringify(result));
-  return exchange.answerJson(`{"results":[${texts.join(",")}]}`);
+  if (exchange.form === "msgpack") {
+    return yield* packedAnswer(exchange, { results: shown }, isLarge);
+  }
+  const texts = shown.values().map((result) =>
+    typeof result === "string" ? result : JSON.stringify(result)
+  );
+  return yield* jsonAnswer(exchange, { head: '{"results":[', texts, tail: "]}" });
 }
 
 function writeResult(

@@ -11,6 +11,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Command, CommandResult, Declaration, RequestIdentity } from "../../sharding/mod.ts";
+import { finishSteps, type Steps } from "../../storage/env/mod.ts";
 import { submit } from "../access/gate.ts";
 import { type ProblemCode, type ProblemDetails, RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -28,6 +29,7 @@ type Committed = Extract<CommandResult, { outcome: "committed" }>;
 
 const idempotencyKeyPattern = /^[\x20-\x7e]{1,255}$/;
 const identitySizeBytes = 16;
+const hashedBytesPerStep = 1_048_576;
 
 /**
  * Runs a command for a request.
@@ -66,6 +68,14 @@ export function identityOf(
   exchange: Pick<Exchange, "header" | "caller">,
   parts: () => RememberedParts,
 ): RequestIdentity | undefined {
+  return finishSteps(identityInSteps(exchange, parts));
+}
+
+/** As `identityOf`, for a body that may be large. */
+export function* identityInSteps(
+  exchange: Pick<Exchange, "header" | "caller">,
+  parts: () => RememberedParts,
+): Steps<RequestIdentity | undefined> {
   const idempotencyKey = exchange.header("idempotency-key");
   if (idempotencyKey === null) return undefined;
   if (!idempotencyKeyPattern.test(idempotencyKey)) {
@@ -77,14 +87,21 @@ export function identityOf(
   }
   const { scope, content, body } = parts();
   return {
-    id: digest([exchange.caller.id, idempotencyKey, ...scope]),
-    fingerprint: digest(content, body),
+    id: yield* digest([exchange.caller.id, idempotencyKey, ...scope]),
+    fingerprint: yield* digest(content, body),
   };
 }
 
-function digest(texts: readonly string[], body: Uint8Array = new Uint8Array(0)): Uint8Array {
+function* digest(
+  texts: readonly string[],
+  body: Uint8Array = new Uint8Array(0),
+): Steps<Uint8Array> {
   const hash = createHash("sha256");
   for (const text of texts) hash.update(`${text.length}:`).update(text, "utf8");
+  for (; body.length > hashedBytesPerStep; body = body.subarray(hashedBytesPerStep)) {
+    hash.update(body.subarray(0, hashedBytesPerStep));
+    yield;
+  }
   return new Uint8Array(hash.update(body).digest()).subarray(0, identitySizeBytes);
 }
 

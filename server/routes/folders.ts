@@ -28,6 +28,8 @@ export interface FolderRequest {
   readonly at?: number;
   readonly freshness?: Freshness;
   readonly deadlineMs: number;
+  /** Called between two scans. An error that it throws ends the read. */
+  onStep?(sizeBytes: number): void;
 }
 
 /** Folders and keys, both in order. */
@@ -73,5 +75,6 @@ export async function readFolders(
     const isOver = start === undefined || (range.end !== undefined && start >= range.end);
     if (!page.hasMore || isOver) return { folders, entries, next: undefined, version };
     await pause();
+    options.onStep?.(0);
   }
 }

@@ -4,8 +4,9 @@
  * @module
  */
 import type { KeyHistory, KeyVersion } from "../../sharding/mod.ts";
-import { latin1Bytes } from "../../storage/env/mod.ts";
+import { latin1Bytes, mapInSteps, type Steps } from "../../storage/env/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import { answerInSlices, jsonAnswer, packedAnswer } from "../middleware/large_messages.ts";
 import {
   jsonOrMsgpack,
   keyWriteProblems,
@@ -98,23 +99,30 @@ export const historyRoutes: readonly Route[] = [
       const { limit = historyVersionCountDefault, cursor: before, values = true, exact } = query;
       const freshness = exchange.freshness(query);
       exchange.admitAnswer();
-      const history = await exchange.inTurn(
+      return await exchange.inTurn(
         { count: limit, sizeBytesMax: pageSizeBytesMax },
-        () =>
-          exchange.context.database.history(key, {
+        async () => {
+          const history = await exchange.context.database.history(key, {
             deadlineMs: exchange.deadlineMs,
             freshness,
             limit,
             before,
             withoutValues: !values,
-          }),
+          });
+          exchange.sawVersion(history.version, key);
+          if (history.versions.length === 0 && before === undefined) {
+            const detail = "Cannot show the history: no version of the key is kept";
+            return exchange.problem("key_not_found", detail, keyDetails(key));
+          }
+          const shape = { isKeysOnly: !values, isExact: exact };
+          return answerInSlices(exchange, {
+            items: history.versions,
+            sizeOf,
+            isRead: true,
+            build: (isLarge) => answerHistory(exchange, { key, history, isLarge }, shape),
+          });
+        },
       );
-      exchange.sawVersion(history.version, key);
-      if (history.versions.length === 0 && before === undefined) {
-        const detail = "Cannot show the history: no version of the key is kept";
-        return exchange.problem("key_not_found", detail, keyDetails(key));
-      }
-      return answerHistory(exchange, { key, history }, { isKeysOnly: !values, isExact: exact });
     },
   }),
   route({
@@ -150,11 +158,19 @@ export const historyRoutes: readonly Route[] = [
   }),
 ];
 
-function answerHistory(
+function sizeOf({ value }: KeyVersion): number {
+  return value?.bytes.length ?? 0;
+}
+
+function* answerHistory(
   exchange: Exchange,
-  { key, history }: { readonly key: string; readonly history: KeyHistory },
+  { key, history, isLarge }: {
+    readonly key: string;
+    readonly history: KeyHistory;
+    readonly isLarge: boolean;
+  },
   shape: EntryShape,
-): Response {
+): Steps<Response> {
   const { versions, hasMore, oldestVersion, version } = history;
   const last = versions.at(-1);
   const rest = {
@@ -163,16 +179,21 @@ function answerHistory(
     versionstamp: versionstampText(version),
   };
   if (exchange.form === "msgpack") {
-    return exchange.answerObject({
+    return yield* packedAnswer(exchange, {
       key: keyText(key) ?? latin1Bytes(key),
-      versions: versions.map((entry) => keyVersionObject(entry, shape)),
+      versions: yield* mapInSteps(
+        versions,
+        (entry) => keyVersionObject(entry, shape),
+        (_, entry) => sizeOf(entry),
+      ),
       ...rest,
-    });
+    }, isLarge);
   }
-  const texts = versions.map((entry) => keyVersionJson(entry, shape)).join(",");
-  return exchange.answerJson(
-    `{${keyJson(key)},"versions":[${texts}],${JSON.stringify(rest).slice(1)}`,
-  );
+  return yield* jsonAnswer(exchange, {
+    head: `{${keyJson(key)},"versions":[`,
+    texts: versions.values().map((entry) => keyVersionJson(entry, shape)),
+    tail: `],${JSON.stringify(rest).slice(1)}`,
+  });
 }
 
 /** Returns a version as a JSON object. */

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { mapInSteps, type Steps } from "../../storage/env/mod.ts";
 import {
   type Command,
   type KeyRange,
@@ -19,6 +20,8 @@ import { forbidden } from "../access/rights.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import { answerInSlices, jsonAnswer, packedAnswer } from "../middleware/large_messages.ts";
+import { clientCheck } from "../middleware/time_slice.ts";
 import {
   jsonOrMsgpack,
   keyWriteProblems,
@@ -43,7 +46,7 @@ import {
   pageSizeBytesMax,
   rangeDeleteKeyCountMax,
 } from "../wire/limits.ts";
-import { pageJson } from "../wire/page_json.ts";
+import { pageChunks, pageJson } from "../wire/page_json.ts";
 import {
   freshnessQuery,
   hasRange,
@@ -359,7 +362,16 @@ async function answerFolders(
     throw unreadable({ parameter: "delimiter" }, message);
   }
   const { deadlineMs, context: { clock } } = exchange;
-  const request = { range, prefix, delimiter, limit, at, freshness, deadlineMs };
+  const request = {
+    range,
+    prefix,
+    delimiter,
+    limit,
+    at,
+    freshness,
+    deadlineMs,
+    onStep: clientCheck(exchange),
+  };
   const database = readsOf(exchange);
   const { folders, entries, next, version } = await readFolders({ clock, database }, request);
   exchange.sawVersion(version, range);
@@ -377,7 +389,8 @@ async function answerFolders(
 async function answerCount(exchange: Exchange, request: ListRequest): Promise<Response> {
   const { range, at, freshness } = request;
   const { deadlineMs } = exchange;
-  const { count, version } = await readsOf(exchange).count(range, { deadlineMs, at, freshness });
+  const options = { deadlineMs, at, freshness, onStep: clientCheck(exchange) };
+  const { count, version } = await readsOf(exchange).count(range, options);
   exchange.sawVersion(version, range);
   return exchange.answerObject({ count, versionstamp: versionstampText(version) });
 }
@@ -486,6 +499,7 @@ async function scan(
         keysOnly: isKeysOnly,
         snapshot,
         at,
+        onStep: clientCheck(exchange),
         freshness,
       });
     exchange.sawVersion(page.version, range);
@@ -503,13 +517,36 @@ function answerEntries(
   exchange: Exchange,
   shape: ListRequest,
   { page, cursor }: { readonly page: ScanResult; readonly cursor: string | null },
-): Response {
+): Response | Promise<Response> {
+  return answerInSlices(exchange, {
+    items: page.entries,
+    sizeOf: ({ key, bytes }) => key.length + bytes.length,
+    isRead: true,
+    build: (isLarge) => buildPage(exchange, shape, { page, cursor, isLarge }),
+  });
+}
+
+function* buildPage(
+  exchange: Exchange,
+  shape: ListRequest,
+  { page, cursor, isLarge }: {
+    readonly page: ScanResult;
+    readonly cursor: string | null;
+    readonly isLarge: boolean;
+  },
+): Steps<Response> {
   const { entries, version } = page;
   const versionstamp = versionstampText(version);
   if (exchange.form === "msgpack") {
-    const objects = entries.map((entry) => entryObject(entry.key, entry, shape));
-    return exchange.answerObject({ entries: objects, cursor, versionstamp });
+    const objects = yield* mapInSteps(
+      entries,
+      (entry) => entryObject(entry.key, entry, shape),
+      (_, { bytes }) => bytes.length,
+    );
+    return yield* packedAnswer(exchange, { entries: objects, cursor, versionstamp }, isLarge);
   }
   const rest = `"cursor":${JSON.stringify(cursor)},"versionstamp":"${versionstamp}"`;
-  return exchange.answer(200, "application/json", pageJson(entries, shape, rest));
+  if (!isLarge) return exchange.answer(200, "application/json", pageJson(entries, shape, rest));
+  const texts = pageChunks(entries, shape);
+  return yield* jsonAnswer(exchange, { head: '{"entries":[', texts, tail: `],${rest}}` });
 }

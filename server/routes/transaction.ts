@@ -4,6 +4,14 @@
  * @module
  */
 import { type Check, type Command, hasNumber, type Mutation } from "../../sharding/mod.ts";
+import { mapInSteps, runSteps, type Steps } from "../../storage/env/mod.ts";
+import type { Exchange } from "../middleware/exchange.ts";
+import {
+  answerInSlices,
+  jsonAnswer,
+  packedAnswer,
+  readLargeMessage,
+} from "../middleware/large_messages.ts";
 import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../middleware/route.ts";
 import { entryJson, entryObject, readValue, valueFields } from "../wire/entries.ts";
 import {
@@ -36,7 +44,7 @@ import {
   versionstamp,
 } from "../wire/schemas.ts";
 import { parseConditionVersion, versionstampText } from "../wire/times.ts";
-import { identityOf, runCommand } from "./commands.ts";
+import { identityInSteps, runCommand } from "./commands.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
 
@@ -90,40 +98,63 @@ export const transactionRoutes: readonly Route[] = [route({
   }),
   problems: [...keyWriteProblems, "key_too_large", "check_failed", "not_unique", "value_too_large"],
   async handle(exchange) {
-    const { form, bytes, value } = await exchange.readMessage({
-      sizeBytesMax: transactionSizeBytesMax,
-    });
+    const { form, bytes, value } = await readLargeMessage(exchange, transactionSizeBytesMax);
+    const { clock, config } = exchange.context;
     const fields = readFields(transactionFields, value);
-    const command = readTransaction(fields, exchange.context.config.valueSizeBytesMax);
+    const command = await runSteps(readTransaction(fields, config.valueSizeBytesMax), clock);
     exchange.countOperations(command.mutations.length + command.reads.length);
     if (command.reads.length > 0) exchange.admitAnswer();
-    const request = identityOf(exchange, () => ({
-      scope: ["POST", "/v1/txn", firstKey(command)],
-      content: [form],
-      body: bytes,
-    }));
-    const { version, reads, numbers } = await exchange.inTurn(
-      { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
-      () => runCommand(exchange, command, { request, label: fields.label }),
+    const request = await runSteps(
+      identityInSteps(exchange, () => ({
+        scope: ["POST", "/v1/txn", firstKey(command)],
+        content: [form],
+        body: bytes,
+      })),
+      clock,
     );
-    // Others may have taken the room meanwhile.
-    if (reads.length > 0 && command.mutations.length === 0) exchange.admitAnswer();
-    const results = numbers && resultsOf(command.mutations, numbers);
-    const versionstamp = versionstampText(version);
-    if (exchange.form === "msgpack") {
-      const objects = reads.map((found, at) =>
-        found ? entryObject(command.reads[at], found) : null
-      );
-      const answer = { ok: true, versionstamp, reads: objects };
-      return exchange.answerObject(results === undefined ? answer : { ...answer, results });
-    }
-    const texts = reads.map((found, at) => found ? entryJson(command.reads[at], found) : "null");
-    const shown = results === undefined ? "" : `,"results":${JSON.stringify(results)}`;
-    return exchange.answerJson(
-      `{"ok":true,"versionstamp":"${versionstamp}","reads":[${texts.join(",")}]${shown}}`,
+    return await exchange.inTurn(
+      { count: command.reads.length, sizeBytesMax: batchAnswerSizeBytesMax },
+      async () =>
+        answerCommitted(
+          exchange,
+          command,
+          await runCommand(exchange, command, { request, label: fields.label }),
+        ),
     );
   },
 })];
+
+function answerCommitted(
+  exchange: Exchange,
+  command: Transaction,
+  { version, reads, numbers }: Awaited<ReturnType<typeof runCommand>>,
+): Response | Promise<Response> {
+  // Others may have taken the room meanwhile.
+  if (reads.length > 0 && command.mutations.length === 0) exchange.admitAnswer();
+  const results = numbers && resultsOf(command.mutations, numbers);
+  const versionstamp = versionstampText(version);
+  const sizeOf = (found: typeof reads[number]) => found?.bytes.length ?? 0;
+  function* build(isLarge: boolean): Steps<Response> {
+    if (exchange.form === "msgpack") {
+      const objects = yield* mapInSteps(
+        reads,
+        (found, at) => found ? entryObject(command.reads[at], found) : null,
+        (_, found) => sizeOf(found),
+      );
+      const answer = { ok: true, versionstamp, reads: objects, ...results && { results } };
+      return yield* packedAnswer(exchange, answer, isLarge);
+    }
+    return yield* jsonAnswer(exchange, {
+      head: `{"ok":true,"versionstamp":"${versionstamp}","reads":[`,
+      texts: reads.values().map((found, at) =>
+        found ? entryJson(command.reads[at], found) : "null"
+      ),
+      tail: results === undefined ? "]}" : `],"results":${JSON.stringify(results)}}`,
+    });
+  }
+  const isRead = command.mutations.length === 0;
+  return answerInSlices(exchange, { items: reads, sizeOf, isRead, build });
+}
 
 /** Returns the results of the mutations that have one: a touch tells if there was a value. */
 function resultsOf(
@@ -135,15 +166,17 @@ function resultsOf(
 }
 
 /** @throws {RequestError} for the first field that is wrong, by its path. */
-function readTransaction(
+function* readTransaction(
   { checks = [], mutations = [], reads = [] }: ValuesOf<typeof transactionFields>,
   valueSizeBytesMax: number,
-): Transaction {
+): Steps<Transaction> {
   return {
     kind: "transaction",
     checks: checks.map((given, index) => readCheck(given, `checks[${index}]`)),
-    mutations: mutations.map((given, index) =>
-      readMutation(given, `mutations[${index}]`, valueSizeBytesMax)
+    mutations: yield* mapInSteps(
+      mutations,
+      (given, index) => readMutation(given, `mutations[${index}]`, valueSizeBytesMax),
+      (mutation) => "value" in mutation ? mutation.value.bytes.length : 0,
     ),
     reads: reads.map((given, index) => readRead(given, `reads[${index}]`)),
   };

@@ -154,15 +154,25 @@ export class FrontDatabase implements AppDatabase {
   }
 
   scan(range: KeyRange, options: Options<"scan">): Promise<ScanResult> {
-    return this.#page("scan", range, options);
+    return this.#withSteps(options, (asked) => this.#page("scan", range, asked));
   }
 
   count(range: KeyRange, options: Options<"count">): Promise<Answer<"count">> {
-    return this.#call(this.#portOf({ range }), "count", [range], options);
+    return this.#withSteps(
+      options,
+      (asked) => this.#call(this.#portOf({ range }), "count", [range], asked),
+    );
   }
 
-  /** `onStep` hears of a step a little later, so the query may take another before it ends. */
-  async query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
+  query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
+    return this.#withSteps(options, (asked) => this.#page("query", range, asked));
+  }
+
+  /** `onStep` hears of a step a little later, so the read may take another before it ends. */
+  async #withSteps<Given extends Pick<QueryOptions, "onStep">, Found>(
+    options: Given,
+    read: (asked: Omit<Given, "onStep"> & { onStep: number }) => Promise<Found>,
+  ): Promise<Found> {
     const number = ++this.#queryCount;
     const failures: unknown[] = [];
     this.#steps.set(number, (sizeBytes) => {
@@ -175,7 +185,7 @@ export class FrontDatabase implements AppDatabase {
       }
     });
     const asked = { ...options, onStep: number };
-    const found = await this.#page("query", range, asked).catch((error) => {
+    const found = await read(asked).catch((error) => {
       failures.push(error);
     });
     this.#steps.delete(number);

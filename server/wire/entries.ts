@@ -227,5 +227,7 @@ export function checkJson(value: unknown, field: string, depth: number): void {
   if (typeof value !== "object" || value instanceof Uint8Array) {
     throw unreadable({ field }, "it contains something that JSON cannot express");
   }
-  for (const item of Object.values(value)) checkJson(item, field, depth + 1);
+  for (const item of Array.isArray(value) ? value : Object.values(value)) {
+    checkJson(item, field, depth + 1);
+  }
 }

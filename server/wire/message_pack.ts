@@ -9,6 +9,7 @@
 import { isUtf8 } from "node:buffer";
 import { Packr, Unpackr } from "msgpackr/index-no-eval";
 import { jsonDepthMax } from "../../sharding/mod.ts";
+import { mapInSteps, type Steps } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
 
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, int64AsType: "auto" });
@@ -27,11 +28,69 @@ export function packMessage(value: unknown): Uint8Array<ArrayBuffer> {
 export function unpackMessage(bytes: Uint8Array): unknown {
   const end = skipValue(bytes, 0, 0);
   if (end !== bytes.length) throw malformed(`${bytes.length - end} bytes are left at its end`);
+  return decode(bytes);
+}
+
+function decode(bytes: Uint8Array): unknown {
   try {
     return unpackr.unpack(bytes);
   } catch (error) {
     throw malformed(error instanceof Error ? error.message : "it cannot be decoded");
   }
+}
+
+/** Packs an object of up to 15 fields, each element of its arrays by itself. Returns the chunks of the message. */
+export function* packInSteps(body: object): Steps<Uint8Array[]> {
+  const fields = Object.entries(body);
+  let chunks: Uint8Array[] = [Uint8Array.of(0x80 | fields.length)];
+  for (const [name, value] of fields) {
+    chunks.push(packMessage(name));
+    if (Array.isArray(value)) {
+      const head = Uint8Array.of(0xdd, 0, 0, 0, 0);
+      new DataView(head.buffer).setUint32(1, value.length);
+      chunks = chunks.concat([head], yield* mapInSteps(value, packMessage, ({ length }) => length));
+    } else chunks.push(packMessage(value));
+  }
+  return chunks;
+}
+
+/** As `unpackMessage`, with a step for each element of the arrays in a map. */
+export function* unpackInSteps(bytes: Uint8Array): Steps<unknown> {
+  const map = itemsAt(bytes, 0, { short: 0x80, long: 0xde });
+  if (map === undefined) return unpackMessage(bytes);
+  let position = map.start;
+  const next = (depth: number) =>
+    decode(bytes.subarray(position, position = skipValue(bytes, position, depth)));
+  const body: Record<string, unknown> = {};
+  for (let field = 0; field < map.count; field++) {
+    const name = next(1);
+    if (typeof name !== "string") throw malformed("the name of a field is not text");
+    if (name === "__proto__") throw malformed("it holds the name __proto__");
+    const array = itemsAt(bytes, position, { short: 0x90, long: 0xdc });
+    if (array === undefined) body[name] = next(1);
+    else {
+      const items: unknown[] = body[name] = [];
+      for (position = array.start; items.length < array.count; yield) items.push(next(2));
+    }
+    yield;
+  }
+  if (position < bytes.length) {
+    throw malformed(`${bytes.length - position} bytes are left at its end`);
+  }
+  return body;
+}
+
+/** Reads the head of a map or an array, by the first tags of that type; undefined for another type. */
+function itemsAt(
+  bytes: Uint8Array,
+  position: number,
+  tags: { readonly short: number; readonly long: number },
+): Omit<Items, "depth"> | undefined {
+  const tag = bytes[position];
+  if ((tag & 0xf0) === tags.short) return { start: position + 1, count: tag & 0x0f };
+  if ((tag & 0xfe) !== tags.long) return undefined;
+  const lengthSize = tag & 1 ? 4 : 2;
+  return { start: position + 1 + lengthSize, count: readLength(bytes, position + 1, lengthSize) };
 }
 
 const prototypeName = new TextEncoder().encode("__proto__");

@@ -24,6 +24,7 @@ const expiryStart = latin1Bytes('","expiresAt":');
 const frameSizeBytes = 144;
 /** Bytes of a key that need no escape in JSON. */
 const unescaped = /^[ !#-[\]-\xff]*$/;
+const chunkSizeBytes = 65_536;
 const depthMax = 32;
 const encoder = new TextEncoder();
 
@@ -33,7 +34,30 @@ export function pageJson(
   shape: EntryShape,
   rest: string,
 ): string | Uint8Array<ArrayBuffer> {
-  const [head, tail] = ['{"entries":[', `],${rest}}`];
+  return entriesJson(entries, shape, ['{"entries":[', `],${rest}}`]);
+}
+
+/** Yields the entries of a large page in chunks. Commas belong between those. */
+export function* pageChunks(
+  entries: readonly StoredEntry[],
+  shape: EntryShape,
+): Generator<string | Uint8Array> {
+  let start = 0;
+  let sizeBytes = 0;
+  for (const [at, { key, bytes }] of entries.entries()) {
+    sizeBytes += key.length + bytes.length + frameSizeBytes;
+    if (sizeBytes < chunkSizeBytes && at < entries.length - 1) continue;
+    yield entriesJson(entries.slice(start, at + 1), shape, ["", ""]);
+    start = at + 1;
+    sizeBytes = 0;
+  }
+}
+
+function entriesJson(
+  entries: readonly StoredEntry[],
+  shape: EntryShape,
+  [head, tail]: readonly [string, string],
+): string | Uint8Array<ArrayBuffer> {
   if (!shape.isKeysOnly && entries.every(({ contentType }) => contentType === jsonType)) {
     const out = new ByteWriter(entries.reduce(
       (sum, { key, bytes }) => sum + key.length + bytes.length + frameSizeBytes,

@@ -79,7 +79,7 @@ import {
   resharding,
   toShardError,
 } from "../shard/failures.ts";
-import { firstKey, type Footprint, noKeys, probe } from "../shard/footprint.ts";
+import { firstKey, type Footprint, noKeys, probeInSlices } from "../shard/footprint.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
 import {
   claimantsSizeBytesMax,
@@ -475,8 +475,9 @@ export class Transactions implements AcrossShards {
       part: bytes,
     };
     const offer = offerOf(command, plan);
-    offer.probe(replica);
-    return leader.decide(offer, { term, deadlineMs });
+    const probing = offer.probe(replica, this.#config.clock);
+    const decide = () => leader.decide(offer, { term, deadlineMs });
+    return probing instanceof Promise ? probing.then(decide) : decide();
   }
 
   /** Ends an attempt that this node will not commit any more, and has all shards settle it. */
@@ -631,8 +632,7 @@ function offerOf(
     encode: (out: ByteWriter) =>
       encodeCommand(out, command, { request, writer, valueSizeBytesMax: 0 }),
     touched,
-    probe: ({ store, newestVersion, catalog }) =>
-      probe(touched, { request, store, version: newestVersion, catalog }),
+    probe: (replica, clock) => probeInSlices(touched, { request, replica, clock }),
     isRemembered: false,
     freesRoom: freesRoom(command, touched),
     isStep: true,

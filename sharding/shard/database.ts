@@ -155,6 +155,8 @@ export interface ReadOptions {
    * ahead of the clock. Not together with `snapshot`.
    */
   readonly at?: number;
+  /** Called at the pauses of a long scan or count. An error that it throws ends the read. */
+  onStep?(sizeBytes: number): void;
 }
 
 /** Freshness of a read. */

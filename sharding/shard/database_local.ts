@@ -6,12 +6,18 @@
  *
  * @module
  */
-import { type ByteWriter, type Clock, invariant } from "../../storage/env/mod.ts";
+import {
+  type ByteWriter,
+  type Clock,
+  invariant,
+  runSteps,
+  type Steps,
+} from "../../storage/env/mod.ts";
 import { type Catalog, emptyCatalog, linkSpaces, StorageError } from "../../storage/mod.ts";
 import { ShardError } from "../errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./command.ts";
 import { protocolFor } from "./commands/mutation.ts";
-import { evaluateReads, readsSizeBytesMax } from "./commands/transaction.ts";
+import { evaluateReads, evaluateReadsInSteps, readsSizeBytesMax } from "./commands/transaction.ts";
 import { type AbandonedSpan, checkKept } from "./abandoned_span.ts";
 import type {
   BatchOperation,
@@ -45,7 +51,7 @@ import type {
 import { runBatch } from "./database_batch.ts";
 import { catalogSince } from "./declarations.ts";
 import { checkDeadline, resharding, toShardError } from "./failures.ts";
-import { firstKey, type Footprint, probe } from "./footprint.ts";
+import { firstKey, type Footprint, probeInSlices } from "./footprint.ts";
 import { readHistory } from "./history.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
@@ -502,8 +508,8 @@ export class LocalDatabase implements Database {
     const offer = {
       encode,
       touched,
-      probe: ({ store, newestVersion, catalog }: ProbedReplica) =>
-        probe(touched, { request, store, version: newestVersion, catalog }),
+      probe: (replica: ProbedReplica, clock: Clock) =>
+        probeInSlices(touched, { request, replica, clock }),
       reach: past === undefined ? undefined : () => {
         const freshness = { kind: "linearizable", sessionVersion: past.version } as const;
         return gate.version({ deadlineMs, freshness }, past.key);
@@ -567,7 +573,12 @@ export class LocalDatabase implements Database {
     const sizeBytesMax = readsSizeBytesMax;
     const distant = this.#config.distant?.();
     if (distant === undefined) {
-      return evaluateReads(command, { store: this.#replica.store, version, sizeBytesMax });
+      const steps = evaluateReadsInSteps(command, {
+        store: this.#replica.store,
+        version,
+        sizeBytesMax,
+      });
+      return await this.#readInSlices(steps, { version, keys: reads });
     }
     const asked = { at: version, sizeBytesMax };
     const keys = command.checks.map(({ key }) => key);
@@ -578,6 +589,19 @@ export class LocalDatabase implements Database {
     const get = (treeKey: string) =>
       read.get(userKeyOf(treeKey)) ?? checked.get(userKeyOf(treeKey));
     return evaluateReads(command, { store: { get }, version, sizeBytesMax });
+  }
+
+  /** Runs the steps of a read. If they pause, their version is held meanwhile. */
+  #readInSlices<Answer>(steps: Steps<Answer>, scope: HoldOptions): Answer | Promise<Answer> {
+    let held: SnapshotHold | undefined;
+    const answer = runSteps(steps, {
+      monotonicMs: () => this.#clock.monotonicMs(),
+      yield: () => {
+        held ??= this.#replica.hold(ownRead, scope);
+        return this.#clock.yield();
+      },
+    });
+    return answer instanceof Promise ? answer.finally(() => held?.release()) : answer;
   }
 
   /** Has a holder of its shard read a key; undefined while this node has all shards. */
@@ -673,7 +697,9 @@ export class LocalDatabase implements Database {
 
   #walk(
     range: KeyRange,
-    options: { version: number; deadlineMs: number; reverse?: boolean },
+    options:
+      & { version: number; deadlineMs: number; reverse?: boolean }
+      & Pick<ReadOptions, "onStep">,
   ): Parameters<typeof walkRange>[0] {
     const { version, deadlineMs, reverse } = options;
     return {
@@ -683,6 +709,7 @@ export class LocalDatabase implements Database {
       version,
       deadlineMs,
       reverse,
+      onPause: () => options.onStep?.(0),
       hold: () => this.#replica.hold(ownRead, { version, range }),
     };
   }

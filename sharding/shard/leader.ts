@@ -25,7 +25,13 @@
  *
  * @module
  */
-import { ByteReader, ByteWriter, type Clock, writePooled } from "../../storage/env/mod.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  type Clock,
+  runSteps,
+  writePooled,
+} from "../../storage/env/mod.ts";
 import { ConsensusError } from "../../consensus/mod.ts";
 import { ShardError } from "../errors.ts";
 import { decodeCommand, encodeCommand, footprint, freesRoom } from "./command.ts";
@@ -36,7 +42,7 @@ import {
   encodeResult,
 } from "./command_result.ts";
 import { answerMsMax, checkDeadline, isUncertain, repairing, resharding } from "./failures.ts";
-import { type Footprint, hasKeys, probe } from "./footprint.ts";
+import { type Footprint, hasKeys, probeInSlices } from "./footprint.ts";
 import type { CallKind, GroupCalls, GroupView, LeaderCallOptions } from "./group_calls.ts";
 import type { ClaimNote } from "./index/claim_plan.ts";
 import { mayClaim } from "./index/claims.ts";
@@ -103,8 +109,8 @@ export interface Offer {
   encode(out: ByteWriter): void;
   /** Keys that the command reads and writes. */
   readonly touched: Footprint;
-  /** Reads ahead what the command will read, if this node leads. */
-  probe(replica: ProbedReplica): void;
+  /** Reads ahead what the command will read, if this node leads. Returns a promise if that takes long. */
+  probe(replica: ProbedReplica, clock: Clock): void | Promise<void>;
   /** Waits until this node knows as much as the leader, if that matters to the probe. */
   readonly reach?: () => number | Promise<number>;
   /** Set if the log remembers the request. */
@@ -144,7 +150,7 @@ export interface LeaderConfig {
 /** A command that is proposed on this node. */
 type Proposal = Pick<
   Offer,
-  "encode" | "touched" | "freesRoom" | "isStep" | "isImpatient" | "isUrgent"
+  "encode" | "touched" | "freesRoom" | "isStep" | "isImpatient" | "own" | "isUrgent"
 >;
 
 const blocked: AppliedResult = { outcome: "blocked" };
@@ -387,8 +393,7 @@ export class Leader {
       if (own !== undefined) own.isElsewhere = true;
     };
     try {
-      offer.probe(this.#config.replica);
-      const result = this.#propose(offer, deadlineMs);
+      const result = this.#probeAndPropose(offer, deadlineMs);
       if (own !== undefined) result.catch(failed);
       return result;
     } catch (error) {
@@ -411,15 +416,19 @@ export class Leader {
     if (before !== undefined) await before.decided.catch(() => {});
     // An idle shard among several closes versions only if somebody asks for them.
     if (reach !== undefined && (group.isLeader || across !== undefined)) await reach();
-    if (group.isLeader) {
-      offer.probe(this.#config.replica);
-      return await this.#propose(offer, options.deadlineMs);
-    }
+    if (group.isLeader) return await this.#probeAndPropose(offer, options.deadlineMs);
     if (group.leaderId !== undefined) {
       this.#counts.forwardedCount++;
       if (!options.isFirst) this.#counts.retriedCount++;
     }
     return await send(offer, { calls, group }, options);
+  }
+
+  #probeAndPropose(offer: Offer, deadlineMs: number): Promise<AppliedResult> {
+    const probing = offer.probe(this.#config.replica, this.#config.clock);
+    return probing instanceof Promise
+      ? probing.then(() => this.#propose(offer, deadlineMs))
+      : this.#propose(offer, deadlineMs);
   }
 
   /** Runs a command of another node, if this node leads. */
@@ -433,9 +442,9 @@ export class Leader {
     const touched = footprint(command);
     const isAhead = touched.past !== undefined && touched.past.version > replica.newestVersion;
     if (isAhead && !group.holdsLease()) await group.confirmRead({ deadlineMs });
-    const { store, newestVersion, catalog } = replica;
     try {
-      probe(touched, { request, store, version: newestVersion, catalog });
+      const probing = probeInSlices(touched, { request, replica, clock: this.#config.clock });
+      if (probing !== undefined) await probing;
     } catch (error) {
       // This node gives up the lead, and the next leader may have the data that is damaged here.
       throw met(error) ? repairing(error) : error;
@@ -457,7 +466,7 @@ export class Leader {
   }
 
   /** Runs a command that this node leads, if it has to by several shards. */
-  #propose(offer: Proposal, deadlineMs: number): Promise<AppliedResult> {
+  #propose(offer: Proposal, deadlineMs: number, known?: Foreseen): Promise<AppliedResult> {
     const { across, replica, group } = this.#config;
     if (replica.isFollowing && hasKeys(offer.touched)) {
       const message = "Cannot write: the cluster follows an archive";
@@ -472,7 +481,12 @@ export class Leader {
       if (offer.isStep === true) return Promise.resolve(blocked);
       return this.#whenUnfenced(offer, deadlineMs).then(() => this.#propose(offer, deadlineMs));
     }
-    const foreseen = offer.isStep === true ? undefined : this.#foresee(offer);
+    const foreseen = offer.isStep === true ? undefined : known ?? this.#foresee(offer);
+    if (foreseen instanceof Promise) {
+      // The next command on its key must not overtake it.
+      if (offer.own !== undefined) offer.own.isElsewhere = true;
+      return foreseen.then((found) => this.#propose(offer, deadlineMs, found));
+    }
     const notes = foreseen?.notes;
     if (foreseen?.claims !== undefined) {
       offer = { ...offer, touched: { ...offer.touched, claims: foreseen.claims } };
@@ -505,11 +519,18 @@ export class Leader {
   }
 
   /** Returns the claims that a command is likely to need. @throws {StorageError} */
-  #foresee(offer: Proposal): Foreseen | undefined {
-    const { replica, met } = this.#config;
+  #foresee(offer: Proposal): Foreseen | Promise<Foreseen> | undefined {
+    const { replica, met, clock } = this.#config;
     if (!mayClaim(replica.catalog, offer.touched.writes)) return undefined;
     try {
-      return (this.#foresight ??= new Foresight(replica)).foresee(bytesOf(offer));
+      const foreseen = runSteps(
+        (this.#foresight ??= new Foresight(replica)).foresee(bytesOf(offer)),
+        clock,
+      );
+      if (!(foreseen instanceof Promise)) return foreseen;
+      // It stays in use, so the next command needs another.
+      this.#foresight = undefined;
+      return foreseen.catch((error) => Promise.reject(met(error) ? repairing(error) : error));
     } catch (error) {
       throw met(error) ? repairing(error) : error;
     }

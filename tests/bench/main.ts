@@ -3,7 +3,7 @@
  * [--before FOLDER]`.
  *
  * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links
+ * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links
  * and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
@@ -41,6 +41,7 @@ import { type RunSettings, Samples } from "./samples.ts";
 import { runShardsPart } from "./shards_part.ts";
 import { runSplitPart } from "./split_part.ts";
 import { runSpacePart } from "./space_part.ts";
+import { runStallsPart } from "./stalls_part.ts";
 import { runTreesPart } from "./trees_part.ts";
 import { runVacuumPart } from "./vacuum_part.ts";
 import { runWatchPart } from "./watch_part.ts";
@@ -74,6 +75,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     encryption: runEncryptionPart,
     links: runLinksPart,
     access: runAccessPart,
+    stalls: runStallsPart,
     cores: runCoresPart,
   };
 

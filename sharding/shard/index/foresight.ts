@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { finishSteps, type Steps, stepsOf } from "../../../storage/env/mod.ts";
+import { type Steps, stepsOf } from "../../../storage/env/mod.ts";
 import { claimSpace, StorageError } from "../../../storage/mod.ts";
 import { ChangeRecordBuilder } from "../change_record.ts";
 import { applyCommand, decodeCommand, footprint } from "../command.ts";
@@ -56,12 +56,8 @@ export class Foresight {
     this.#commit.isShared = isShared;
   }
 
-  foresee(bytes: Uint8Array): Foreseen {
-    return finishSteps(this.foreseeInSteps(bytes));
-  }
-
   /** Tries a command out, one at a time. @throws {StorageError} */
-  *foreseeInSteps(bytes: Uint8Array): Steps<Foreseen> {
+  *foresee(bytes: Uint8Array): Steps<Foreseen> {
     const { horizons, catalog, newestVersion } = this.#replica;
     const { command, request } = decodeCommand(bytes, 0, bytes.length);
     const commit = this.#commit;

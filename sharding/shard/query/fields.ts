@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import { latin1Decode, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import { contentTypeV8 } from "../commands/kv_number.ts";
 import { fieldsOfV8, jsonDepthMax } from "./v8_values.ts";
 
@@ -99,13 +99,32 @@ export function valuesOf(
   document: Document | undefined,
 ): FieldValue[] {
   if (typeof field === "number") return key.split("/", field).slice(field - 1);
-  const values: FieldValue[] = [];
+  return gatherItems(field, document, fieldValueOf);
+}
+
+/** As `valuesOf`, for a large document. */
+export function* valuesInSteps(
+  field: FieldPath,
+  key: string,
+  document: Document | undefined,
+): Steps<FieldValue[]> {
+  if (typeof field === "number") return valuesOf(field, key, document);
+  yield;
+  return yield* mapInSteps(gatherItems(field, document, (item) => item), fieldValueOf);
+}
+
+function gatherItems<Value>(
+  field: readonly string[],
+  document: Document | undefined,
+  convert: (item: unknown) => Value,
+): Value[] {
+  const values: Value[] = [];
   const gather = (item: unknown, nameCount: number, depth: number): void => {
     if (item === null || item === undefined || depth > jsonDepthMax) return;
     if (Array.isArray(item)) {
       for (const element of item) gather(element, nameCount, depth + 1);
     } else if (nameCount === field.length) {
-      values.push(fieldValueOf(item));
+      values.push(convert(item));
     } else if (typeof item === "object" && Object.hasOwn(item, field[nameCount])) {
       gather((item as Record<string, unknown>)[field[nameCount]], nameCount + 1, depth + 1);
     }

@@ -10,12 +10,14 @@
  *
  * @module
  */
+import { type Steps } from "../../../storage/env/mod.ts";
 import {
   bytesOfText,
   type Document,
   type FieldPath,
   type FieldValue,
   finite,
+  valuesInSteps,
   valuesOf,
 } from "./fields.ts";
 import type { FieldCondition } from "./language.ts";
@@ -69,6 +71,27 @@ export class Filter {
   /** Tells whether the conditions on the value hold. */
   takesValue(document: Document | undefined): boolean {
     return allHold(this.#ofValue, "", document);
+  }
+
+  /** As `takesValue`, for a large document. */
+  *takesValueInSteps(document: Document | undefined): Steps<boolean> {
+    for (const { field, tests } of this.#ofValue) {
+      const all = yield* valuesInSteps(field, "", document);
+      for (const { test, isNegated } of tests) {
+        if (all.some(test) === isNegated) return false;
+        yield;
+      }
+    }
+    return true;
+  }
+
+  /** As `mayTakeJson`, for a large value. */
+  *mayTakeJsonInSteps(json: string): Steps<boolean> {
+    for (const { name, test } of this.#needed) {
+      if (!mayPass(json, name, test)) return json.includes("\\");
+      yield;
+    }
+    return true;
   }
 
   /** Returns false for JSON that cannot match. @param bytes One character a byte. */

@@ -3,8 +3,15 @@
  *
  * @module
  */
+import { type Steps } from "../../../storage/env/mod.ts";
 import type { StoredValue } from "../value.ts";
-import { compareValues, type Document, type FieldValue, valuesOf } from "./fields.ts";
+import {
+  compareValues,
+  type Document,
+  type FieldValue,
+  valuesInSteps,
+  valuesOf,
+} from "./fields.ts";
 import type { OrderField } from "./language.ts";
 
 /** The place of an entry in an order. */
@@ -44,14 +51,29 @@ export function rankOf(
   key: string,
   document: Document | undefined,
 ): Rank {
-  const values = order.map(({ field, isFalling }) => {
-    let first: FieldValue = null;
-    for (const value of valuesOf(field, key, document)) {
-      if (compareIn(isFalling, value, first) < 0) first = value;
-    }
-    return first;
-  });
+  const values = order.map(({ field, isFalling }) =>
+    firstOf(valuesOf(field, key, document), isFalling)
+  );
   return { key, values };
+}
+
+/** As `rankOf`, for a large document. */
+export function* rankInSteps(
+  order: readonly OrderField[],
+  key: string,
+  document: Document | undefined,
+): Steps<Rank> {
+  const values: FieldValue[] = [];
+  for (const { field, isFalling } of order) {
+    values.push(firstOf(yield* valuesInSteps(field, key, document), isFalling));
+  }
+  return { key, values };
+}
+
+function firstOf(values: readonly FieldValue[], isFalling: boolean): FieldValue {
+  let first: FieldValue = null;
+  for (const value of values) if (compareIn(isFalling, value, first) < 0) first = value;
+  return first;
 }
 
 /** Compares places: by the fields, then by key. */

@@ -6,13 +6,14 @@
  *
  * @module
  */
+import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
 import { jsonDepthMax } from "./v8_values.ts";
 
 /** Wanted names; true for a field that is wanted whole. */
 type Wanted = Map<string, Wanted | true>;
 
 /** Returns a function that leaves only some fields of a valid JSON object. */
-export function selector(paths: readonly (readonly string[])[]): (json: string) => string {
+export function selector(paths: readonly (readonly string[])[]): (json: string) => Steps<string> {
   const all: Wanted = new Map();
   for (const path of paths) {
     let wanted: Wanted | true = all;
@@ -23,7 +24,11 @@ export function selector(paths: readonly (readonly string[])[]): (json: string) 
       wanted = inner;
     }
   }
-  return (json) => new JsonCutter(json).cut(all, 0) ?? "{}";
+  return (json) => cutObject(json, all);
+}
+
+function* cutObject(json: string, wanted: Wanted): Steps<string> {
+  return (yield* new JsonCutter(json).cut(wanted, 0)) ?? "{}";
 }
 
 const space = /\s*/y;
@@ -32,6 +37,7 @@ const word = /[-+.\w]+/y;
 /** Reads valid JSON once, from its start. */
 class JsonCutter {
   readonly #json: string;
+  readonly #meter = new StepMeter();
   #at = 0;
 
   constructor(json: string) {
@@ -39,7 +45,7 @@ class JsonCutter {
   }
 
   /** Passes the next value. Returns the wanted parts of it; undefined if it has none. */
-  cut(wanted: Wanted | true | undefined, depth: number): string | undefined {
+  *cut(wanted: Wanted | true | undefined, depth: number): Steps<string | undefined> {
     const first = this.#peek();
     if (typeof wanted !== "object" || depth > jsonDepthMax || (first !== "{" && first !== "[")) {
       const whole = this.#pass();
@@ -48,13 +54,21 @@ class JsonCutter {
     const parts = new Map<string | number, string>();
     for (this.#at++; this.#peek() !== "}" && this.#peek() !== "]";) {
       const name = first === "{" ? this.#pass() : undefined;
-      const place: string | number = name === undefined ? parts.size : JSON.parse(name);
+      const place: string | number = name === undefined
+        ? parts.size
+        : name.includes("\\")
+        ? JSON.parse(name)
+        : name.slice(1, -1);
       if (this.#peek() === ":") this.#at++;
-      const part = this.cut(typeof place === "string" ? wanted.get(place) : wanted, depth + 1);
+      const part = yield* this.cut(
+        typeof place === "string" ? wanted.get(place) : wanted,
+        depth + 1,
+      );
       // Of a name that comes twice, the last one counts.
       if (part === undefined) parts.delete(place);
       else parts.set(place, name === undefined ? part : `${name}:${part}`);
       if (this.#peek() === ",") this.#at++;
+      if (this.#meter.isDue()) yield;
     }
     const last = this.#json[this.#at++];
     return parts.size === 0 ? undefined : first + [...parts.values()].join(",") + last;

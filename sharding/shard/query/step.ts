@@ -9,7 +9,7 @@
  *
  * @module
  */
-import { latin1Decode } from "../../../storage/env/mod.ts";
+import { finishSteps, latin1Decode, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, emptyCatalog, indexedKeyOf } from "../../../storage/mod.ts";
 import { isWholeAt } from "../declarations.ts";
 import {
@@ -26,7 +26,14 @@ import { type WalkOptions, walkRange } from "../range_walk.ts";
 import type { ReadStore, StoreRange } from "../replica_store.ts";
 import type { ReplicaView } from "../replica_view.ts";
 import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../value.ts";
-import { type Document, documentOf, type FieldValue, valueForm, valuesOf } from "./fields.ts";
+import {
+  type Document,
+  documentOf,
+  type FieldValue,
+  valueForm,
+  valuesInSteps,
+  valuesOf,
+} from "./fields.ts";
 import { Filter } from "./filter.ts";
 import { isInSpans, keySpansOf } from "./key_spans.ts";
 import type { Query } from "./language.ts";
@@ -40,6 +47,7 @@ import {
   type Rank,
   type Ranked,
   Ranking,
+  rankInSteps,
   rankOf,
 } from "./ranking.ts";
 import { selector } from "./selection.ts";
@@ -92,6 +100,8 @@ export interface StepResult {
 
 /** A walk looks at the clock after so many bytes: one large value takes as long as many small ones. */
 const sizeBytesPerLook = 16_384;
+/** A larger value is examined in steps. */
+const smallSizeBytesMax = 32_768;
 const slabSizeBytes = 4_096;
 const noBytes = new Uint8Array(0);
 const encoder = new TextEncoder();
@@ -186,6 +196,12 @@ function givenValues({ given, head }: Path, entryKey: string): FieldValue[] {
   return given.map((place) => decodeFieldValue(parts[place]));
 }
 
+/** A document. A large one comes with its group values and its selection, which were computed in steps. */
+interface Examined extends Document {
+  readonly distinct?: Set<FieldValue>;
+  readonly selected?: string;
+}
+
 /** Examines the entries of a step, one by one. */
 class Examiner {
   readonly #step: QueryStep;
@@ -195,7 +211,7 @@ class Examiner {
   readonly #filter: Filter;
   readonly #ordering: Ordering;
   readonly #ranking: Ranking;
-  readonly #select: ((json: string) => string) | undefined;
+  readonly #select: ((json: string) => Steps<string>) | undefined;
   readonly #needsDocument: boolean;
   readonly #isCovered: boolean;
   /** Set if an entry of the path tells that its value matches, and its rank. */
@@ -238,20 +254,34 @@ class Examiner {
   }
 
   /** Examines an entry. Returns false, and does not, once the step is over. */
-  visit(entry: WalkedEntry): boolean {
+  visit(entry: WalkedEntry): boolean | Steps {
     if (this.#isFull || (this.#lastTies !== undefined && !entry.key.startsWith(this.#lastTies))) {
       this.#nextKey = entry.key;
       return false;
     }
-    const { examinedCountMax, examinedSizeBytesMax } = this.#step;
     const path = this.#path;
     this.#lastKey = entry.key;
     this.#sizeBytes += entry.key.length + entry.valueEnd - entry.valueStart;
+    let match: boolean | Steps<boolean>;
     if (path.index === undefined) {
       const key = userKeyOf(entry.key);
-      const isMatch = this.#filter.takesKey(key) && this.#examine(key, entry);
+      match = this.#filter.takesKey(key) && this.#examine(key, entry);
+    } else match = this.#follow(entry, path.index);
+    return typeof match === "boolean"
+      ? this.#endVisit(entry, match)
+      : this.#endVisitAfter(entry, match);
+  }
+
+  *#endVisitAfter(entry: WalkedEntry, match: Steps<boolean>): Steps {
+    this.#endVisit(entry, yield* match);
+  }
+
+  #endVisit(entry: WalkedEntry, isMatch: boolean): true {
+    const { examinedCountMax, examinedSizeBytesMax } = this.#step;
+    const path = this.#path;
+    if (path.index === undefined) {
       if (isMatch && --this.#wantedCount === 0) this.#isFull = true;
-    } else if (this.#follow(entry, path.index) && !isOdd(path, entry.key)) {
+    } else if (isMatch && !isOdd(path, entry.key)) {
       if (--this.#wantedCount === 0) this.#endWithTies(entry.key);
     }
     if (++this.#examinedCount >= examinedCountMax || this.#sizeBytes >= examinedSizeBytesMax) {
@@ -296,7 +326,7 @@ class Examiner {
   }
 
   /** Examines the key of an entry of an index. Returns true for a match. */
-  #follow(entry: WalkedEntry, index: DeclaredIndex): boolean {
+  #follow(entry: WalkedEntry, index: DeclaredIndex): boolean | Steps<boolean> {
     const path = this.#path;
     const key = indexedKeyOf(entry.key);
     const treeKey = treeKeyOf(key);
@@ -323,11 +353,12 @@ class Examiner {
   }
 
   /** Examines the value of a key that meets the conditions on keys. Returns true for a match. */
-  #examine(key: string, value: WalkedEntry): boolean {
+  #examine(key: string, value: WalkedEntry): boolean | Steps<boolean> {
     const filter = this.#filter;
     let document: Document | undefined;
     if (this.#needsDocument) {
       const { source, valueStart, valueEnd } = value;
+      if (valueEnd - valueStart > smallSizeBytesMax) return this.#examineLarge(key, value);
       const start = valueBodyStart(source, valueStart, valueEnd);
       const form = valueForm(valueContentType(source, valueStart, valueEnd));
       if (form === "json" && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) {
@@ -339,8 +370,32 @@ class Examiner {
     return this.#take(rankOf(this.#ordering.order, key, document), value, document);
   }
 
+  /** As `#examine`. Each condition, sort field and selection may pass over a very long array. */
+  *#examineLarge(key: string, value: WalkedEntry): Steps<boolean> {
+    const { query: { group, order }, limit } = this.#step;
+    yield;
+    const { source, valueStart, valueEnd } = value;
+    const body = source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd);
+    const form = valueForm(valueContentType(source, valueStart, valueEnd));
+    const mayMatch = form !== "json" ||
+      (yield* this.#filter.mayTakeJsonInSteps(latin1Decode(body, 0, body.length)));
+    if (!mayMatch) return false;
+    const document = documentOf(body, form);
+    if (!(yield* this.#filter.takesValueInSteps(document))) return false;
+    const rank = yield* rankInSteps(order, key, document);
+    const distinct = new Set<FieldValue>();
+    if (group !== undefined) {
+      yield* mapInSteps(yield* valuesInSteps(group, key, document), (one) => distinct.add(one));
+    }
+    const isKept = limit > 0 && this.#ranking.takes(rank);
+    const selected = isKept && this.#select
+      ? yield* this.#select(document?.json ?? "{}")
+      : undefined;
+    return this.#take(rank, value, document && { ...document, distinct, selected });
+  }
+
   /** Takes a value that meets all conditions. Returns false if it is of an earlier page. */
-  #take(rank: Rank, value: WalkedEntry, document: Document | undefined): boolean {
+  #take(rank: Rank, value: WalkedEntry, document: Examined | undefined): boolean {
     const { limit, after } = this.#step;
     const { key } = rank;
     if (after !== undefined && compareRanks(this.#ordering, rank, after) <= 0) return false;
@@ -352,12 +407,12 @@ class Examiner {
   }
 
   /** Counts a match. Groups have it once for each of its values, or as one without. */
-  #count(key: string, document: Document | undefined): void {
+  #count(key: string, document: Examined | undefined): void {
     const { group } = this.#step.query;
     this.#matchedCount++;
     if (group === undefined) return;
     const groups = this.#groups;
-    const distinct = new Set(valuesOf(group, key, document));
+    const distinct = document?.distinct ?? new Set(valuesOf(group, key, document));
     distinct.delete(null);
     for (const value of distinct.size === 0 ? [null] : distinct) {
       groups.set(value, (groups.get(value) ?? 0) + 1);
@@ -367,11 +422,13 @@ class Examiner {
     }
   }
 
-  #entry(value: WalkedEntry, key: string, document: Document | undefined): Ranked["entry"] {
+  #entry(value: WalkedEntry, key: string, document: Examined | undefined): Ranked["entry"] {
     const { source, valueStart, valueEnd, version } = value;
     const expiresAt = expiresAtOf(source, valueStart, valueEnd);
     if (this.#select !== undefined) {
-      const bytes = encoder.encode(this.#select(document?.json ?? "{}"));
+      const bytes = encoder.encode(
+        document?.selected ?? finishSteps(this.#select(document?.json ?? "{}")),
+      );
       return { key, bytes, contentType: contentTypeJson, version, expiresAt };
     }
     const bytes = this.#step.isKeysOnly

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { encodeCommand } from "../../../../sharding/shard/command.ts";
 import { Foresight } from "../../../../sharding/shard/index/foresight.ts";
-import { ByteWriter } from "../../../../storage/env/mod.ts";
+import { ByteWriter, finishSteps } from "../../../../storage/env/mod.ts";
 import { putUser, UniqueShard } from "../../unique_users.ts";
 
 Deno.test("Foresight tells new claims, or reads their owners, and writes nothing", () => {
@@ -15,7 +15,9 @@ Deno.test("Foresight tells new claims, or reads their owners, and writes nothing
   const notesOf = (name: string, v: number, isShared: boolean) => {
     const out = new ByteWriter();
     encodeCommand(out, putUser(name, v), { valueSizeBytesMax: 100 });
-    return new Foresight({ horizons, catalog, newestVersion, store, isShared }).foresee(out.view())
+    return finishSteps(
+      new Foresight({ horizons, catalog, newestVersion, store, isShared }).foresee(out.view()),
+    )
       .notes;
   };
   equal(notesOf("b", 1, false), undefined);

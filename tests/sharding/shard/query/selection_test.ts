@@ -1,6 +1,7 @@
 import { equal } from "node:assert/strict";
 import { parseSelection } from "../../../../sharding/shard/query/language.ts";
 import { selector } from "../../../../sharding/shard/query/selection.ts";
+import { finishSteps } from "../../../../storage/env/mod.ts";
 
 Deno.test("selector() leaves the text of the fields as it is", () => {
   const deep = `${"[".repeat(100_000)}${"]".repeat(100_000)}`;
@@ -12,5 +13,7 @@ Deno.test("selector() leaves the text of the fields as it is", () => {
     ["a", `{"a":${deep},"b":1}`, `{"a":${deep}}`],
     ["a.c,b", `{"a":${deep},"b":1}`, '{"b":1}'],
   ];
-  for (const [fields, json, wanted] of cases) equal(selector(parseSelection(fields))(json), wanted);
+  for (const [fields, json, wanted] of cases) {
+    equal(finishSteps(selector(parseSelection(fields))(json)), wanted);
+  }
 });

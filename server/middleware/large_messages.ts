@@ -1,0 +1,107 @@
+/**
+ * Reads requests and builds responses with long lists, in time slices.
+ *
+ * A response takes several times the size of its values while it is built, and counts against the memory for
+ * responses only once it is complete. So a thread builds one large response at a time.
+ *
+ * @module
+ */
+import { finishSteps, runSteps, type Steps } from "../../storage/env/mod.ts";
+import { formOfBody, mediaTypes } from "../wire/forms.ts";
+import { parseJsonInSteps } from "../wire/json_steps.ts";
+import { packInSteps, unpackInSteps } from "../wire/message_pack.ts";
+import type { Exchange, Message } from "./exchange.ts";
+
+/** Largest message that is processed in one turn of the event loop. */
+const smallSizeBytesMax = 524_288;
+/** An item of a list costs about as much time as this many bytes of a value. */
+const itemSizeBytes = 128;
+const chunkLength = 65_536;
+const encoder = new TextEncoder();
+/** The last large response in the queue of each server. Never rejects. */
+const queues = new WeakMap<object, Promise<unknown>>();
+
+/** As `Exchange.readMessage`, for a body that may be large. */
+export async function readLargeMessage(exchange: Exchange, sizeBytesMax: number): Promise<Message> {
+  const bytes = await exchange.readBody({ sizeBytesMax, code: "request_too_large" });
+  if (bytes.length <= smallSizeBytesMax) return exchange.messageOf(bytes);
+  const form = formOfBody(exchange.header("content-type"));
+  const steps = form === "json" ? parseJsonInSteps(bytes) : unpackInSteps(bytes);
+  const { clock } = exchange.context;
+  // This turn has already copied the body.
+  await clock.yield();
+  exchange.asked = await runSteps(steps, clock);
+  return { form, bytes, value: exchange.asked };
+}
+
+/** The list of a response, and how to build the response. */
+export interface ListResponse<Item> {
+  readonly items: readonly Item[];
+  /** Returns the bytes that an item adds to the response. */
+  sizeOf(item: Item): number;
+  /** Set if the request has changed nothing, so that it may still be refused. */
+  readonly isRead: boolean;
+  build(isLarge: boolean): Steps<Response>;
+}
+
+/** Builds a small response at once, and a large one in its turn. @throws {RequestError} `overloaded`. */
+export function answerInSlices<Item>(
+  exchange: Exchange,
+  { items, sizeOf, isRead, build }: ListResponse<Item>,
+): Response | Promise<Response> {
+  let sizeBytes = 0;
+  for (const item of items) sizeBytes += itemSizeBytes + sizeOf(item);
+  if (sizeBytes <= smallSizeBytesMax) return finishSteps(build(false));
+  const { context } = exchange;
+  const response = Promise.resolve(queues.get(context)).then(async () => {
+    await context.clock.yield();
+    if (isRead) exchange.admitAnswer();
+    return await runSteps(build(true), context.clock);
+  });
+  queues.set(context, response.then(() => {}, () => {}));
+  return response;
+}
+
+/** Returns a MessagePack response. */
+export function* packedAnswer(exchange: Exchange, body: object, isLarge: boolean): Steps<Response> {
+  if (!isLarge) return exchange.answerObject(body);
+  exchange.answered = body;
+  return exchange.answer(200, mediaTypes.msgpack[0], yield* joinInSteps(yield* packInSteps(body)));
+}
+
+/** Returns a JSON response: `head`, the texts with commas between them, and `tail`. */
+export function* jsonAnswer(
+  exchange: Exchange,
+  { head, texts, tail }: {
+    readonly head: string;
+    readonly texts: Iterable<string | Uint8Array>;
+    readonly tail: string;
+  },
+): Steps<Response> {
+  const chunks: Uint8Array[] = [];
+  let pending = head;
+  let separator = "";
+  for (const text of texts) {
+    pending += separator;
+    separator = ",";
+    if (typeof text === "string" && (pending += text).length < chunkLength) continue;
+    chunks.push(encoder.encode(pending));
+    if (typeof text !== "string") chunks.push(text);
+    pending = "";
+    yield;
+  }
+  if (chunks.length === 0) return exchange.answerJson(pending + tail);
+  chunks.push(encoder.encode(pending + tail));
+  return exchange.answer(200, mediaTypes.json[0], yield* joinInSteps(chunks));
+}
+
+function* joinInSteps(chunks: readonly Uint8Array[]): Steps<Uint8Array<ArrayBuffer>> {
+  const whole = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0));
+  let position = 0;
+  for (const chunk of chunks) {
+    whole.set(chunk, position);
+    position += chunk.length;
+    yield;
+  }
+  return whole;
+}

@@ -1,0 +1,102 @@
+/**
+ * Parses a large JSON body in steps.
+ *
+ * A large body is an object with long arrays, such as the operations of a batch. One pass over the bytes finds the
+ * commas of those arrays. `JSON.parse` then reads a few elements at a time, and finally the object around them. So it
+ * still validates every byte, which a streaming parser would do several times slower.
+ *
+ * @module
+ */
+import { latin1Bytes, type Steps } from "../../storage/env/mod.ts";
+import { RequestError } from "../errors.ts";
+
+const [quote, backslash, comma] = latin1Bytes('"\\,');
+const [openingBrace, closingBrace, openingBracket, closingBracket] = latin1Bytes("{}[]");
+const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** Returns what `JSON.parse` would. @throws {RequestError} `invalid_request`. */
+export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): Steps<unknown> {
+  const scanner = new ArrayScanner(bytes, stepSizeBytes);
+  while (scanner.advance()) yield;
+  const arrays: unknown[][] = [];
+  /** The body, with the content of each array replaced by its number. */
+  let outline = "";
+  let position = 0;
+  for (const cuts of scanner.arrays) {
+    const items: unknown[] = [];
+    for (let at = 1; at < cuts.length; at++) {
+      const where = `in the elements after byte ${cuts[at - 1]}`;
+      const some = parse(
+        `[${decode(bytes.subarray(cuts[at - 1] + 1, cuts[at]))}]`,
+        where,
+      ) as unknown[];
+      if (some.length === 0 && cuts.length > 2) throw malformed(where, "one is missing");
+      for (const item of some) items.push(item);
+      yield;
+    }
+    outline += decode(bytes.subarray(position, cuts[0] + 1)) + (arrays.push(items) - 1);
+    position = cuts[cuts.length - 1];
+  }
+  const body = parse(outline + decode(bytes.subarray(position)), "outside its complete arrays");
+  if (arrays.length === 0) return body;
+  for (const [name, value] of Object.entries(body as object)) {
+    if (Array.isArray(value)) Object.defineProperty(body, name, { value: arrays[value[0]] });
+  }
+  return body;
+}
+
+/** Finds the arrays directly inside the outermost value. */
+class ArrayScanner {
+  /** For each array: the positions of its opening bracket, of some of its commas, and of its end. */
+  readonly arrays: number[][] = [];
+  readonly #bytes: Uint8Array;
+  readonly #stepSizeBytes: number;
+  #cuts: number[] | undefined;
+  #position = 0;
+  #depth = 0;
+
+  constructor(bytes: Uint8Array, stepSizeBytes: number) {
+    this.#bytes = bytes;
+    this.#stepSizeBytes = stepSizeBytes;
+  }
+
+  /** Scans one step. Returns false at the end. */
+  advance(): boolean {
+    const bytes = this.#bytes;
+    let at = this.#position;
+    for (const end = Math.min(bytes.length, at + this.#stepSizeBytes); at < end; at++) {
+      const byte = bytes[at];
+      if (byte === quote) {
+        while (++at < bytes.length && bytes[at] !== quote) if (bytes[at] === backslash) at++;
+      } else if (byte === openingBrace || byte === openingBracket) {
+        if (++this.#depth === 2) this.#cuts = byte === openingBracket ? [at] : undefined;
+      } else if (byte === closingBrace || byte === closingBracket) {
+        if (this.#depth-- === 2 && this.#cuts !== undefined) this.arrays.push([...this.#cuts, at]);
+      } else if (byte === comma && this.#depth === 2 && this.#cuts !== undefined) {
+        if (at - this.#cuts[this.#cuts.length - 1] >= this.#stepSizeBytes) this.#cuts.push(at);
+      }
+    }
+    this.#position = at;
+    return at < bytes.length;
+  }
+}
+
+function decode(bytes: Uint8Array): string {
+  try {
+    return decoder.decode(bytes);
+  } catch {
+    throw new RequestError("invalid_request", "Cannot read the body: it is not UTF-8");
+  }
+}
+
+function parse(text: string, where: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    throw malformed(where, error instanceof Error ? error.message : String(error));
+  }
+}
+
+function malformed(where: string, reason: string): RequestError {
+  return new RequestError("invalid_request", `Cannot read the body as JSON: ${where}: ${reason}`);
+}
