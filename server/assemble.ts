@@ -224,6 +224,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       replicaCount: config.number("replicas"),
       openArchive: (url) => Promise.resolve(openStore(url, storeAccess(config))),
       follow: followedArchive(config),
+      hasRootToken: credentials.tokens.length > 0,
       isExplicit: (setting) => config.source(setting) !== "default",
       cluster: transport && clusterConfig(options, transport, hasOwnSecret),
       executor,

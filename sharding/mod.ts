@@ -35,6 +35,7 @@ export type {
   ArchiveStatus,
   JobProgress,
 } from "./backup/archive_admin.ts";
+export { type ArchivedConfiguration, readConfiguration } from "./backup/archived_configuration.ts";
 export type { ArchiveTarget } from "./backup/archive_work.ts";
 export type { BackupSchedule, NextTime } from "./backup/schedule.ts";
 export {
@@ -199,6 +200,7 @@ export {
   S3Store,
   type Scratch,
   SealedStore,
+  selectPendingLogs,
   type Span,
   surveyArchive,
   type SurveyedBackup,
@@ -208,6 +210,8 @@ export {
   verifyArchive,
   versionMax,
   withoutForeignObjects,
+  withPendingLog,
+  withSelectedLogs,
 } from "../storage/mod.ts";
 export {
   type LinkAdmin,

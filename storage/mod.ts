@@ -88,6 +88,22 @@ export {
   type TreeKeyRange,
 } from "./backup/piece_merge.ts";
 export { type PieceNote, type PieceWrite, writeLogPiece } from "./backup/piece_table.ts";
+export {
+  configurationName,
+  configurationsIn,
+  listConfigurations,
+  type ListedConfiguration,
+  listRevocations,
+  putRevocation,
+} from "./backup/configuration_objects.ts";
+export {
+  listPendingLogs,
+  pendingBase,
+  selectPendingLogs,
+  timelineNames,
+  withPendingLog,
+  withSelectedLogs,
+} from "./backup/pending_log.ts";
 export { reachOf, type Span } from "./backup/reach.ts";
 export { openScratch, type Scratch } from "./backup/scratch.ts";
 export { keyIdOf as archiveKeyIdOf, SealedStore } from "./backup/sealed_store.ts";

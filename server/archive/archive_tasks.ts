@@ -15,6 +15,7 @@ import {
   type Scratch,
   SealedStore,
   verifyArchive,
+  withSelectedLogs,
 } from "../../sharding/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import type { KeepTerms } from "../context.ts";
@@ -84,7 +85,7 @@ export async function runArchiveTask(
       if (tools.past !== undefined) await sealed?.renewNotes();
       sealed?.usedKeyIds.clear();
       const request = {
-        store,
+        store: await withSelectedLogs(store),
         clock,
         scratch: tools.scratch(),
         past,
@@ -130,7 +131,12 @@ export async function runArchiveTask(
     }
     case "check": {
       const checked = await checkStore({ store, clock });
-      await probeRestore({ store, clock, scratch: tools.scratch(), past: past ?? tools.past });
+      await probeRestore({
+        store: await withSelectedLogs(store),
+        clock,
+        scratch: tools.scratch(),
+        past: past ?? tools.past,
+      });
       return { ...checked };
     }
   }

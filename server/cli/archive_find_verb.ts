@@ -21,7 +21,7 @@ import { surveyPasts } from "./archive_moment.ts";
 import {
   type ArchiveOptions,
   keyFileOptions,
-  openArchive,
+  openForReading,
   withArchive,
 } from "./archive_options.ts";
 import { usageError } from "./cli_error.ts";
@@ -76,7 +76,7 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const named = prefixText(key ?? prefix, keyBase64);
   const range = key === undefined ? prefixRange(named) : { start: named, end: `${named}\0` };
   const after = sinceOf(options.since);
-  const archive = await openArchive(io, options);
+  const archive = await openForReading(io, options);
   const pasts = await surveyPasts(archive);
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_find_" });
   const progress = new Progress(io, { unit: "pieces", total: 1 });

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { type ObjectStore, withSelectedLogs } from "../../sharding/mod.ts";
 import { noKeyId } from "../../storage/env/mod.ts";
 import { type OpenedStore, openStore } from "../archive/open_store.ts";
 import { usageError } from "./cli_error.ts";
@@ -81,6 +82,17 @@ export async function openArchive(
 /** Returns the key files among the options, for a command that is printed. */
 export function keyFileOptions({ keyFile, encryptionKeyFile }: ArchiveOptions): string {
   return shellOptions({ "key-file": keyFile, "encryption-key-file": encryptionKeyFile });
+}
+
+/** Opens an archive as a restore reads it: with `--from`, that includes pending logs. */
+export async function openForReading(
+  io: CliIo,
+  options: ArchiveOptions,
+): Promise<Omit<OpenedStore, "store"> & { readonly store: ObjectStore; readonly own?: string }> {
+  const opened = await openArchive(io, options);
+  return opened.own === undefined
+    ? { ...opened, store: await withSelectedLogs(opened.store) }
+    : opened;
 }
 
 /** Returns the path of a route with the archive that is meant. */

@@ -130,7 +130,8 @@ export function pairsOf(archive: ArchiveRow, nowMs: number): [string, string][] 
 }
 
 function lossText({ protected: isProtected, rpoMs, phase }: ArchiveRow): string {
-  if (["watching", "comparing", "silent"].includes(phase)) return "not known yet";
+  const isStarting = !isProtected && ["watching", "comparing"].includes(phase);
+  if (isStarting || phase === "silent") return "not known yet";
   if (!isProtected || rpoMs === null) return "everything: not protected yet";
   return rpoMs === 0 ? "nothing" : `the last ${ageText(rpoMs)}`;
 }

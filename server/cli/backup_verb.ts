@@ -22,6 +22,7 @@ import {
   archivePath,
   keyFileOptions,
   openArchive,
+  openForReading,
   type TargetOptions,
   withArchive,
   withTarget,
@@ -271,7 +272,7 @@ export async function runTask(
 /** Reads what the archive has: from its URL, or by the node that works for it. */
 async function backupsOf(io: CliIo, options: ArchiveOptions): Promise<BackupsView> {
   if (options.from !== undefined) {
-    const view = await readBackups(await openArchive(io, options));
+    const view = await readBackups(await openForReading(io, options));
     if (view.past !== "") return view;
     throw new CliError("not_found", `Cannot find an archive in ${view.target}: nothing is there`);
   }

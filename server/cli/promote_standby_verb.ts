@@ -7,6 +7,7 @@ import type { Command } from "commander";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
 import { printJson } from "./output.ts";
+import { printNotRestored } from "./restore_into_cluster.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
 export function addPromoteStandby(program: Command, io: CliIo): void {
@@ -24,5 +25,6 @@ async function runPromotion(io: CliIo, options: ServerVerbOptions): Promise<void
   const path = "/v1/admin/standby/promote";
   const result = await runJob(io, clientOf(io, options), { path, name: "promotion" });
   if (options.output === "json") return await printJson(io, result);
+  printNotRestored(io, result.notRestored);
   await io.write(`promoted with the data of ${result.time}; the cluster takes writes now\n`);
 }

@@ -18,6 +18,8 @@ export interface ClusterRestore extends ServerVerbOptions {
   /** The version to come back to; the newest by default. */
   readonly to?: number;
   readonly renewTtl?: boolean;
+  readonly withTokens?: boolean;
+  readonly pendingLog?: string;
 }
 
 /**
@@ -26,7 +28,7 @@ export interface ClusterRestore extends ServerVerbOptions {
  * @throws {CliError} if the cluster has keys, or the archive does not have the moment.
  */
 export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Promise<void> {
-  const { from, past, to, renewTtl, output } = restore;
+  const { from, past, to, renewTtl, withTokens, pendingLog, output } = restore;
   const result = await runJob(io, clientOf(io, restore), {
     path: "/v1/admin/standby",
     name: "restore",
@@ -35,9 +37,17 @@ export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Pr
       past: past?.replace(/\/$/, ""),
       to: to === undefined ? undefined : timeText(to),
       renewTtl,
+      withTokens,
+      pendingLog,
     },
   });
   if (output === "json") return await printJson(io, result);
   for (const note of String(result.ended).split("; ").slice(1)) io.writeError(`${note}\n`);
+  printNotRestored(io, result.notRestored);
   await io.write(`restored to ${result.time}; the cluster takes writes now\n`);
+}
+
+/** Prints what a restore or a promotion did not bring back. An older server sends no list. */
+export function printNotRestored(io: CliIo, items: unknown): void {
+  for (const item of Array.isArray(items) ? items : []) io.writeError(`not restored: ${item}\n`);
 }

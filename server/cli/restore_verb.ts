@@ -10,25 +10,26 @@
  * @module
  */
 import type { Command } from "commander";
-import { ArchiveError, pausedText, restoreFolder } from "../../sharding/mod.ts";
+import {
+  type ArchivedConfiguration,
+  ArchiveError,
+  pausedText,
+  readConfiguration,
+  restoreFolder,
+} from "../../sharding/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
-import {
-  choicesText,
-  findMoment,
-  type FoundMoment,
-  type OpenArchive,
-  unrelatedTo,
-} from "./archive_moment.ts";
+import { choicesText, type FoundMoment, type OpenArchive, unrelatedTo } from "./archive_moment.ts";
 import { type ArchiveOptions, openArchive, withArchive } from "./archive_options.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { prefixText } from "./key_argument.ts";
 import { localTimeText, momentHelp, withLocalTimes } from "./moment_argument.ts";
 import { ageText, grouped, printJson, Progress, shellOptions, sizeText } from "./output.ts";
-import { restoreIntoCluster } from "./restore_into_cluster.ts";
+import { printNotRestored, restoreIntoCluster } from "./restore_into_cluster.ts";
 import { showPlan } from "./restore_plan.ts";
 import { type PrefixOptions, restorePrefix } from "./restore_prefix.ts";
+import { findRestoreSource } from "./restore_source.ts";
 import { diskOf, wholeNumber, withExamples } from "./verb_options.ts";
 
 interface RestoreOptions extends ArchiveOptions, PrefixOptions {
@@ -37,6 +38,8 @@ interface RestoreOptions extends ArchiveOptions, PrefixOptions {
   readonly dataDir?: string;
   readonly shards?: number;
   readonly dryRun?: boolean;
+  readonly withTokens?: boolean;
+  readonly pendingLog?: string;
 }
 
 /** Distance of versions from the clock here, from which on a time may mean something else than is meant. */
@@ -58,6 +61,12 @@ export function addRestore(program: Command, io: CliIo): void {
     .option("--into-prefix <prefix>", "in the running cluster: the keys begin with this instead")
     .option("--diff", "in the running cluster: only show what would change")
     .option("--delete-new", "in the running cluster: delete keys that did not exist then")
+    .option("--with-tokens", "also restore API tokens, except those that were revoked since")
+    .option(
+      "--pending-log <name>",
+      "the pending log to read if clones wrote several, or none",
+      once("--pending-log"),
+    )
     .option("--renew-ttl", "keys that expire live again for the time that they had left then")
     .option(
       "--dry-run",
@@ -100,8 +109,9 @@ async function runRestore(io: CliIo, options: RestoreOptions): Promise<void> {
 async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   const { dataDir, prefix } = options;
   refuseOthers(options);
-  const archive = await openArchive(io, options);
-  const moment = await findMoment(archive, options.to);
+  const opened = await openArchive(io, options);
+  const { store, moment, pendingLog } = await findRestoreSource(io, opened, options);
+  const archive = { ...opened, store };
   const { version, past } = moment;
   io.writeError(
     `the state of ${localTimeText(version)}, out of ${past.folder || archive.target}\n`,
@@ -125,25 +135,36 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   }
   if (options.dryRun === true) return await showPlan(io, options, { archive, moment });
   if (dataDir !== undefined) {
-    return await restoreInto(io, { ...options, dataDir }, { archive, moment });
+    const configuration = await readConfiguration({
+      store: opened.store,
+      folder: past.folder,
+      pendingLog,
+      to: version,
+      nowMicros: Date.now() * 1_000,
+      withoutTokens: options.withTokens === true ? undefined : "--with-tokens was not given",
+    });
+    return await restoreInto(io, { ...options, dataDir, configuration }, { archive, moment });
   }
   if (prefix !== undefined) {
     return await restorePrefix(io, { ...options, prefix }, { archive, moment });
   }
   // A path counts on this machine, and parameters of a bucket on the nodes too.
   const from = options.from?.startsWith("s3:") === true ? options.from : archive.url;
-  await restoreIntoCluster(io, { ...options, from, past: past.folder, to: version });
+  await restoreIntoCluster(io, { pendingLog, ...options, from, past: past.folder, to: version });
 }
 
 /** Refuses options that have no meaning for what is restored. */
 function refuseOthers(
-  { dataDir, prefix, intoPrefix, diff, deleteNew, shards }: RestoreOptions,
+  { dataDir, prefix, intoPrefix, diff, deleteNew, shards, withTokens }: RestoreOptions,
 ): void {
   const isForCluster = intoPrefix !== undefined || diff === true || deleteNew === true;
   if (isForCluster && (dataDir !== undefined || prefix === undefined)) {
     throw usageError(
       "Cannot restore so: --into-prefix, --diff and --delete-new go with --prefix or --key, and without --data-dir",
     );
+  }
+  if (withTokens === true && dataDir === undefined && prefix !== undefined) {
+    throw usageError("Cannot restore: --with-tokens needs a new folder or an empty cluster");
   }
   if (shards !== undefined && dataDir === undefined) {
     throw usageError("Cannot restore so: --shards is for a new folder, named by --data-dir");
@@ -152,7 +173,10 @@ function refuseOthers(
 
 async function restoreInto(
   io: CliIo,
-  options: RestoreOptions & { readonly dataDir: string },
+  options: RestoreOptions & {
+    readonly dataDir: string;
+    readonly configuration: ArchivedConfiguration;
+  },
   { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
 ): Promise<void> {
   const startMs = performance.now();
@@ -166,6 +190,7 @@ async function restoreInto(
       isExactKey: options.isExactKey,
       layout: { shardCount: options.shards },
       renewsTtl: options.renewTtl,
+      configuration: options.configuration,
       disk: diskOf(io, options),
       clock: new SystemClock(),
       random: new SeededRandom(seedFromHost()),
@@ -178,8 +203,15 @@ async function restoreInto(
     for (const what of report.leftOut) io.writeError(`passed over: ${what}\n`);
     for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
     for (const warning of report.warnings) io.writeError(`${warning}\n`);
+    const { notRestored, tokens } = options.configuration;
+    printNotRestored(io, notRestored);
+    if (tokens.length > 0) {
+      io.writeError(
+        "API tokens are restored, so every request needs a token: add --access-token-file for your own\n",
+      );
+    }
     const tookMs = Math.round(performance.now() - startMs);
-    if (options.output === "json") return await printJson(io, { ...report, tookMs });
+    if (options.output === "json") return await printJson(io, { ...report, notRestored, tookMs });
     const flags = { "data-dir": options.dataDir, "encryption-key-file": options.encryptionKeyFile };
     await io.write(
       `restored ${sizeText(report.sizeBytes)} in ${grouped(tookMs / 1_000, 1)} s. Now start it: ` +

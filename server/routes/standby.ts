@@ -9,11 +9,25 @@ import { RequestError, withTimes } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import { boolean, moment, readFields, required, schemaOf, text } from "../wire/fields.ts";
-import { described, durationSchema, nullable, objectSchema, time } from "../wire/schemas.ts";
+import {
+  described,
+  durationSchema,
+  listSchema,
+  nullable,
+  objectSchema,
+  time,
+} from "../wire/schemas.ts";
 import { durationText, timeText } from "../wire/times.ts";
 import { type Jobs, jobSchema } from "./jobs.ts";
 
-const restoreFields = { from: required(text), past: pastName, to: moment, renewTtl: boolean };
+const restoreFields = {
+  from: required(text),
+  past: pastName,
+  to: moment,
+  renewTtl: boolean,
+  withTokens: boolean,
+  pendingLog: text,
+};
 
 /** Time for which an order may wait for the archive. */
 const orderMsMax = 60_000;
@@ -38,6 +52,10 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
         delay: described(durationSchema, "Time by which the cluster stays behind on purpose"),
         until: described(nullable(time), "Moment at which a restore ends; null for a standby"),
         ended: described("string|null", "Reason why the cluster does not follow any more"),
+        notRestored: described(
+          listSchema({ type: "string" }),
+          "Things that did not come back, once it has ended",
+        ),
         waiting: described("string|null", "Reason why nothing goes on, if it does not"),
       }),
       problems: ["not_found", "no_leader"],
@@ -61,14 +79,16 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       problems: ["refused", "no_leader"],
       async handle(exchange) {
         const { value } = await exchange.readMessage();
-        const { from, past, to: until = versionMax, renewTtl: renewsTtl } = readFields(
+        const { from, past, to: until = versionMax, renewTtl: renewsTtl, ...others } = readFields(
           restoreFields,
           value,
         );
         const standby = standbyOf(exchange);
         // The archive may take its time.
         const deadlineMs = exchange.startedAtMs + orderMsMax;
-        checkDone(await standby.follow({ from, past, until, renewsTtl }, { deadlineMs }));
+        checkDone(
+          await standby.follow({ from, past, until, renewsTtl, ...others }, { deadlineMs }),
+        );
         return jobs.start(exchange, {
           kind: "restore",
           parameters: { from },
@@ -123,6 +143,7 @@ function standbyObject(view: StandbyView): Record<string, unknown> {
     delay: durationText(delayMs),
     until: until === undefined ? null : timeText(until),
     ended: end ?? null,
+    notRestored: view.notRestored ?? [],
     waiting: waiting === undefined ? null : withTimes(waiting),
   };
 }

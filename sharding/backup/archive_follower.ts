@@ -114,8 +114,10 @@ export interface FollowerConfig {
   onStep(): void;
   /** As in `ImportFeedConfig`. */
   onAttempt(failure: string | undefined): void;
-  /** Notes in the replicated state that the cluster is on its own. */
-  end(reason: string): Promise<void>;
+  /** Notes in the replicated state that the cluster is on its own. `position` is absent if nothing was imported. */
+  end(reason: string, position?: number): Promise<void>;
+  /** Returns true if a pending log continues the timeline. The next worker reads it. */
+  selectPendingLog?(position: number): Promise<boolean>;
 }
 
 const lookMs = 1_000;
@@ -161,11 +163,12 @@ export class ArchiveFollower {
    */
   async run(): Promise<void> {
     const { signal } = this.#config;
+    const pendingLog = this.#config.standby()?.pendingLog;
     if (!await this.#begin()) return;
     for (;;) {
       signal.throwIfAborted();
       const standby = this.#config.standby();
-      if (!isStandby(standby)) return;
+      if (!isStandby(standby) || standby.pendingLog !== pendingLog) return;
       const { until = Infinity, delayMs, isEnding } = standby;
       const place = await this.#place();
       const { position } = place;
@@ -174,7 +177,9 @@ export class ArchiveFollower {
       const isThere = position >= until || (isEnding && delayMs > 0);
       if (isWhole && isThere) return await this.#release(position);
       const hasMoved = await this.#advance(standby, place);
-      if (isWhole && isEnding && !hasMoved) return await this.#release(position);
+      const isAtEnd = isWhole && isEnding && !hasMoved;
+      if (isAtEnd && await this.#config.selectPendingLog?.(position)) return;
+      if (isAtEnd) return await this.#release(position);
       if (!hasMoved && until < Infinity) {
         const reason = `The archive does not lead on from ${versionName(position)} any more`;
         throw new ArchiveError("not_covered", reason);
@@ -539,6 +544,7 @@ export class ArchiveFollower {
         ...this.#pausedAt(position).map(pausedText),
         ...indexWarnings(shards[0].replica.horizons.catalog),
       ].join("; "),
+      position,
     );
   }
 

@@ -110,6 +110,12 @@ const goneMs = 2_000;
 /** Those who may have to watch the archive first leave the place to others. */
 const coldWaitMs = 5_000;
 const busyWaitMs = 2_000;
+/** The same three waits if the archiver is known to have stopped. They count towards the RPO. */
+const stoppedWaitsMs = { gone: 250, busy: 500, cold: 500 } as const;
+/** Interval of checks while there is no archiver. */
+const vacantLookMs = 125;
+/** A node that has just claimed the archive gets this long to start. */
+const startMsMax = 2_000;
 const proposalMsMax = 5_000;
 const reachMsMax = 10_000;
 /** A node that stops tells its last position if that takes no longer. */
@@ -194,6 +200,8 @@ export class Archiver {
   readonly #directory: string;
   #shift: Shift | undefined;
   #freeSinceMs = Infinity;
+  /** The last epoch that this node has seen, and when it began. */
+  #seen: { readonly epoch: number; readonly atMs: number } | undefined;
   #isTidy = false;
   /** The member for whose upgrade the archive waits. */
   #olderName: string | undefined;
@@ -246,6 +254,7 @@ export class Archiver {
     // The own claim may not be applied here yet.
     const isLost = shift !== undefined && epoch > shift.epoch;
     if (isLost || node.isStandby?.() === true) shift?.end.abort(placeLost());
+    else if (epoch === shift?.epoch) shift.shipping.observe(node.machine.state);
   }
 
   /** Never rejects. */
@@ -271,7 +280,9 @@ export class Archiver {
       }
       if (signal.aborted) return;
       const { promise, resolve } = Promise.withResolvers<void>();
-      this.#pausing = { timer: clock.setTimer(lookMs, resolve), resolve };
+      const isVacant = node.isStandby?.() !== true &&
+        (this.#freeSinceMs < Infinity || node.machine.state.clusterId === "");
+      this.#pausing = { timer: clock.setTimer(isVacant ? vacantLookMs : lookMs, resolve), resolve };
       await promise;
     }
   }
@@ -304,6 +315,13 @@ export class Archiver {
     const isThread =
       state.members.find((member) => member.nodeId === nodeId)?.machine !== undefined;
     if (isThread && state.shards?.replicaCount === undefined) return false;
+    const askedMs = clock.monotonicMs();
+    const epoch = known?.epoch ?? 0;
+    if (this.#seen?.epoch !== epoch) {
+      // A claim from before this node's start is only being replayed.
+      const isRecent = (known?.atMicros ?? 0) > this.#config.startedMicros;
+      this.#seen = { epoch, atMs: isRecent ? askedMs : -Infinity };
+    }
     const isTaken = known !== undefined && known.archiverId !== nodeId &&
       await isArchiving(node, known.archiverId, target);
     if (isTaken) {
@@ -313,9 +331,20 @@ export class Archiver {
     }
     const nowMs = clock.monotonicMs();
     this.#freeSinceMs = Math.min(this.#freeSinceMs, nowMs);
+    // Without a leader, the archiver may only be unreachable from here.
+    if (known !== undefined && node.metaGroup.leaderId === undefined) {
+      this.#freeSinceMs = nowMs;
+      return false;
+    }
     const shards = node.shards();
     const ledPart = shards.filter(({ group }) => group.isLeader).length / (shards.length || 1);
-    const waitMs = goneMs + busyWaitMs * ledPart + (isWarm ? 0 : coldWaitMs);
+    // An archiver that responds slowly keeps its role longer: a change would abort its backup.
+    const hasStopped = known !== undefined && nowMs - askedMs < lookMs / 2 &&
+      nowMs - this.#seen.atMs >= startMsMax;
+    const { gone, busy, cold } = hasStopped
+      ? stoppedWaitsMs
+      : { gone: goneMs, busy: busyWaitMs, cold: coldWaitMs };
+    const waitMs = gone + busy * ledPart + (isWarm ? 0 : cold);
     if (nowMs - this.#freeSinceMs < waitMs) return false;
     this.#freeSinceMs = Infinity;
     // An older program would stop at the first archive.

@@ -3,6 +3,7 @@
  *
  * ```
  * watch     after a start of all nodes: does another cluster, on copies of the disks, ship there too?
+ *           meanwhile the log goes into a pending log (`pending_shipping.ts`)
  * compare   what the archive has beyond the position must be what the cluster has
  * ship      each second, if something was written: read it, put a piece, then move the position
  * ```
@@ -37,14 +38,16 @@ import {
   writeLogPiece,
 } from "../../storage/mod.ts";
 import type { ArchiveState, PastBeginning } from "../cluster/archive_state.ts";
-import type { EventText } from "../cluster/meta_state.ts";
+import type { EventText, MetaState } from "../cluster/meta_state.ts";
 import { ShardError } from "../errors.ts";
 import type { ArchiveGap, ArchivePhase, ShippingFigures } from "./archive_admin.ts";
 import { eventOf, timeOf } from "./archive_event.ts";
 import { type ArchiveTarget, type ArchiveWork, isAnyFull, newestOf } from "./archive_work.ts";
+import { ConfigurationLog } from "./configuration_log.ts";
 import { compareLog } from "./log_comparison.ts";
 import { type LogPart, readLog, shippingThreadShare as threadShare } from "./log_reader.ts";
 import { PatientStore } from "./patient_store.ts";
+import { PendingShipping } from "./pending_shipping.ts";
 import type { WrittenBytes } from "./written_bytes.ts";
 
 /** Dependencies of {@linkcode LogShipping}. */
@@ -145,6 +148,9 @@ export class LogShipping {
   readonly #waiters = new Set<Waiter>();
   #pausing: { readonly timer: Timer; resolve(): void } | undefined;
   readonly #store: PatientStore;
+  readonly #configuration = new ConfigurationLog();
+  /** Set from a full restart until the timeline has caught up. */
+  #pending: PendingShipping | undefined;
   #putAtMs = -Infinity;
   readonly #look: Look;
   #committedAtMs: number;
@@ -207,14 +213,16 @@ export class LogShipping {
 
   get figures(): ShippingFigures {
     const { written, work: { replica } } = this.#config;
-    const reached = this.#isProtected ? Math.max(this.#shipped, this.#quiet) : this.#restorable;
-    const isAllThere = this.#isProtected && newestOf(this.#config.work) <= reached;
+    const pending = this.#pending?.covered ?? 0;
+    const isProtected = this.#isProtected && (this.#phase === "shipping" || pending > 0);
+    const reached = isProtected ? Math.max(this.#shipped, this.#quiet, pending) : this.#restorable;
+    const isAllThere = isProtected && newestOf(this.#config.work) <= reached;
     const ageMs = Math.max(0, Math.round((replica.versionNow - reached) / 1_000));
     const phase = this.#store.isAway ? "waiting" : this.#phase;
     return {
       phase,
       waiting: this.#waitingIn(phase),
-      isProtected: this.#isProtected,
+      isProtected,
       rpoMs: reached === 0 ? undefined : isAllThere ? 0 : ageMs,
       backlogBytes: written.since(this.#shipped),
       failedCount: this.#store.failedCount,
@@ -224,11 +232,25 @@ export class LogShipping {
     };
   }
 
+  /** The version from which the archive has the current configuration. */
+  get configurationVersion(): number {
+    return Math.min(this.#configuration.version, this.#config.work.replica.versionNow);
+  }
+
+  /** Records changes of settings, quotas and tokens. */
+  observe(meta: MetaState): void {
+    const { isNew, state, work: { replica } } = this.#config;
+    const isFirst = isNew && this.#configuration.version === 0;
+    const now = Math.max(replica.versionNow, replica.closedVersion + 1);
+    this.#configuration.observe(meta, isFirst ? state.began.at : now);
+  }
+
   /** Says why nothing is shipped now. */
   #waitingIn(phase: ArchivePhase): string | undefined {
     switch (phase) {
       case "watching":
-        return "after a start of all nodes it watches the archive for 70 s, for clones of the disks";
+        return "after a start of all nodes it watches the archive for 70 s, for clones of the disks, " +
+          "and writes a pending log meanwhile";
       case "comparing":
         return "it compares the end of the archive with the cluster";
       case "waiting":
@@ -245,6 +267,14 @@ export class LogShipping {
    * @throws {PlaceLostError}
    */
   async run(): Promise<ArchiveState> {
+    try {
+      return await this.#run();
+    } finally {
+      await this.#pending?.stop();
+    }
+  }
+
+  async #run(): Promise<ArchiveState> {
     let isCompared = this.#config.isNew;
     for (;;) {
       try {
@@ -292,9 +322,18 @@ export class LogShipping {
   async #watch(): Promise<void> {
     const { work: { clock, replica }, lastWindow } = this.#config;
     this.#phase = "watching";
+    this.#pending ??= new PendingShipping({
+      work: this.#config.work,
+      position: this.#state.position,
+      everyMs: this.#config.archive.everyMs,
+      configuration: this.#configuration,
+      closed: (wanted) => this.#closed(wanted),
+      encode: (piece, part) => this.#encode(piece, part),
+    });
     const known = new Set((await this.#logPieces(lastWindow)).map(pieceName));
     const startVersion = replica.versionNow;
     const startMs = clock.monotonicMs();
+    await this.#store.call(() => this.#survey());
     for (let passedMs = 0; passedMs < watchMs; passedMs = clock.monotonicMs() - startMs) {
       await this.#pause(watchPauseMs);
       for (const piece of await this.#logPieces(lastWindow)) {
@@ -371,15 +410,23 @@ export class LogShipping {
     const { work, written } = this.#config;
     const { clock, folder } = work;
     written.sample();
+    const configuration = this.#configuration;
+    if (configuration.hasRevocations) {
+      await this.#store.call(() => configuration.writeRevocations(work.store));
+    }
     const after = this.#shipped;
     const wanted = Math.max(0, ...[...this.#waiters].map(({ version }) => version));
-    const isDue = wanted > after || clock.monotonicMs() - this.#putAtMs >= idleMs;
+    const isDue = wanted > after || clock.monotonicMs() - this.#putAtMs >= idleMs ||
+      this.#pending !== undefined ||
+      configuration.has(0, work.replica.versionNow - toleranceMicros);
     const through = await this.#closed(isDue ? wanted : undefined);
     if (through <= after) return false;
     await this.#checkBacklog();
-    const part = await readLog(this.#reading, { after, through });
+    let part = await readLog(this.#reading, { after, through });
     if (part === undefined) return await this.#letGo("VACUUM had passed it");
     if (part.through === after) return false;
+    if (part.through === through) await this.#pending?.stop();
+    part = this.#pending?.aligned(part, after) ?? part;
     if (part.writes.length === 0 && part.changes === undefined && !isDue) {
       this.#quiet = part.through;
       return false;
@@ -387,6 +434,8 @@ export class LogShipping {
     const piece: Piece = { folder, from: after, to: part.through, job: undefined };
     const sizeBytes = await this.#put(piece, part);
     this.#shipped = piece.to;
+    configuration.release(piece.to);
+    if (piece.to === through) this.#pending = undefined;
     this.#putAtMs = clock.monotonicMs();
     this.#counts.shippedCount++;
     this.#counts.shippedBytes += sizeBytes;
@@ -416,12 +465,18 @@ export class LogShipping {
     return replica.closedVersion;
   }
 
-  async #put(piece: Piece, { writes, changes }: LogPart): Promise<number> {
-    const { scratch, clock, store, replica, cluster: { clusterId } } = this.#config.work;
+  #encode(piece: Piece, { writes, changes }: LogPart): Promise<Uint8Array> {
+    const { scratch, clock, replica, cluster: { clusterId } } = this.#config.work;
     const note = { clusterId, rules: lastingRules(replica.horizons.rules), changes };
-    const bytes = await writeLogPiece(piece, writes, { scratch, clock, note, threadShare });
+    return writeLogPiece(piece, writes, { scratch, clock, note, threadShare });
+  }
+
+  async #put(piece: Piece, part: LogPart): Promise<number> {
+    const { store } = this.#config.work;
+    const bytes = await this.#encode(piece, part);
     const isAlone = await this.#store.call(async () => {
       if (!await this.#isAlone(piece.to)) return false;
+      await this.#configuration.write(store, { ...piece, from: 0 });
       await store.put(pieceName(piece), bytes);
       return true;
     });

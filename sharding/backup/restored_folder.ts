@@ -46,6 +46,7 @@ import {
   metaGroupId,
 } from "../cluster/data_folder.ts";
 import { loneIdentity, restoreMarkName, writeIdentity, writeText } from "../cluster/identity.ts";
+import type { Configuration } from "../cluster/imported_configuration.ts";
 import { MetaMachine } from "../cluster/meta_machine.ts";
 import { restoredMetaState } from "../cluster/meta_state.ts";
 import { layoutFrom, type ShardLayout } from "../cluster/shard_layout.ts";
@@ -74,6 +75,8 @@ export interface RestoreRequest {
   readonly layout?: Partial<ShardLayout>;
   /** Gives each key the time to live again that it had left at `to`. */
   readonly renewsTtl?: boolean;
+  /** The settings, quotas and tokens of the new cluster; none by default. */
+  readonly configuration?: Configuration;
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
@@ -175,7 +178,11 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   const reason = `with the state of ${new Date(to / 1_000).toISOString()}, out of ${folder}`;
   await MetaMachine.begin(
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },
-    restoredMetaState(reason, { windowEnd: drawn().before, atMicros: clock.wallMicros() }),
+    restoredMetaState(
+      reason,
+      { windowEnd: drawn().before, atMicros: clock.wallMicros() },
+      request.configuration,
+    ),
   );
   const nonce = random.bytes(clusterIdSizeBytes).toHex();
   const identity = loneIdentity(request.nodeName, { clusterId, nonce, layout });

@@ -16,15 +16,20 @@ import {
   planRoute,
   removeFolder,
   removeFolderSync,
+  selectPendingLogs,
   unrelatedTimelines,
   versionMax,
   versionName,
+  withPendingLog,
 } from "../../storage/mod.ts";
 import type { ClusterControl } from "../cluster/control.ts";
 import type { AdminOutcome } from "../cluster/member.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
+import { importSince } from "../cluster/imported_configuration.ts";
+import type { MetaCommand } from "../cluster/meta_state.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import { type FollowRequest, isStandby, type StandbyChange } from "../cluster/standby_state.ts";
+import { ShardError } from "../errors.ts";
 import type { VersionGiver } from "../shard/given_versions.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
 import type { ShardMap } from "../shard/shard_map.ts";
@@ -35,10 +40,12 @@ import {
   type FollowerProgress,
   type FollowingShard,
 } from "./archive_follower.ts";
+import { neverArchived } from "./archived_configuration.ts";
 import { olderMember } from "./archiver.ts";
-import { endingStore } from "./ending_store.ts";
-import { pause } from "../shard/pause.ts";
+import { endingStore, unlessAborted } from "./ending_store.ts";
+import { pause, untilStopped } from "../shard/pause.ts";
 import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
+import { noRootToken, StandbyMetadata } from "./standby_metadata.ts";
 
 /** Opens the store of an archive by its URL. `past` is set if the URL names one. @throws {ArchiveError} */
 export type OpenArchive = (
@@ -55,7 +62,7 @@ export interface FollowedArchive {
 /** Dependencies of a {@linkcode Standby}. */
 export interface StandbyConfig {
   readonly machine: Pick<MetaMachine, "state" | "observe">;
-  readonly control: Pick<ClusterControl, "propose">;
+  readonly control: Pick<ClusterControl, "propose" | "refreshAccess">;
   /** Those of this node, in order. */
   readonly shards:
     readonly (FollowingShard & { readonly group: GroupView & { readonly term: number } })[];
@@ -73,6 +80,7 @@ export interface StandbyConfig {
   readonly directory: string;
   readonly open: OpenArchive | undefined;
   readonly follow: FollowedArchive | undefined;
+  readonly hasRootToken?: boolean;
   onFatal(error: unknown): void;
 }
 
@@ -85,6 +93,8 @@ export interface StandbyView {
   readonly until: number | undefined;
   /** The reason why the cluster is on its own; undefined while it follows. */
   readonly end: string | undefined;
+  /** Set with `end`: the things that did not come back, each with its reason. */
+  readonly notRestored?: readonly string[];
   /** Clients see the data as of this version, or the cluster has begun with it; 0 for none. */
   readonly position: number;
   /** Time since then. */
@@ -103,6 +113,10 @@ const lookMs = 100;
 const proposalMsMax = 5_000;
 /** Version of the peers' protocol from which on a worker renews times to live. */
 const renewsSince = 8;
+const notImported: readonly string[] = [
+  "quotas, cluster settings and API tokens: a member ran an older version",
+  neverArchived,
+];
 /** Attempts in a term. */
 const attemptCountMax = 2 ** 24;
 
@@ -185,7 +199,8 @@ export class Standby {
     const { from, past, delayMs, until, end } = standby;
     const position = replica.abandoned?.after ?? replica.closedVersion;
     const lagMs = Math.max(0, replica.versionNow - position) / 1_000;
-    return { from, past, delayMs, until, end, position, lagMs };
+    const notRestored = end === undefined ? undefined : standby.notRestored ?? notImported;
+    return { from, past, delayMs, until, end, notRestored, position, lagMs };
   }
 
   /** Returns the state, with what the worker tells of it; undefined as above. @throws {ShardError} */
@@ -203,6 +218,7 @@ export class Standby {
    *
    * @param request.past Folder of the past; by default the newest one that has the moment.
    * @param request.until The moment at which a restore ends; `versionMax` for the newest. Absent for a standby.
+   * @param request.pendingLog The name of a pending log, or `none`; by default the one that continues the timeline.
    * @param request.renewsTtl Keys that were alive at `until` have as much time left from now on as they had then.
    * @throws {ShardError} `no_leader`, `outcome_unknown`.
    */
@@ -213,6 +229,8 @@ export class Standby {
       readonly until?: number;
       readonly delayMs?: number;
       readonly renewsTtl?: boolean;
+      readonly pendingLog?: string;
+      readonly withTokens?: boolean;
     },
     options: { readonly deadlineMs: number },
   ): Promise<AdminOutcome> {
@@ -233,7 +251,10 @@ export class Standby {
         "The cluster has keys, or had some: only a new one can take its data from an archive",
       );
     }
-    const { renewsTtl = false } = request;
+    const { renewsTtl = false, withTokens = false } = request;
+    if (withTokens && this.#config.hasRootToken !== true) {
+      return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
+    }
     const older = olderMember(this.#config, renewsTtl ? renewsSince : undefined);
     if (older !== undefined) {
       const lack = renewsTtl ? "cannot renew times to live" : "knows no archives";
@@ -241,10 +262,18 @@ export class Standby {
     }
     try {
       const archive = await open(request.from);
-      const found = await this.#findPast(archive, request);
+      const found = await this.#findSource(archive, request);
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
-      let followed: FollowRequest = { from, delayMs, ...found };
+      const outdated = olderMember(this.#config, importSince);
+      if (outdated !== undefined && (withTokens || found.pendingLog !== undefined)) {
+        const lack = withTokens ? "restore API tokens" : "read a pending log";
+        return refused(
+          "older_version",
+          `${outdated.name} runs an older version, which cannot ${lack}`,
+        );
+      }
+      let followed: FollowRequest = { from, delayMs, ...found, ...withTokens && { withTokens } };
       if (renewsTtl && found.until !== undefined) {
         // The versions of this cluster will lie above those of the archive, which may be ahead of the clock.
         const newest = await newestVersion(archive.store);
@@ -271,10 +300,16 @@ export class Standby {
   async ended(onProgress: (progress: FollowerProgress) => void): Promise<StandbyView> {
     const { clock, replica } = this.#config;
     for (;;) {
-      const view = await this.view({ deadlineMs: clock.monotonicMs() + retryMsMax });
-      if (view === undefined) throw new TypeError("A cluster that follows has a state");
-      if (view.end !== undefined && !replica.isFollowing) return view;
-      onProgress(view.progress);
+      if (this.#isStopped) throw new ShardError("stopped", "Cannot wait: the node is closing");
+      // This node may not have applied the request yet, and the work outlasts a change of leader.
+      const view = await this.view({ deadlineMs: clock.monotonicMs() + proposalMsMax }).catch(
+        (error) => {
+          if (!(error instanceof ShardError)) throw error;
+          return undefined;
+        },
+      );
+      if (view?.end !== undefined && !replica.isFollowing) return view;
+      if (view !== undefined) onProgress(view.progress);
       await clock.sleep(lookMs);
     }
   }
@@ -351,6 +386,9 @@ export class Standby {
       const outcome = await this.follow({ from, delayMs }, { deadlineMs });
       if (!outcome.isDone) throw new ArchiveError("not_covered", outcome.reason);
     }
+    // The previous worker may have selected a pending log.
+    await untilStopped(this.#config.control.refreshAccess({ deadlineMs }), signal);
+    signal.throwIfAborted();
     const { standby } = machine.state;
     if (!isStandby(standby)) return;
     if (open === undefined) {
@@ -358,9 +396,25 @@ export class Standby {
     }
     const { store } = await open(standby.from);
     const ending = endingStore(store, signal);
+    const { past, pendingLog } = standby;
+    const metadata = new StandbyMetadata({
+      ...this.#config,
+      standby,
+      store: ending,
+      hasRootToken: this.#config.hasRootToken === true,
+      position: () => this.here?.position ?? 0,
+      commit: (command) =>
+        unlessAborted(signal, async () => {
+          const options = { deadlineMs: clock.monotonicMs() + retryMsMax };
+          await this.#commit(command, options);
+          await this.#config.control.refreshAccess(options);
+        }),
+    });
+    const polling = new AbortController();
     const follower = new ArchiveFollower({
       ...this.#config,
-      store: ending,
+      store: pendingLog === undefined ? ending : withPendingLog(ending, { past, name: pendingLog }),
+      selectPendingLog: (position) => metadata.selectPendingLog(position),
       signal,
       scratch: openScratch({ disk, directory }),
       worker: group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax,
@@ -370,15 +424,52 @@ export class Standby {
       olderMember: (protocol) => olderMember(this.#config, protocol)?.name,
       onStep: () => this.#waiting = undefined,
       onAttempt: (failure) => this.#importFailure = failure,
-      end: async (reason) => {
-        const outcome = await this.#propose({ step: "end", reason }, {
+      end: async (reason, position) => {
+        polling.abort();
+        await polled;
+        const notRestored = position === undefined ? undefined : await metadata.finish(position);
+        const outcome = await this.#propose({ step: "end", reason, notRestored }, {
           deadlineMs: clock.monotonicMs() + retryMsMax,
         });
         if (!outcome.isDone) throw new ArchiveError("invalid_archive", outcome.reason);
       },
     });
-    await follower.run();
+    const polled = metadata.poll(polling.signal).catch((error) => {
+      if (!signal.aborted) this.#config.onFatal(error);
+    });
+    try {
+      await follower.run();
+    } finally {
+      polling.abort();
+      await polled;
+    }
     removeFolderSync({ disk, directory });
+  }
+
+  /** Finds the timeline, the recovery target, and the pending log that it lies in. @throws {ArchiveError} */
+  async #findSource(
+    archive: Awaited<ReturnType<OpenArchive>>,
+    { past = archive.past, until, pendingLog: choice }: Partial<
+      Pick<FollowRequest, "past" | "until" | "pendingLog">
+    >,
+  ): Promise<
+    Pick<FollowRequest, "past" | "until" | "pendingLog"> | { code: string; reason: string }
+  > {
+    if (until === undefined) return await this.#findPast(archive, { past });
+    const { selected, ambiguous } = await selectPendingLogs(archive.store, { past, choice });
+    const store = selected.reduce(withPendingLog, archive.store);
+    const only = choice === undefined ? past : selected.at(0)?.past ?? past;
+    const found = await this.#findPast({ store }, { past: only, until });
+    if ("reason" in found) return found;
+    const { until: reached = 0 } = found;
+    if (until === versionMax && ambiguous.some(({ end }) => end > reached)) {
+      return notCovered(
+        'Pending logs of several clusters could be meant: set "pendingLog" to "none", ' +
+          "or to a name that ankylo restore --dry-run lists",
+      );
+    }
+    const log = selected.find(({ past, base }) => past === found.past && base < reached);
+    return { ...found, ...log && { pendingLog: log.name } };
   }
 
   /** Finds the past to follow, and the moment at which a restore ends. @throws {ArchiveError} */
@@ -417,15 +508,19 @@ export class Standby {
   }
 
   /** Proposes a change. The same change twice is one. */
-  #propose(
-    change: StandbyChange,
+  #propose(change: StandbyChange, options: { readonly deadlineMs: number }): Promise<AdminOutcome> {
+    return this.#commit({ kind: "standby", change }, options);
+  }
+
+  #commit(
+    command: MetaCommand,
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<AdminOutcome> {
     const { calls, control, clock } = this.#config;
     const propose = () => {
       // A leader that was lost does not answer, and the next one does.
       const attemptEndMs = Math.min(deadlineMs, clock.monotonicMs() + proposalMsMax);
-      return control.propose({ kind: "standby", change }, { deadlineMs: attemptEndMs });
+      return control.propose(command, { deadlineMs: attemptEndMs });
     };
     return calls.retry(propose, { deadlineMs, effect: "idempotent" });
   }

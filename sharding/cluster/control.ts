@@ -21,6 +21,7 @@ import { jsonKind, type LeaderView, packBody, unpackBody } from "../shard/group_
 import type { ShardMap } from "../shard/shard_map.ts";
 import { AccessCopy } from "./access_calls.ts";
 import { accessSince, type AccessState, emptyAccess, isOfSecrets } from "./access_state.ts";
+import { importSince } from "./imported_configuration.ts";
 import {
   type AdminContext,
   reshardSince,
@@ -455,6 +456,13 @@ export class ClusterControl implements ClusterAdmin {
     if (machine.state.reconciliation && (asked.protocolVersion ?? 0) < reconciliationSince) {
       const message = `${who.name} runs an older version, and the cluster has had a forced ` +
         "recovery: upgrade it first";
+      throw new PeerCallError("refused", message);
+    }
+    if (
+      machine.state.standby?.imported !== undefined && (asked.protocolVersion ?? 0) < importSince
+    ) {
+      const message = `${who.name} runs an older version, which cannot import the ` +
+        "configuration of an archive: upgrade it first";
       throw new PeerCallError("refused", message);
     }
     if (members.some(isThread) && (asked.protocolVersion ?? 0) < threadsSince) {

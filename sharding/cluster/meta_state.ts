@@ -14,6 +14,12 @@ import type { NodeId } from "../../consensus/mod.ts";
 import { UnknownFormatError } from "../../storage/env/mod.ts";
 import { type AccessChange, type AccessState, emptyAccess, withAccess } from "./access_state.ts";
 import { type ArchiveChange, type ArchiveState, withArchive } from "./archive_state.ts";
+import {
+  type Configuration,
+  type ConfigurationImport,
+  nothingImported,
+  withImport,
+} from "./imported_configuration.ts";
 import { isThread, membersCalled } from "./machines.ts";
 import type {
   AdminOutcome,
@@ -147,6 +153,12 @@ export type MetaCommand =
   | { readonly kind: "links"; readonly positions: readonly LinkPosition[] }
   /** Known since version 13. */
   | { readonly kind: "access"; readonly change: AccessChange }
+  /** Proposed by the worker of a standby. Known since version 14. */
+  | {
+    readonly kind: "import";
+    readonly configuration?: ConfigurationImport;
+    readonly pendingLog?: string;
+  }
   /** Known since version 14, as is `stale`, with which a forced recovery starts a reconciliation. */
   | { readonly kind: "reconcile"; readonly change: ReconciliationChange }
   /**
@@ -200,8 +212,16 @@ export const emptyMetaState: MetaState = {
 export function restoredMetaState(
   reason: string,
   { windowEnd, atMicros }: Pick<MetaState, "windowEnd"> & Pick<ClusterEvent, "atMicros">,
+  { settings, quotas, tokens }: Configuration = { ...nothingImported, tokens: [] },
 ): MetaState {
-  return withEvent({ ...emptyMetaState, windowEnd }, text("restored", "", reason), atMicros);
+  const access = { ...emptyAccess, quotas, tokens, isClosed: tokens.length > 0 };
+  const state = {
+    ...emptyMetaState,
+    windowEnd,
+    settings,
+    ...quotas.length + tokens.length > 0 && { access },
+  };
+  return withEvent(state, text("restored", "", reason), atMicros);
 }
 
 /** The result of a command. */
@@ -287,6 +307,20 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done(
         event === undefined ? next : withEvent(next, text("standby", "", event), atMicros),
       );
+    }
+    case "import": {
+      const { standby, access = emptyAccess, settings } = state;
+      if (!isStandby(standby)) return done(state);
+      const { imported: before = nothingImported, pendingLog = command.pendingLog } = standby;
+      const known = { settings, access, imported: before };
+      const { imported, ...merged } = command.configuration === undefined
+        ? known
+        : withImport(known, command.configuration);
+      return done({
+        ...state,
+        ...merged,
+        standby: { ...standby, imported, ...pendingLog && { pendingLog } },
+      });
     }
     case "set": {
       const settings = { ...state.settings, ...command.settings };

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type { ImportedConfiguration } from "./imported_configuration.ts";
 
 /** An archive to follow. */
 export interface FollowRequest {
@@ -19,6 +20,10 @@ export interface FollowRequest {
   readonly until?: number;
   /** Time that a restore adds to the life of each key that was alive at `until`. */
   readonly renewMicros?: number;
+  /** The pending log that is read after its base, instead of the timeline. It never changes once it is set. */
+  readonly pendingLog?: string;
+  /** Set if a restore brings API tokens back. A standby always takes them. */
+  readonly withTokens?: true;
 }
 
 /** A cluster that follows an archive, or has done so. Plain data, stored and sent as JSON. */
@@ -27,13 +32,16 @@ export interface StandbyState extends FollowRequest {
   readonly isEnding: boolean;
   /** Set once the cluster is on its own: the reason. */
   readonly end?: string;
+  readonly imported?: ImportedConfiguration;
+  /** Set at the end, unless a member ran an older version. */
+  readonly notRestored?: readonly string[];
 }
 
 /** A change of the state. */
 export type StandbyChange =
   | { readonly step: "follow"; readonly request: FollowRequest }
   | { readonly step: "promote" }
-  | { readonly step: "end"; readonly reason: string };
+  | { readonly step: "end"; readonly reason: string; readonly notRestored?: readonly string[] };
 
 /** The outcome of a change: the new state and what the events tell of it, or the reason why there is none. */
 export type StandbyOutcome =
@@ -58,6 +66,7 @@ export function withStandby(
       return { standby: { ...request, isEnding: false }, event };
     }
     const isSame = standby.from === request.from && standby.until === request.until &&
+      standby.withTokens === request.withTokens &&
       (standby.renewMicros === undefined) === (request.renewMicros === undefined);
     if (isSame) return { standby };
     const reason = `The cluster takes its data from ${standby.from} already`;
@@ -71,6 +80,6 @@ export function withStandby(
     if (standby.isEnding) return { standby };
     return { standby: { ...standby, isEnding: true }, event: "its promotion was asked for" };
   }
-  const { reason } = change;
-  return { standby: { ...standby, end: reason }, event: reason };
+  const { reason, notRestored } = change;
+  return { standby: { ...standby, end: reason, ...notRestored && { notRestored } }, event: reason };
 }

@@ -117,6 +117,8 @@ export interface NodeConfig extends StoresConfig {
   readonly cluster?: NodeClusterConfig;
   /** Opens the archive that the cluster takes its data from. */
   readonly openArchive?: OpenArchive;
+  /** Set if the server has a token from a flag or a file. Only then does a standby take API tokens. */
+  readonly hasRootToken?: boolean;
   /** The archive that a new cluster is to follow. */
   readonly follow?: FollowedArchive;
   /** Tells whether the operator has set a setting, as opposed to its default. */

@@ -16,10 +16,12 @@
  * @module
  */
 import type { Clock } from "../env/mod.ts";
+import { listConfigurations } from "./configuration_objects.ts";
 import { fetchManifest } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
 import { deletePast, pasts } from "./past.ts";
+import { listPendingLogs } from "./pending_log.ts";
 import { findRoute, isFull, parsePieceName, type Piece, pieceName, type Route } from "./piece.ts";
 
 /** A past, and the moments that are to stay in it. */
@@ -71,6 +73,14 @@ export async function expireArchive(request: ExpireRequest): Promise<ExpireOutco
     const piece = parsePieceName(name)?.piece;
     return piece !== undefined && isGone(piece);
   });
+  // The last snapshot before the oldest backup is the configuration of that backup.
+  const snapshots = await listConfigurations(store, folder);
+  for (const old of snapshots.filter(({ version }) => version <= full.to).slice(0, -1)) {
+    gone.push(old);
+  }
+  for (const log of await listPendingLogs(store, folder.slice(0, -1))) {
+    if (Math.max(log.start, log.end) <= start) gone.push(...log.objects);
+  }
   if (!isDryRun) {
     await deletePieces(store, gone.map(({ name }) => name), signal);
   }

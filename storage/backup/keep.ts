@@ -12,6 +12,7 @@
  */
 import type { Clock } from "../env/mod.ts";
 import { listPast } from "./archive_route.ts";
+import { configurationName, listConfigurations } from "./configuration_objects.ts";
 import { fetchManifest } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
@@ -74,6 +75,10 @@ export async function keepMoment(request: KeepRequest): Promise<KeptMoment> {
     if (damaged === undefined) break;
     lost.add(pieceName(damaged));
   }
+  const snapshot = (await listConfigurations(store, `${past}/`))
+    .findLast((listed) => listed.version <= version);
+  const bytes = snapshot && await readUnlessDamaged(store, snapshot.name);
+  if (snapshot && bytes) await store.put(configurationName(folder, snapshot.version), bytes);
   await putPoint(store, folder, { name, version });
   const sizeBytes = (await store.list(folder)).reduce((sum, object) => sum + object.sizeBytes, 0);
   return { name, version, folder, sizeBytes };

@@ -1,5 +1,5 @@
 /**
- * Notes: the small objects of an archive. They tell of a past, a restore point or a drill.
+ * Notes: the small objects of an archive. They tell of a past, a restore point, a drill or a configuration.
  *
  * ```
  * {…the fields,"checksum":"<8 hex digits>"}
@@ -13,7 +13,7 @@
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { checksumText } from "./piece.ts";
 
-const notePattern = /^past\/[^/]+\.json$|\/(?:point|drill)\/[^/]+$/;
+const notePattern = /^past\/[^/]+\.json$|\/(?:point|drill|config)\/[^/]+$/;
 
 /** Tells whether an object is a note, by its name. */
 export function isNote(name: string): boolean {

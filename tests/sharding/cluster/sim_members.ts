@@ -92,7 +92,7 @@ export class SimMember {
       /** Distance of its clock from the true time at its start. */
       readonly clockAheadMs?: number;
       /** The archives that it can open, and the one to follow. */
-      readonly standby?: Pick<NodeConfig, "openArchive" | "follow">;
+      readonly standby?: Pick<NodeConfig, "openArchive" | "follow" | "hasRootToken">;
     } = {},
   ): Promise<SimMember> {
     const { scheduler, hub } = world;

@@ -1,0 +1,98 @@
+/**
+ * Merges the settings, quotas and tokens of an archived cluster into the state of a standby.
+ *
+ * The merge is three-way, against the previous import: whatever an operator has set, rotated or revoked on the
+ * standby itself stays.
+ *
+ * @module
+ */
+import { accessLimits, type AccessState, type MadeToken, type Quota } from "./access_state.ts";
+import type { ClusterSettings } from "./member.ts";
+
+/** The peer protocol that introduced configuration imports and pending logs. */
+export const importSince = 14;
+
+/** The part of the meta state that is archived. */
+export interface Configuration {
+  readonly settings: ClusterSettings;
+  readonly quotas: readonly Quota[];
+  readonly tokens: readonly MadeToken[];
+}
+
+/** The result of all imports so far. */
+export interface ImportedConfiguration extends Omit<Configuration, "tokens"> {
+  /** The snapshot that the settings and quotas come from. */
+  readonly version: number;
+  /** The snapshot that the digests come from. */
+  readonly tokenVersion: number;
+  /** Digests by token id. */
+  readonly digests: Readonly<Record<string, string>>;
+}
+
+/** One import. `tokens` holds only new and rotated tokens. */
+export interface ConfigurationImport
+  extends Configuration, Pick<ImportedConfiguration, "version" | "tokenVersion"> {
+  readonly removedIds: readonly string[];
+}
+
+/** The state before the first import. */
+export const nothingImported: ImportedConfiguration = {
+  version: 0,
+  tokenVersion: 0,
+  settings: { autoReplaceAfterMs: 0 },
+  quotas: [],
+  digests: {},
+};
+
+interface MergedState {
+  readonly settings: ClusterSettings;
+  readonly access: AccessState;
+  readonly imported: ImportedConfiguration;
+}
+
+/** Applies an import. A repeated or outdated one changes nothing. */
+export function withImport(state: MergedState, change: ConfigurationImport): MergedState {
+  const { access, imported } = state;
+  const { version, tokenVersion, settings, quotas, removedIds } = change;
+  if (version < imported.version || tokenVersion < imported.tokenVersion) return state;
+  const revoked = new Set([...access.revokedIds ?? [], ...removedIds]);
+  const tokens = access.tokens.filter(({ id }) => !removedIds.includes(id));
+  const digests = { ...imported.digests };
+  for (const id of removedIds) delete digests[id];
+  for (const token of change.tokens) {
+    const index = tokens.findIndex(({ id }) => id === token.id);
+    const isNew = !(token.id in digests) && !revoked.has(token.id) &&
+      !tokens.some(({ name }) => name === token.name);
+    if (isNew) tokens.push(token);
+    else if (index >= 0 && tokens[index].digest === digests[token.id]) tokens[index] = token;
+    digests[token.id] = token.digest;
+  }
+  const sizes = merged(
+    [access.quotas, imported.quotas, quotas]
+      .map((list) => new Map(list.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]))),
+  );
+  const values = merged(
+    [state.settings, imported.settings, settings].map((one) => new Map(Object.entries(one))),
+  );
+  return {
+    settings: { ...nothingImported.settings, ...Object.fromEntries(values) },
+    access: {
+      ...access,
+      tokens,
+      isClosed: access.isClosed || tokens.length > 0,
+      revokedIds: [...revoked].slice(-accessLimits.tokenCount),
+      quotas: sizes.map(([prefix, sizeBytesMax]) => ({ prefix, sizeBytesMax })),
+    },
+    imported: { version, tokenVersion, settings, quotas, digests },
+  };
+}
+
+/** Takes each value from `next`, unless it was changed locally. Sorted by name. */
+function merged(
+  [local, previous, next]: readonly ReadonlyMap<string, number>[],
+): (readonly [string, number])[] {
+  return [...new Set([...local.keys(), ...next.keys()])].sort().flatMap((name) => {
+    const value = (local.get(name) === previous.get(name) ? next : local).get(name);
+    return value === undefined ? [] : [[name, value] as const];
+  });
+}

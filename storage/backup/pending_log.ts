@@ -1,0 +1,169 @@
+/**
+ * Pending logs: where an archiver writes after a full restart, until it knows that no clone uses its timeline.
+ *
+ * ```
+ * <timeline>/pending/<start>-<base>-<id>/<to>-<from>.sst        log pieces
+ * <timeline>/pending/<start>-<base>-<id>/config/<version>.json  configuration snapshots
+ * ```
+ *
+ * A pending log has one writer. Up to its base, that writer's cluster and the timeline have the same history. A
+ * reader takes the timeline up to the base and one pending log after it, so it never combines two histories.
+ *
+ * @module
+ */
+import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
+import { type Past, pasts } from "./past.ts";
+import { parsePieceName, parseVersionName, piecesIn, versionName } from "./piece.ts";
+
+/** A pending log, as listed. */
+export interface PendingLog {
+  readonly past: string;
+  readonly name: string;
+  /** The version at which its writer started. */
+  readonly start: number;
+  readonly base: number;
+  /** The newest version in it. */
+  readonly end: number;
+  readonly objects: readonly StoredObject[];
+}
+
+/** The pending logs that extend beyond their timelines. */
+export interface PendingSelection {
+  /** The logs to read: at most one per timeline. */
+  readonly selected: readonly PendingLog[];
+  /** Logs that conflict with their timeline or with each other. Only an operator can select one. */
+  readonly ambiguous: readonly PendingLog[];
+}
+
+const time = String.raw`(?:0|\d{8}T\d{6}\.\d{6})`;
+const objectPattern = new RegExp(
+  String.raw`^[^/]+/pending/(${time}-${time}-[0-9a-f]{8})/` +
+    String.raw`(?:(${time})-${time}\.sst|config/${time}\.json)$`,
+);
+
+/** Tells whether an object belongs to a pending log. */
+function isPendingObject(name: string): boolean {
+  return objectPattern.test(name);
+}
+
+/** Returns the base of a pending log from its name. */
+export function pendingBase(name: string): number {
+  return parseVersionName(name.split("-")[1]);
+}
+
+/** Lists the pending logs of a timeline, oldest first. @throws {ArchiveError} */
+export async function listPendingLogs(store: ObjectStore, past: string): Promise<PendingLog[]> {
+  const listed = (await store.list(`${past}/pending/`)).filter(({ name }) => isPendingObject(name));
+  return [...Map.groupBy(listed, ({ name }) => name.split("/")[2])].map(([name, objects]) => {
+    const end = objects.reduce((end, object) => Math.max(end, endOf(object)), 0);
+    const start = parseVersionName(name.split("-")[0]);
+    return { past, name, start, base: pendingBase(name), end, objects };
+  });
+}
+
+/**
+ * Selects the pending logs that continue their timelines.
+ *
+ * @param options.past Limits the search to one timeline.
+ * @param options.choice An operator's choice: the name of a log, or `none`.
+ * @throws {ArchiveError} `not_covered` for an unknown name, and the store's errors.
+ */
+export async function selectPendingLogs(
+  store: ObjectStore,
+  { past, choice }: { readonly past?: string; readonly choice?: string } = {},
+): Promise<PendingSelection> {
+  const selected: PendingLog[] = [];
+  const ambiguous: PendingLog[] = [];
+  if (choice === "none") return { selected, ambiguous };
+  for (const name of past === undefined ? await timelineNames(store) : [past]) {
+    const logs = await listPendingLogs(store, name);
+    const found = choice === undefined
+      ? await selectAmong(store, logs)
+      : { selected: logs.filter((log) => log.name === choice), ambiguous: [] };
+    selected.push(...found.selected);
+    ambiguous.push(...found.ambiguous);
+  }
+  if (choice !== undefined && selected.length === 0) {
+    throw new ArchiveError("not_covered", `Cannot find the pending log ${choice} in the archive`);
+  }
+  return { selected, ambiguous };
+}
+
+/** Lists the names of the timelines without reading an object. @throws {ArchiveError} */
+export async function timelineNames(store: ObjectStore): Promise<string[]> {
+  return (await store.list("past/")).flatMap(({ name }) =>
+    /^past\/(\w[\w.-]*)\.json$/.exec(name)?.[1] ?? []
+  );
+}
+
+async function selectAmong(
+  store: ObjectStore,
+  logs: readonly PendingLog[],
+): Promise<PendingSelection> {
+  if (logs.length === 0) return { selected: [], ambiguous: [] };
+  const [{ past }] = logs;
+  const prefix = `${past}/log/`;
+  const after = prefix + versionName(Math.min(...logs.map(({ base }) => base)));
+  const timeline = piecesIn((await store.list(prefix, { after })).map(({ name }) => name));
+  // While an archiver catches up, it ends each piece of the timeline where a pending piece ends.
+  const continues = ({ base, objects }: PendingLog): boolean => {
+    const ends = new Set(objects.map(endOf));
+    return timeline.every(({ to }) => to <= base || ends.has(to));
+  };
+  let ahead = logs.filter(({ base, end }) => end > base && timeline.every(({ to }) => to < end));
+  if (!ahead.every(continues)) {
+    // A cluster that has moved to a timeline of its own no longer competes for this one.
+    const all: readonly Partial<Past>[] = await pasts(store);
+    const hasMoved = ({ start }: PendingLog): boolean =>
+      all.some(({ origin, beganAt = 0 }) => origin === past && beganAt >= start);
+    ahead = ahead.filter((log) => continues(log) || !hasMoved(log));
+  }
+  const newest = ahead.toSorted((left, right) => left.end - right.end).at(-1);
+  if (newest === undefined) return { selected: [], ambiguous: [] };
+  // Successive restarts leave logs that were written one after the other; those of clones overlap in time.
+  const rivals = ahead.filter((log) =>
+    log !== newest && log.end > newest.start && log.start < newest.end
+  );
+  return rivals.length === 0 && continues(newest)
+    ? { selected: [newest], ambiguous: [] }
+    : { selected: [], ambiguous: [...rivals, newest] };
+}
+
+/** Returns a view of a store in which a pending log replaces all pieces of its timeline after the base. */
+export function withPendingLog(
+  store: ObjectStore,
+  { past, name: logName }: Pick<PendingLog, "past" | "name">,
+): ObjectStore {
+  const base = pendingBase(logName);
+  const logFolder = `${past}/log/`;
+  const folder = `${past}/pending/${logName}/`;
+  const isReplaced = (name: string): boolean => {
+    const piece = parsePieceName(name)?.piece;
+    return piece?.folder === `${past}/` && piece.to > base;
+  };
+  const storedName = (name: string): string =>
+    name.startsWith(logFolder) && isReplaced(name) ? folder + name.slice(logFolder.length) : name;
+  return {
+    get: (name) => store.get(storedName(name)),
+    put: (name, bytes) => store.put(name, bytes),
+    delete: (name) => store.delete(storedName(name)),
+    async list(prefix, options) {
+      const shared = (await store.list(prefix, options)).filter(({ name }) => !isReplaced(name));
+      if (!logFolder.startsWith(prefix) && !prefix.startsWith(logFolder)) return shared;
+      const own = (await store.list(folder)).filter((object) => endOf(object) > base)
+        .map((object) => ({ ...object, name: logFolder + object.name.slice(folder.length) }))
+        .filter(({ name }) => name.startsWith(prefix) && name > (options?.after ?? ""));
+      return [...shared, ...own].sort((left, right) => left.name < right.name ? -1 : 1);
+    },
+  };
+}
+
+/** Returns the end of a pending piece; 0 for any other object. */
+function endOf({ name }: StoredObject): number {
+  return parseVersionName(objectPattern.exec(name)?.[2] ?? "0");
+}
+
+/** Returns the view that a restore reads by default. @throws {ArchiveError} */
+export async function withSelectedLogs(store: ObjectStore): Promise<ObjectStore> {
+  return (await selectPendingLogs(store)).selected.reduce(withPendingLog, store);
+}
