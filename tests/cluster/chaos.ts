@@ -17,6 +17,9 @@ import {
   sumAccounts,
   useRegister,
 } from "./chaos_clients.ts";
+import { featureWorkloads } from "./chaos_feature_clients.ts";
+import { featureRules } from "./chaos_feature_rules.ts";
+import { Features } from "./chaos_features.ts";
 import { judgeChaos, whenProtected } from "./chaos_judge.ts";
 import { appendToLists, makeRing, readOwnWrite, useRing, watchLists } from "./chaos_lists.ts";
 import { takeMoments } from "./chaos_moments.ts";
@@ -27,15 +30,19 @@ import { type ClusterOptions, ClusterProcesses } from "./cluster_processes.ts";
 import type { NodeProcess } from "./node_process.ts";
 
 /** Options of a run. */
-export interface ChaosOptions
-  extends
-    Pick<ClusterOptions, "directory" | "nodeCount" | "shardCount" | "threadCount" | "machines"> {
+export interface ChaosOptions extends
+  Pick<
+    ClusterOptions,
+    "directory" | "nodeCount" | "shardCount" | "threadCount" | "machines" | "sourceDirectory"
+  > {
   readonly seed: number;
   readonly clientCount: number;
   /** Pause of a client between two steps. */
   readonly pauseMs?: number;
   readonly durationMs: number;
   readonly hasArchive?: boolean;
+  /** Adds the features of `chaos_features.ts`. It needs an archive, and nodes on loopback. */
+  readonly hasAllFeatures?: boolean;
   /** Fronts of each node; none by default. */
   readonly frontCount?: number;
   /** Moments that are restored in the end, if there is an archive; none by default. */
@@ -63,10 +70,15 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     options;
   const { frontCount = 0 } = options;
   const momentCount = hasArchive ? options.momentCount ?? 0 : 0;
+  const features = options.hasAllFeatures ? new Features(directory) : undefined;
+  const others = features?.nodes ?? [];
+  const mix = [...workloads, ...features ? featureWorkloads(features) : []];
   const cluster = await ClusterProcesses.start({
     ...options,
     hasShim: true,
+    token: features?.rootToken,
     arguments: [
+      ...features?.arguments ?? [],
       ...["--memtable-size", String(memtableSizeBytes), "--replicas", String(replicaCount)],
       ...["--fronts", String(frontCount)],
       ...(hasArchive ? ["--archive", `file://${directory}/archive`] : []),
@@ -78,6 +90,9 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     cluster,
     hasArchive,
     isPlaced,
+    others,
+    progress: [],
+    nextReshard: features && "split",
     hasFronts: frontCount > 0,
     random: random.fork("nemesis"),
   };
@@ -92,20 +107,25 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     let from = "";
     await until("the first write", async () => (from = await makeRing(stage) ?? "") !== "");
     // A fault may put off the first backup until the run is over, and no moment could be restored.
-    if (momentCount > 0) await whenProtected(cluster.active[0]);
+    if (momentCount > 0 || features) await whenProtected(cluster.active[0]);
+    stage.token = await features?.enable(cluster.active[0]);
     watch = watchLists(stage, { from, signal: watching.signal });
     const startMs = performance.now();
     const nowMs = () => Math.round(performance.now() - startMs);
     const servedMs: number[] = [];
     const clients = Array.from(
       { length: options.clientCount },
-      (_, client) => runClient(stage, { client, pauseMs: options.pauseMs }),
+      (_, client) => runClient(stage, { client, mix, pauseMs: options.pauseMs }),
     );
     clients.push(probe(stage, () => servedMs.push(nowMs())));
     const faults: Span[] = [];
     try {
       // However slow the machine is, the faults find every kind of work under way.
-      await until("the clients to begin", () => Promise.resolve(hasBegun(notes)));
+      await until(
+        "the clients to begin",
+        () => Promise.resolve(hasBegun(notes) && features?.isInUse !== false),
+        { waitMsMax: 120_000 },
+      );
       if (momentCount > 0) {
         clients.push(takeMoments(stage, { count: momentCount, durationMs: options.durationMs }));
       }
@@ -124,15 +144,20 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     const verdicts = await judgeChaos({
       ...{ cluster, notes, hasArchive, momentCount, directory },
       random: random.fork("moments"),
-    });
+      progress: nemesis.progress,
+      encryptionKeyFile: features?.keyFile,
+    }, features && featureRules(features));
     const hasFailed = verdicts.some(({ failure }) => failure !== null);
     return {
       ...{ seed, nodeCount, shardCount, durationMs, faults, verdicts },
+      progress: nemesis.progress.map(({ text }) => text),
       statuses: Object.fromEntries(notes.statuses),
       windows: windowsOf(servedMs, { faults, durationMs }),
       logs: hasFailed
         ? Object.fromEntries(
-          cluster.nodes.map(({ setting, lines }) => [setting.name, lines.slice(-60)]),
+          [...cluster.nodes, ...others].map((
+            { setting, lines },
+          ) => [setting.name, lines.slice(-60)]),
         )
         : {},
     };
@@ -140,6 +165,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
     clearInterval(timer);
     watching.abort();
     await watch;
+    await Promise.all(others.map((node) => node.kill()));
     await cluster.remove();
   }
 }
@@ -151,10 +177,14 @@ function hasBegun({ looks, added, counted, watched }: ChaosNotes): boolean {
 /** Asks one thing at a time, until the stage is over. */
 async function runClient(
   stage: ChaosStage,
-  { client, pauseMs }: { readonly client: number; readonly pauseMs?: number },
+  { client, mix, pauseMs }: {
+    readonly client: number;
+    readonly mix: typeof workloads;
+    readonly pauseMs?: number;
+  },
 ): Promise<void> {
   for (let count = 0; !stage.isOver; count++) {
-    await workloads[stage.random.below(workloads.length)](stage, { client, count })
+    await mix[stage.random.below(mix.length)](stage, { client, count })
       .catch((error) => stage.notes.wrongs.push(["answers", String(error)]));
     if (pauseMs) await sleep(pauseMs);
   }

@@ -36,6 +36,7 @@ export interface RegisterEvent {
 /** The subject of a rule. */
 export type Subject =
   | "service"
+  | "progress"
   | "answers"
   | "registers"
   | "set"
@@ -48,6 +49,18 @@ export type Subject =
   | "copies"
   | "archive"
   | "moments";
+
+/** The subject of a rule of the profile with all features. */
+export type FeatureSubject =
+  | "shards"
+  | "indexes"
+  | "partitions"
+  | "queue"
+  | "expiry"
+  | "tokens"
+  | "link"
+  | "standby"
+  | "encryption";
 
 /** The whole cluster at one version, as a client saw it. */
 export interface Moment {
@@ -69,7 +82,7 @@ export interface ChaosNotes {
   /** Count of each status; 0 is a broken connection. */
   readonly statuses: Map<number, number>;
   /** Answers that no cluster should give. */
-  readonly wrongs: [Subject, string][];
+  readonly wrongs: [Subject | FeatureSubject, string][];
   /** Answers that clients have judged by themselves. */
   readonly looks: Record<"accounts" | "ring" | "sessions", number>;
   readonly appends: AppendEvent[];
@@ -83,6 +96,8 @@ export interface ChaosStage {
   readonly nodes: () => readonly NodeProcess[];
   readonly notes: ChaosNotes;
   readonly random: Random;
+  /** Used in place of the root token of the nodes. */
+  token?: string;
   isOver: boolean;
 }
 
@@ -90,6 +105,8 @@ export interface ChaosStage {
 export const counterKey = "chaos/counter";
 /** Prefix of the keys of the set. */
 export const setPrefix = "chaos/set/";
+/** Sorts after all other keys. Moments leave it out: its keys are bulk load, or expire before a restore. */
+export const transientPrefix = "~";
 const accountPrefix = "chaos/account/";
 const accountCount = 8;
 const registerCount = 6;
@@ -232,7 +249,7 @@ export async function moveBetweenAccounts(
   const body = JSON.stringify({ mutations });
   const { status } = await ask(stage, "POST", "", { body, headers, path: "/v1/txn" });
   // Nobody else writes them, so only the cluster can refuse.
-  if (status >= 400 && status < 500) {
+  if (status >= 400 && status < 500 && status !== 429) {
     stage.notes.wrongs.push(["accounts", `A move between accounts was answered ${status}`]);
   }
 }
@@ -259,7 +276,11 @@ export async function ask(
     const response = await node.ask(path, {
       method,
       body: given.body,
-      headers: { ...given.headers, "ankylo-timeout": timeoutText },
+      headers: {
+        ...given.headers,
+        "ankylo-timeout": timeoutText,
+        ...stage.token && { authorization: `Bearer ${stage.token}` },
+      },
       signal: AbortSignal.timeout(requestMsMax),
       ...method !== "GET" && { client: unpooled },
     });
@@ -269,8 +290,9 @@ export async function ask(
     if (status >= 500 && ![503, 504, 507].includes(status)) {
       stage.notes.wrongs.push(["answers", `${method} ${path}: ${status} ${body}`]);
     }
+    if (status === 401) stage.notes.wrongs.push(["answers", `A valid token was rejected: ${body}`]);
     // A node that refuses at once would get most of the requests.
-    if (status >= 500) await sleep(100);
+    if (status >= 500 || status === 429) await sleep(100);
     const code = status >= 400 ? codeOf(body) : "";
     return { status, body, etag: response.headers.get("etag"), code };
   } catch {

@@ -12,6 +12,7 @@ import { whyNotWatched } from "../sim/shards/watch_order.ts";
 import { type ChaosNotes, counterKey, setPrefix, type Subject } from "./chaos_clients.ts";
 import { listPrefix, type Page, versionOf } from "./chaos_lists.ts";
 import { checkRestore, drawMoments } from "./chaos_moments.ts";
+import type { Progress } from "./chaos_progress.ts";
 import type { Verdict } from "./chaos_report.ts";
 import { until } from "./cluster_life.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
@@ -27,10 +28,12 @@ interface Run {
   readonly momentCount: number;
   readonly directory: string;
   readonly random: Random;
+  readonly progress: readonly Progress[];
+  readonly encryptionKeyFile?: string;
 }
 
 /** A rule, and its check: that throws, or returns how many things it has judged. */
-type Rule = readonly [text: string, check: (run: Run) => number | Promise<number>];
+export type Rule = readonly [text: string, check: (run: Run) => number | Promise<number>];
 
 /** Of so many operations at least one was done; else nothing was shown. */
 const doneShare = 4;
@@ -38,6 +41,7 @@ const doneShare = 4;
 /** In the order in which they are checked. Clients check some by themselves, and note what is wrong. */
 const rules: Readonly<Record<Subject, Rule>> = {
   service: ["no node ends by itself, and each serves again", judgeService],
+  progress: ["commits go on under overload, and after a failover on slow disks", judgeProgress],
   answers: ["no answer is an error of the server, but for 503, 504 and 507", countAnswers],
   registers: ["reads and writes of a key are linearizable", judgeRegisters],
   set: ["each acknowledged key is on every node, and none that was refused", judgeSet],
@@ -53,9 +57,13 @@ const rules: Readonly<Record<Subject, Rule>> = {
 };
 
 /** Returns a verdict for each rule. */
-export async function judgeChaos(run: Run): Promise<Verdict[]> {
+export async function judgeChaos(
+  run: Run,
+  more: Readonly<Record<string, Rule>> = {},
+): Promise<Verdict[]> {
   const verdicts: Verdict[] = [];
-  for (const [subject, [rule, check]] of Object.entries(rules)) {
+  for (const [subject, [rule, check]] of Object.entries({ ...rules, ...more })) {
+    if (subject === "progress" && run.progress.length === 0) continue;
     if (subject === "archive" && !run.hasArchive) continue;
     if (subject === "moments" && run.momentCount === 0) continue;
     const failures = [];
@@ -77,6 +85,12 @@ async function judgeService({ cluster }: Run): Promise<number> {
     await until(`${node.setting.name} to serve again`, () => node.takesWrite());
   }
   return cluster.active.length;
+}
+
+function judgeProgress({ progress }: Run): number {
+  const failures = progress.filter(({ isMade }) => !isMade).map(({ text }) => text);
+  ok(failures.length === 0, failures.join("\n"));
+  return progress.length;
 }
 
 function countAnswers({ notes }: Run): number {
@@ -159,7 +173,11 @@ async function judgeMoments(run: Run): Promise<number> {
   const drawn = drawMoments(moments, { pasts: [view, ...view.older], count, random });
   ok(drawn.length > 0, `The archive has none of the ${moments.length} moments that were seen`);
   for (const moment of drawn) {
-    await checkRestore(moment, { from: view.target, dataDir: `${directory}/restored` });
+    await checkRestore(moment, {
+      from: view.target,
+      dataDir: `${directory}/restored`,
+      encryptionKeyFile: run.encryptionKeyFile,
+    });
   }
   return drawn.length;
 }
@@ -173,8 +191,22 @@ export async function whenProtected(node: NodeProcess): Promise<void> {
   }, { waitMsMax: 240_000, pollMs: 1_000 });
 }
 
-function runBackup(node: NodeProcess, ...args: readonly string[]): Promise<string> {
-  return runCommand("backup", ...args, "--url", node.url, "--token", node.setting.token ?? "");
+/** On a busy machine a node may lose a peer for a moment. That says nothing about the archive, so it is retried. */
+async function runBackup(node: NodeProcess, ...args: readonly string[]): Promise<string> {
+  for (let attempt = 1;; attempt++) {
+    try {
+      return await runCommand(
+        "backup",
+        ...args,
+        "--url",
+        node.url,
+        "--token",
+        node.setting.token ?? "",
+      );
+    } catch (error) {
+      if (attempt === 3 || !String(error).includes("ankylo: no_leader:")) throw error;
+    }
+  }
 }
 
 /** Returns all lists that anybody has tried to append to, and the version of the last change. */
@@ -189,7 +221,8 @@ async function lastLists({ cluster, notes }: Run): Promise<{ lists: Lists; versi
   };
 }
 
-async function readAll(node: NodeProcess, query: string): Promise<Page["entries"]> {
+/** Reads all pages of a listing. */
+export async function readAll(node: NodeProcess, query: string): Promise<Page["entries"]> {
   let page = await readPage(node, `${query}&limit=10000`);
   const entries = [...page.entries];
   while (page.cursor !== null) {

@@ -10,7 +10,7 @@ import type { PastView } from "../../server/archive/backups_view.ts";
 import { timeText } from "../../server/wire/times.ts";
 import { type Random, silentLogger } from "../../storage/env/mod.ts";
 import { runCommand } from "../command_process.ts";
-import { ask, type ChaosStage, type Moment, sleep } from "./chaos_clients.ts";
+import { ask, type ChaosStage, type Moment, sleep, transientPrefix } from "./chaos_clients.ts";
 import { type Page, versionOf } from "./chaos_lists.ts";
 import type { NodeProcess } from "./node_process.ts";
 
@@ -29,7 +29,12 @@ export async function takeMoments(
   const asked = new Map<NodeProcess, Promise<void>>();
   const take = async (node: NodeProcess) => {
     const moment = await listAll(async (path) => {
-      const { status, body } = await ask({ ...stage, nodes: () => [node] }, "GET", "", { path });
+      const { status, body } = await ask(
+        { ...stage, token: undefined, nodes: () => [node] },
+        "GET",
+        "",
+        { path },
+      );
       return status === 200 ? body : undefined;
     }).catch((error) => void wrongs.push(["moments", String(error)]));
     if (moment && moments.every(({ text }) => text !== moment.text)) moments.push(moment);
@@ -73,10 +78,15 @@ export function drawMoments(
 /** Restores a moment by the command, and opens the new folder. @throws unless it has just what was seen. */
 export async function checkRestore(
   { versionstamp, text }: Moment,
-  { from, dataDir }: { readonly from: string; readonly dataDir: string },
+  { from, dataDir, encryptionKeyFile }: {
+    readonly from: string;
+    readonly dataDir: string;
+    readonly encryptionKeyFile?: string;
+  },
 ): Promise<void> {
-  await runCommand("restore", "--from", from, "--to", versionstamp, "--data-dir", dataDir);
-  const config = readConfig({ flags: { dataDir } });
+  const keys = encryptionKeyFile === undefined ? [] : ["--encryption-key-file", encryptionKeyFile];
+  await runCommand("restore", "--from", from, "--to", versionstamp, "--data-dir", dataDir, ...keys);
+  const config = readConfig({ flags: { dataDir, encryptionKeyFile } });
   const server = createServer({ config, isAlone: true, parts: { logger: silentLogger } });
   await server.start();
   const restored = await listAll(async (path) => {
@@ -101,7 +111,7 @@ async function listAll(
   get: (path: string) => Promise<string | undefined>,
 ): Promise<Moment | undefined> {
   const lines: string[] = [];
-  for (let query = "limit=10000";;) {
+  for (let query = `limit=10000&end=${transientPrefix}`;;) {
     const body = await get(`/v1/kv?${query}`);
     if (body === undefined) return undefined;
     const { entries, cursor, versionstamp }: Page = JSON.parse(body);

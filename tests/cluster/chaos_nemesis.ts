@@ -7,6 +7,7 @@ import { ok } from "node:assert/strict";
 import { shardCountMax } from "../../sharding/cluster/shards_state.ts";
 import type { Random } from "../../storage/env/mod.ts";
 import { sleep } from "./chaos_clients.ts";
+import { failOverOnSlowDisks, overload, type Progress } from "./chaos_progress.ts";
 import { until } from "./cluster_life.ts";
 import type { ClusterProcesses } from "./cluster_processes.ts";
 import type { HostFaults, NodeProcess } from "./node_process.ts";
@@ -19,6 +20,12 @@ export interface Nemesis {
   /** Set if each shard is on some nodes only. */
   readonly isPlaced?: boolean;
   readonly hasFronts?: boolean;
+  /** Nodes outside the cluster: a standby, the other end of a link. */
+  readonly others: readonly NodeProcess[];
+  /** Results of the faults that check progress. */
+  readonly progress: Progress[];
+  /** If set, every third fault changes the shards, by splits and merges in turn. */
+  nextReshard?: "split" | "merge";
 }
 
 /** A fault: it begins and lasts. Then `mend` ends what it has left. */
@@ -79,6 +86,16 @@ export const faults: Readonly<Record<string, Fault>> = {
   },
   "slow all disks": (nemesis) =>
     afflict(nemesis, { nodes: nemesis.cluster.active, syncMs: 20 + nemesis.random.below(280) }),
+  "slow all disks, and kill the leader": async ({ cluster, random, progress }) => {
+    progress.push(await failOverOnSlowDisks(cluster, 700 + random.below(500)));
+  },
+  "overload": async (nemesis) => {
+    nemesis.progress.push(await overload(anyNode(nemesis)));
+  },
+  "kill the standby and the linked cluster": onlyIf(
+    ({ others }) => others.length > 0,
+    ({ others, random }) => killFor(others, random.below(2_000)),
+  ),
   "fill the leader's disk": async (nemesis) => fill(nemesis, [await nemesis.cluster.leader()]),
   "fill all disks": (nemesis) => fill(nemesis, nemesis.cluster.active),
   "set the leader's clock": async (nemesis) =>
@@ -141,13 +158,19 @@ export const faults: Readonly<Record<string, Fault>> = {
   }),
 };
 
-/** Yields the names of faults without end. None comes again before all others have come. */
+/** Yields the names of faults without end. Except for `nextReshard`, none comes again before all others have come. */
 export function* drawFaults(nemesis: Nemesis, only = /./): Generator<string> {
   for (;;) {
     const names = Object.keys(faults)
       .filter((name) => only.test(name) && faults[name].isPossible?.(nemesis) !== false);
     ok(names.length > 0, `No fault that is possible here matches ${only}`);
-    yield* shuffled(nemesis.random, names);
+    const reshards = names.filter((name) => name.startsWith("split or merge"));
+    for (const [index, name] of shuffled(nemesis.random, names).entries()) {
+      if (nemesis.nextReshard && index % 2 === 0) {
+        yield* shuffled(nemesis.random, reshards).slice(0, 1);
+      }
+      yield name;
+    }
   }
 }
 
@@ -162,14 +185,15 @@ export async function strike(nemesis: Nemesis, name: string): Promise<void> {
 }
 
 /** Ends all faults: every node runs on a sound host, and nothing is cut. */
-async function mend({ cluster }: Nemesis): Promise<void> {
+async function mend({ cluster, others }: Nemesis): Promise<void> {
   await cluster.cut([]);
-  for (const node of cluster.active) {
+  const nodes = [...cluster.active, ...others];
+  for (const node of nodes) {
     node.setFaults({});
     node.resume();
     if (node.state === "down") node.start();
   }
-  await Promise.all(cluster.active.map((node) => node.whenReady()));
+  await Promise.all(nodes.map((node) => node.whenReady()));
 }
 
 function onlyIf(isPossible: Fault["isPossible"], fault: Fault): Fault {
@@ -200,7 +224,9 @@ async function reshard(nemesis: Nemesis): Promise<void> {
   const { random } = nemesis;
   const node = anyNode(nemesis);
   const part = random.below(1_000) / 1_000;
-  const isSplit = random.below(3) === 0;
+  const { nextReshard } = nemesis;
+  const isSplit = nextReshard ? nextReshard === "split" : random.below(3) === 0;
+  nemesis.nextReshard &&= isSplit ? "merge" : "split";
   await until("a split or a merge to begin", async () => {
     const answer = await node.ask("/v1/shards", { signal: AbortSignal.timeout(10_000) });
     const { shards }: { readonly shards?: readonly { readonly id: number }[] } = await answer
@@ -208,9 +234,13 @@ async function reshard(nemesis: Nemesis): Promise<void> {
     if (shards === undefined) return false;
     const place = Math.floor(part * shards.length);
     const { id: shard } = shards[place];
-    const status = shards.length < shardCountMax && (isSplit || place === 0)
+    const status = shards.length < shardCountMax &&
+        (isSplit || (nextReshard ? shards.length === 1 : place === 0))
       ? await admin(node, "cluster/split", { shard })
-      : await admin(node, "cluster/merge", { shard, with: shards[place === 0 ? 1 : place - 1].id });
+      : await admin(node, "cluster/merge", {
+        shard,
+        with: shards[place === 0 ? 1 : place - 1].id,
+      });
     return status === 200;
   });
 }

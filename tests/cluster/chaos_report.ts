@@ -32,6 +32,8 @@ export interface ChaosReport {
   /** Times in which no node has acknowledged a write to one key. */
   readonly windows: readonly Span[];
   readonly verdicts: readonly Verdict[];
+  /** The figures of the progress checks. */
+  readonly progress?: readonly string[];
   /** The last lines of each node, if a rule was broken. */
   readonly logs: Readonly<Record<string, readonly string[]>>;
 }

@@ -3,11 +3,24 @@ import { isLongRun, numbersTo, withShare } from "../share.ts";
 import { runChaos } from "./chaos.ts";
 import { failureText } from "./chaos_report.ts";
 
+const progress = { nodeCount: 3, shardCount: 4, only: /^overload|disks, and kill/, pauseMs: 20 };
+const allFeatures = {
+  ...{
+    nodeCount: 3,
+    shardCount: 3,
+    threadCount: 2,
+    frontCount: 1,
+    pauseMs: 20,
+    durationMs: 15_000,
+  },
+  ...{ hasAllFeatures: true, hasArchive: true, momentCount: 1 },
+};
+
 Deno.test({
   name: "nodes lose nothing and answer in one order, whatever happens to them",
   ignore: !isLongRun,
   fn: withShare(1, async (share) => {
-    for (const seed of share.of(numbersTo(20))) {
+    for (const seed of share.of(numbersTo(28))) {
       const report = await runChaos({
         seed,
         nodeCount: seed % 3 === 0 ? 5 : 3,
@@ -17,6 +30,7 @@ Deno.test({
         directory: Deno.makeTempDirSync({ prefix: "ankylo_chaos_" }),
         clientCount: 8,
         durationMs: 25_000,
+        ...seed > 20 && (seed % 2 === 0 ? progress : allFeatures),
       });
       const failure = failureText(report);
       ok(failure === "", failure);

@@ -22,14 +22,17 @@ export async function until(
 }
 
 /** Repeats assertions about a view that leaves out whoever is slow to tell. @throws the last failure. */
-export async function untilHolds(check: () => void | Promise<void>): Promise<void> {
+export async function untilHolds(
+  check: () => void | Promise<void>,
+  patience?: Parameters<typeof until>[2],
+): Promise<void> {
   let failure: unknown;
   await until("a view", () =>
     Promise.try(check).then(() => true, (error) => {
       failure = error;
       if (error instanceof AssertionError) return false;
       throw error;
-    })).catch(() => Promise.reject(failure));
+    }), patience).catch(() => Promise.reject(failure));
 }
 
 /** Writes a value through a node; tried again while the node says that nothing was applied. */

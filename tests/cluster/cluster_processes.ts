@@ -21,6 +21,10 @@ export interface ClusterOptions {
   readonly threadCount?: number;
   /** More arguments of `ankylo serve`, for each. */
   readonly arguments?: readonly string[];
+  /** The token for requests, if `arguments` turn on access control. */
+  readonly token?: string;
+  /** Another checkout of the project, whose server is started. */
+  readonly sourceDirectory?: string;
   /** Variables for nodes on loopback. */
   readonly environment?: Readonly<Record<string, string>>;
   /** More for one node, by its place from 0. */
@@ -197,6 +201,8 @@ export class ClusterProcesses {
       apiPort,
       peerPort,
       hasShim,
+      token: this.#options.token,
+      sourceDirectory: this.#options.sourceDirectory,
       environment: this.#options.environment,
       ...(machines && {
         token: secret,

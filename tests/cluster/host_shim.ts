@@ -55,7 +55,8 @@ const fronts: Worker[] = [];
 let endedAtMs = -Infinity;
 globalThis.Worker = class extends Worker {
   constructor(module: string | URL, options?: WorkerOptions) {
-    super(module, options);
+    const isData = String(module).endsWith("/data_worker.ts");
+    super(isData ? new URL("shimmed_data_worker.ts", import.meta.url) : module, options);
     if (options?.name?.startsWith("front")) fronts.push(this);
   }
 };

@@ -5,7 +5,7 @@
  * @module
  */
 import { Command, Option } from "commander";
-import { dirname } from "node:path";
+import { dirname, resolve } from "node:path";
 import { wholeNumber } from "../../server/cli/verb_options.ts";
 import { canRunApart, isApart, runApart } from "../programs.ts";
 import { runChaos } from "./chaos.ts";
@@ -32,6 +32,17 @@ const program = new Command("deno task chaos")
   .addOption(
     new Option("--network <kind>", "netns and docker take root, and nftables")
       .choices(["loopback", "netns", "docker"]).default("loopback"),
+  )
+  .addOption(
+    new Option(
+      "--all-features",
+      "with encryption, tokens, indexes, partitions, queues, TTLs, a link and a standby",
+    )
+      .implies({ nodes: 3, shards: 3, dataThreads: 2, fronts: 2, pause: 20 })
+      .conflicts(["network", "archive"]),
+  )
+  .addOption(
+    new Option("--source <folder>", "run the server of another checkout").conflicts("network"),
   )
   .option("--only <pattern>", "only the faults whose names match", (text) => new RegExp(text))
   .option("--moments <n>", "moments that each run restores from its archive", wholeNumber(0), 3)
@@ -74,6 +85,8 @@ async function main(): Promise<number> {
       clientCount: options.clients,
       pauseMs: options.pause,
       hasArchive: options.archive,
+      hasAllFeatures: options.allFeatures,
+      sourceDirectory: options.source && resolve(options.source),
       momentCount: options.moments,
       only: options.only,
       durationMs: Math.min(runMs, leftMs),
@@ -87,6 +100,7 @@ async function main(): Promise<number> {
     runs.push(run);
     leftMs -= run.durationMs;
     failure = failureText(run);
+    for (const line of run.progress ?? []) print(line);
     print(failure || `seed ${seed}, ${run.nodeCount} nodes, ${run.faults.length} faults: all held`);
     const report = { command, summary: summary(), runs };
     Deno.writeTextFileSync(`${path}.json`, JSON.stringify(report, null, 2));

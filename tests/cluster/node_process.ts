@@ -17,6 +17,8 @@ export interface NodeSetting {
   /** Set to load `host_shim.ts`, which `setFaults` needs. */
   readonly hasShim?: boolean;
   readonly token?: string;
+  /** Another checkout of the project, whose server is started. */
+  readonly sourceDirectory?: string;
   readonly environment?: Readonly<Record<string, string>>;
   /** A machine of its own, if it does not run on loopback. */
   readonly machine?: {
@@ -56,10 +58,12 @@ export class NodeProcess {
     return `http://${this.setting.machine?.host ?? "127.0.0.1"}:${this.setting.apiPort}`;
   }
 
-  /** Sends a request, with the token if there is one. */
+  /** Sends a request, with the node's token unless it has another. */
   ask(path: string, init: RequestInit = {}): Promise<Response> {
     const headers = new Headers(init.headers);
-    if (this.setting.token) headers.set("authorization", `Bearer ${this.setting.token}`);
+    if (this.setting.token && !headers.has("authorization")) {
+      headers.set("authorization", `Bearer ${this.setting.token}`);
+    }
     return fetch(this.url + path, { ...init, headers });
   }
 
@@ -101,10 +105,18 @@ export class NodeProcess {
       this.setting;
     Deno.mkdirSync(dataDirectory, { recursive: true });
     const host = machine === undefined ? "127.0.0.1" : "0.0.0.0";
+    const { sourceDirectory = "." } = this.setting;
     const args = [
       ...["run", "--v8-flags=--max-semi-space-size=8", "-A", "--no-prompt", "--no-check"],
-      ...(hasShim ? ["--preload", "./tests/cluster/host_shim.ts"] : []),
-      ...["server/main.ts", "serve", "--name", name, "--data-dir", dataDirectory],
+      ...(hasShim ? ["--preload", `${sourceDirectory}/tests/cluster/host_shim.ts`] : []),
+      ...[
+        `${sourceDirectory}/server/main.ts`,
+        "serve",
+        "--name",
+        name,
+        "--data-dir",
+        dataDirectory,
+      ],
       ...["--listen", `${host}:${apiPort}`, "--peer-listen", `${host}:${peerPort}`],
       ...[...own, ...more],
     ];
