@@ -262,7 +262,7 @@ export function answerWritten(exchange: Exchange, version: number): Response {
   const response = exchange.form === "json"
     ? exchange.answerJson(`{"versionstamp":"${versionstamp}"}`)
     : exchange.answerObject({ versionstamp });
-  response.headers.append("etag", `"${versionstamp}"`);
+  response.headers.append("etag", entityTag(version));
   return response;
 }
 

@@ -6,7 +6,7 @@
 import type { Condition } from "../../sharding/mod.ts";
 import { RequestError } from "../errors.ts";
 import { unreadable } from "./fields.ts";
-import { parseVersionstamp, versionNever, versionstampText } from "./times.ts";
+import { parseVersionstamp, quotedVersionstamp, versionNever } from "./times.ts";
 
 /** Headers with entity tags. Weak tags match in `If-None-Match` only. */
 export type ConditionalHeader = "If-Match" | "If-None-Match";
@@ -16,7 +16,7 @@ const tagPattern = /^(W\/)?"([\x21\x23-\x7e\x80-\xff]*)"$/;
 
 /** Returns a version as an entity tag. */
 export function entityTag(version: number): string {
-  return `"${versionstampText(version)}"`;
+  return quotedVersionstamp(version);
 }
 
 /**

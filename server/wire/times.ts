@@ -23,23 +23,31 @@ const unitsMs: Readonly<Record<string, number>> = {
   s: 1_000,
   ms: 1,
 };
-/** Hex digits of every byte: printing a number takes longer than two look-ups. */
-const twoDigits = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
+const hexCodes = new TextEncoder().encode("0123456789abcdef");
+const quotedCodes = [...new TextEncoder().encode(`"${"0".repeat(20)}"`)];
 
-let highKept = -1;
-let highDigits = "";
+let cachedVersion = -1;
+let cachedText = "";
 
 /** Returns the versionstamp of a version, a safe integer from 0 up. */
 export function versionstampText(version: number): string {
-  const high = Math.floor(version / 2 ** 32);
-  // The upper half changes once in 72 minutes.
-  if (high !== highKept) {
-    highKept = high;
-    highDigits = high.toString(16).padStart(8, "0");
+  return quotedVersionstamp(version).slice(1, 21);
+}
+
+/**
+ * Returns a versionstamp in double quotes. It is built in one step, because the runtime has to flatten a
+ * concatenated string to validate a header. It is cached, because the response to a write needs it three times.
+ */
+export function quotedVersionstamp(version: number): string {
+  if (version === cachedVersion) return cachedText;
+  let high = Math.floor(version / 2 ** 32);
+  let low = version | 0;
+  for (let at = 8; at > 0; at--, high >>>= 4, low >>>= 4) {
+    quotedCodes[at] = hexCodes[high & 15];
+    quotedCodes[at + 8] = hexCodes[low & 15];
   }
-  const low = version >>> 0;
-  return highDigits + twoDigits[low >>> 24] + twoDigits[(low >>> 16) & 0xff] +
-    twoDigits[(low >>> 8) & 0xff] + twoDigits[low & 0xff] + "0000";
+  cachedVersion = version;
+  return cachedText = String.fromCharCode(...quotedCodes);
 }
 
 /** Returns the version of a versionstamp; `undefined` for any other text. */
