@@ -32,7 +32,7 @@ const baseCosts = {
   transaction: 1,
   batch: 1,
   queue: 1,
-  scan: 16,
+  scan: 8,
   stream: 16,
   query: 16,
   rangeDelete: 16,
@@ -52,6 +52,8 @@ const shedPauseMsMax = 3_500;
 const uploadMsMax = 250;
 /** Least time that a request keeps for its work. A write that starts later may end in doubt. */
 const workMsMin = 1_000;
+/** Waits for locks end this long before the deadline. */
+const answerMs = 50;
 const sweepMs = 50;
 const reviewMsMax = 2_000;
 
@@ -193,7 +195,9 @@ export class AdmissionController {
     slot.lane.activeCount--;
     const { flow } = slot;
     if (slot.isUpload) endUpload(slot);
-    else flow.window.end(costOf(slot), nowMs, latencyOf(slot, nowMs, status));
+    else if (status === undefined) flow.window.end(costOf(slot), nowMs, undefined);
+    else if (wasBlocked(slot, nowMs, status)) flow.window.fail(costOf(slot), nowMs);
+    else flow.window.end(costOf(slot), nowMs, nowMs - slot.sinceMs);
     if (flow.work.size + flow.uploads.size > 0) this.#loop.drain();
   }
 
@@ -418,10 +422,9 @@ function latestStartMs({ flow, applicant, isUpload }: Slot): number {
   return deadlineMs - workMs - (isUpload ? 0.1 * timeoutMs : 0);
 }
 
-/** Returns the latency of a finished request if it measures load, and not an unavailable shard. */
-function latencyOf(slot: Slot, nowMs: number, status: number | undefined): number | undefined {
-  if (status === undefined || status === 503) return undefined;
+/** Tells whether the latency of a request may be that of an unavailable shard, and not of load. */
+function wasBlocked({ flow, applicant }: Slot, nowMs: number, status: number): boolean {
   // A batch has status 200 even if a part of it has waited until the deadline.
-  const isTimedOut = status === 504 || nowMs > slot.applicant.deadlineMs - 2 * sweepMs;
-  return isTimedOut && !slot.flow.isHeavy ? undefined : nowMs - slot.sinceMs;
+  const isTimedOut = status === 504 || nowMs >= applicant.deadlineMs - answerMs;
+  return status === 503 || (isTimedOut && !flow.isHeavy);
 }

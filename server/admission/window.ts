@@ -13,25 +13,41 @@
  */
 
 /** Window of a workload that has been idle. A burst of this size is safe without any measurement. */
-export const windowInitial = 128;
+export const windowInitial = 64;
 /** Smallest window. */
 export const windowMin = 16;
 const windowMax = 8_192;
 /** Queueing delay that keeps batches full, and is far below the default deadline. */
 const delayTargetMs = 100;
-/**
- * Latency that counts as overload whatever the base is. Workloads that share a bottleneck take each
- * other's delay for base latency, and would outbid each other without it.
- */
-const latencyMsMax = 500;
-/** Heavy requests that may be in flight above that latency, as on a slow disk. */
-const slowHeavyCount = 8;
+/** Bounds that differ between small requests and heavy ones. */
+interface Bounds {
+  /**
+   * Latency that counts as overload whatever the base is. Workloads that share a bottleneck take each
+   * other's delay for base latency, and would outbid each other without it.
+   */
+  readonly latencyMsMax: number;
+  /** Requests that may be in flight above that latency, as on a slow disk. */
+  readonly slowCount: number;
+  /** Longest wait for a completion before the window is widened. */
+  readonly stallMsMax: number;
+}
+
+const light: Bounds = {
+  latencyMsMax: 1_000,
+  slowCount: 64,
+  stallMsMax: 500,
+};
+const heavy: Bounds = {
+  latencyMsMax: 500,
+  slowCount: 16,
+  stallMsMax: Infinity,
+};
 const roundMsMin = 20;
 /** One request with a very long deadline must not set the pace of all others. */
 const sampleMsMax = 5_000;
 const idleMs = 5_000;
-/** Time without a completion after which the requests in flight count as blocked. */
-const stallMs = 200;
+/** Least time without a completion after which the requests in flight count as blocked. */
+const stallMsMin = 200;
 
 /** An adaptive bound on the cost in flight. */
 export class AdmissionWindow {
@@ -41,15 +57,18 @@ export class AdmissionWindow {
   cost = 0;
   /** Recent latency of admitted requests. It rises at once and falls slowly. */
   latencyMs = 0;
-  readonly #isHeavy: boolean;
+  readonly #bounds: Bounds;
   #count = 0;
   #baseMs = 0;
+  /** Set from a failure until the next success. */
+  #isFailing = false;
+  #previousPeakCost = Infinity;
   #progressAtMs = -Infinity;
   #round = newRound(-Infinity);
 
   /** @param isHeavy Set if a single request can keep a thread busy for a long time. */
   constructor(isHeavy: boolean) {
-    this.#isHeavy = isHeavy;
+    this.#bounds = isHeavy ? heavy : light;
   }
 
   /** Counts a request that starts. */
@@ -71,6 +90,7 @@ export class AdmissionWindow {
     if (this.#count > round.peakCount) round.peakCount = this.#count;
     this.cost = --this.#count === 0 ? 0 : this.cost - cost;
     if (latencyMs === undefined) return;
+    this.#isFailing = false;
     this.#progressAtMs = nowMs;
     round.sampleCount++;
     round.latencySumMs += Math.min(latencyMs, sampleMsMax);
@@ -81,15 +101,26 @@ export class AdmissionWindow {
     this.#round = newRound(nowMs);
   }
 
+  /** Counts a request that timed out or found its shard unavailable. No other takes its place. */
+  fail(cost: number, nowMs: number): void {
+    this.end(cost, nowMs, undefined);
+    this.#isFailing = true;
+    this.limit = Math.max(windowMin, this.limit - cost);
+  }
+
   /**
    * Widens a full window if nothing completes. Its requests then wait for something else than
    * capacity, such as a slow sync or a shard without a leader, and must not hold up the others.
    */
   widenIfStalled(nowMs: number): void {
-    const waitMs = this.#isHeavy ? Math.max(stallMs, 2 * this.latencyMs) : stallMs;
+    const { stallMsMax } = this.#bounds;
+    const waitMs = Math.min(stallMsMax, stallMsMin + 2 * this.latencyMs);
     if (this.cost < this.limit || nowMs - this.#progressAtMs < waitMs) return;
     this.#progressAtMs = nowMs;
-    this.limit = Math.min(windowMax, this.cost + (this.#isHeavy ? windowMin : windowInitial));
+    // After a timeout it only probes: the blocked requests may be the overload themselves.
+    const isCautious = this.#bounds === heavy || this.#isFailing;
+    const step = isCautious ? windowMin : Math.max(windowInitial, this.cost / 2);
+    this.limit = Math.min(windowMax, this.cost + step);
   }
 
   #adjust(meanMs: number): void {
@@ -99,13 +130,16 @@ export class AdmissionWindow {
     const isNearlyIdle = peakCount <= 2 || peakCost < windowMin + requestCost;
     if (isNearlyIdle || meanMs < this.#baseMs) this.#baseMs = meanMs;
     const allowanceMs = Math.max(delayTargetMs, this.#baseMs / 2);
-    const isCapped = !this.#isHeavy || peakCount > slowHeavyCount;
+    const { slowCount, latencyMsMax } = this.#bounds;
+    const isCapped = peakCount > slowCount;
     const targetMs = Math.min(this.#baseMs + allowanceMs, isCapped ? latencyMsMax : Infinity);
     const factor = Math.max(0.5, 1 + (targetMs - meanMs) / allowanceMs / 2);
+    // Only a window that was used is known to be safe, and the latest peak has not been measured yet.
+    const safeCost = Math.max(windowInitial, 2 * Math.min(peakCost, this.#previousPeakCost));
+    this.#previousPeakCost = peakCost;
     const limit = factor < 1
       ? factor * Math.min(this.limit, peakCost)
-      // Only a window that was used is known to be safe.
-      : Math.min(factor * Math.max(this.limit, requestCost), Math.max(windowInitial, 2 * peakCost));
+      : Math.min(factor * Math.max(this.limit, requestCost), safeCost);
     this.limit = Math.min(windowMax, Math.max(windowMin, limit));
   }
 }

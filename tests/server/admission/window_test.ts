@@ -42,3 +42,14 @@ Deno.test("AdmissionWindow starts small again after a pause", () => {
   window.start(1, nowMs + 10_000);
   equal(window.limit, windowInitial);
 });
+
+Deno.test("AdmissionWindow only probes while every request times out", () => {
+  const window = new AdmissionWindow(false);
+  const startedAt: number[] = [];
+  for (let nowMs = 0; nowMs < 30_000; nowMs += 50) {
+    while (startedAt[0] <= nowMs - 2_000) startedAt.shift(), window.fail(1, nowMs);
+    window.widenIfStalled(nowMs);
+    while (window.cost < window.limit) startedAt.push(nowMs), window.start(1, nowMs);
+  }
+  ok(window.cost > 0 && window.cost <= 200, `${window.cost}`);
+});

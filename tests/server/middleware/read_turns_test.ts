@@ -156,8 +156,10 @@ Deno.test("small batches have many turns, and a lone get or a lone tenant needs 
     const answers = Array.from({ length: count }, () => h.post("/v1/batch", body, alice));
     await settled();
     // The admission window widens while nothing completes.
-    h.clock.advance(250);
-    await settled();
+    for (let step = 0; step < 3; step++) {
+      h.clock.advance(250);
+      await settled();
+    }
     equal(calls.count, count);
     calls.open();
     deepEqual(await statusesOf(answers), new Set([200]));

@@ -12,7 +12,7 @@ import { closeMemoryFronts } from "./memory_fronts.ts";
 
 Deno.test.afterEach(closeMemoryFronts);
 
-const folders = ["routes", "middleware", "access", "forwarding", "kv_connect"];
+const folders = ["routes", "middleware", "access", "admission", "forwarding", "kv_connect"];
 await loadTests([
   ...folders.flatMap((folder) => testFiles(`tests/server/${folder}`)),
   ...["app", "api"].map((name) => `tests/server/${name}_test.ts`),

@@ -4,85 +4,15 @@
  *
  * @module
  */
-import { deepEqual, equal, ok } from "node:assert/strict";
-import { SeededRandom } from "../../../storage/env/mod.ts";
+import { equal, ok } from "node:assert/strict";
 import { numbersTo, withShare } from "../../share.ts";
-import { Scheduler } from "../scheduler.ts";
-import { type MemberWorld, SimMember } from "./sim_member.ts";
-import { SimNetwork } from "./sim_network.ts";
-
-/** Three or five nodes with one or three shards, depending on the seed. */
-class Cluster {
-  readonly scheduler = new Scheduler();
-  readonly members: SimMember[];
-  readonly #random: SeededRandom;
-  readonly #over = new AbortController();
-  readonly #failures: unknown[] = [];
-
-  constructor(seed: number) {
-    const random = new SeededRandom(seed);
-    this.#random = new SeededRandom(seed);
-    const founders = Array.from({ length: seed % 4 < 2 ? 3 : 5 }, (_, index) => ({
-      name: `n${index + 1}`,
-      address: `n${index + 1}:4513`,
-    }));
-    const world: MemberWorld = {
-      over: this.#over.signal,
-      scheduler: this.scheduler,
-      random,
-      network: new SimNetwork(this.scheduler, random.fork("network")),
-      founders,
-      addressOf: (name) => `${name}:4513`,
-      common: { retentionMs: 120_000, isNarrow: false, isRoomy: true },
-      latencyMs: 0.2,
-      shardCount: seed % 2 === 0 ? 1 : 3,
-      isUpgraded: true,
-      note: () => {},
-      onFatal: (_member, error) => this.#failures.push(error),
-    };
-    this.members = founders.map(({ name }) =>
-      new SimMember(world, { name, role: "data", rate: 1 })
-    );
-    for (const member of this.members) member.start();
-  }
-
-  /** Waits until the leaders are balanced. Returns the leader of the meta group and another node. */
-  async settle(): Promise<[SimMember, SimMember]> {
-    await this.write(this.members[0], 30_000);
-    await this.scheduler.run(5_000);
-    const leader = this.members.find(({ node }) => node?.cluster.isMetaLeader);
-    ok(leader !== undefined);
-    return [leader, this.members[leader === this.members[0] ? 1 : 0]];
-  }
-
-  /** Commits a write in every shard, with retries. Rejects if that takes too long. */
-  async write(member: SimMember, withinMs: number): Promise<void> {
-    const writes = [..."abcdefghijkl"].map(async (key) => {
-      const request = { id: this.#random.bytes(16), fingerprint: new Uint8Array(16) };
-      while (!this.#over.signal.aborted) {
-        const result = await member.node?.database
-          .run({ kind: "delete", key }, { ...member.deadline(withinMs), request }).catch(() =>
-            undefined
-          );
-        if (result?.outcome === "committed") return;
-        await member.clock?.sleep(50);
-      }
-    });
-    await this.scheduler.until(Promise.all(writes), withinMs);
-  }
-
-  [Symbol.dispose](): void {
-    for (const member of this.members) member.kill();
-    this.#over.abort();
-    deepEqual(this.#failures, []);
-  }
-}
+import { PlainCluster } from "./plain_cluster.ts";
 
 Deno.test(
   "a cluster whose disks are all slow commits writes and replaces its leader",
   withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(12))) {
-      using cluster = new Cluster(seed);
+      using cluster = new PlainCluster(seed);
       const [leader, other] = await cluster.settle();
       const latencyMs = [300, 700, 1_200][seed % 3];
       for (const member of cluster.members) member.latencyMs = latencyMs;
@@ -97,7 +27,7 @@ Deno.test(
   "a node whose disk alone is slow hands over its shards and does not get them back",
   withShare(1, async (share) => {
     for (const seed of share.of(numbersTo(6))) {
-      using cluster = new Cluster(seed);
+      using cluster = new PlainCluster(seed);
       const [leader, other] = await cluster.settle();
       leader.latencyMs = [700, 3_000, 1e9][seed % 3];
       for (const withinMs of [8_000, 200]) {
