@@ -16,7 +16,7 @@ import type { FenceState } from "../shard/recovery_fence.ts";
 /** A shard that may have lost the end of its log. */
 export interface StaleShard {
   readonly groupId: number;
-  /** The last version that its copy had applied; 0 if that is unknown. */
+  /** The last version in the log of its copy; 0 if that is unknown. */
   readonly lastVersion: number;
 }
 

@@ -61,6 +61,7 @@ import { checkGathered } from "../cluster/thread_folders.ts";
 import { layoutFrom, layoutText, type ShardLayout } from "../cluster/shard_layout.ts";
 import { type NodeOptions, nodeOptions } from "./options.ts";
 import { FormerShards } from "./former_shards.ts";
+import { lastLoggedVersion } from "./logged_version.ts";
 import { Resharder } from "./resharder.ts";
 import { openShard, type ShardGroup, type ShardParts } from "./shard.ts";
 import { ShardSet } from "./shard_set.ts";
@@ -466,8 +467,12 @@ function openShards(
       return shardOf(groupId)?.repair.isScrubbed(occasion, { mayBegin }) === true;
     },
     replicaData: (groupId) => {
-      const replica = holdsData ? shardOf(groupId)?.replica : undefined;
-      return replica && { isWhole: replica.tenure.isWhole, lastVersion: replica.lastVersion };
+      const shard = holdsData ? shardOf(groupId) : undefined;
+      return shard &&
+        {
+          isWhole: shard.replica.tenure.isWhole,
+          lastVersion: lastLoggedVersion(stores.log, shard),
+        };
     },
     isSoundAt: async ({ groupId }, other) =>
       await shardOf(groupId)?.repair.isSoundAt(other) === true,

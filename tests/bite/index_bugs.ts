@@ -12,6 +12,20 @@ const declare = ["tests/sharding/shard/commands/declare_test.ts"];
 /** The table. */
 export const indexBugs: readonly PlantedBug[] = [
   {
+    name: "a unique index is trusted after a forced recovery",
+    file: "sharding/node/reconciliation_plan.ts",
+    find: "(isUnique && found.some(",
+    replace: "(false && found.some(",
+    tests: ["tests/sharding/node/reconciler_test.ts"],
+  },
+  {
+    name: "clients write under a unique index that is being revalidated",
+    file: "sharding/shard/recovery_fence.ts",
+    find: "? validating : undefined",
+    replace: "? undefined : undefined",
+    tests: ["tests/sharding/node/reconciler_test.ts"],
+  },
+  {
     name: "an expired key that is written anew keeps its old entry",
     file: "sharding/shard/index/entries.ts",
     find: "if (due === Infinity) return lasting[flags];",
