@@ -6,7 +6,15 @@
  * @module
  */
 import { AnkyloError, errorOf, isFinal } from "./errors.ts";
-import { alarm, millisecondsOf, now, pauseBefore, sleep } from "./time.ts";
+import {
+  alarm,
+  millisecondsOf,
+  now,
+  overloadDelayMs,
+  pauseBefore,
+  retryAfterSeconds,
+  sleep,
+} from "./time.ts";
 import type { Call, ConnectOptions } from "./types.ts";
 
 /** Options with the time at which a call ends. */
@@ -81,6 +89,8 @@ export class Connection {
   /** Beginning of the idempotency keys. */
   readonly #name = crypto.getRandomValues(new Uint32Array(4)).join("-");
   #writeCount = 0;
+  /** The node that has sent each stream. */
+  readonly #senders = new WeakMap<Response, string>();
 
   constructor(urls: readonly string[], options: ConnectOptions) {
     if (urls.length === 0 || urls.some((url) => !/^(https?:\/\/|\/|$)/.test(url))) {
@@ -111,6 +121,11 @@ export class Connection {
     if (version && version > this.session) this.session = version;
   }
 
+  /** Moves on to the next URL after the stream of a watch has ended: its node may be partitioned. */
+  failOver(stream: Response): void {
+    if (this.#senders.get(stream) === this.#nextUrl) this.#failureCount++;
+  }
+
   /** Sends a request to node after node, until one answers or the time is over. */
   async send<Answer>(request: RouteRequest<Answer>): Promise<Answer> {
     const { path, body, method = body && "POST", isWrite, read, options, isLast } = request;
@@ -132,6 +147,9 @@ export class Connection {
       this.search = this.#findLeader().catch(() => {});
     }
     let doubt: unknown;
+    /** The longest `Retry-After` of this round over the URLs; undefined without a 429. */
+    let retryAfterMs: number | undefined;
+    let shedRoundCount = 0;
     for (let tryCount = 0;; tryCount++) {
       this.closing.signal.throwIfAborted();
       const url = request.url || (!isStale && !tryCount && this.#leader) || this.#nextUrl;
@@ -143,7 +161,6 @@ export class Connection {
         // The node gives up first, and can tell that nothing was applied.
         headers["ankylo-timeout"] = `${Math.ceil(tryMs * 0.9)}ms`;
       }
-      let pauseMsMin = 0;
       try {
         const answer = await fetch(url + path, {
           method,
@@ -152,17 +169,19 @@ export class Connection {
           signal: late.signal,
         });
         this.saw(answer.headers.get("ankylo-session"));
+        if (isStale) this.#senders.set(answer, url);
         // An error in it is the program's, and no reason for another try.
         if (options.onCut && answer.headers.has("ankylo-cut")) queueMicrotask(options.onCut);
         if (answer.ok) return await (read ? read(answer, doubt) : answer.json());
-        // Each node has limits of its own, so all are asked before the wait.
-        if (answer.status === 429 && !isLast && (tryCount + 1) % this.#urls.length === 0) {
-          pauseMsMin = 1_000 * Number(answer.headers.get("retry-after")) || 0;
-        }
+        const retryAfter = answer.status === 429 &&
+          retryAfterSeconds(answer.headers.get("retry-after"));
         const problem = await answer.json().catch(() => {});
         // The cluster was restored to before what this client has seen. The program hears of it once.
         if (answer.status === 410 && problem?.header) this.session = noSession;
-        throw errorOf({ ...problem, status: answer.status }, isWrite);
+        throw errorOf(
+          { ...problem, ...retryAfter && { retryAfter }, status: answer.status },
+          isWrite,
+        );
       } catch (cause) {
         signal?.throwIfAborted();
         const error = cause instanceof AnkyloError ? cause : new AnkyloError(
@@ -183,7 +202,18 @@ export class Connection {
         request.failed?.(error);
         // The holder of a lock must hear of the failure when its lease ends, not later.
         await pauseBefore(tryCount, endsAt - now());
-        if (pauseMsMin > 0) await sleep(Math.min(pauseMsMin, endsAt - now() + 1), signal);
+        // The 429 may be that of one operation in a batch.
+        if (error.problem?.status === 429 && !isLast) {
+          retryAfterMs = Math.max(retryAfterMs ?? 0, 1_000 * Number(error.problem.retryAfter) || 0);
+        }
+        // Each node has limits of its own, so all are asked before the wait.
+        if (retryAfterMs !== undefined && (tryCount + 1) % this.#urls.length === 0) {
+          const leftMs = endsAt - now();
+          const delayMs = overloadDelayMs(retryAfterMs, { roundCount: shedRoundCount++, leftMs });
+          await sleep(delayMs, signal);
+          if (delayMs > leftMs) throw doubt ?? error;
+          retryAfterMs = undefined;
+        }
         if (now() >= endsAt || isLast?.(error, tryCount + 1)) throw doubt ?? error;
       } finally {
         late.clear();

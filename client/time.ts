@@ -51,3 +51,23 @@ export function alarm(delayMs: number, ...others: (AbortSignal | undefined)[]): 
     },
   });
 }
+
+/** Returns the seconds in a `Retry-After` header, which may be a date; 0 if there are none. */
+export function retryAfterSeconds(header: string | null): number {
+  const text = header ?? "";
+  const seconds = isNaN(+text) ? (Date.parse(text) - Date.now()) / 1_000 : +text;
+  return seconds > 0 ? seconds : 0;
+}
+
+/**
+ * Returns the delay after all nodes have shed a request: `Retry-After`, plus jitter that doubles with each round.
+ * It leaves time for one more attempt, or uses up all the time: a write that is cut short has an unknown outcome.
+ */
+export function overloadDelayMs(
+  retryAfterMs: number,
+  { roundCount, leftMs }: { readonly roundCount: number; readonly leftMs: number },
+): number {
+  const spareMs = leftMs - retryAfterMs;
+  if (spareMs < 200) return leftMs + 1;
+  return retryAfterMs + Math.random() * Math.min(500 * 2 ** roundCount, 8_000, spareMs / 2);
+}

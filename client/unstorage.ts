@@ -3,7 +3,8 @@
  *
  * @module
  */
-import type { Client } from "./mod.ts";
+import type { AnkyloError, Client } from "./mod.ts";
+import { pauseBefore } from "./time.ts";
 
 /** Options of a write: the time to live in seconds, as other drivers have it. */
 type Writing = { readonly ttl?: number } | undefined;
@@ -23,8 +24,16 @@ export interface UnstorageDriver {
   watch(tell: (event: "update" | "remove", key: string) => void): () => void;
 }
 
-/** Returns a driver whose keys stand behind a prefix: `createStorage({ driver: unstorageDriver(db) })`. */
-export function unstorageDriver(db: Client, prefix = "unstorage/"): UnstorageDriver {
+/**
+ * Returns a driver whose keys stand behind a prefix: `createStorage({ driver: unstorageDriver(db) })`.
+ *
+ * @param options.onError Called when a watch may have missed changes or has ended. Logs to the console by default.
+ */
+export function unstorageDriver(
+  db: Client,
+  prefix = "unstorage/",
+  { onError = logError }: { readonly onError?: (error: unknown) => void } = {},
+): UnstorageDriver {
   const get = async (key: string) => await db.get(prefix + key) ?? null;
   const set = async (key: string, value: unknown, { ttl }: Writing = {}) => {
     await db.set(prefix + key, value, { ttl: ttl ? `${Math.ceil(ttl * 1_000)}ms` : undefined });
@@ -45,25 +54,58 @@ export function unstorageDriver(db: Client, prefix = "unstorage/"): UnstorageDri
     clear: async (base = "") => void await db.deleteAll({ prefix: prefix + base }),
     watch(tell) {
       const ending = new AbortController();
-      const hear = async () => {
-        for await (const change of db.watch({ prefix }, { signal: ending.signal })) {
-          if (change.type !== "drop") {
-            tell(change.type === "set" ? "update" : "remove", change.key.slice(prefix.length));
-            continue;
-          }
-          // Unstorage knows single keys only: those of the version before the drop.
-          const before = {
-            prefix: change.prefix.startsWith(prefix) ? change.prefix : prefix,
-            at: (BigInt(`0x${change.version}`) - 0x10000n).toString(16).padStart(20, "0"),
-          };
-          for await (const { key } of db.list(before, { signal: ending.signal })) {
-            tell("remove", key.slice(prefix.length));
-          }
-        }
+      const { signal } = ending;
+      const report = (error: unknown) => {
+        if (!signal.aborted) onError(error);
       };
-      // It ends with its signal, or with the client.
-      hear().catch(() => {});
+      followKeys(db, { prefix, signal, tell, report }).catch(report);
       return () => ending.abort();
     },
   };
+}
+
+interface KeyListener {
+  readonly prefix: string;
+  readonly signal: AbortSignal;
+  tell(event: "update" | "remove", key: string): void;
+  report(error: unknown): void;
+}
+
+/** Delivers changes until the signal aborts or the client closes. @throws an error that no retry can fix. */
+async function followKeys(db: Client, listener: KeyListener): Promise<void> {
+  const { prefix, signal, tell, report } = listener;
+  const deliver = (event: "update" | "remove", key: string) => {
+    try {
+      tell(event, key.slice(prefix.length));
+    } catch (error) {
+      report(error);
+    }
+  };
+  // Unstorage knows single keys only: those of the version before the drop.
+  const deliverDrop = async (drop: { readonly prefix: string; readonly version: string }) => {
+    const before = {
+      prefix: drop.prefix.startsWith(prefix) ? drop.prefix : prefix,
+      at: (BigInt(`0x${drop.version}`) - 0x10000n).toString(16).padStart(20, "0"),
+    };
+    for await (const { key } of db.list(before, { signal })) deliver("remove", key);
+  };
+  for (let tryCount = 0; !signal.aborted; tryCount++) {
+    try {
+      for await (const change of db.watch({ prefix }, { signal })) {
+        if (change.type === "drop") await deliverDrop(change).catch(report);
+        else deliver(change.type === "set" ? "update" : "remove", change.key);
+      }
+      return;
+    } catch (error) {
+      // An open watch resumes by itself. This one never opened, or its position is no longer retained.
+      if (!/^(unavailable|failed|gone)$/.test((error as AnkyloError).code)) throw error;
+      report(error);
+      await pauseBefore(tryCount);
+    }
+  }
+}
+
+function logError(error: unknown): void {
+  // deno-lint-ignore no-console
+  console.error("Ankylo: the unstorage watch may have missed changes:", error);
 }

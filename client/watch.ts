@@ -41,10 +41,11 @@ export async function* follow(
   let isOpen = false;
   try {
     for (;;) {
+      let answer: Response | undefined;
       try {
         let isWhole = version === null;
         const start = isWhole ? { initial: true } : { from: version };
-        const answer = await connection.send({
+        answer = await connection.send<Response>({
           path: pathOf("/v1/watch", { ...range, ...start, conflicts: options.conflicts }),
           options: { ...options, signal },
           read: (answer) => answer,
@@ -68,6 +69,7 @@ export async function* follow(
         if (!isOpen || isDenied || (isFinal(error) && from !== null)) throw error;
         if (isFinal(error)) version = null;
       }
+      if (answer && !signal.aborted) connection.failOver(answer);
       if (!signal.aborted) await pauseBefore(4);
     }
   } finally {

@@ -105,7 +105,9 @@ Deno.test("after 429 each URL is asked, and then the client waits as it is told,
     );
   });
   globalThis.setTimeout = ((run: () => void, delayMs: number) => {
-    if (delayMs === 77_000) queueMicrotask(() => ending.abort(new Error("waits")));
+    if (delayMs >= 77_000 && delayMs <= 77_500) {
+      queueMicrotask(() => ending.abort(new Error("waits")));
+    }
     return set(run, delayMs);
   }) as typeof set;
   try {
@@ -227,3 +229,26 @@ for (const { name, url, clusterId = "1", token, isAsked } of leaders) {
     deepEqual(asked.map(({ url }) => new URL(url).host), [isAsked ? "b" : "a", "a"]);
   });
 }
+
+Deno.test("the client backs off after a 429 inside a batch, even if the next node is down", async () => {
+  const { setTimeout: set } = globalThis;
+  const inner = memory();
+  const results = [{ status: 429, code: "overloaded", retryable: true, retryAfter: 77 }];
+  const { asked, fetch } = recorded((input, init) => {
+    if (asked.length === 1) return Promise.resolve(Response.json({ results }));
+    return asked.length === 2 ? Promise.reject(new TypeError("refused")) : inner(input, init);
+  });
+  const waitedAfter: number[] = [];
+  globalThis.setTimeout = ((run: () => void, delayMs: number) => {
+    if (delayMs < 77_000) return set(run, delayMs);
+    waitedAfter.push(asked.length);
+    return set(run, 0);
+  }) as typeof set;
+  try {
+    await using db = connect(["http://a", "http://b"], { fetch, timeout: "1h" });
+    equal(await db.add("n"), 1);
+    deepEqual(waitedAfter, [2]);
+  } finally {
+    globalThis.setTimeout = set;
+  }
+});

@@ -94,3 +94,17 @@ Deno.test("a watch and a mirror end when their token has, and ask no more", asyn
   }
   deepEqual([(mirror.error as AnkyloError | undefined)?.code, asked.length], ["denied", 4]);
 });
+
+Deno.test("a watch that a node ends resumes on the next node, from its last version", async () => {
+  const streams = [
+    "event: progress\nid: 1\ndata: {}\n\n: no_leader\n\n",
+    'event: delete\nid: 2\ndata: {"key":"a","versionstamp":"2"}\n\n',
+  ];
+  const { asked, fetch } = recorded(() => Promise.resolve(new Response(streams.shift())));
+  await using db = connect(["http://a", "http://b"], { fetch });
+  for await (const { key } of db.watch({ prefix: "a" })) if (key === "a") break;
+  deepEqual(asked.map(({ url }) => url), [
+    "http://a/v1/watch?prefix=a",
+    "http://b/v1/watch?prefix=a&from=1",
+  ]);
+});
