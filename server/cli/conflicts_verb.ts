@@ -177,7 +177,7 @@ async function runDecide(
 }
 
 async function runDismissAll(io: CliIo, options: ConflictOptions): Promise<void> {
-  const client = clientOf(io, options);
+  const client = clientOf(io, options).retryOverload(io);
   // Somebody else may have decided meanwhile.
   const request = { method: "POST", json: { take: "shown" }, accepted: [404] };
   let dismissed = 0;

@@ -58,7 +58,7 @@ async function deleteKey(io: CliIo, key: string, options: DeleteOptions): Promis
 }
 
 async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Promise<void> {
-  const client = clientOf(io, options);
+  const client = clientOf(io, options).retryOverload(io);
   const prefix = keyBytes(text, options.keyBase64 === true);
   const { count } = await client.json(`/v1/kv${queryOf({ prefix, count_only: "true" })}`);
   const total = Number(count);

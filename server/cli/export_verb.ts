@@ -51,7 +51,7 @@ async function runExport(
   text: string | undefined,
   options: ExportOptions,
 ): Promise<void> {
-  const client = rangeClientOf(io, options);
+  const client = rangeClientOf(io, options).retryOverload(io);
   const prefix = text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
   const range = { prefix, at: options.at };
   const { count } = await client.json(`/v1/kv${queryOf({ ...range, count_only: "true" })}`);

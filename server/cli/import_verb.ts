@@ -2,7 +2,7 @@
  * `ankylo import`: writes the entries of an NDJSON file, for example of `export`.
  *
  * 1. The verb groups lines into batches, and sends several batches at once. Each has an `Idempotency-Key`,
- *    so that it can be repeated after a lost connection or an overload.
+ *    so that it can be repeated after a lost connection. It waits out an overload of any length.
  * 2. It prints refused lines with their numbers. If it has to give up, it prints how many lines from the
  *    start are done: `--skip-lines` continues there.
  * 3. It skips and counts entries that have expired since the export. The others keep their remaining time.
@@ -12,6 +12,7 @@
 import type { Command } from "commander";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
 import { batchOperationCountMax } from "../wire/limits.ts";
+import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { type ImportBatch, importBatches, LinesDone } from "./import_batches.ts";
@@ -60,7 +61,7 @@ export function addImport(program: Command, io: CliIo): void {
 }
 
 async function runImport(io: CliIo, path: string, options: ImportOptions): Promise<void> {
-  const sender = new ImportSender(clientOf(io, options));
+  const sender = new ImportSender(clientOf(io, options).retryOverload(io));
   const source = await openSource(io, path);
   const progress = new Progress(io, { unit: "bytes", total: source.sizeBytes });
   const batches = importBatches(source.stream, { ...options, clock: new SystemClock() });
@@ -144,13 +145,13 @@ function abandoned(error: unknown, lineCount: number): CliError {
   return new CliError(code, `${found}; go on with --skip-lines ${lineCount}`, { cause: error });
 }
 
+/** Consecutive attempts that may fail without progress, for another reason than overload. */
 const attemptCountMax = 8;
-const pauseMsMin = 100;
-const pauseMsMax = 5_000;
 
 /** Codes after which the same request may succeed later. */
 const passingCodes: ReadonlySet<string> = new Set([
   "unreachable",
+  "request_timeout",
   "overloaded",
   "no_leader",
   "repairing",
@@ -175,6 +176,7 @@ interface OperationResult {
   readonly status: number;
   readonly code?: string;
   readonly detail?: string;
+  readonly retryAfter?: number;
 }
 
 /** Sends batches to one server. */
@@ -201,6 +203,7 @@ export class ImportSender {
   async #sendPart(batch: ImportBatch, indexes: readonly number[]): Promise<LineFailure[]> {
     let left = indexes;
     const failures: LineFailure[] = [];
+    let failedCount = 0;
     for (let attempt = 1; left.length > 0; attempt++) {
       const key = `import-${this.#runId}-${batch.firstLine}-${left.length}-${left[0]}`;
       const outcome = await this.#attempt(batch, left, key);
@@ -211,15 +214,17 @@ export class ImportSender {
       if (!(outcome instanceof CliError)) {
         const { refused, again } = sort(batch, left, outcome);
         failures.push(...refused);
+        if (again.length < left.length) [attempt, failedCount] = [1, 0];
         left = again;
         if (left.length === 0) break;
       }
-      if (attempt === attemptCountMax) {
-        throw outcome instanceof CliError
-          ? outcome
-          : new CliError("overloaded", "Cannot import: the server takes no more");
-      }
-      await this.#clock.sleep(Math.min(pauseMsMax, pauseMsMin * 2 ** (attempt - 1)));
+      const failure = outcome instanceof CliError ? outcome : failureOf(outcome);
+      const retryAfter = retryAfterOf(failure);
+      if (retryAfter !== undefined) {
+        failedCount = 0;
+        this.#client.noteOverload(failure.message);
+      } else if (++failedCount === attemptCountMax) throw failure;
+      await this.#clock.sleep(backoffMs(attempt, retryAfter));
     }
     return failures;
   }
@@ -249,6 +254,7 @@ export class ImportSender {
     try {
       const answer = await this.#client.json("/v1/batch", {
         method: "POST",
+        handlesOverload: true,
         headers: {
           "content-type": "application/json",
           "idempotency-key": key,
@@ -259,11 +265,19 @@ export class ImportSender {
       return answer.results as OperationResult[];
     } catch (error) {
       const isKnown = error instanceof CliError &&
-        (passingCodes.has(error.code) || lineCodes.has(error.code));
+        (passingCodes.has(error.code) || lineCodes.has(error.code) ||
+          retryAfterOf(error) !== undefined);
       if (isKnown) return error;
       throw error;
     }
   }
+}
+
+/** Returns the reason why some operations of a batch have to be sent again. */
+function failureOf(results: readonly OperationResult[]): CliError {
+  const cause = results.find(({ status }) => status === 429) ??
+    results.find(({ code = "" }) => passingCodes.has(code));
+  return new CliError("overloaded", `Cannot import: ${cause?.detail}`, { cause });
 }
 
 /** Separates the lines that the server refused for good from those to send again. */

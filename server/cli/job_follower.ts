@@ -45,6 +45,7 @@ export async function runJob(
   const clock = new SystemClock();
   let job = await client.json(path, { method, json: body });
   if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job;
+  client.retryOverload(io);
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {
     while (job.state === "running") {

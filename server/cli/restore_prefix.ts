@@ -84,7 +84,7 @@ export async function restorePrefix(
   options: PrefixOptions & { readonly prefix: string },
   { archive, moment }: { readonly archive: OpenArchive; readonly moment: FoundMoment },
 ): Promise<void> {
-  const client = clientOf(io, options);
+  const client = clientOf(io, options).retryOverload(io);
   const folder = await Deno.makeTempDir({ prefix: "ankylo_restore_" });
   try {
     const path = `${folder}/differences`;

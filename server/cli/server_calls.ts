@@ -2,7 +2,7 @@
  * Calls of verbs, on the client's `Connection`: the rules for another try, and failures as `CliError`.
  *
  * A person waits, so a verb does not try until a time is over. It asks each URL once while nodes answer 503.
- * After a broken connection:
+ * Bulk commands also wait out any number of 429s (`retryOverload`). After a broken connection:
  *
  * | request              | is repeated, because                                              |
  * | -------------------- | ----------------------------------------------------------------- |
@@ -17,9 +17,11 @@
  * @module
  */
 import { AnkyloError, Connection, type Problem } from "../../client/mod.ts";
+import { type Clock, SystemClock } from "../../storage/env/mod.ts";
 import { trustingFetch } from "../wire/trusting_fetch.ts";
+import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
-import { readLines } from "./cli_io.ts";
+import { type CliIo, readLines } from "./cli_io.ts";
 
 /** A request of a verb. */
 export interface ApiRequest {
@@ -30,6 +32,8 @@ export interface ApiRequest {
   readonly json?: object;
   /** Error statuses that the verb handles itself. */
   readonly accepted?: readonly number[];
+  /** Set if the caller retries a 429 itself. */
+  readonly handlesOverload?: boolean;
   /** Ends the request. */
   readonly signal?: AbortSignal;
 }
@@ -47,6 +51,7 @@ const unavailableStatus = 503;
 const orderPrefix = "/v1/admin/";
 /** Tries at each URL for a write whose answers get lost: only an answer tells what became of it. */
 const lostWriteTryCount = 5;
+const overloadNoticeMs = 30_000;
 
 /** Calls the routes of one of several servers. */
 export class ServerCalls {
@@ -59,6 +64,8 @@ export class ServerCalls {
   readonly #connection: Connection;
   /** The URLs at which a server has answered. */
   readonly #found = new Set<string>();
+  #overload: { readonly io: Pick<CliIo, "writeError">; readonly clock: Clock } | undefined;
+  #noticedAtMs = -Infinity;
 
   /** @throws {CliError} for a wrong URL or token. @throws {TypeError} for a wrong certificate. */
   constructor({ url, token, ca }: ApiAddress) {
@@ -102,6 +109,26 @@ export class ServerCalls {
     return this.token === undefined ? undefined : `Bearer ${this.token}`;
   }
 
+  /** Retries each 429 from now on, without a limit: such a request was not applied. Says so on stderr. */
+  retryOverload(io: Pick<CliIo, "writeError">, clock: Clock = new SystemClock()): this {
+    this.#overload = { io, clock };
+    return this;
+  }
+
+  /** Tells the user that the command waits for an overloaded server, at most twice a minute. */
+  noteOverload(reason: string): void {
+    if (this.#overload === undefined) return;
+    const { io, clock } = this.#overload;
+    if (clock.monotonicMs() - this.#noticedAtMs < overloadNoticeMs) return;
+    this.#noticedAtMs = clock.monotonicMs();
+    io.writeError(`the server is overloaded, retrying: ${oneLine(reason)}\n`);
+  }
+
+  /** Moves on to the next URL after the stream of a watch has ended. */
+  failOver(stream: Response): void {
+    this.#connection.failOver(stream);
+  }
+
   /**
    * Sends a request and returns the answer.
    *
@@ -138,6 +165,22 @@ export class ServerCalls {
   }
 
   async #call<Answer>(
+    path: string,
+    request: ApiRequest & { read(answer: Response): Answer | Promise<Answer> },
+  ): Promise<Answer> {
+    for (let failureCount = 1;; failureCount++) {
+      try {
+        return await this.#callOnce(path, request);
+      } catch (error) {
+        const retryAfter = request.handlesOverload === true ? undefined : retryAfterOf(error);
+        if (this.#overload === undefined || retryAfter === undefined) throw error;
+        this.noteOverload((error as CliError).message);
+        await this.#overload.clock.sleep(backoffMs(failureCount, retryAfter));
+      }
+    }
+  }
+
+  async #callOnce<Answer>(
     path: string,
     request: ApiRequest & { read(answer: Response): Answer | Promise<Answer> },
   ): Promise<Answer> {

@@ -6,6 +6,7 @@
 import { type Command, Option } from "commander";
 import { AnkyloError, type Commit, commitsOf } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
+import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { keyBytes, queryOf } from "./key_argument.ts";
@@ -123,9 +124,6 @@ function shownValue({ value, valueBase64 }: EventData): string {
   return ` ${shorten(text, valueLengthMax)}`;
 }
 
-const retryMsMin = 100;
-const retryMsMax = 5_000;
-
 /** A watch to follow. */
 interface FollowRequest {
   /** Path and query, without `from`. */
@@ -146,18 +144,21 @@ interface FollowRequest {
  * solve.
  */
 export async function* watchedCommits(
-  client: Pick<ServerCalls, "send">,
+  client: Pick<ServerCalls, "send" | "failOver">,
   { path, from, signal, clock, onCut }: FollowRequest,
 ): AsyncGenerator<Commit> {
   const stopped = new Promise((resolve) => signal.addEventListener("abort", resolve));
-  const headers: Record<string, string> = { accept: "text/event-stream" };
+  // With the first type alone, the server would hide errors as it does for an `EventSource`.
+  const headers: Record<string, string> = { accept: "text/event-stream, application/problem+json" };
   if (from !== undefined) headers["last-event-id"] = from;
   let wasOpen = false;
-  for (let retryMs = retryMsMin; !signal.aborted; retryMs = Math.min(retryMs * 2, retryMsMax)) {
+  for (let failureCount = 1; !signal.aborted; failureCount++) {
+    let answer: Response | undefined;
+    let retryAfter: number | undefined;
     let hasHeard = false;
     let reason = "the stream has ended";
     try {
-      const answer = await client.send(path, { headers, signal });
+      answer = await client.send(path, { headers, signal });
       wasOpen = true;
       for await (const commit of commitsOf(answer, signal)) {
         hasHeard = true;
@@ -167,14 +168,16 @@ export async function* watchedCommits(
     } catch (error) {
       if (error instanceof AnkyloError) throw resetError(error);
       if (!signal.aborted && !(wasOpen && isPassing(error))) throw error;
+      retryAfter = retryAfterOf(error);
       reason = oneLine(error instanceof Error ? error.message : String(error));
     }
     if (signal.aborted) return;
+    if (answer !== undefined) client.failOver(answer);
     if (hasHeard) {
       onCut(reason);
-      retryMs = retryMsMin;
+      failureCount = 1;
     }
-    await Promise.race([clock.sleep(retryMs), stopped]);
+    await Promise.race([clock.sleep(backoffMs(failureCount, retryAfter)), stopped]);
   }
 }
 

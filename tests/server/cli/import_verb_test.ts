@@ -65,7 +65,9 @@ Deno.test("import says from where to go on when the server is not there", async 
   stack.defer(() => void (SystemClock.prototype.sleep = sleep));
   SystemClock.prototype.sleep = (delayMs) => Promise.resolve(void pausesMs.push(delayMs));
   const outcome = await cli([...args, "--skip-lines", "1"], { stdin });
-  deepEqual(pausesMs, [100, 200, 400, 800, 1_600, 3_200, 5_000]);
+  const boundsMs = [100, 200, 400, 800, 1_600, 3_200, 5_000];
+  // Jitter takes up to half off each delay.
+  deepEqual(pausesMs.map((ms, at) => Math.floor(2 * ms / boundsMs[at])), boundsMs.map(() => 1));
   equal(outcome.exitCode, 1);
   match(outcome.stderr, /^ankylo: unreachable: [^\n]*--skip-lines 1$/m);
 });
@@ -88,7 +90,10 @@ Deno.test("export and import keep the time that a value has left", async () => {
 });
 
 class ImpatientClock extends SystemClock {
-  override sleep(): Promise<void> {
+  readonly sleptMs: number[] = [];
+
+  override sleep(delayMs: number): Promise<void> {
+    this.sleptMs.push(delayMs);
     return Promise.resolve();
   }
 }
@@ -107,7 +112,8 @@ async function sendTo(answer: (seen: readonly Seen[]) => Response) {
     return answer(seen);
   });
   const url = `http://127.0.0.1:${server.addr.port}`;
-  const sender = new ImportSender(new ServerCalls({ url }), new ImpatientClock());
+  const clock = new ImpatientClock();
+  const sender = new ImportSender(new ServerCalls({ url }), clock);
   const batch = {
     firstLine: 1,
     lastLine: 3,
@@ -118,7 +124,7 @@ async function sendTo(answer: (seen: readonly Seen[]) => Response) {
     expiredCount: 0,
   };
   try {
-    return { failures: await sender.send(batch), seen };
+    return { failures: await sender.send(batch), seen, sleptMs: clock.sleptMs };
   } finally {
     await server.shutdown();
   }
@@ -162,8 +168,21 @@ Deno.test("ImportSender.send() finds the line for which a whole request is refus
 Deno.test("ImportSender.send() gives up after a bounded number of attempts", async () => {
   let count = 0;
   await rejects(
-    () => sendTo((all) => (count = all.length, Response.json(passing, { status: 429 }))),
-    { code: "overloaded" },
+    () =>
+      sendTo((all) => (count = all.length, Response.json({ code: "no_leader" }, { status: 503 }))),
+    { code: "no_leader" },
   );
   equal(count, 8);
+});
+
+Deno.test("ImportSender.send() outlasts a long overload, and honours Retry-After", async () => {
+  const shed = { ...passing, retryAfter: 7 };
+  const { failures, sleptMs } = await sendTo(({ length }) =>
+    length <= 10
+      ? Response.json(passing, { status: 429, headers: { "retry-after": "7" } })
+      : Response.json({ results: Array(3).fill(length <= 20 ? shed : done) })
+  );
+  deepEqual(failures, []);
+  equal(new Set(sleptMs).size, 20);
+  deepEqual(sleptMs.filter((ms) => ms < 7_000 || ms > 12_000), []);
 });

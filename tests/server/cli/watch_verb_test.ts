@@ -96,10 +96,15 @@ class SleeplessClock extends ManualClock {
 /** A client whose answers a test has written down. */
 class ScriptedClient {
   readonly lastIds: (string | undefined)[] = [];
+  failOverCount = 0;
   readonly #script: (string | Error)[];
 
   constructor(script: (string | Error)[]) {
     this.#script = script;
+  }
+
+  failOver(): void {
+    this.failOverCount++;
   }
 
   send(_path: string, request: ApiRequest = {}): Promise<Response> {
@@ -142,6 +147,7 @@ Deno.test("watchedCommits() comes again behind the last whole commit, and hands 
   await ended;
   deepEqual(commits, [["a", "b"], ["torn", "c"], ["end"]]);
   deepEqual(client.lastIds, ["0", "2", "3"]);
+  equal(client.failOverCount, 2);
   equal(cuts.length, 2);
 });
 
@@ -154,7 +160,9 @@ Deno.test("watchedCommits() waits longer each time, and anew once it has heard s
     event("set", "end", 3),
   ]);
   await ended;
-  deepEqual(clock.sleptMs, [100, 200, 400, 100]);
+  // Jitter takes up to half off each delay.
+  const boundsMs = clock.sleptMs.map((ms) => [50, 100, 200, 400].find((bound) => ms < bound));
+  deepEqual(boundsMs, [100, 200, 400, 100]);
   equal(cuts.length, 2);
 });
 
