@@ -23,7 +23,8 @@ import { type Credentials, readCredentials, renewCredentials } from "./config/cr
 import { followTokenFile } from "./config/token_file.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
 import { problemBody } from "./errors.ts";
-import type { Connection } from "./middleware/exchange.ts";
+import { keepEventSources } from "./middleware/event_source.ts";
+import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { frontCountOf } from "./threads/front_count.ts";
 import { Fronts } from "./threads/fronts.ts";
 import { splitUrl } from "./wire/url.ts";
@@ -34,6 +35,8 @@ export type { HostParts } from "./assemble.ts";
 
 // Time that a stop leaves clients to read their last answers.
 const readMsMax = 2_000;
+/** Health checks by which load balancers choose a node. */
+const healthPaths: readonly string[] = ["/readyz", "/leader", "/replica"];
 
 /** Options of {@linkcode createServer}. */
 export interface ServerOptions {
@@ -95,6 +98,10 @@ class NodeServer implements Server {
   readonly #options: ServerOptions;
   readonly #closing = new AbortController();
   readonly #reserve = new DescriptorReserve();
+  readonly #answerStarting: Handler;
+  readonly #answer: Handler = keepEventSources((request, connection) =>
+    (this.#handle ?? this.#answerStarting)(request, connection)
+  );
   #assembly: Assembly | undefined;
   #listener: ApiListener | Fronts | undefined;
   /** Reason why the node does not answer yet. */
@@ -110,6 +117,10 @@ class NodeServer implements Server {
 
   constructor(options: ServerOptions) {
     this.#options = options;
+    this.#answerStarting = allowPages(
+      options.config.text("corsOrigin"),
+      (request) => answerStarting(request, this.#waiting),
+    );
   }
 
   get url(): string {
@@ -225,6 +236,11 @@ class NodeServer implements Server {
     const fronts = isUseless ? 0 : frontCount;
     if (listener instanceof Fronts && host !== undefined) {
       this.#waiting = "it starts its fronts";
+      // The first worker serves while this thread, on the same port, still refuses requests.
+      host.whileStarting = (request) =>
+        healthPaths.includes(splitUrl(request.url).path)
+          ? this.#answerStarting(request)
+          : undefined;
       const moreEnds = () => threads.connect();
       await listener.start({ count: fronts, host, server, moreEnds }).catch(async (error) => {
         // Nobody has asked for them. The log has the reason, and the main thread stands in.
@@ -233,6 +249,7 @@ class NodeServer implements Server {
         await this.#close();
         throw error;
       });
+      host.whileStarting = undefined;
     }
     // The listener's first look may be a tenth of a second away, and the clients of a restarted node come at once.
     if (listener !== undefined) this.#reserve.fill(config.word("dataDir"));
@@ -275,10 +292,6 @@ class NodeServer implements Server {
       const found = error instanceof Deno.errors.AddrInUse ? "the port is in use" : message;
       throw new Error(`Cannot listen on ${listen}: ${found}`, { cause: error });
     }
-  }
-
-  #answer(request: Request, connection?: Connection): Response | Promise<Response> {
-    return this.#handle?.(request, connection) ?? answerStarting(request, this.#waiting);
   }
 
   async #stop(): Promise<void> {

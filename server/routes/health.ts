@@ -122,6 +122,12 @@ async function answerReady(exchange: Exchange): Promise<Response> {
 
 /** Answers that the node is ready, and what an operator should know nevertheless. */
 async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
+  if (exchange.context.cluster.members().length === 0) {
+    return exchange.problem(
+      "no_leader",
+      "Not ready: the node does not know the cluster's members yet",
+    );
+  }
   const { damage, shortage, absence } = await machineState(exchange.context);
   const { clockProblem } = exchange.context.cluster;
   const warnings = [

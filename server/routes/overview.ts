@@ -85,6 +85,8 @@ const standbySchema = objectSchema("StandbyOverview", {
   lagMs: described("number|null", "Age of the data; null while there is none"),
   delayMs: described("number", "Part of the lag that is wanted"),
 });
+const membersWaitMsMax = 3_000;
+const membersPollMs = 10;
 const column = listSchema({ type: ["number", "null"] });
 
 /** Routes of the state of the whole cluster. */
@@ -153,6 +155,7 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
         ),
       }),
       async handle(exchange) {
+        await waitForMembers(exchange);
         const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + askMsMax);
         const [shards, told, view] = await Promise.all([
           context.cluster.shards({ deadlineMs }),
@@ -371,4 +374,13 @@ function nodeObject(
     cpuRatio: figures?.load?.cpuRatio ?? null,
     disk: figures?.disk ?? null,
   };
+}
+
+/** Waits until the node knows its members: a new cluster can accept writes before it has recorded them. */
+async function waitForMembers({ context, deadlineMs }: Exchange): Promise<void> {
+  const { cluster, clock, closing } = context;
+  const endMs = Math.min(deadlineMs - askMsMax, clock.monotonicMs() + membersWaitMsMax);
+  while (cluster.members().length === 0 && !closing.aborted && clock.monotonicMs() < endMs) {
+    await clock.sleep(membersPollMs);
+  }
 }

@@ -85,6 +85,8 @@ const askMsMax = 400;
 /** Serves the fronts of a node. */
 export class FrontHost implements FrontsView {
   readonly fronts = new Map<Port, HostedFront>();
+  /** Set while the HTTP workers start. Its response, if any, replaces that of the application. */
+  whileStarting: ((request: Request) => ReturnType<Handler> | undefined) | undefined;
   readonly #config: FrontHostConfig;
   /** By number. */
   readonly #threads = new Map<number, ThreadView>();
@@ -115,7 +117,7 @@ export class FrontHost implements FrontsView {
       figures: undefined,
     };
     answerRequests(port, async (request, connection) => {
-      const response = await handle(request, connection);
+      const response = await (this.whileStarting?.(request) ?? handle(request, connection));
       this.tell({ onlyNews: true });
       return response;
     });

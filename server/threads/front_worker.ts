@@ -7,6 +7,7 @@
  */
 import { SystemClock } from "../../storage/env/mod.ts";
 import { ApiListener, type ListenerTls } from "../api_listener.ts";
+import { keepEventSources } from "../middleware/event_source.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
 import { Front } from "./front.ts";
 import type { FrontSetup } from "./front_host.ts";
@@ -47,8 +48,9 @@ function run({ setup, ends, address }: FrontStart): void {
   port.handle("listen", async (tls: ListenerTls) => {
     const reserve = { fill: () => hasDescriptors, release: () => false };
     const options = { ...address, tls, reserve, directory: "", isShared: true };
+    const handle = keepEventSources(front.handle);
     listener = front.ready
-      .then(() => new ApiListener({ ...options, handle: front.handle, logger: () => logger }));
+      .then(() => new ApiListener({ ...options, handle, logger: () => logger }));
     await listener;
   });
   port.handle("renew", async (tls: ListenerTls) => {
