@@ -36,6 +36,8 @@ const endState = 2;
 const brokenState = 3;
 
 const readMsMax = 10_000;
+/** Time for which a reader waits for a lost sender. With the detection of the loss, it stays under 10 s. */
+const reconnectMsMax = 6_000;
 /** Time after which a body ends that nobody has begun to read, or whose reader is not connected. */
 const lostMsMax = 10_000;
 
@@ -146,9 +148,15 @@ export class PassedBodies {
   async #read(
     sender: NodeId,
     question: Uint8Array,
-    isClosing: () => boolean,
+    hasEnded: () => boolean,
   ): Promise<Uint8Array<ArrayBuffer>> {
     const { peers, clock } = this.#config;
+    let lostAtMs = Infinity;
+    const isClosing = () => {
+      const nowMs = clock.monotonicMs();
+      lostAtMs = peers.isConnected(sender) ? Infinity : Math.min(lostAtMs, nowMs);
+      return hasEnded() || nowMs - lostAtMs >= reconnectMsMax;
+    };
     for (;;) {
       const deadlineMs = clock.monotonicMs() + readMsMax;
       try {

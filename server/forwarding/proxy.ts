@@ -112,6 +112,8 @@ const keyOperations: ReadonlySet<string> = new Set(
 const postedReads: ReadonlySet<string> = new Set(["readKv", "watchKv"]);
 /** Operations that may wait for a change. */
 const waitingOperations: ReadonlySet<string> = new Set(["getKey", "takeItem"]);
+/** Time for which a long poll is retried. Less than a data node takes to report a missing leader. */
+const longPollRetryMsMax = 4_000;
 const spreadPattern = /(?:^|&)consistency=(?:bounded|eventual)(?:&|$)/;
 
 interface Passed {
@@ -125,6 +127,10 @@ interface Passed {
   readonly troubles: Set<string>;
   /** Set once an attempt may have had an effect. */
   isInDoubt: boolean;
+  /** Start of the time in which no node could serve a long poll. */
+  failingSinceMs?: number;
+  /** Set if the last node to answer could not confirm that it is current. */
+  isLeaderless?: boolean;
 }
 
 /** Passes requests on. */
@@ -199,7 +205,7 @@ export class Proxy {
     const run = () =>
       retry(() => {
         if (attemptCount++ > 0) this.#counts.retriedCount++;
-        return this.#attempt(passed);
+        return waitMs > 0 ? this.#attemptLongPoll(passed) : this.#attempt(passed);
       }, { effect, deadlineMs, clock, isClosing });
     try {
       return await (waitMs > 0 ? exchange.wait(() => untilRevoked(exchange, run())) : run());
@@ -226,6 +232,26 @@ export class Proxy {
     } catch (error) {
       this.#counts.failedCount++;
       throw new RequestError("no_leader", `Cannot ask ${name}, which knows it: ${reasonOf(error)}`);
+    }
+  }
+
+  /** Asks one node, unless none has served the long poll for a while: its deadline may be minutes away. */
+  async #attemptLongPoll(passed: Passed): Promise<Response | undefined> {
+    const { clock } = this.#config.context;
+    const startMs = clock.monotonicMs();
+    if (startMs - (passed.failingSinceMs ?? startMs) >= longPollRetryMsMax) {
+      const found = [...passed.troubles].join("; ") || "none is reachable";
+      throw new RequestError("no_leader", `Cannot wait: no node has current data (${found})`);
+    }
+    passed.isLeaderless = false;
+    try {
+      return await this.#attempt(passed);
+    } catch (error) {
+      const nowMs = clock.monotonicMs();
+      // A node that held the request until it stopped or was lost has served it until now.
+      const wasServed = !passed.isLeaderless && nowMs - startMs >= longPollRetryMsMax / 2;
+      passed.failingSinceMs = wasServed ? nowMs : passed.failingSinceMs ?? startMs;
+      throw error;
     }
   }
 
@@ -259,6 +285,9 @@ export class Proxy {
         ? answer.status < 500 && answer.status !== 429 && answer.status !== 401
         : answer.status !== 503 || isLate;
       if (isFinal) return answer;
+      if (waitingOperations.has(operation)) {
+        passed.isLeaderless = (await answer.json().catch(() => undefined))?.code === "no_leader";
+      }
       throw new ShardError("no_leader", "it cannot answer now");
     } catch (error) {
       onEnd();

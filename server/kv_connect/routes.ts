@@ -89,7 +89,10 @@ export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readon
 function answerProblem(exchange: Exchange, problem: ProblemBody): Response {
   const { status, detail } = problem;
   const isHidden = status < 500 && isTrouble(problem);
-  return exchange.answer(isHidden ? 503 : status, "text/plain", detail);
+  const response = exchange.answer(isHidden ? 503 : status, "text/plain", detail);
+  // The client has one URL. A TCP load balancer can only choose another node for a new connection.
+  if (problem.code === "no_leader") response.headers.set("connection", "close");
+  return response;
 }
 
 async function answerMetadata(exchange: Exchange): Promise<Response> {

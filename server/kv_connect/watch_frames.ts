@@ -5,8 +5,8 @@
  * only say that something has: then the keys are read again. So quick changes become one frame, and nothing is lost if
  * a watch of the database has to begin anew.
  *
- * Some clients come back a minute after a stream has ended. It ends when the node stops, and otherwise only if the
- * client does not read.
+ * Some clients come back a minute after a stream has ended. So it ends only if the node stops or cannot
+ * confirm that it is current, or if the client does not read.
  *
  * @module
  */
@@ -25,6 +25,8 @@ const keyCountMax = 10;
 /** Time between two frames while nothing changes, after which a client can tell that the node is there. */
 const pingMs = 5_000;
 const pauseMs = 100;
+/** Time for which a failing read is retried before the stream ends. */
+const retryMsMax = 8_000;
 
 /** Parts that the streams of an application share. */
 export interface WatchParts {
@@ -76,6 +78,8 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   /** Frame that the client gets next. */
   #frame: Uint8Array<ArrayBuffer> | undefined;
   #isStale = false;
+  /** Time at which the stream ends unless a read succeeds. */
+  #retryEndMs: number | undefined;
   #isPingDue = false;
   #hasWritten = false;
   #isEnded = false;
@@ -156,14 +160,17 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     this.#isStale = false;
     // Without watches this node may have missed something.
     const kind = this.#watches.length === 0 ? "linearizable" : "eventual";
+    const retryEndMs = this.#retryEndMs ??= clock.monotonicMs() + retryMsMax;
     try {
-      const deadlineMs = clock.monotonicMs() + timeoutMsDefault;
+      const deadlineMs = Math.min(clock.monotonicMs() + timeoutMsDefault, retryEndMs);
       this.#frame = await this.#look({ kind, sessionVersion: this.#version }, deadlineMs);
+      this.#retryEndMs = undefined;
     } catch (error) {
       const { isOurs } = problemOf(error);
       if (error instanceof InvariantError) onFatal(error);
       if (isOurs) logger.log("error", "watch_failed", { error: String(error) });
       if (!(error instanceof ShardError) || error.code === "stopped") return this.#finish();
+      if (clock.monotonicMs() >= retryEndMs) return this.#finish();
       this.#isStale = true;
       await clock.sleep(pauseMs);
     }
@@ -208,7 +215,12 @@ class WatchFrames implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
     }
     this.#watches = watches;
     if (this.#isEnded) return this.#closeWatches();
-    for (const watch of watches) this.#follow(watch).catch(() => this.#beginAnew(watch));
+    for (const watch of watches) {
+      this.#follow(watch).catch((error) => {
+        if (error instanceof ShardError && error.code === "no_leader") this.#finish();
+        else this.#beginAnew(watch);
+      });
+    }
   }
 
   async #follow(watch: Watch): Promise<void> {

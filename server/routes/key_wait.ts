@@ -43,7 +43,10 @@ export async function whenNewer(
   key: string,
   { after = 0, waitMs, freshness }: WaitingRead,
 ): Promise<{ readonly found: GetResult; readonly isNews: boolean }> {
-  const { context: { clock, database }, deadlineMs, startedAtMs, owner } = exchange;
+  const { context: { clock, database }, startedAtMs, owner } = exchange;
+  // The deadline of a forwarded request includes its wait. A missing leader must be reported sooner.
+  const readMsMax = waitMs === 0 ? Infinity : timeoutMsDefault;
+  const deadlineMs = Math.min(exchange.deadlineMs, clock.monotonicMs() + readMsMax);
   const range = { start: key, end: `${key}\0` };
   // A node that is behind catches up. A version in the future, or one that a restore has undone, is refused.
   if (after > 0) await database.reach(after, { deadlineMs, range });

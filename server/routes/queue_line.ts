@@ -23,6 +23,7 @@ import {
   ShardError,
   type StoredEntry,
   type StoredValue,
+  type Watch,
 } from "../../sharding/mod.ts";
 import { submit } from "../access/gate.ts";
 import type { AppContext, AppDatabase } from "../context.ts";
@@ -137,6 +138,8 @@ export class QueueLine {
   /** Start of the names that may still be there: what was ended leaves traces until VACUUM. */
   #start = "0";
   #wholeAtMs = -Infinity;
+  /** The watch of the last wait, and its first result. */
+  #watching: { readonly watch: Watch; readonly next: Promise<unknown> } | undefined;
 
   /** @param prefix That of the items, with its slash. */
   constructor(context: Pick<AppContext, "clock" | "database">, prefix: string) {
@@ -169,7 +172,7 @@ export class QueueLine {
     while (this.#takers.length > 0) {
       this.#call = Promise.withResolvers();
       const asking = [...this.#takers];
-      const look = await this.#lookNow();
+      const look = await this.#lookUnlessStale();
       if (look.items.length > 0) {
         await this.#give(look);
         continue;
@@ -177,10 +180,26 @@ export class QueueLine {
       for (const taker of asking) if (!taker.isPatient) this.leave(taker);
       if (this.#takers.length > 0) await this.#news(look);
     }
+    this.#closeWatch();
     this.#isServing = false;
   }
 
+  /** Keeps the last watch open during the read, so that a read which hangs does not delay its failure. */
+  async #lookUnlessStale(): Promise<Look> {
+    const looking = this.#lookNow();
+    const watched = this.#watching?.next.then(() => looking) ?? looking;
+    const look = await Promise.race([looking, watched]);
+    this.#closeWatch();
+    return look;
+  }
+
+  #closeWatch(): void {
+    this.#watching?.watch.close();
+    this.#watching = undefined;
+  }
+
   #refuseAll(error: unknown): void {
+    this.#closeWatch();
     this.#isServing = false;
     for (const taker of this.#takers.splice(0)) taker.reject(error);
   }
@@ -308,11 +327,11 @@ export class QueueLine {
     });
     const dueMs = Math.max((nextDue - database.versionNow) / 1_000 + 1, dueMsMin);
     const timer = clock.setTimer(Math.min(dueMs, wholeMs), this.#call.resolve);
+    this.#watching = { watch, next: watch.next() };
     try {
-      await Promise.race([this.#call.promise, watch.next()]);
+      await Promise.race([this.#call.promise, this.#watching.next]);
     } finally {
       timer.cancel();
-      watch.close();
     }
   }
 }

@@ -68,7 +68,8 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       const hasState = initial && lastId === undefined;
       // The state is a read: without a leader it may be old.
       if (hasState) await database.fresh({ deadlineMs: exchange.deadlineMs });
-      await reachStart(exchange, from);
+      else await confirmCurrent(exchange, range);
+      await reachStart(exchange, { from, range });
       exchange.admitStream("watches");
       // Counted before it is open, or many could be admitted to one place.
       const onEnd = exchange.countStream("watches");
@@ -90,6 +91,20 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
   })];
 }
 
+/**
+ * Refuses a watch on a partitioned node, so that the client tries another. A read of one key also works on a
+ * full disk and while unrelated shards are down.
+ */
+async function confirmCurrent(exchange: Exchange, { start }: KeyRange): Promise<void> {
+  const { context: { database }, deadlineMs } = exchange;
+  try {
+    await database.get(start || "\0", { deadlineMs });
+  } catch (error) {
+    // The watch does not need that value.
+    if (!(error instanceof ShardError) || error.code !== "storage_failed") throw error;
+  }
+}
+
 /** Holds the state with which a watch begins. */
 async function openState(
   exchange: Exchange,
@@ -106,12 +121,17 @@ async function openState(
  * Waits until the version after which the watch begins can be read. On a node that was quiet for long,
  * the newest version is old: a client whose stream is cut would be told that it is vacuumed.
  */
-async function reachStart(exchange: Exchange, from: number | undefined): Promise<void> {
+async function reachStart(
+  exchange: Exchange,
+  { from, range }: { readonly from: number | undefined; readonly range: KeyRange },
+): Promise<void> {
   const { context: { database }, deadlineMs } = exchange;
   try {
     // A new watch begins after everything that the client was told, by a follower, too.
     if (from === undefined) await database.fresh({ deadlineMs });
-    await database.reach(from ?? database.versionNow, { deadlineMs });
+    // A resumed watch needs only its own shards.
+    const scope = from === undefined ? {} : { range };
+    await database.reach(from ?? database.versionNow, { deadlineMs, ...scope });
   } catch (error) {
     // A new watch can begin at the newest version there is, for example on a full disk.
     const isBearable = from === undefined && error instanceof ShardError &&

@@ -26,6 +26,7 @@ import type { ReadGate } from "../shard/read_gate.ts";
 import type { Replica } from "../shard/replica.ts";
 import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";
 import type { WatchOptions } from "../shard/watch/queue.ts";
+import type { ProbedShard, WatchScope } from "../shard/watch/staleness_monitor.ts";
 import { ChangeFeed } from "./change_feed.ts";
 import { MergedGate } from "./merged_gate.ts";
 import { MergedLeader } from "./merged_leader.ts";
@@ -69,6 +70,7 @@ export class Router {
   #routed: readonly unknown[] = [];
   readonly #feed: ChangeFeed;
   #replicas: readonly Replica[];
+  #probed: { readonly map: ShardMap; readonly gates: readonly ProbedShard[] } | undefined;
   #open: { readonly gate: MergedGate; readonly leader: MergedLeader } | undefined;
 
   constructor(config: RouterConfig) {
@@ -108,6 +110,7 @@ export class Router {
       },
       clock,
       options: watchOptions,
+      probes: { shardsOf: (scope) => this.#watchedShards(scope), onFatal: config.onFatal },
       onLive: () => {
         if (isShared()) feed.wake();
       },
@@ -186,12 +189,21 @@ export class Router {
         shards.map((one) => ({ leader: one, group: one, local: one.local })),
       );
       this.#routed = routed;
+      this.#probed = { map, gates: shards };
     }
     if (!wasPlaced) {
       this.replica.use(new ShardMap(1, map.rule), [placed.holds]);
       this.watches.missed(position + 1);
     }
     placed.neighbours.tell();
+  }
+
+  #watchedShards({ range, isImpatient }: WatchScope): readonly ProbedShard[] {
+    if (this.#probed === undefined) return [];
+    const { map, gates } = this.#probed;
+    // The change feed waits for all shards. An impatient watch falls back to reading its own.
+    const only = this.#isPlaced || isImpatient === true ? map.onlyShardOf(range) : undefined;
+    return only === undefined ? gates : [gates[only]];
   }
 
   #closedOver(range: KeyRange): number {
@@ -216,6 +228,7 @@ export class Router {
     const gate = new MergedGate({ map, gates, replica: this.replica, oracle, clock });
     const leader = new MergedLeader(map, shards.map((shard) => shard.leader));
     this.#open = { gate, leader };
+    this.#probed = { map, gates };
     if (!this.#replicas[0].isShared) return;
     this.transactions.use(map, shards.map((local) => ({ ...local, local })));
   }

@@ -16,6 +16,8 @@
  *
  * Once shards are placed, no entries come here. All watches lag then, and their pieces are **pulled** from other nodes.
  *
+ * A watch fails with `no_leader` if the node cannot confirm that it is current (`staleness_monitor.ts`).
+ *
  * Live watches with queued events share one hold on the oldest of these events, so that each of them
  * can start to lag. A timer moves this hold, not each event.
  *
@@ -54,6 +56,7 @@ import {
   WatchQueue,
   type WatchReset,
 } from "./queue.ts";
+import { StalenessMonitor, type StalenessMonitorConfig } from "./staleness_monitor.ts";
 
 /** Keys that may have expired between two entries, at most, for which live watches stay live. */
 const expiryCountMax = 512;
@@ -88,6 +91,8 @@ export interface WatchHubConfig {
   };
   readonly clock: Clock;
   readonly options?: Partial<WatchOptions>;
+  /** Enables the detection of stale watches. */
+  readonly probes?: Pick<StalenessMonitorConfig, "shardsOf" | "onFatal">;
   /** Called when a watch begins to wait for entries. */
   onLive?(): void;
   /** Returns who reads in place of the tree; undefined while that has all keys. */
@@ -120,6 +125,7 @@ export class WatchHub {
   readonly #config: WatchHubConfig;
   readonly #options: WatchOptions;
   readonly #catchUp: CatchUp;
+  readonly #staleness: StalenessMonitor | undefined;
   readonly #home: WatchHome;
   readonly #watches = new Set<WatchQueue>();
   readonly #live = new WatchIndex<WatchQueue>();
@@ -141,6 +147,12 @@ export class WatchHub {
     this.#options = watchOptions(config.options);
     const { store, replica, clock } = config;
     this.#catchUp = new CatchUp({ store, replica, clock, options: this.#options });
+    this.#staleness = config.probes && new StalenessMonitor({
+      ...config.probes,
+      clock,
+      watches: () => this.#watches.values().map(({ request }) => request),
+      onStale: () => this.#failStale(),
+    });
     this.#appliedVersion = replica.lastVersion;
     this.#home = {
       options: this.#options,
@@ -164,7 +176,7 @@ export class WatchHub {
   /**
    * Opens a watch. If its start is no longer kept, it delivers a reset and ends.
    *
-   * @throws {ShardError} `overloaded`, `version_to_come`, `stopped`.
+   * @throws {ShardError} `overloaded`, `no_leader`, `version_to_come`, `stopped`.
    */
   watch(request: WatchRequest): Watch {
     const { replica } = this.#config;
@@ -175,6 +187,7 @@ export class WatchHub {
     if (this.#watches.size >= this.#options.watchCountMax) {
       throw new ShardError("overloaded", "Cannot watch: too many watches are open");
     }
+    if (this.#staleness?.isStale(request)) throw staleError();
     if (from > closedVersion) {
       throw new ShardError(
         "version_to_come",
@@ -188,6 +201,7 @@ export class WatchHub {
     if (state === "live") this.#addLive(watch);
     else this.#protect(watch);
     this.#scheduleReview(Math.min(reviewMsMax, watch.progressMs));
+    this.#staleness?.start();
     return watch;
   }
 
@@ -266,12 +280,20 @@ export class WatchHub {
   /** Ends all watches. Resolves once no read of the tree is running. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#staleness?.stop();
     for (const watch of [...this.#watches]) watch.close();
     this.#reviewTimer?.cancel();
     this.#reviewTimer = undefined;
     this.#sharedHold?.release();
     this.#sharedHold = undefined;
     await this.#catchUp.settled();
+  }
+
+  #failStale(): void {
+    const error = staleError();
+    for (const watch of [...this.#watches]) {
+      if (this.#staleness?.isStale(watch.request)) watch.fail(error);
+    }
   }
 
   #closedOver(range: KeyRange): number {
@@ -522,6 +544,12 @@ const noChanges: readonly AppliedChange[] = [];
 /** Sorts changes by version. What expires at the version of a commit comes before its changes. */
 function inOrder(changes: AppliedChange[]): AppliedChange[] {
   return changes.sort((left, right) => left.version - right.version);
+}
+
+function staleError(): ShardError {
+  const message =
+    "Cannot watch: this node cannot confirm that its data is current; try another node";
+  return new ShardError("no_leader", message);
 }
 
 function isVacuumed(error: unknown): boolean {

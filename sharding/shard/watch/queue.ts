@@ -62,6 +62,8 @@ export class WatchQueue implements Watch {
   #sizeBytes = 0;
   #consumer: PromiseWithResolvers<WatchBatch | undefined> | undefined;
   #reset: WatchReset | undefined;
+  /** A failure that the consumer has not received yet. */
+  #failure: unknown;
 
   constructor(
     home: WatchHome,
@@ -104,6 +106,9 @@ export class WatchQueue implements Watch {
   next(): Promise<WatchBatch | undefined> {
     invariant(this.#consumer === undefined, "A watch is asked one thing at a time");
     if (this.state === "ended") {
+      const failure = this.#failure;
+      this.#failure = undefined;
+      if (failure !== undefined) return Promise.reject(failure);
       const reset = this.#reset;
       this.#reset = undefined;
       return Promise.resolve(reset);
@@ -179,12 +184,13 @@ export class WatchQueue implements Watch {
     else this.resolve(reset);
   }
 
-  /** Ends the watch and rejects the waiting consumer. */
+  /** Ends the watch and rejects the consumer's pending or next call. */
   fail(error: unknown): void {
     const consumer = this.#consumer;
     this.#consumer = undefined;
     this.end(undefined);
-    consumer?.reject(error);
+    if (consumer === undefined) this.#failure = error;
+    else consumer.reject(error);
   }
 
   /** Answers the waiting consumer. */

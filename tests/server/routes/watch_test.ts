@@ -206,3 +206,12 @@ Deno.test("a watch whose first state cannot be held is closed", async () => {
   await problem(await h.send("GET", "/v1/watch?initial"), 410, "version_vacuumed");
   equal(closedCount, 1);
 });
+
+Deno.test("a partitioned node refuses new and resumed watches", async () => {
+  const h = harness();
+  const from = await put(h, "a", "1");
+  h.database.get = () => Promise.reject(new ShardError("no_leader", "Cannot answer"));
+  for (const query of ["", `?from=${from}`]) {
+    await problem(await h.send("GET", `/v1/watch${query}`), 503, "no_leader");
+  }
+});

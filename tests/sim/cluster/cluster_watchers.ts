@@ -76,8 +76,8 @@ function open(
   try {
     return node?.database.watch({ ...wanted, withPrevious: false, progressMs: 500 });
   } catch (error) {
-    // A follower may not have come as far as another node had told of.
-    const codes = ["stopped", "overloaded", "version_to_come"];
+    // A follower may not have come as far as another node had told of, or be partitioned.
+    const codes = ["stopped", "overloaded", "version_to_come", "no_leader"];
     if (!(error instanceof ShardError && codes.includes(error.code))) {
       stage.notes.wrongs.push(`A watch is refused: ${error}`);
     }
