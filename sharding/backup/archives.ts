@@ -151,8 +151,8 @@ export class Archives implements ArchiveAdmin {
   ): Promise<number> {
     const { shipping } = this.#workOn(target);
     const { clock, gate } = this.#config;
-    const present = await gate.version({ deadlineMs });
-    const wanted = Math.max(version ?? 0, present, shipping.configurationVersion);
+    const data = Math.max(version ?? 0, await gate.version({ deadlineMs }));
+    const wanted = Math.max(data, shipping.configurationVersion);
     const late = Promise.withResolvers<never>();
     const timer = clock.setTimer(Math.max(0, deadlineMs - clock.monotonicMs()), () => {
       const message = `Cannot tell in time: ${target} has not got all yet`;

@@ -322,7 +322,7 @@ export class LogShipping {
   async #watch(): Promise<void> {
     const { work: { clock, replica }, lastWindow } = this.#config;
     this.#phase = "watching";
-    this.#pending ??= new PendingShipping({
+    const pending = this.#pending ??= new PendingShipping({
       work: this.#config.work,
       position: this.#state.position,
       everyMs: this.#config.archive.everyMs,
@@ -344,6 +344,7 @@ export class LogShipping {
         if (isLate || piece.to > startVersion) await this.#endAsClone();
       }
     }
+    if (await this.#store.call(() => pending.hasEarlierClone())) await this.#endAsClone();
   }
 
   /** Compares until the archive has what the cluster has, or surely something else. */

@@ -10,6 +10,7 @@
 import {
   ArchiveError,
   changesWithin,
+  listPendingLogs,
   type ObjectStore,
   type Piece,
   piecesIn,
@@ -26,7 +27,7 @@ import { type LogPart, readLog } from "./log_reader.ts";
 
 /** Dependencies of {@linkcode PendingShipping}. */
 export interface PendingShippingConfig {
-  readonly work: ComparedWork & Pick<ArchiveWork, "folder" | "random" | "logger">;
+  readonly work: ComparedWork & Pick<ArchiveWork, "folder" | "random" | "logger" | "present">;
   /** The committed archive position. */
   readonly position: number;
   readonly everyMs: number;
@@ -37,6 +38,10 @@ export interface PendingShippingConfig {
 }
 
 const retryMs = 500;
+/** An idle cluster writes a piece this often, so that a clone can tell it from one that has stopped. */
+const heartbeatMs = 15_000;
+/** The previous archiver of the same cluster may go on for this long. */
+const overlapMicrosMax = 10_000_000;
 
 /** Runs from its construction until `stop`. */
 export class PendingShipping {
@@ -49,6 +54,9 @@ export class PendingShipping {
   /** The end of the last piece that may be in the store. */
   #attempted = 0;
   #base = 0;
+  #start = Infinity;
+  #name = "";
+  #writtenAtMs = -Infinity;
   #covered = 0;
   #hasDiverged = false;
 
@@ -68,6 +76,18 @@ export class PendingShipping {
   async stop(): Promise<void> {
     this.#stopping.abort(new ShardError("stopped", "Cannot write the pending log: it is closed"));
     await this.#running;
+  }
+
+  /**
+   * Tells whether a clone that started first writes a pending log too. Of two clones that start together, neither
+   * sees the other in the timeline.
+   *
+   * @throws {ArchiveError}
+   */
+  async hasEarlierClone(): Promise<boolean> {
+    const { store, folder } = this.#config.work;
+    return (await listPendingLogs(store, folder.slice(0, -1)))
+      .some(({ name, end }) => name < this.#name && end > this.#start + overlapMicrosMax);
   }
 
   /** Shortens a part for the timeline to the end of a pending piece. Readers then see that the two logs agree. */
@@ -116,9 +136,11 @@ export class PendingShipping {
     const found = await compareLog({ ...work, store, reach }, { pieces, from });
     this.#hasDiverged = typeof found !== "number";
     this.#base = typeof found === "number" ? found : from;
-    const start = await this.#closed(this.#base);
+    const present = await unlessAborted(this.#stopping.signal, work.present);
+    this.#start = Math.max(present, work.replica.versionNow);
     const id = work.random.bytes(4).toHex();
-    return `${work.folder}pending/${versionName(start)}-${versionName(this.#base)}-${id}/`;
+    this.#name = `${versionName(this.#start)}-${versionName(this.#base)}-${id}`;
+    return `${work.folder}pending/${this.#name}/`;
   }
 
   /** Writes the next piece, if one is due. Returns true if more is waiting. */
@@ -126,18 +148,21 @@ export class PendingShipping {
     const { work, configuration, encode } = this.#config;
     await configuration.writeRevocations(this.#store);
     const after = this.#ends.at(-1) ?? this.#base;
-    const through = await this.#closed(configuration.has(after, Infinity) ? after : undefined);
+    const isDue = configuration.has(after, Infinity) ||
+      work.clock.monotonicMs() - this.#writtenAtMs >= heartbeatMs;
+    const through = await this.#closed(isDue ? after : undefined);
     if (through <= after) return false;
     const part = await readLog({ ...work, owner: work.target }, { after, through });
     if (part === undefined || part.through === after) return false;
     const span = { from: after, to: part.through };
-    if (part.writes.length > 0 || part.changes !== undefined || configuration.has(after, span.to)) {
+    if (part.writes.length > 0 || part.changes !== undefined || isDue) {
       // Its checksums are those of a piece of the timeline, which is how readers see it.
       const bytes = await encode({ ...span, folder: work.folder, job: undefined }, part);
       await configuration.write(this.#store, { ...span, folder });
       this.#attempted = span.to;
       await this.#store.put(`${folder}${versionName(span.to)}-${versionName(after)}.sst`, bytes);
       this.#ends.push(span.to);
+      this.#writtenAtMs = work.clock.monotonicMs();
     }
     this.#covered = span.to;
     return span.to < through;

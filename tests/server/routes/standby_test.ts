@@ -45,6 +45,7 @@ Deno.test("getStandby shows the archive, and the time whose data clients see", a
     delay: "1h",
     until: null,
     ended: null,
+    notRestored: [],
     waiting: null,
   });
   const none = withStandby({ here: undefined, view: () => Promise.resolve(undefined) });

@@ -55,6 +55,14 @@ Deno.test("PendingShipping keeps the writes of two clones apart", async () => {
   const { ambiguous } = await selectPendingLogs(store);
   const found = ambiguous.map((log) => new TestStore(withPendingLog(store, log)).writes(past));
   deepEqual((await Promise.all(found)).sort(), written);
+  // Neither has a piece in the timeline when the other one decides.
+  const blocked = Promise.withResolvers<void>();
+  store.beforePut = (name) => name.startsWith(`${past}/log/`) ? blocked.promise : undefined;
+  for (let count = 0; count < 16; count++) for (const clone of clones) await clone.run(5_000);
+  blocked.resolve();
+  for (const clone of clones) await clone.run(2_000);
+  deepEqual(clones.map((clone) => clone.state().began.reason), ["new", "cloned"]);
+  deepEqual(await store.writes(past), written[0]);
 });
 
 Deno.test(

@@ -3,6 +3,7 @@ import { checkFolderIndexes } from "../../../sharding/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
+import { place, unplacedCluster } from "../router/placed_cluster.ts";
 import { jsonEntry } from "../shard/query/lanes.ts";
 import { dataDirectory, TestNode, tinyOptions } from "../test_node.ts";
 import { filesOf } from "./folder_files.ts";
@@ -60,4 +61,29 @@ Deno.test("checkFolderIndexes() reads the folder of every member that was killed
       { shardCount: 2, keyCount: 40, entryCount: 40, faultCount: 0, faults: [] },
     );
   }
+});
+
+Deno.test("Node.checkIndexes() does not fail if a shard leaves the node meanwhile", async () => {
+  await using cluster = await unplacedCluster();
+  for (const [n, key] of keys.slice(0, 6).entries()) {
+    await run(cluster, { kind: "put", key, value: jsonEntry(key, { n }) });
+  }
+  const declaration = { action: "create_index", prefix: "", fields: "n", isUnique: true } as const;
+  await run(cluster, { kind: "declare", declaration });
+  await cluster.run(2_000);
+  const { node, clock, scheduler } = cluster.member("a");
+  // The check is suspended at its first pause, until both shards are closed here.
+  const moved = Promise.withResolvers<void>();
+  const resume = clock.yield;
+  clock.yield = () => {
+    clock.yield = resume;
+    return moved.promise;
+  };
+  const checking = node.checkIndexes();
+  await cluster.until(() => clock.yield === resume);
+  await place(cluster, ["b", "c"]);
+  await cluster.run(10_000);
+  moved.resolve();
+  const { shardCount, faults } = await scheduler.until(checking);
+  deepEqual([shardCount, faults], [0, []]);
 });
