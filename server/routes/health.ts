@@ -108,14 +108,14 @@ async function answerReady(exchange: Exchange): Promise<Response> {
     // A router only hears of the meta group.
     const leaders = role === "router" ? [metaLeader] : shards.map(({ leader }) => leader);
     return leaders.includes(undefined)
-      ? exchange.problem("no_leader", `Not ready: the data has no leader${voters(cluster)}`)
+      ? exchange.problem("no_leader", `Not ready: the data has no leader${causes(cluster)}`)
       : answerYes(exchange);
   }
   try {
     await database.get(probeKey, { deadlineMs });
   } catch (error) {
     if (!(error instanceof ShardError)) throw error;
-    return exchange.problem("no_leader", `Not ready: ${error.message}${voters(cluster)}`);
+    return exchange.problem("no_leader", `Not ready: ${error.message}${causes(cluster)}`);
   }
   return answerYes(exchange);
 }
@@ -128,13 +128,14 @@ async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
       "Not ready: the node does not know the cluster's members yet",
     );
   }
-  const { damage, shortage, absence } = await machineState(exchange.context);
+  const { damage, shortage, absence, slowSyncMs } = await machineState(exchange.context);
   const { clockProblem } = exchange.context.cluster;
   const warnings = [
     lack,
     absence && `A data thread takes no part: ${absence}`,
     damage && `Data is damaged: ${damage}`,
     shortage && `The disk is full: ${shortage}`,
+    slowSyncMs && slowSyncs(slowSyncMs),
     clockProblem,
   ].filter((text) => text);
   const warning = warnings.length === 0 ? undefined : warnings.join("; ");
@@ -143,4 +144,14 @@ async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
 
 function voters({ leaderless }: Pick<ClusterAdmin, "leaderless">): string {
   return leaderless === undefined ? "" : `; ${leaderless}`;
+}
+
+/** Returns the known causes of a failed probe, to be appended to its message. */
+function causes(cluster: Pick<ClusterAdmin, "leaderless" | "slowSyncMs">): string {
+  const { slowSyncMs } = cluster;
+  return voters(cluster) + (slowSyncMs === undefined ? "" : `; ${slowSyncs(slowSyncMs)}`);
+}
+
+function slowSyncs(syncMs: number): string {
+  return `Disk syncs are slow (${syncMs} ms), which delays writes and elections`;
 }

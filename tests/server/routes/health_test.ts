@@ -32,6 +32,16 @@ Deno.test("a node with a wrong clock is ready, and says so", async () => {
   equal(await response.text(), '{"ready":true,"warning":"the clock is wrong"}');
 });
 
+Deno.test("readiness names slow disk syncs, as a warning or as a cause", async () => {
+  const h = harness();
+  h.cluster.slowSyncMs = 700;
+  const warning = "Disk syncs are slow (700 ms), which delays writes and elections";
+  deepEqual(await (await h.send("GET", "/readyz")).json(), { ready: true, warning });
+  h.database.failure = new ShardError("no_leader", "Cannot read");
+  const body = await problem(await h.send("GET", "/readyz"), 503, "no_leader");
+  equal(body.detail, `Not ready: Cannot read; ${warning}`);
+});
+
 Deno.test("a node that stops is live and not ready", async () => {
   const h = harness();
   h.closing.abort();
