@@ -20,7 +20,7 @@ import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, readLines } from "./cli_io.ts";
 import { readImportLine } from "./import_line.ts";
-import { prefixText, queryOf } from "./key_argument.ts";
+import { keyBehind, prefixText, queryOf } from "./key_argument.ts";
 import { grouped, printJson, printTable, Progress, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, diskOf, type KeyOptions, type ServerVerbOptions } from "./verb_options.ts";
@@ -28,6 +28,8 @@ import { clientOf, diskOf, type KeyOptions, type ServerVerbOptions } from "./ver
 /** Options of a restore into the running cluster. */
 export interface PrefixOptions extends KeyOptions, ServerVerbOptions {
   readonly prefix?: string;
+  /** Only the key that equals `prefix`. */
+  readonly isExactKey?: boolean;
   readonly keyBase64?: boolean;
   readonly intoPrefix?: string;
   readonly diff?: boolean;
@@ -134,7 +136,7 @@ async function writeDifferences(
     readonly folder: string;
   },
 ): Promise<Record<ChangeKind, number>> {
-  const { keyBase64 } = options;
+  const { keyBase64, isExactKey = false } = options;
   const prefix = prefixText(options.prefix, keyBase64);
   const target = options.intoPrefix === undefined
     ? prefix
@@ -151,9 +153,11 @@ async function writeDifferences(
       progress.update(done.readBytes, done.totalBytes),
   };
   const lines = async function* () {
-    const then = archivedKeys(reading, { to: moment.version, prefix });
+    const then = archivedKeys(reading, { to: moment.version, prefix, isExactKey });
+    const start = latin1Bytes(target);
+    const range = isExactKey ? { start, end: keyBehind(start) } : { prefix: start };
     const moved = { prefix, target, to: moment.version, renews: options.renewTtl === true };
-    for await (const difference of differences(then, () => currentEntries(client, target), moved)) {
+    for await (const difference of differences(then, () => currentEntries(client, range), moved)) {
       counts[difference.kind]++;
       yield `${JSON.stringify(difference)}\n`;
     }
@@ -228,12 +232,12 @@ function compared(
   return { kind, then, now, value, expiresAt };
 }
 
-/** Yields the keys of the running cluster with a prefix, all at one version. */
+/** Yields the keys of the running cluster in a range, all at one version. */
 async function* currentEntries(
   client: ServerCalls,
-  prefix: string,
+  range: Partial<Record<"prefix" | "start" | "end", Uint8Array>>,
 ): AsyncGenerator<CurrentEntry, void, undefined> {
-  const query = queryOf({ prefix: latin1Bytes(prefix), exact: "true" });
+  const query = queryOf({ ...range, exact: "true" });
   for await (const line of client.lines(`/v1/kv${query}`)) {
     const { versionstamp, expiresAt } = JSON.parse(line) as {
       readonly versionstamp: string;

@@ -57,6 +57,7 @@ export function addRestore(program: Command, io: CliIo): void {
       wholeNumber(1, 64),
     )
     .option("-p, --prefix <prefix>", "only keys with this prefix", once("--prefix"))
+    .option("-k, --key <key>", "only this key", once("--key"))
     .option("--key-base64", "the key or the prefixes are given as base64")
     .option("--into-prefix <prefix>", "in the running cluster: the keys begin with this instead")
     .option("--diff", "in the running cluster: only show what would change")

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { parseVersionstamp, timeText } from "../../../server/wire/times.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
+import { keySizeBytesMax } from "../../../storage/mod.ts";
 import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
 import { type RunVerb, withNode, withStub } from "./harness.ts";
 
@@ -189,4 +190,27 @@ Deno.test("restore --prefix does without its label on a node that knows none", a
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
+});
+
+Deno.test("restore --key restores one key, and none that merely begins with it", async () => {
+  await withNode(async (run, _server, folder) => {
+    const archive = new HandArchive({ disk: new DenoDisk(), directory: folder });
+    await archive.full([write("u/1", start, "old"), write("u/10", start, "old")], start);
+    for (const key of ["u/10", "u/11"]) await run(["put", key, "new"]);
+    const from = ["restore", "--from", `file://${folder}/archive`, "--to", "latest"];
+    const restore = (...more: string[]) => run([...from, "--key", "u/1", ...more]);
+    equal(JSON.parse((await restore("--dry-run", "-o", "json")).stdout).keyCount, 1);
+    equal(
+      JSON.parse((await restore("--data-dir", `${folder}/one`, "-o", "json")).stdout).entryCount,
+      1,
+    );
+    match((await restore("--data-dir", `${folder}/my $r`)).stdout, /--data-dir '.*\/my \$r'\n$/);
+    for (const flag of ["--prefix", "--into-prefix", "--key", "--to", "--target"]) {
+      equal((await restore(flag, "other")).exitCode, 2, flag);
+    }
+    await restore("--delete-new");
+    deepEqual(await valuesOf(run), ["u/1 old", "u/10 new", "u/11 new"]);
+    const longest = await run([...from, "--key", "k".repeat(keySizeBytesMax)]);
+    equal(longest.exitCode, 0, longest.stderr);
+  });
 });
