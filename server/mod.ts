@@ -285,6 +285,8 @@ class NodeServer implements Server {
         reserve: this.#reserve,
         directory: config.word("dataDir"),
         handle: (request, info) => this.#answer(request, info),
+        isOutOfMemory: () =>
+          this.#assembly?.requests.admission.memory.mustDropConnections() === true,
         logger: () => this.#assembly?.logger,
       });
     } catch (error) {

@@ -294,8 +294,8 @@ export class AdmissionController {
 
   #fits({ flow, lane, isUpload }: Slot, nowMs: number): boolean {
     if (!this.memory.allows(nowMs)) return false;
-    const { window, isHeavy, bufferedBytes, work } = flow;
-    const limit = isHeavy && this.memory.isUnderPressure ? windowMin : window.limit;
+    const { window, bufferedBytes, work } = flow;
+    const limit = this.memory.isUnderPressure ? windowMin : window.limit;
     if (isUpload) {
       // Behind a full window, one more window of bodies is enough. Others might be read only to be shed.
       const isFull = work.size > 0 || window.cost >= limit;

@@ -30,7 +30,6 @@ import { tokenEnded } from "../access/caller.ts";
 import { operationCountOf } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
-import type { BodyReader } from "../middleware/body.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
@@ -42,7 +41,6 @@ import { forwardedHeader, type PassedRequests } from "./passed_requests.ts";
 /** Dependencies of a {@linkcode Proxy}. */
 export interface ProxyConfig {
   readonly context: AppContext;
-  readonly bodies: BodyReader;
   readonly requests: PassedRequests;
 }
 
@@ -185,9 +183,9 @@ export class Proxy {
       exchange.deadlineMs = Math.min(exchange.deadlineMs + waitMs, endMs);
     }
     const { request, deadlineMs } = exchange;
-    const { bodies, context: { clock, closing } } = this.#config;
+    const { clock, closing } = this.#config.context;
     const isRead = request.method === "GET" || exchange.isHead;
-    const body = isRead || request.body === null ? null : await bodies.read(exchange, limits);
+    const body = isRead || request.body === null ? null : await exchange.readBody(limits);
     if (body !== null && exchange.hasRate) {
       const parsed = () => exchange.messageOf(body).value;
       exchange.countOperations(operationCountOf(operation, body, parsed));

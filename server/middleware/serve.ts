@@ -125,7 +125,7 @@ export class RequestServer implements ExchangeHost {
       timeouts: this.timeouts,
       answer: (request) => this.answer(request),
     });
-    this.proxy = new Proxy({ context, bodies: this.bodies, requests });
+    this.proxy = new Proxy({ context, requests });
     this.#forwarder = this.proxy.isNeeded ? this.proxy : undefined;
     this.#guard = new PageGuard(config.advertisedHost, config.pageOrigin);
   }
@@ -263,7 +263,7 @@ export class RequestServer implements ExchangeHost {
       ...counts,
       queuedCount,
       queueDelayMs: Math.round(queueDelayMs),
-      ...memory.status(),
+      ...memory.status(this.context.clock.monotonicMs()),
     };
   }
 

@@ -47,7 +47,8 @@ function run({ setup, ends, address }: FrontStart): void {
   port.handle("descriptors", (has: boolean) => hasDescriptors = has);
   port.handle("listen", async (tls: ListenerTls) => {
     const reserve = { fill: () => hasDescriptors, release: () => false };
-    const options = { ...address, tls, reserve, directory: "", isShared: true };
+    const isOutOfMemory = (): boolean => front.server.admission.memory.mustDropConnections();
+    const options = { ...address, tls, reserve, isOutOfMemory, directory: "", isShared: true };
     const handle = keepEventSources(front.handle);
     listener = front.ready
       .then(() => new ApiListener({ ...options, handle, logger: () => logger }));
