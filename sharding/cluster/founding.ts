@@ -39,6 +39,7 @@ import {
 } from "../../consensus/mod.ts";
 import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
 import { packBody, unpackBody } from "../shard/group_calls.ts";
+import { threadsDirectory } from "./data_folder.ts";
 import {
   dropClaim,
   type NodeIdentity,
@@ -60,7 +61,6 @@ import type { Member, MemberIntroduction } from "./member.ts";
 import { isPlaceOf } from "./meta_state.ts";
 import { membersIn } from "./returning_node.ts";
 import { layoutFrom, layoutText, plainLayout, type ShardLayout } from "./shard_layout.ts";
-import { threadsIn } from "./thread_folders.ts";
 
 /** A founder in the list that all founders share. */
 export interface Founder {
@@ -271,7 +271,7 @@ async function askJoin(
     const question: JoinQuestion = {
       ...who,
       protocolVersion: protocolVersionMax,
-      ...threadsIn({ disk, dataDirectory: directory }).length > 0 && { hasThreads: true },
+      ...disk.exists(threadsDirectory(directory)) && { hasThreads: true },
     };
     return unpackBody(await channel.ask(address, "join", packBody(question), { deadlineMs }));
   } catch (error) {

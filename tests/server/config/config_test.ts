@@ -1,4 +1,4 @@
-import { equal, match, ok, throws } from "node:assert/strict";
+import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
 import {
   ConfigError,
   type ConfigSources,
@@ -86,8 +86,10 @@ for (const field of configFields.filter(({ bounds }) => bounds !== undefined)) {
   });
 }
 
-Deno.test("readConfig() knows no certificates of clients", () => {
-  match(refusal({ flags: { tlsClientCa: "ca.pem" } }).message, /there is no such field$/);
+Deno.test("readConfig() accepts the deprecated TLS settings, and an empty ANKYLO_TLS_CA", () => {
+  const environment = (name: string) => name === "ANKYLO_TLS_CA" ? "" : undefined;
+  const config = readConfig({ flags: { tlsClientCa: "ca.pem" }, environment });
+  deepEqual([config.text("tlsClientCa"), config.text("tlsCa")], ["ca.pem", undefined]);
 });
 
 Deno.test("readConfig() refuses a field that nobody knows, by name and file", () => {
