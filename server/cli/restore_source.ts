@@ -7,7 +7,7 @@ import { type ObjectStore, selectPendingLogs, withPendingLog } from "../../shard
 import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { localTimeText } from "./moment_argument.ts";
+import { localTimeText, readMoment } from "./moment_argument.ts";
 
 /** A resolved recovery target. */
 export interface RestoreSource {
@@ -37,7 +37,10 @@ export async function findRestoreSource(
   const store = selected.reduce(withPendingLog, archive.store);
   const only = options.pendingLog === undefined ? past : selected.at(0)?.past ?? past;
   const moment = await findMoment({ ...archive, store, past: only }, options.to);
-  if (options.to === "latest" && ambiguous.some(({ end }) => end > moment.version)) {
+  if (
+    readMoment(options.to, Date.now()).kind === "latest" &&
+    ambiguous.some(({ end }) => end > moment.version)
+  ) {
     const message = "Cannot tell which history is the latest: choose a --pending-log from above, " +
       `or --pending-log none to stop at ${localTimeText(moment.version)}`;
     throw new CliError("not_covered", message);

@@ -76,8 +76,9 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     ...source("verify"),
     name: "the checksum of a backup's table is not compared",
-    find: "if (found === wanted) return request",
-    replace: "if (found !== undefined) return request",
+    file: "storage/backup/fetched_piece.ts",
+    find: "if (found !== wanted) {",
+    replace: "if (found === undefined) {",
   },
   {
     ...source("verify"),
@@ -190,8 +191,8 @@ export const archiveBugs: readonly PlantedBug[] = [
   {
     name: "a restore guesses between two living clusters",
     file: "server/cli/archive_moment.ts",
-    find: "living.length < 2",
-    replace: "living.length < 3",
+    find: "distinct.length < 2",
+    replace: "distinct.length < 3",
     tests: ["tests/server/cli/archive_moment_test.ts"],
   },
 ];

@@ -150,6 +150,15 @@ Deno.test("verifyArchive() finds a table that was damaged before its checksum wa
   const manifest = decodeManifest(path, await contentOf(archive, path));
   const [table] = manifest.tables;
   const bytes = await contentOf(archive, backup + table.name);
+  await archive.store.put(
+    path,
+    encodeManifest(path, { ...manifest, tables: [{ ...table, crc32: 1 }] }),
+  );
+  equal(
+    (await verifyArchive(archive)).problems.length,
+    1,
+    "sound blocks do not excuse a wrong checksum",
+  );
   bytes[3] ^= 1;
   await archive.store.put(backup + table.name, bytes);
   const tables = [{ ...table, crc32: crc32(bytes) }];
