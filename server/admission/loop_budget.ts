@@ -9,8 +9,10 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 
-/** Time for arriving requests in one iteration, and again for queued ones. */
+/** Time for queued requests in one iteration. */
 export const budgetMs = 5;
+/** The same for arriving ones. It outlasts a garbage collection, since queueing has its own cost. */
+export const arrivalBudgetMs = 15;
 
 /** Paces the start of requests. */
 export class LoopBudget {
@@ -32,7 +34,7 @@ export class LoopBudget {
   allows(nowMs: number): boolean {
     // A marker for each request would cost a tenth of a get.
     if (nowMs - this.#markedAtMs < budgetMs) return true;
-    if (this.#isMarked) return false;
+    if (this.#isMarked) return nowMs - this.#markedAtMs < arrivalBudgetMs;
     this.#isMarked = true;
     this.#markedAtMs = nowMs;
     this.#clock.defer(() => this.#isMarked = false);

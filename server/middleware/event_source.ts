@@ -19,8 +19,8 @@ const lastingCodes: readonly string[] = ["overloaded", "standby", "removed"];
 /** Returns a handler that turns temporary errors into a request to reconnect, for an `EventSource` only. */
 export function keepEventSources(handle: Handler): Handler {
   return (request, connection) => {
-    const isEventSource = request.url.includes(watchPath) && request.method === "GET" &&
-      splitUrl(request.url).path === watchPath && request.headers.get("accept") === eventStream;
+    const isEventSource = splitUrl(request.url).path === watchPath && request.method === "GET" &&
+      request.headers.get("accept") === eventStream;
     if (!isEventSource) return handle(request, connection);
     const isReconnect = request.headers.has("last-event-id");
     return withRetry(handle(request, connection), isReconnect);

@@ -68,6 +68,8 @@ export function identityOf(
   exchange: Pick<Exchange, "header" | "caller">,
   parts: () => RememberedParts,
 ): RequestIdentity | undefined {
+  // Most requests have none, and need no generator.
+  if (exchange.header("idempotency-key") === null) return undefined;
   return finishSteps(identityInSteps(exchange, parts));
 }
 

@@ -27,7 +27,7 @@ import { moment, ruleBroken, ttl, unreadable } from "../wire/fields.ts";
 import { checkKey, keyDetails } from "../wire/keys.ts";
 import { freshnessQuery, waitQuery } from "../wire/parameters.ts";
 import { deleted, written } from "../wire/schemas.ts";
-import { timeText, versionstampText } from "../wire/times.ts";
+import { httpDate, timeText, versionstampText } from "../wire/times.ts";
 import { percentDecode } from "../wire/url.ts";
 import { identityOf, runCommand } from "./commands.ts";
 import { whenNewer } from "./key_wait.ts";
@@ -266,22 +266,14 @@ export function answerWritten(exchange: Exchange, version: number): Response {
   return response;
 }
 
-let lastModifiedSecond = -1;
-let lastModifiedText = "";
-
 /** Appends the headers that tell a client which version it has, and until when. */
 function withValidators(response: Response, { version, expiresAt }: StoredValue): Response {
   const { headers } = response;
   headers.append("etag", entityTag(version));
-  const second = Math.floor(version / 1_000_000);
-  if (second !== lastModifiedSecond) {
-    lastModifiedSecond = second;
-    lastModifiedText = new Date(second * 1_000).toUTCString();
-  }
-  headers.append("last-modified", lastModifiedText);
+  headers.append("last-modified", httpDate(Math.floor(version / 1_000_000)));
   if (expiresAt !== undefined) {
     // Rounded up: the value must not be gone before the client expects it.
-    headers.append("expires", new Date(Math.ceil(expiresAt / 1_000_000) * 1_000).toUTCString());
+    headers.append("expires", httpDate(Math.ceil(expiresAt / 1_000_000)));
     headers.append("ankylo-expires-at", timeText(expiresAt));
   }
   return response;

@@ -50,6 +50,20 @@ export function quotedVersionstamp(version: number): string {
   return cachedText = String.fromCharCode(...quotedCodes);
 }
 
+const dateCacheSize = 1_024;
+const cachedSeconds = new Float64Array(dateCacheSize).fill(NaN);
+const cachedDates = new Array<string>(dateCacheSize).fill("");
+
+/** Returns a time as an HTTP date. It is cached: formatting one takes longer than reading a key. */
+export function httpDate(seconds: number): string {
+  const at = seconds & (dateCacheSize - 1);
+  if (cachedSeconds[at] !== seconds) {
+    cachedSeconds[at] = seconds;
+    cachedDates[at] = new Date(seconds * 1_000).toUTCString();
+  }
+  return cachedDates[at];
+}
+
 /** Returns the version of a versionstamp; `undefined` for any other text. */
 export function parseVersionstamp(text: string): number | undefined {
   if (!versionstampPattern.test(text)) return undefined;

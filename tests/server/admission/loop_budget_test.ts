@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { budgetMs, LoopBudget } from "../../../server/admission/loop_budget.ts";
+import { arrivalBudgetMs, budgetMs, LoopBudget } from "../../../server/admission/loop_budget.ts";
 import { ManualClock } from "../manual_clock.ts";
 
 function loop() {
@@ -12,7 +12,7 @@ function loop() {
 Deno.test("LoopBudget stops arrivals until the next iteration", () => {
   const { clock, iterate } = loop();
   const budget = new LoopBudget(clock, () => false);
-  deepEqual([0, budgetMs - 1, budgetMs, 100].map((ms) => budget.allows(ms)), [
+  deepEqual([0, arrivalBudgetMs - 1, arrivalBudgetMs, 100].map((ms) => budget.allows(ms)), [
     true,
     true,
     false,

@@ -4,6 +4,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import {
   durationText,
+  httpDate,
   oldestDetails,
   parseConditionVersion,
   parseDurationMs,
@@ -149,4 +150,10 @@ Deno.test("durationText() has the largest unit without a rest, and is read back"
     equal(parseDurationMs(text), ms);
   }
   equal(durationText(1.6), "2ms");
+});
+
+Deno.test("httpDate() keeps apart times that share a place in its cache", () => {
+  for (const seconds of [0, 1_024, 0, 2 ** 32, 1_790_000_000]) {
+    equal(httpDate(seconds), new Date(seconds * 1_000).toUTCString());
+  }
 });
