@@ -7,6 +7,7 @@
  *    has what the others have.
  * 3. **Judgement**: what clients were told fits one order of real time, nothing acknowledged is lost, and
  *    replicas and logs are the same.
+ * 4. **Forced recovery**, with several shards: see `forced_recovery.ts`.
  *
  * @module
  */
@@ -39,6 +40,7 @@ import { liveEarlier } from "./earlier_life.ts";
 import { runExpiringKeys } from "./expiring_keys.ts";
 import type { ClusterNemesis } from "./faults/fault.ts";
 import { rotUnread } from "./faults/rot_faults.ts";
+import { ForcedRecovery } from "./forced_recovery.ts";
 import { runHeldVersions } from "./held_versions.ts";
 import { listPrefix, runListClient } from "./list_clients.ts";
 import { withRarities } from "./rarities.ts";
@@ -106,6 +108,9 @@ const mendedMsMax = 30_000;
 
 /** Within which time all indexes are whole, and compared with their keys. */
 const builtMsMax = 60_000;
+
+/** Time limit for a forced recovery, with its preparation and its checks. */
+const recoveredMsMax = 300_000;
 
 /** Within which time all is archived, and some of it restored. */
 const archivedMsMax = 300_000;
@@ -229,6 +234,12 @@ export async function simulateCluster(
   const movedCount = movedCountOf(judge);
   deepEqual(notes.wrongs, []);
   ok(notes.outcomes.has("committed"), "No client has written anything");
+  if ((judge.node?.cluster.shardMap.count ?? 1) > 1 && kind.quietMsMax < Infinity) {
+    // If every third proposal is refused, few declarations get through all shards.
+    rareWays[Symbol.dispose]();
+    await scheduler.until(new ForcedRecovery(nemesis).run(), recoveredMsMax);
+    deepEqual(notes.wrongs, []);
+  }
   for (const member of nemesis.members) member.kill();
   over.abort();
   return {
