@@ -83,8 +83,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a queue takes the version of an idle database for the time",
     file: "server/routes/queue_line.ts",
-    find: "await this.#lookNow()",
-    replace: "await this.#look()",
+    find: "looking = this.#lookNow()",
+    replace: "looking = this.#look()",
     tests: line,
   },
   {

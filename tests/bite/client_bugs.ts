@@ -52,9 +52,9 @@ export const clientBugs: readonly PlantedBug[] = [
   {
     name: "the client's write takes another token for its next try",
     file: "client/connection.ts",
-    find: "let pauseMsMin = 0;",
+    find: "this.closing.signal.throwIfAborted();",
     replace:
-      'let pauseMsMin = 0; if (typeof token === "function" && tryCount) headers.authorization = `Bearer ${token()}`;',
+      'this.closing.signal.throwIfAborted(); if (typeof token === "function" && tryCount) headers.authorization = `Bearer ${token()}`;',
     tests: ["tests/client/connection_test.ts"],
   },
   {

@@ -2,6 +2,7 @@ import { deepEqual, equal, match, ok, rejects, throws } from "node:assert/strict
 import { X509Certificate } from "node:crypto";
 import { type Logger, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { createServer, readConfig } from "../../server/mod.ts";
+import { Fronts } from "../../server/threads/fronts.ts";
 import { Port } from "../../server/threads/port.ts";
 import { type Certificates, certificates, hasOpenssl } from "../certificates.ts";
 import { until } from "../cluster/cluster_life.ts";
@@ -384,5 +385,23 @@ Deno.test(
     await node.server.start();
     const put = await fetch(`${node.server.url}/v1/kv/a`, { method: "PUT", body: "1" });
     match(await put.text(), /versionstamp/);
+  },
+);
+
+Deno.test(
+  "an HTTP worker does not report ready before all listeners serve",
+  withWorkers,
+  async () => {
+    await using node = await unstarted();
+    const readiness = async () =>
+      (await fetch(`${node.server.url}/readyz`, { method: "HEAD" })).status;
+    const statuses: number[] = [];
+    const { start } = Fronts.prototype;
+    Fronts.prototype.start = async function (config) {
+      await start.call(this, config);
+      statuses.push(await readiness());
+    };
+    await node.server.start().finally(() => Fronts.prototype.start = start);
+    deepEqual([...statuses, await readiness()], [503, 200]);
   },
 );

@@ -288,3 +288,22 @@ Deno.test("a read that waits has its time on another node too, and takes no plac
   }
   deepEqual(timesMs.map((timeMs) => Math.ceil(timeMs / 1_000)), [32, 32, 2]);
 });
+
+Deno.test("a long poll moves on from a stopping node, but reports a node that was stale", async () => {
+  for (const [code, status] of [["stopping", 200], ["no_leader", 503]] as const) {
+    await using given: Forwarding = await Forwarding.open(async (_sent, count) => {
+      if (count > 1) return ok();
+      await given.clock.sleep(9_000);
+      return Response.json({ code }, { status: 503 });
+    });
+    equal((await given.app.request("/v1/kv/a?wait=5m")).status, status);
+  }
+});
+
+Deno.test("a long poll fails long before its deadline if no data node is reachable", async () => {
+  await using given = await Forwarding.open(() => ok());
+  given.cluster.shown = [memberView("node1", { role: "router" })];
+  const response = await given.app.request("/v1/kv/a?wait=5m");
+  equal(response.status, 503);
+  match((await response.json()).detail, /^Cannot wait: no node has current data/);
+});

@@ -86,3 +86,13 @@ Deno.test("GET /v1/series counts each read and write, also those of a batch", as
   const hour = await (await h.send("GET", "/v1/series?window=1h")).json();
   deepEqual([hour.stepMs, hour.columns.putP99Ms.length], [15_000, 240]);
 });
+
+Deno.test("until a node knows its members it is not ready, and GET /v1/overview waits", async () => {
+  const h = harness();
+  const { shown } = h.cluster;
+  h.cluster.shown = [];
+  equal((await h.send("GET", "/readyz")).status, 503);
+  h.clock.sleep = () => Promise.resolve(void (h.cluster.shown = shown));
+  equal((await (await h.send("GET", "/v1/overview")).json()).nodes.length, 1);
+  equal((await h.send("GET", "/readyz")).status, 200);
+});

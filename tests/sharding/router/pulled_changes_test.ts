@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ShardError } from "../../../sharding/errors.ts";
 import { PulledChanges } from "../../../sharding/router/pulled_changes.ts";
 import type { Watch, WatchEvent } from "../../../sharding/shard/database.ts";
@@ -144,7 +144,7 @@ Deno.test("A watch is reset if VACUUM has passed it while its node was away, and
   const { hub, scheduler } = cluster.world;
   const old = await setAll(cluster, "0");
   const [first] = keysIn(cluster, 0);
-  const stale = await watchAt(cluster, "a", { from: old });
+  const ended = await watchAt(cluster, "a", { from: old });
   // The others forget the holds of a node that is away for over a minute.
   hub.isolate("a");
   for (const waitMs of [61_000, 1_500, 1_500]) {
@@ -153,6 +153,8 @@ Deno.test("A watch is reset if VACUUM has passed it while its node was away, and
   }
   hub.heal();
   await cluster.run(3_000);
+  await rejects(ended.next(), { code: "no_leader" });
+  const stale = await watchAt(cluster, "a", { from: ended.version });
   const sound = [await watchAt(cluster, "a"), await watchAt(cluster, "a")];
   const version = await commit(cluster, putText(first, "2"));
   const batches = await scheduler.until(Promise.all([stale, ...sound].map((one) => one.next())));
@@ -202,9 +204,9 @@ Deno.test("A watch of one key goes on while another watch waits for a shard that
   const second = await watchAt(cluster, "a", { range: { start: other, end: `${other}\0` } });
   cluster.kill("c");
   await cluster.run(3_000);
-  void (async () => {
+  const ended = rejects(async () => {
     while (await second.next());
-  })();
+  }, { code: "no_leader" });
   for (let count = 0; count < 5; count++) {
     const version = await commit(cluster, putText(key, "1"));
     await cluster.run(300);
@@ -215,4 +217,5 @@ Deno.test("A watch of one key goes on while another watch waits for a shard that
     ok(clock.monotonicMs() - startMs < 1_000);
     await cluster.run(2_000);
   }
+  await ended;
 });
