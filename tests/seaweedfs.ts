@@ -4,6 +4,7 @@
  * @module
  */
 import { rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { AwsClient } from "aws4fetch";
 import { until } from "./cluster/cluster_life.ts";
 import { freePorts } from "./free_ports.ts";
@@ -47,7 +48,7 @@ export async function startSeaweed(folder: string, bucket: string): Promise<Seaw
     await process.ended;
     // No flag moves these.
     for (const [index, part] of parts.entries()) {
-      rmSync(`/tmp/seaweedfs-${part}-grpc-${ports[index + 4]}.sock`, { force: true });
+      rmSync(`${tmpdir()}/seaweedfs-${part}-grpc-${ports[index + 4]}.sock`, { force: true });
     }
   };
   const endpoint = `http://127.0.0.1:${ports[0]}`;

@@ -31,7 +31,7 @@ export function featureWorkloads(
   features: Features,
 ): ((stage: ChaosStage, step: Step) => Promise<void>)[] {
   const workloads: Workload[] = [
-    ...[writeUser, writeUser, queryUsers, usePartition, enqueue, dequeue],
+    ...[writeUser, writeUser, queryUsers, usePartition, putQueueItem, takeQueueItem],
     ...[writeWithTtl, writeLinked, useTokens, readStandby],
   ];
   return workloads.map((workload) => (stage, step) => workload(stage, step, features));
@@ -78,11 +78,11 @@ async function usePartition(stage: ChaosStage, step: Step, features: Features): 
   for (const key of keys) features.expected.set(key, isPresent);
 }
 
-async function enqueue(stage: ChaosStage, step: Step, { queued }: Features): Promise<void> {
+async function putQueueItem(stage: ChaosStage, step: Step, { queued }: Features): Promise<void> {
   if (await send(stage, `POST queue/${queueName}`, nameOf(step))) queued.add(nameOf(step));
 }
 
-async function dequeue(stage: ChaosStage, _step: Step, features: Features): Promise<void> {
+async function takeQueueItem(stage: ChaosStage, _step: Step, features: Features): Promise<void> {
   const startMs = performance.now();
   const item = await send<{ id: string; value: string }>(
     stage,
