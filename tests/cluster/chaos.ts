@@ -132,7 +132,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosReport> {
       for (step of drawFaults(nemesis, options.only)) {
         const span = { fault: step, startMs: nowMs() };
         await strike(nemesis, step).finally(() => faults.push({ ...span, endMs: nowMs() }));
-        if (nowMs() >= options.durationMs) break;
+        if (nowMs() - faults[0].startMs >= options.durationMs) break;
       }
     } catch (error) {
       notes.wrongs.push(["service", `${step}: ${String(error)}`]);

@@ -98,7 +98,7 @@ async function main(): Promise<number> {
       },
     });
     runs.push(run);
-    leftMs -= run.durationMs;
+    leftMs -= run.durationMs - (run.faults.at(0)?.startMs ?? 0);
     failure = failureText(run);
     for (const line of run.progress ?? []) print(line);
     print(failure || `seed ${seed}, ${run.nodeCount} nodes, ${run.faults.length} faults: all held`);
