@@ -27,12 +27,12 @@ export interface UnstorageDriver {
 /**
  * Returns a driver whose keys stand behind a prefix: `createStorage({ driver: unstorageDriver(db) })`.
  *
- * @param options.onError Called when a watch may have missed changes or has ended. Logs to the console by default.
+ * @param options.onError Called when a watch may have missed changes or has ended. Emits a warning by default.
  */
 export function unstorageDriver(
   db: Client,
   prefix = "unstorage/",
-  { onError = logError }: { readonly onError?: (error: unknown) => void } = {},
+  { onError = warn }: { readonly onError?: (error: unknown) => void } = {},
 ): UnstorageDriver {
   const get = async (key: string) => await db.get(prefix + key) ?? null;
   const set = async (key: string, value: unknown, { ttl }: Writing = {}) => {
@@ -105,7 +105,13 @@ async function followKeys(db: Client, listener: KeyListener): Promise<void> {
   }
 }
 
-function logError(error: unknown): void {
-  // deno-lint-ignore no-console
-  console.error("Ankylo: the unstorage watch may have missed changes:", error);
+/** Uses the warning channel of Node, Deno and Bun, or the error log of a browser. Neither ends the program. */
+function warn(error: unknown): void {
+  const message = `Ankylo: the unstorage watch may have missed changes: ${error}`;
+  const host = globalThis as {
+    process?: { emitWarning?(message: string): void };
+    reportError?(error: Error): void;
+  };
+  if (host.process?.emitWarning) host.process.emitWarning(message);
+  else host.reportError?.(new Error(message, { cause: error }));
 }
