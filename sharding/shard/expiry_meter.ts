@@ -40,6 +40,8 @@ export interface ExpiryBacklog {
 }
 
 const stepKeyCount = 512;
+/** Checking a key reads its value. This many bytes count as one more key. */
+const bytesPerKey = 512;
 const pauseMs = 10;
 const backlogCountMax = 10_000;
 /** Beyond it, consecutive entries count as one. */
@@ -126,13 +128,21 @@ export class ExpiryMeter {
     const { engine, shardCount, replica: { lastVersion: version, horizons } } = this.#config;
     const drops = dropsOf(horizons);
     const end = expiryTreeKey(version + 1, "");
+    let left = stepKeyCount / shardCount;
+    const metered: Pick<ReadStore, "entry"> = {
+      entry(key, at) {
+        const found = engine.entry(key, at);
+        if (found !== undefined) left -= (found.valueEnd - found.valueStart) / bytesPerKey;
+        return found;
+      },
+    };
     const cursor = engine.cursor({ start: this.#position, end, version });
     try {
-      for (let left = stepKeyCount / shardCount; cursor.isValid; cursor.next(), left--) {
+      for (; cursor.isValid; cursor.next(), left--) {
         this.#position = cursor.key;
         if (left <= 0) return this.#schedule();
         const { due, key } = parseExpiryKey(cursor.key);
-        if (hasExpired(engine, key, due, drops)) this.#count(due);
+        if (hasExpired(metered, key, due, drops)) this.#count(due);
       }
     } finally {
       cursor.close();

@@ -1,9 +1,18 @@
-import { deepEqual, equal } from "node:assert/strict";
-import { openMembers, type SimMember, simWorld } from "../cluster/sim_members.ts";
+import { deepEqual, equal, ok } from "node:assert/strict";
+import { openMembers, SimMember, simWorld } from "../cluster/sim_members.ts";
 import { transaction } from "../entry_building.ts";
 
-async function putExpiring(member: SimMember, prefix: string, count: number): Promise<void> {
-  const value = { bytes: new Uint8Array(1), contentType: "text/plain", ttlMicros: 1_000_000 };
+async function putExpiring(
+  member: SimMember,
+  prefix: string,
+  count: number,
+  sizeBytes = 1,
+): Promise<void> {
+  const value = {
+    bytes: new Uint8Array(sizeBytes),
+    contentType: "text/plain",
+    ttlMicros: 1_000_000,
+  };
   const mutations = Array.from(
     { length: count },
     (_, at) => ({ op: "set", key: prefix + at, value }) as const,
@@ -41,5 +50,23 @@ Deno.test("ExpiryMeter reports lag and backlog while nothing can commit", async 
     [commands?.expired_key, time.expiryBacklogCount, Math.round(time.expiryLagMs / 1_000)],
     [0, 7, 2],
   );
+  a.kill();
+});
+
+Deno.test("ExpiryMeter reads only a few large values in one step", async () => {
+  const world = simWorld();
+  const a = await world.scheduler.until(
+    SimMember.open(world, "a", undefined, { segmentSizeBytes: 1_048_576 }),
+  );
+  await putExpiring(a, "k", 12, 65_536);
+  await world.scheduler.run(900);
+  let counted = 0;
+  for (let at = 0; at < 200 && counted < 12; at++) {
+    await world.scheduler.run(5);
+    const count = a.node.statistics().commands?.expired_key ?? 0;
+    ok(count - counted <= 4, `${count - counted} values in one step`);
+    counted = count;
+  }
+  equal(counted, 12);
   a.kill();
 });
