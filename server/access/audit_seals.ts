@@ -75,10 +75,25 @@ export function trailPath({ directory }: TrailPlace, firstLine: number): string 
 
 /** Returns the first lines of all files, in order. */
 export function trailFiles({ disk, directory }: TrailPlace): number[] {
-  const names = (disk.exists(directory) ? disk.list(directory) : [])
-    .filter(({ isDirectory, isSpecial }) => !isDirectory && isSpecial !== true)
-    .map(({ name }) => name);
-  return names.filter((name) => /^\d{16}\.jsonl$/.test(name)).map((name) => parseInt(name));
+  return (disk.exists(directory) ? disk.list(directory) : [])
+    .filter(({ name, isDirectory }) => !isDirectory && /^\d{16}\.jsonl$/.test(name))
+    .filter(({ name, isSpecial, isSymlink }) =>
+      isSymlink === true ? isTrailFile(disk, `${directory}/${name}`) : isSpecial !== true
+    )
+    .map(({ name }) => parseInt(name));
+}
+
+/** Tells whether a symbolic link leads to an audit file: an operator may have moved that to another disk. */
+function isTrailFile(disk: Disk, path: string): boolean {
+  try {
+    using opened = new DisposableStack();
+    const head = new Uint8Array(64);
+    opened.adopt(disk.open(path, "read"), (file) => file.close()).readSync(head, 0);
+    return /^\{"time":"[^"]{24}","(?:event|token)":/.test(decoder.decode(head));
+  } catch (error) {
+    if (error instanceof DiskError) return false;
+    throw error;
+  }
 }
 
 /** Reads a file. @returns `undefined` if it is gone. */

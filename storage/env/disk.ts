@@ -72,6 +72,7 @@ export interface DiskEntry {
   readonly isDirectory: boolean;
   /** Set for a symbolic link, a pipe, a socket or a device. Ankylo creates none of these. */
   readonly isSpecial?: boolean;
+  readonly isSymlink?: boolean;
 }
 
 /** A file system. */

@@ -65,8 +65,10 @@ export class DenoDisk implements Disk {
     }
     // A third of the time that `node:fs` takes: a folder of an archive may have ten thousand files.
     return attempt(`list ${directory}`, () => [...Deno.readDirSync(directory)])
-      .map(({ name, isDirectory, isFile }) =>
-        isDirectory || isFile ? { name, isDirectory } : { name, isDirectory, isSpecial: true }
+      .map(({ name, isDirectory, isFile, isSymlink }) =>
+        isDirectory || isFile
+          ? { name, isDirectory }
+          : { name, isDirectory, isSpecial: true, isSymlink }
       )
       .sort((left, right) => left.name < right.name ? -1 : left.name > right.name ? 1 : 0);
   }

@@ -37,7 +37,6 @@ const tree = readTree(new URL("../../", import.meta.url));
  */
 const twinReasons: ReadonlyMap<string, string> = new Map([
   ["server/access/audit_keeper.ts", "tests/server/access/audit_test.ts"],
-  ["server/access/audit_seals.ts", "tests/server/access/audit_test.ts"],
   ["server/access/audit_subject.ts", "tests/server/access/audit_test.ts"],
   ["server/access/audit_trail.ts", "tests/server/access/audit_test.ts"],
   ["server/access/caller.ts", "tests/server/access/authenticator_test.ts"],
