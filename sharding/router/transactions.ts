@@ -183,6 +183,9 @@ const orphanMs = 200;
 const noFingerprint = new Uint8Array(identitySizeBytes);
 const noTouch: Footprint = { reads: noKeys, writes: noKeys };
 
+/** Largest command that is planned and sent in one turn of the event loop. */
+const smallSizeBytesMax = 262_144;
+
 /** Runs transactions over several shards, and looks after their locks. */
 export class Transactions implements AcrossShards {
   readonly #config: TransactionsConfig;
@@ -256,7 +259,11 @@ export class Transactions implements AcrossShards {
     { deadlineMs, notes = [] }: Parameters<AcrossShards["run"]>[1],
   ): Promise<CommandResult> {
     const { clock, random } = this.#config;
+    // Encoding, cutting and sending each copy the whole command.
+    const isLarge = command.length > smallSizeBytesMax;
+    if (isLarge) await clock.yield();
     let plan = this.#plan(command, { outlastsExpiry: false });
+    if (isLarge) await clock.yield();
     const claims = new ClaimPlan();
     // The home shard cannot see old values in other shards. Those shards tell their own notes.
     claims.amend(notes.filter((note) => {

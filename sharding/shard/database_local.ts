@@ -59,7 +59,7 @@ import type { Leader, OrderedCommand, ProbedReplica } from "./leader.ts";
 import { type ConflictPage, type ConflictQuestion, readConflicts } from "./link/conflicts.ts";
 import { linksOf, linksSince, mayHaveRecord } from "./link/settings.ts";
 import { documentOf, valueForm } from "./query/fields.ts";
-import { type Rank, rankOf } from "./query/ranking.ts";
+import { type Rank, rankInSteps } from "./query/ranking.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
 import { type QueryStep, type StepResult, walkStep } from "./query/step.ts";
 import { walkRange } from "./range_walk.ts";
@@ -655,7 +655,7 @@ export class LocalDatabase implements Database {
     if (afterKey === undefined) return undefined;
     const { value } = await this.get(afterKey, { at, deadlineMs });
     const document = value && documentOf(value.bytes, valueForm(value.contentType));
-    return rankOf(query.order, afterKey, document);
+    return await runSteps(rankInSteps(query.order, afterKey, document), this.#clock);
   }
 
   #walkStep(step: QueryStep, deadlineMs: number): Promise<StepResult> {

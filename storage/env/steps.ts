@@ -60,13 +60,11 @@ export function runSteps<Result>(
   steps: Steps<Result>,
   clock: Pick<Clock, "monotonicMs" | "yield">,
 ): Result | Promise<Result> {
-  for (let endMs: number | undefined;;) {
+  const endMs = clock.monotonicMs() + sliceMsMax;
+  for (;;) {
     const step = steps.next();
     if (step.done) return step.value;
-    // Most work has a single step, and never reads the clock.
-    const nowMs = clock.monotonicMs();
-    endMs ??= nowMs + sliceMsMax;
-    if (nowMs >= endMs || buggify("apply_interrupted")) return runRest(steps, clock);
+    if (clock.monotonicMs() >= endMs || buggify("apply_interrupted")) return runRest(steps, clock);
   }
 }
 

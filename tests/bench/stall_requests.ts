@@ -65,7 +65,7 @@ export const stallRequests: readonly StallRequest[] = [
     mutations: sets("indexed/", 6_000, (at) => ({ tags: times(8, (tag) => at * 8 + tag) })),
   })),
   { name: "range delete of those keys", method: "DELETE", path: "/v1/kv?prefix=indexed/" },
-  index("prefix=unique/&fields=id&unique=true"),
+  { ...index("prefix=unique/&fields=id"), body: () => '{"unique":true}' },
   post("transaction of 10,000 keys under a unique index", "/v1/txn", () => ({
     mutations: sets("unique/", 10_000, (id) => ({ id })),
   })),

@@ -24,22 +24,13 @@ async function measure(settings: RunSettings, samples: Samples, shardCount: numb
   await using stack = new AsyncDisposableStack();
   const directory = Deno.makeTempDirSync({ dir: settings.directory });
   stack.defer(() => Deno.removeSync(directory, { recursive: true }));
-  const ports = freePorts(4);
-  const peers = [0, 1].map((at) => `n${at}=127.0.0.1:${ports[2 + at]}`).join(",");
+  // A node listens for peers on the port after that of its API.
+  const ports = [0, 1].map(() => freePorts(2)[0]);
+  const peers = [0, 1].map((at) => `n${at}=127.0.0.1:${ports[at] + 1}`).join(",");
   const nodes = [0, 1].map((at) =>
     stack.use(startNode(settings.sourceDirectory ?? ".", [
-      ...[
-        "--name",
-        `n${at}`,
-        "--data-dir",
-        `${directory}/${at}`,
-        "--listen",
-        `127.0.0.1:${ports[at]}`,
-      ],
-      ...[
-        "--cluster",
-        peers,
-      ],
+      ...["--name", `n${at}`, "--data-dir", `${directory}/${at}`],
+      ...["--listen", `127.0.0.1:${ports[at]}`, "--cluster", peers],
       ...["--shards", `${shardCount}`, "--fronts", "0", "--log-level", "error"],
       // A stall is to be measured, and not to cause an election.
       ...["--election-timeout", "5s"],
@@ -48,7 +39,11 @@ async function measure(settings: RunSettings, samples: Samples, shardCount: numb
   // A linearizable read of all shards waits until the node has applied everything.
   const caughtUp = () =>
     Promise.all([0, 1].map((at) => send(ports[at], { method: "GET", path: "/v1/kv?prefix=none" })));
-  await until("the cluster", () => caughtUp().then(() => true, () => false));
+  await until("the cluster", async () => {
+    // Fails at once if a node has exited.
+    for (const node of nodes) await node.takeStall();
+    return await caughtUp().then(() => true, () => false);
+  });
   for (const request of stallRequests) {
     for (const node of nodes) await node.takeStall();
     await send(ports[0], request);
@@ -87,8 +82,8 @@ async function send(port: number, { method, path, body, headers }: StallRequest)
 function startNode(cwd: string, flags: readonly string[]) {
   const meter = new URL("./stall_meter.ts", import.meta.url).pathname;
   const child = spawn(Deno.execPath(), [
-    ...["run", "-A", "--v8-flags=--max-semi-space-size=8", "--preload", meter],
-    ...["server/main.ts", "serve", ...flags],
+    ...["run", "-A", "--v8-flags=--max-semi-space-size=8", meter],
+    ...["serve", ...flags],
   ], { cwd, stdio: ["pipe", "pipe", "inherit"] });
   const ended = once(child, "exit");
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();

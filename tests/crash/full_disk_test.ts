@@ -1,5 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { statfsSync } from "node:fs";
 import { ServerProcess } from "../server_process.ts";
+import { isLongRun } from "../share.ts";
 import { get, put, Writers } from "./writers.ts";
 
 /** Mounts a file system in memory, or changes the size of one. @returns False if that is not allowed. */
@@ -113,6 +115,68 @@ Deno.test({
       await (await fetch(`${url}/v1/admin/vacuum`, { method: "POST" })).body?.cancel();
       await whenWritten(server, "freed");
       equal(await server.stop(), 0);
+    } finally {
+      await server?.kill();
+      unmount(path);
+    }
+  },
+});
+
+Deno.test({
+  name:
+    "a full disk with shards and data threads keeps headroom, and takes deletes and a restart without it",
+  ignore: !isLongRun || !canMount(),
+  fn: async () => {
+    const path = Deno.makeTempDirSync({ prefix: "ankylo_full_" });
+    ok(mount(path, "size=260m"));
+    let server: ServerProcess | undefined;
+    const call = async (method: string, route: string, body?: object) => {
+      const headers = { "content-type": "application/json" };
+      const response = await fetch(`${server?.url}/v1/${route}`, {
+        method,
+        headers,
+        body: JSON.stringify(body),
+      });
+      await response.body?.cancel();
+      return response.status;
+    };
+    const freeBytes = () => statfsSync(path).bavail * statfsSync(path).bsize;
+    try {
+      const options = {
+        dataDirectory: `${path}/data`,
+        arguments: [
+          "--shards",
+          "4",
+          "--data-threads",
+          "2",
+          "--memtable-size",
+          "4MiB",
+          "--log-segment-size",
+          "32MiB",
+        ],
+      };
+      server = await ServerProcess.start(options);
+      for (let count = 0, refusedCount = 0; refusedCount < 20; count++) {
+        ok(count < 4_000, "the disk is full at some point");
+        refusedCount = await put(server, `k${count}`, "x".repeat(200_000)) === 507
+          ? refusedCount + 1
+          : 0;
+      }
+      ok(freeBytes() > 8_000_000, `${freeBytes()} bytes are left`);
+      // Another program takes the headroom.
+      await server.kill();
+      Deno.writeFileSync(`${path}/other`, new Uint8Array(freeBytes() - 150_000));
+      server = await ServerProcess.start(options);
+      await call("POST", "admin/vacuum", {});
+      const keys = Array.from({ length: 16 }, (_, at) => `k${at}`);
+      for (const key of keys.slice(8)) await untilDone(() => call("DELETE", `kv/${key}`));
+      const mutations = keys.slice(0, 8).map((key) => ({ op: "delete", key }));
+      await untilDone(() => call("POST", "txn", { mutations }));
+      await server.kill();
+      server = await ServerProcess.start(options);
+      await untilDone(() => call("GET", "kv?keys_only=true"));
+      for (const key of keys) equal(await call("GET", `kv/${key}`), 404);
+      equal(await call("GET", "kv/k16"), 200);
     } finally {
       await server?.kill();
       unmount(path);

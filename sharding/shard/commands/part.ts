@@ -152,14 +152,15 @@ export function cutTransaction(
   reader.expectEnd();
   const parts = new Map<number, CommandPart>();
   for (const [shard, { places, ...lists }] of cuts) {
-    const out = new ByteWriter(256);
+    const sizeBytes = lists.mutations.reduce((sum, { length }) => sum + length, 256);
+    const out = new ByteWriter(sizeBytes);
     out.u8(transaction.code);
     out.u32(valueSizeBytesMax);
     for (const list of [lists.checks, lists.mutations, lists.reads]) {
       out.varint(list.length);
       for (const bytes of list) out.bytes(bytes);
     }
-    parts.set(shard, { bytes: out.copy(), places });
+    parts.set(shard, { bytes: out.view(), places });
   }
   return parts;
 }

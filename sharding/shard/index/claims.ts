@@ -39,7 +39,7 @@ import type { CommandResult } from "../command_result.ts";
 import { endOfBuild, isBuiltFor } from "../declarations.ts";
 import { treeKeyOf, withoutStamp } from "../key_codec.ts";
 import { lockCountMax } from "../locks.ts";
-import { type Document, valuesOf } from "../query/fields.ts";
+import { type Document, valuesInSteps } from "../query/fields.ts";
 import type { ReadStore, StoreValue } from "../replica_store.ts";
 import { type Claimant, claimantOf, type ClaimNote, keyOfClaimant } from "./claim_plan.ts";
 import { documentIn, fieldsOf } from "./entries.ts";
@@ -121,7 +121,7 @@ function* heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Docu
   const held = new Map<string, DeclaredIndex>();
   for (const index of indexes.filter((one) => isClaiming(one, key))) {
     // The name must be known before the version of the commit.
-    for (const value of valuesOf(fieldsOf(index)[0], withoutStamp(key), document)) {
+    for (const value of yield* valuesInSteps(fieldsOf(index)[0], withoutStamp(key), document)) {
       if (value !== null) held.set(`${index.version} ${typeof value} ${value}`, index);
       if (meter.isDue()) yield;
     }

@@ -83,7 +83,23 @@ function formOfType(contentType: string): ValueForm {
 
 /** Returns a value as an object with fields; undefined if it is none. */
 export function documentOf(bytes: Uint8Array, form: ValueForm): Document | undefined {
-  const json = form === "json" ? utf8Text(bytes) : form === "v8" ? fieldsOfV8(bytes) : undefined;
+  return parseDocument(jsonOf(bytes, form));
+}
+
+/** As `documentOf`, for a large value. */
+export function* documentInSteps(bytes: Uint8Array, form: ValueForm): Steps<Document | undefined> {
+  const json = jsonOf(bytes, form);
+  yield;
+  const document = parseDocument(json);
+  yield;
+  return document;
+}
+
+function jsonOf(bytes: Uint8Array, form: ValueForm): string | undefined {
+  return form === "json" ? utf8Text(bytes) : form === "v8" ? fieldsOfV8(bytes) : undefined;
+}
+
+function parseDocument(json: string | undefined): Document | undefined {
   if (json === undefined || !objectStart.test(json)) return undefined;
   try {
     return { json, object: JSON.parse(json) };

@@ -28,6 +28,7 @@ import type { ReplicaView } from "../replica_view.ts";
 import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../value.ts";
 import {
   type Document,
+  documentInSteps,
   documentOf,
   type FieldValue,
   valueForm,
@@ -380,7 +381,7 @@ class Examiner {
     const mayMatch = form !== "json" ||
       (yield* this.#filter.mayTakeJsonInSteps(latin1Decode(body, 0, body.length)));
     if (!mayMatch) return false;
-    const document = documentOf(body, form);
+    const document = yield* documentInSteps(body, form);
     if (!(yield* this.#filter.takesValueInSteps(document))) return false;
     const rank = yield* rankInSteps(order, key, document);
     const distinct = new Set<FieldValue>();

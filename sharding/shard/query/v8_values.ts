@@ -42,6 +42,13 @@ const versionMax = 16;
 /** Node 20 reads no later one. */
 const versionWritten = 15;
 const doubleSizeBytes = 8;
+const double = new DataView(new ArrayBuffer(doubleSizeBytes));
+const shortTextLengthMax = 10;
+/** Each character of Latin-1 as it stands in a JSON string. */
+const escapes = Array.from(
+  { length: 256 },
+  (_, code) => JSON.stringify(String.fromCharCode(code)).slice(1, -1),
+);
 /** A longer bigint is absent: its digits would take long. */
 const bigintSizeBytesMax = 64;
 /** Made once: a list may have thousands of values that are no JSON, and an error takes long to make. */
@@ -107,6 +114,10 @@ function readItem(reader: ValueReader, tag: string, depth: number): string {
       return "true";
     case "F":
       return "false";
+    case '"':
+      return readQuoted(reader);
+    case "I":
+      return String(readPlain(reader, tag));
     case "o":
       return readObject(reader, depth + 1);
     case "A":
@@ -188,18 +199,29 @@ function readBigint(reader: ByteReader): string {
 }
 
 function readDouble(reader: ByteReader): number {
-  return Buffer.from(reader.bytes(doubleSizeBytes)).readDoubleLE();
+  for (let at = 0; at < doubleSizeBytes; at++) double.setUint8(at, reader.u8());
+  return double.getFloat64(0, true);
 }
 
 function readObject(reader: ValueReader, depth: number): string {
   reader.objects?.push("{}");
-  const fields: string[] = [];
+  let json = "{";
+  let count = 0;
   for (let tag = readTag(reader); tag !== "{"; tag = readTag(reader)) {
-    const name = JSON.stringify(String(readPlain(reader, tag)));
-    fields.push(`${name}:${readItem(reader, readTag(reader), depth)}`);
+    const name = tag === '"' ? readQuoted(reader) : JSON.stringify(String(readPlain(reader, tag)));
+    json += `${count++ > 0 ? "," : ""}${name}:${readItem(reader, readTag(reader), depth)}`;
   }
-  expect(reader.varint() === fields.length);
-  return `{${fields.join(",")}}`;
+  expect(reader.varint() === count);
+  return `${json}}`;
+}
+
+/** Reads Latin-1 text as JSON. For short text, a loop is several times faster than two calls into the runtime. */
+function readQuoted(reader: ByteReader): string {
+  const length = reader.varint();
+  if (length > shortTextLengthMax) return JSON.stringify(reader.latin1(length));
+  let json = '"';
+  for (let at = 0; at < length; at++) json += escapes[reader.u8()];
+  return `${json}"`;
 }
 
 /** @param hasIndexes Set for an array that may have holes. One that had some once is written so too. */
@@ -247,13 +269,13 @@ function writeItem(out: ByteWriter, value: unknown): void {
   if (typeof value === "string") {
     const isWide = /[\u0100-\uffff]/.test(value);
     out.latin1(isWide ? "c" : '"');
-    out.bytesPrefixed(Buffer.from(value, isWide ? "utf16le" : "latin1"));
+    if (isWide) out.bytesPrefixed(Buffer.from(value, "utf16le"));
+    else out.latin1Prefixed(value);
   } else if (typeof value === "number") {
-    const bytes = Buffer.alloc(doubleSizeBytes);
     // JSON has no -0.
-    bytes.writeDoubleLE(value === 0 ? 0 : value);
+    double.setFloat64(0, value === 0 ? 0 : value, true);
     out.latin1("N");
-    out.bytes(bytes);
+    for (let at = 0; at < doubleSizeBytes; at++) out.u8(double.getUint8(at));
   } else if (Array.isArray(value)) {
     out.latin1("A");
     out.varint(value.length);
@@ -262,9 +284,12 @@ function writeItem(out: ByteWriter, value: unknown): void {
     out.varint(0);
     out.varint(value.length);
   } else if (typeof value === "object" && value !== null) {
-    const fields = Object.entries(value);
+    const fields = Object.keys(value);
     out.latin1("o");
-    for (const field of fields) for (const part of field) writeItem(out, part);
+    for (const name of fields) {
+      writeItem(out, name);
+      writeItem(out, (value as Record<string, unknown>)[name]);
+    }
     out.latin1("{");
     out.varint(fields.length);
   } else {

@@ -1,4 +1,10 @@
-import { equal, ok } from "node:assert/strict";
+import { equal, ok, rejects } from "node:assert/strict";
+import type { Exchange } from "../../../server/middleware/exchange.ts";
+import { clientCheck } from "../../../server/middleware/time_slice.ts";
+import { simulation } from "../../../storage/env/buggify.ts";
+import { putText } from "../../sharding/entry_building.ts";
+import { commit } from "../../sharding/router/placed_cluster.ts";
+import { loneNode } from "../../sharding/shard/query/indexed_cluster.ts";
 import { harness, put } from "../harness.ts";
 import { message } from "../kv_connect/kv_client.ts";
 
@@ -29,3 +35,21 @@ for (const { prefix, method, path, body } of loops) {
     equal(steps.slice(0, 3).join(), "scan,others,scan");
   });
 }
+
+Deno.test("A count and a scan stop at their next pause once the client has disconnected", async () => {
+  await using cluster = await loneNode(1, { segmentSizeBytes: 1_048_576 });
+  await commit(cluster, putText("a", "x".repeat(20_000)));
+  const { node: { database }, scheduler, soon } = cluster.member();
+  const client = new AbortController();
+  const context = { clock: { monotonicMs: () => 1_000 } };
+  const onStep = clientCheck(
+    { request: { signal: client.signal }, startedAtMs: 0, context } as Exchange,
+  );
+  const options = { ...soon, limit: 10, onStep };
+  using _ = { [Symbol.dispose]: () => void delete simulation.takesRareWay };
+  simulation.takesRareWay = (point) => point === "walk_interrupted";
+  equal((await scheduler.until(database.count({}, options))).count, 1);
+  client.abort();
+  await rejects(scheduler.until(database.count({}, options)), { code: "request_timeout" });
+  await rejects(scheduler.until(database.scan({}, options)), { code: "request_timeout" });
+});

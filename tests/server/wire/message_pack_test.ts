@@ -2,7 +2,8 @@
  * @module
  */
 import { deepEqual, throws } from "node:assert/strict";
-import { packMessage, unpackMessage } from "../../../server/wire/message_pack.ts";
+import { packMessage, unpackInSteps, unpackMessage } from "../../../server/wire/message_pack.ts";
+import { finishSteps } from "../../../storage/env/mod.ts";
 import * as fc from "../../fast_check.ts";
 
 Deno.test("unpackMessage() undoes packMessage() for all that JSON can say", () => {
@@ -54,4 +55,16 @@ Deno.test("unpackMessage() answers or refuses any bytes", () => {
     }),
     { numRuns: 3_000 },
   );
+});
+
+Deno.test("unpackInSteps() reads a map with arrays, and refuses one that is cut off or too long", () => {
+  const value = { list: new Array(20).fill({ a: [1] }), empty: [], text: "é" };
+  const bytes = packMessage(value);
+  deepEqual(finishSteps(unpackInSteps(bytes)), value);
+  const cutOff = Array.from(bytes, (_, end) => bytes.subarray(0, end));
+  for (
+    const bad of [...cutOff, Uint8Array.of(...bytes, 0), packMessage(JSON.parse('{"__proto__":1}'))]
+  ) {
+    throws(() => finishSteps(unpackInSteps(bad)), { code: "invalid_request" });
+  }
 });

@@ -1,8 +1,8 @@
-import { deepEqual, equal, throws } from "node:assert/strict";
+import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { withJournaled } from "../../../sharding/shard/catalog_journal.ts";
 import { footprint } from "../../../sharding/shard/command.ts";
 import type { Command } from "../../../sharding/shard/database.ts";
-import { firstKey, probe } from "../../../sharding/shard/footprint.ts";
+import { firstKey, probe, probeInSlices } from "../../../sharding/shard/footprint.ts";
 import type { LinkSettings } from "../../../sharding/shard/link/settings.ts";
 import { emptyCatalog, EntryKind, linkSpaces } from "../../../storage/mod.ts";
 import { AppliedStore } from "../applied_store.ts";
@@ -178,4 +178,20 @@ Deno.test("probe() reads the records and markers that a write of linked keys wil
     applied.run(2 + place, one);
     deepEqual(store.seen.filter((seen) => !probed.includes(seen)), [], one.kind);
   }
+});
+
+Deno.test("probeInSlices() reads all keys of a large command, a few in each slice", async () => {
+  const reads = Array.from({ length: 100 }, (_, at) => `a${at}`);
+  const slices: string[][] = [[]];
+  const store = new ModelStore();
+  store.get = (key) => void slices[0].push(key.slice(1));
+  let nowMs = 0;
+  const clock = {
+    monotonicMs: () => nowMs += 5,
+    yield: () => Promise.resolve(void slices.unshift([])),
+  };
+  const replica = { store, newestVersion: 1, catalog: emptyCatalog };
+  await probeInSlices({ reads, writes: [] }, { replica, clock, request: undefined });
+  deepEqual(new Set(slices.flat()), new Set(reads));
+  ok(slices.every(({ length }) => length < 10));
 });

@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { parseCondition, prefixRange } from "../../../../sharding/mod.ts";
 import { type QueryStep, walkStep } from "../../../../sharding/shard/query/step.ts";
 import { createIndex, putJson } from "../../entry_building.ts";
@@ -43,4 +43,27 @@ Deno.test("walkStep() tells an older node, which knows no plans, of keys only", 
     });
   equal((await take({})).plan?.index?.fields, "n");
   equal((await take(undefined)).reached, "c/b");
+});
+
+Deno.test("walkStep() pauses within one large value, and finds the same as in a small one", async () => {
+  let [nowMs, yieldCount] = [0, 0];
+  const clock = { monotonicMs: () => nowMs += 5, yield: () => Promise.resolve(void yieldCount++) };
+  const a = Array.from({ length: 640 }, (_, at) => ({ b: at % 5, c: 1 }));
+  const field = ["a", "b"];
+  const queries = [
+    ...["a.b=4", "a.b!=4"].map((text) => ({ where: [parseCondition(text)] })),
+    ...[{ order: [{ field, isFalling: true }] }, { group: field }, { select: [field] }],
+  ];
+  for (const query of queries) {
+    const run = (padding: string) =>
+      laneOver([jsonEntry("k", { a, padding })], clock)({
+        ...step,
+        isKeysOnly: true,
+        query: { ...step.query, ...query },
+      });
+    const wanted = await run("");
+    yieldCount = 0;
+    deepEqual(await run("x".repeat(40_000)), wanted);
+    ok(yieldCount >= 10, `${yieldCount} pauses`);
+  }
 });
