@@ -17,6 +17,7 @@ import {
   removeFolder,
   removeFolderSync,
   selectPendingLogs,
+  surveyArchive,
   unrelatedTimelines,
   versionMax,
   versionName,
@@ -109,6 +110,8 @@ type WorkerReport = Pick<StandbyView, "waiting" | "progress">;
 const reportKind = jsonKind<null, WorkerReport>("standby");
 const retryMsMin = 1_000;
 const retryMsMax = 30_000;
+/** A running cluster archives at least once a minute. */
+const idleMicrosMax = 120_000_000;
 const lookMs = 100;
 const proposalMsMax = 5_000;
 /** Version of the peers' protocol from which on a worker renews times to live. */
@@ -479,7 +482,12 @@ export class Standby {
   ): Promise<Pick<FollowRequest, "past" | "until"> | { code: string; reason: string }> {
     const names = past === undefined ? (await pasts(store)).map(({ name }) => name) : [past];
     if (names.length === 0) return notCovered("There is no archive of a cluster yet");
-    if (until === undefined) return { past: names[0] };
+    if (until === undefined) {
+      const [name] = names;
+      if (names.length === 1) return { past: name };
+      const rivals = await rivalTimelines(store, { name, names, until: versionMax });
+      return rivals.length === 0 ? { past: name } : severalTimelines([...rivals, name]);
+    }
     let newest = 0;
     for (const name of names) {
       const plan = await planRoute({ store, folder: `${name}/`, from: 0, to: until });
@@ -487,10 +495,7 @@ export class Standby {
       newest = Math.max(newest, reached);
       if (reached !== until && (until !== versionMax || reached === 0)) continue;
       const rivals = past === undefined ? await rivalTimelines(store, { name, names, until }) : [];
-      if (rivals.length > 0) {
-        const choices = [...rivals, name].join(" or ");
-        return notCovered(`Several timelines could be meant: set "past" to ${choices}`);
-      }
+      if (rivals.length > 0) return severalTimelines([...rivals, name]);
       const { disk, directory } = this.#config;
       const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
       // The pieces and the data lie side by side for a while.
@@ -530,6 +535,13 @@ function notCovered(reason: string): { code: string; reason: string } {
   return { code: "not_covered", reason };
 }
 
+function severalTimelines(names: readonly string[]): { code: string; reason: string } {
+  return notCovered(
+    "Several timelines could be meant: append one to the path of the archive's URL, " +
+      `or set "past" to ${names.join(" or ")}`,
+  );
+}
+
 function refused(code: string, reason: string): AdminOutcome {
   return { isDone: false, code, reason };
 }
@@ -552,7 +564,14 @@ async function rivalTimelines(
     (await planRoute({ store, folder: `${past}/`, from: 0, to: until })).reached;
   const unrelated = isLatest ? await unrelatedTimelines(store, `${name}/`) : [];
   const rivals = new Set(unrelated.map(({ folder }) => folder.slice(0, -1)));
-  const end = isLatest ? await reachedIn(name) : until;
+  const end = isLatest ? await concurrentFrom(store, `${name}/`) : until;
   for (const other of names) if (other !== name && await reachedIn(other) >= end) rivals.add(other);
   return [...rivals];
+}
+
+/** Returns the version that another timeline must reach to count as running beside this one. */
+async function concurrentFrom(store: ObjectStore, folder: string): Promise<number> {
+  const surveyed = await surveyArchive(store, { prefix: folder });
+  const reach = surveyed.find((one) => one.folder === folder)?.reach ?? [];
+  return Math.max(reach.at(0)?.from ?? 1, (reach.at(-1)?.to ?? 0) - idleMicrosMax);
 }

@@ -4,13 +4,13 @@ import { SeededRandom } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../faulty_store.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
-import { SimClock } from "../../sim/sim_clock.ts";
+import { SimClock, wallStartMicros } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
 import { foundersOf, SimMember, simWorld } from "../cluster/sim_members.ts";
 import { putText } from "../entry_building.ts";
 import { target, TestStore } from "./archive_fixture.ts";
-import { HandArchive } from "./hand_archive.ts";
+import { folder, HandArchive } from "./hand_archive.ts";
 import {
   done,
   ended,
@@ -292,10 +292,40 @@ Deno.test("Standby.follow() does not choose between unrelated timelines", async 
   }
   await putPast(pairs.store, { name, beganAt: 2, clusterId: "other", reason: "new" });
   const [member] = await openThree(pairs);
-  for (const until of [versionMax, pairs.position]) {
+  for (const until of [versionMax, pairs.position, undefined]) {
     const outcome = await member.scheduler.until(
       standbyOf(member).follow({ from: url, until }, member.soon),
     );
     match(outcome.isDone ? "" : outcome.reason, /"past" to \S+1 or \S+2$/);
+  }
+});
+
+Deno.test("Standby.follow() takes the timeline that succeeds another, but not a clone beside it", async () => {
+  const [old, newer] = [folder.slice(0, -1), "20261224T000000-00000002"];
+  const start = wallStartMicros - 1_000_000;
+  const cases = [
+    { oldEnd: 5, expected: newer },
+    { oldEnd: 15, expected: "not_covered" },
+    { oldEnd: 15, until: versionMax, expected: "not_covered" },
+    { oldEnd: 25, expected: "not_covered" },
+    { oldEnd: 15, past: old, expected: old },
+  ];
+  for (const { oldEnd, until, past, expected } of cases) {
+    const archive = new HandArchive();
+    const { store } = archive;
+    for (const [name, from, to] of [[old, 1, oldEnd], [newer, 10, 20]] as const) {
+      await putPast(store, { name, beganAt: start + from, clusterId: "c", reason: "new" });
+      await archive.full([], start + from, { past: `${name}/` });
+      await archive.log([], start + from, start + to, `${name}/`);
+    }
+    const world = simWorld();
+    const standby = { openArchive: () => Promise.resolve({ store, past }) };
+    const member = await world.scheduler.until(
+      SimMember.open(world, "a", undefined, { founders: foundersOf(["a"]), standby }),
+    );
+    const outcome = await world.scheduler.until(
+      standbyOf(member).follow({ from: url, until }, member.soon),
+    );
+    equal(outcome.isDone ? standbyOf(member).here?.past : outcome.code, expected);
   }
 });
