@@ -131,14 +131,23 @@ export async function runArchiveTask(
     }
     case "check": {
       const checked = await checkStore({ store, clock });
-      await probeRestore({
-        store: await withSelectedLogs(store),
-        clock,
-        scratch: tools.scratch(),
-        past: past ?? tools.past,
-      });
-      return { ...checked };
+      return { ...checked, remarks: [...checked.remarks, ...await probeContents(tools, past)] };
     }
+  }
+}
+
+/** Samples what a restore reads, and returns warnings. Only the cluster itself must have the keys. */
+async function probeContents(tools: TaskTools, past = tools.past): Promise<readonly string[]> {
+  try {
+    const store = await withSelectedLogs(tools.store);
+    await probeRestore({ store, clock: tools.clock, scratch: tools.scratch(), past });
+    return [];
+  } catch (error) {
+    const lacksKey = error instanceof Error && "code" in error && error.code === "key_missing";
+    if (!lacksKey || tools.past !== undefined) throw error;
+    return [
+      `Its contents were not read: give --encryption-key-file or --key-file. ${error.message}`,
+    ];
   }
 }
 

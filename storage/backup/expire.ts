@@ -106,6 +106,7 @@ export async function dropPast(
     .filter(({ name }) => !name.startsWith(`${past}/kept/`));
   if (objects.length === 0) throw refuse("there is no such one");
   const newest = objects.map(({ name }) => parsePieceName(name)?.piece.to ?? 0)
+    .concat((await listPendingLogs(store, past)).map(({ start, end }) => Math.max(start, end)))
     .reduce((newest, to) => Math.max(newest, to));
   if (!past.includes("/kept/") && newest > clock.wallMicros() - liveMicros) {
     throw refuse("a cluster has written into it in the last ten minutes");

@@ -20,7 +20,7 @@ export async function probeRestore(
   request: FetchOptions & { readonly past?: string },
 ): Promise<void> {
   const { store, past } = request;
-  const timeline = (await surveyArchive(store))
+  const timeline = (await surveyArchive(store, { prefix: past && `${past}/` }))
     .findLast(({ folder }) => past === undefined || folder === `${past}/`);
   if (timeline === undefined) return;
   const { folder, reach, backups } = timeline;

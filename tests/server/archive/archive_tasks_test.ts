@@ -5,8 +5,10 @@ import {
   type TaskTools,
 } from "../../../server/archive/archive_tasks.ts";
 import { openScratch } from "../../../sharding/mod.ts";
-import { pieceName, putPast } from "../../../storage/mod.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { pieceName, putPast, SealedStore, versionName } from "../../../storage/mod.ts";
 import { folder, HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { ringOf } from "../../storage/key_fixture.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { december, manifestOf, past, smallArchive } from "./archive_fixture.ts";
@@ -89,4 +91,39 @@ Deno.test("runArchiveTask() does not verify a declaration that a restore refuses
   await archive.log([], to, to + 1);
   const { problems, lastGood } = await run("verify", {}, { store: archive.store });
   deepEqual([(problems as object[]).length, lastGood], [2, null]);
+});
+
+Deno.test("runArchiveTask() checks a store without its keys and says so, except in the cluster itself", async () => {
+  const disk = new MemoryDisk();
+  disk.keys = ringOf("tables");
+  const [tables, objects] = [new HandArchive({ disk }), new HandArchive()];
+  for (const one of [tables, objects]) await one.full([write("a", december(3), "1")], december(3));
+  const options = { random: new SeededRandom(1), clock: new ManualClock() };
+  const keys = [{ id: "objects", bytes: new Uint8Array(32) }];
+  const sealed = new SealedStore(objects.store, { ...options, keys });
+  for (const { name } of await objects.store.list("")) {
+    await sealed.put(name, await objects.store.get(name) ?? new Uint8Array());
+  }
+  deepEqual((await run("check", {}, { store: sealed })).remarks, []);
+  const keyless = new SealedStore(objects.store, { ...options, keys: [] });
+  for (const store of [tables.store, keyless]) {
+    match(String((await run("check", {}, { store })).remarks), /^Its contents were not read/);
+    await rejects(run("check", {}, { store, past: folder.slice(0, -1) }), { code: "key_missing" });
+  }
+  // The retired key of an earlier timeline does not concern the cluster.
+  await objects.full([], december(4), { past: `${past}/` });
+  deepEqual((await run("check", {}, { store: keyless, past })).remarks, []);
+});
+
+Deno.test("runArchiveTask() does not drop the timeline of a cluster that writes a pending log", async () => {
+  const archive = new HandArchive();
+  const { store } = archive;
+  const now = new ManualClock().wallMicros();
+  const stopped = now - 3_600_000_000;
+  await archive.full([], stopped);
+  const drop = () => run("expire", { drop_past: folder.slice(0, -1), dry_run: true }, { store });
+  equal((await drop()).deletedCount, 1);
+  const span = `${versionName(now)}-${versionName(stopped)}`;
+  await store.put(`${folder}pending/${span}-0000000a/${span}.sst`, new Uint8Array(1));
+  await rejects(drop(), /in the last ten minutes/);
 });
