@@ -11,7 +11,7 @@ import { buggify } from "../../storage/env/mod.ts";
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { slowSyncMs } from "../log/sync_latency.ts";
-import { initialMembership, isSameMembership } from "../raft/membership.ts";
+import { initialMembership, isSameMembership, quorumValue } from "../raft/membership.ts";
 import type { Membership, MembershipTarget, NodeId } from "../raft/types.ts";
 import type { GroupState } from "./state.ts";
 
@@ -194,7 +194,11 @@ export class GroupChanges {
     const { node, log, options } = this.#group;
     const isStalled = pendingMs >= options.stalledMs;
     const ownMs = log.syncLatency.sustainedMs;
-    const successors = isStalled || ownMs >= slowSyncMs ? this.successors() : [];
+    if (!isStalled && ownMs < slowSyncMs) {
+      this.#slowAlone = undefined;
+      return undefined;
+    }
+    const successors = this.successors();
     const faster = node.followers().filter(({ nodeId, syncMs, heardAtMs }) =>
       successors.includes(nodeId) && nowMs - heardAtMs < options.electionTimeoutMs &&
       // Older releases do not report their latency.
@@ -206,6 +210,30 @@ export class GroupChanges {
     const isLasting = nowMs - this.#slowAlone.sinceMs >= slowAloneMs && pendingMs >= slowSyncMs / 2;
     if (!isStalled && !isLasting) return undefined;
     return faster.find(({ matchIndex }) => matchIndex > node.commitIndex)?.nodeId;
+  }
+
+  /**
+   * Returns the sync latency that this leader's commits will wait for: its own, or that of the fastest quorum.
+   *
+   * It is 0 while a voter runs a protocol before 14. As the next oracle, that voter would not wait for an
+   * extended window to pass, and keys would expire early.
+   */
+  commitSyncMs(): number {
+    const { node, nodeId, log, clock, options } = this.#group;
+    const heardMs = clock.monotonicMs() - options.electionTimeoutMs;
+    const alive = node.followers().filter(({ heardAtMs }) => heardAtMs >= heardMs);
+    const hasOlderVoter = alive.some(({ nodeId: id, note, syncMs }) =>
+      // It has answered a heartbeat without reporting its latency.
+      note !== undefined && syncMs === undefined && node.membership.voters.includes(id)
+    );
+    if (hasOlderVoter) return 0;
+    const syncMsOf = (id: NodeId) => alive.find((one) => one.nodeId === id)?.syncMs ?? Infinity;
+    const quorumMs = -quorumValue(node.membership, (id) => id === nodeId ? 0 : -syncMsOf(id));
+    const { lastMs } = log.syncLatency;
+    // If only this disk is slow, it either recovers or the leader hands over.
+    const isSlowAlone = lastMs > slowSyncMs &&
+      this.successors().some((id) => fasterFactor * syncMsOf(id) < lastMs);
+    return Math.max(isSlowAlone ? slowSyncMs : lastMs, Number.isFinite(quorumMs) ? quorumMs : 0);
   }
 
   /** Returns the data voters that follow closely, the one with the longest log first. */

@@ -5,7 +5,8 @@
  * for each new one. While it does not, the leader starts no entry during a growing part of every 100 ms.
  *
  * One faulty node must not slow the cluster for good. A follower is ignored if it makes no progress, reports
- * slow syncs, or keeps falling behind at the strongest throttle.
+ * slow syncs, keeps falling behind at the strongest throttle, or has used up its budget of pauses. Each
+ * time that happens again before it has recovered, it is ignored for longer.
  *
  * @module
  */
@@ -21,9 +22,16 @@ const pauseMsMax = 75;
 const catchUpRatio = 2;
 /** Time without progress after which a follower counts as stuck. It covers a small raft snapshot. */
 const stuckMs = 3_000;
-/** Samples without gain at the strongest throttle after which a follower is ignored, and for how long. */
+/** Samples without gain at the strongest throttle after which a follower is ignored. */
 const futileCountMax = 20;
-const ignoredMs = 120_000;
+/** Share of the time for which a follower may pause writes indefinitely, and its budget beyond that. */
+const freePauseShare = 0.15;
+const debtMsMax = 30_000;
+const ignoredMsMin = 120_000;
+const ignoredMsMax = 3_600_000;
+const ignoredFactor = 4;
+/** Time without lag after which a follower's history is discarded. */
+const recoveredMs = 120_000;
 
 /** The leader's Raft core. */
 export interface ReplicationSource {
@@ -35,7 +43,11 @@ interface FollowerSample {
   index: number;
   advancedAtMs: number;
   futileCount: number;
+  laggedAtMs: number;
+  /** The part of its budget that it has used. */
+  debtMs: number;
   ignoredUntilMs: number;
+  nextIgnoredMs: number;
 }
 
 export class FlowControl {
@@ -74,28 +86,50 @@ export class FlowControl {
     for (const { nodeId, matchIndex, appliedIndex, syncMs = 0 } of this.#source.followers()) {
       // Older releases do not report what they have applied.
       const index = appliedIndex ?? matchIndex;
-      const sample = this.#samples.get(nodeId) ??
-        { index, advancedAtMs: -Infinity, futileCount: 0, ignoredUntilMs: -Infinity };
+      let sample = this.#samples.get(nodeId) ?? newSample(index, nowMs);
+      if (nowMs - sample.laggedAtMs > recoveredMs) sample = newSample(sample.index, nowMs);
       samples.set(nodeId, sample);
       const appliedCount = index - sample.index;
       const isLagging = index < dueIndex;
       sample.index = index;
       // Progress counts only during a lag, or every follower that stops would throttle the leader briefly.
       if (isLagging && appliedCount > 0) sample.advancedAtMs = nowMs;
-      if (!isLagging) sample.futileCount = 0;
+      if (isLagging) sample.laggedAtMs = nowMs;
+      else sample.futileCount = 0;
       const isFaulty = nowMs - sample.advancedAtMs > stuckMs || syncMs >= slowSyncMs ||
         nowMs < sample.ignoredUntilMs;
+      const pauseShare = isFaulty ? 0 : this.#pauseMs / periodMs;
+      sample.debtMs = Math.max(0, sample.debtMs + (pauseShare - freePauseShare) * sampleMs);
+      if (sample.debtMs > debtMsMax) ignore(sample, nowMs);
       if (!isLagging || isFaulty || commitIndex <= previousIndex) continue;
       const ratio = appliedCount / (commitIndex - previousIndex);
       ratioMin = Math.min(ratioMin, ratio);
       if (ratio > 1) sample.futileCount = Math.max(0, sample.futileCount - 1);
       else if (this.#pauseMs === pauseMsMax && ++sample.futileCount >= futileCountMax) {
-        sample.futileCount = 0;
-        sample.ignoredUntilMs = nowMs + ignoredMs;
+        ignore(sample, nowMs);
       }
     }
     this.#samples = samples;
     const stepMs = ratioMin < catchUpRatio ? pauseStepMs : -pauseStepMs;
     this.#pauseMs = Math.max(0, Math.min(pauseMsMax, this.#pauseMs + stepMs));
   }
+}
+
+function newSample(index: number, nowMs: number): FollowerSample {
+  return {
+    index,
+    advancedAtMs: -Infinity,
+    futileCount: 0,
+    laggedAtMs: nowMs,
+    debtMs: 0,
+    ignoredUntilMs: -Infinity,
+    nextIgnoredMs: ignoredMsMin,
+  };
+}
+
+function ignore(sample: FollowerSample, nowMs: number): void {
+  sample.futileCount = 0;
+  sample.debtMs = 0;
+  sample.ignoredUntilMs = nowMs + sample.nextIgnoredMs;
+  sample.nextIgnoredMs = Math.min(ignoredMsMax, ignoredFactor * sample.nextIgnoredMs);
 }

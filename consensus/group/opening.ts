@@ -75,7 +75,7 @@ export async function openCore<Result>(
     log: stored,
     appliedIndex: machine.appliedIndex,
     floor: config.floor,
-    syncMs: () => log.syncLatency.currentMs,
+    syncMs: () => log.syncLatency.expectedMs,
     random: random.fork(`group ${groupId}`),
     nowMs: clock.monotonicMs(),
     options: isAlone(stored, nodeId)

@@ -51,6 +51,8 @@ export class ProposalBatch<Result> {
   isUpkeep = false;
   /** It has overtaken a backlog, and takes urgent commands only. */
   isUrgent = false;
+  /** Number of urgent batches that were inserted directly before it. */
+  overtakenCount = 0;
   /** The entry that it has become. */
   entry: Entry | undefined;
   /** The member that made it an entry does not lead any more. */
@@ -104,6 +106,7 @@ export class ProposalBatch<Result> {
     this.deadlineMs = Infinity;
     this.isUpkeep = false;
     this.isUrgent = false;
+    this.overtakenCount = 0;
     this.entry = undefined;
     this.isOrphan = false;
   }

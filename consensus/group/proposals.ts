@@ -34,6 +34,8 @@ const freeBatchCountMax = 2;
 
 /** Multiple of `waitingSizeBytesMax` up to which urgent commands are accepted. */
 const urgentHeadroom = 1.25;
+/** Urgent batches between two ordinary ones. Without a bound, a stream of them would starve the backlog. */
+const overtakenCountMax = 2;
 
 /** Options of a proposal. */
 export interface ProposeOptions {
@@ -77,6 +79,7 @@ export class GroupProposals<Result> {
   entryBytes = 0;
   refusedCount = 0;
   droppedCount = 0;
+  throttledMs = 0;
 
   constructor(group: GroupState<Result>) {
     this.#group = group;
@@ -127,9 +130,7 @@ export class GroupProposals<Result> {
     const { share = 0 } = options;
     const isFull = batch.sizeBytes > limits.entrySizeBytesMax || batch.share + share > 1;
     if (batch.count > 0 && isFull) {
-      const next = batch.isUrgent
-        ? this.#newUrgentBatch(this.#queue.indexOf(batch) + 1)
-        : this.#newBatch();
+      const next = batch.isUrgent ? this.#newUrgentBatch() : this.#newBatch();
       batch.moveLastTo(next);
       batch = next;
     }
@@ -289,18 +290,21 @@ export class GroupProposals<Result> {
   /** Returns a batch ahead of the backlog; the usual one if there is no backlog. */
   #urgentBatch(): ProposalBatch<Result> {
     const first = this.#header === undefined ? 0 : 1;
-    const at = this.#queue.findIndex((one, place) =>
-      place >= first && !one.isUpkeep && !one.isUrgent
-    );
-    if (at === -1 || at === this.#queue.length - 1) return this.#gatheringBatch();
-    return at > first && this.#queue[at - 1].isUrgent
-      ? this.#queue[at - 1]
-      : this.#newUrgentBatch(at);
+    if (this.#queue.length - first < 2) return this.#gatheringBatch();
+    const place = this.#queue.findLastIndex(({ isUrgent }) => isUrgent);
+    return place >= first ? this.#queue[place] : this.#newUrgentBatch();
   }
 
-  #newUrgentBatch(place: number): ProposalBatch<Result> {
+  /** Inserts a batch before the first ordinary one that may still be overtaken, or else at the end. */
+  #newUrgentBatch(): ProposalBatch<Result> {
+    const first = this.#header === undefined ? 0 : 1;
+    const place = this.#queue.findIndex(({ isUpkeep, isUrgent, overtakenCount }, at) =>
+      at >= first && !isUpkeep && !isUrgent && overtakenCount < overtakenCountMax
+    );
     const batch = this.#newBatch();
+    if (place === -1) return batch;
     batch.isUrgent = true;
+    this.#queue[place].overtakenCount++;
     this.#queue.splice(place, 0, ...this.#queue.splice(-1));
     return batch;
   }
@@ -373,6 +377,7 @@ export class GroupProposals<Result> {
     this.#throttleTimer ??= clock.setTimer(delayMs, () => {
       this.#throttleTimer = undefined;
       this.#hasWaited = true;
+      this.throttledMs += delayMs;
       this.#group.run();
     });
     return true;

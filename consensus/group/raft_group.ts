@@ -28,7 +28,7 @@ import type { ByteWriter, DurationStatistics, Timer } from "../../storage/env/mo
 import type { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import type { PeerChannel } from "../peers/channel.ts";
-import { isLoneVoter, quorumValue } from "../raft/membership.ts";
+import { isLoneVoter } from "../raft/membership.ts";
 import type { Message } from "../raft/message.ts";
 import type { FollowerStatus, Ready } from "../raft/ready.ts";
 import type { LogStand } from "../raft/takeover.ts";
@@ -50,7 +50,7 @@ import type { GroupTicker, Ticked } from "./ticker.ts";
 import { GroupTruncation } from "./truncation.ts";
 import { WitnessMachine } from "./witness_machine.ts";
 
-/** Requests between two checks for overdue heartbeats. Each check reads the clock. */
+/** Proposals between two checks for overdue heartbeats. Each check reads the clock. */
 const keepAliveRequestCount = 4;
 
 /** The other nodes. */
@@ -83,6 +83,8 @@ export interface RaftGroupStatistics {
   /** Entries of this member whose fate is open. */
   readonly inFlightCount: number;
   readonly waitingBytes: number;
+  /** Time for which proposals were paused for a lagging follower. */
+  readonly throttledMs: number;
   /** Time between the first command of each entry and its append. */
   readonly entryWait: DurationStatistics;
   /** Entries applied again when the group was opened. */
@@ -234,15 +236,9 @@ export class RaftGroup<Result> implements Ticked {
     return this.#group.log.syncLatency.sustainedMs;
   }
 
-  /** Sync latency that a commit of this leader waits for: its own, or that of the fastest quorum. */
+  /** Sync latency that a commit of this leader waits for: see `GroupChanges.commitSyncMs`. */
   get commitSyncMs(): number {
-    const { node, nodeId, log, clock, options } = this.#group;
-    const heardMs = clock.monotonicMs() - options.electionTimeoutMs;
-    const alive = node.followers().filter(({ heardAtMs }) => heardAtMs >= heardMs);
-    const quorumMs = -quorumValue(node.membership, (id) => {
-      return id === nodeId ? 0 : -(alive.find((one) => one.nodeId === id)?.syncMs ?? Infinity);
-    });
-    return Math.max(log.syncLatency.lastMs, Number.isFinite(quorumMs) ? quorumMs : 0);
+    return this.#changes.commitSyncMs();
   }
 
   get nextTickMs(): number {
@@ -295,7 +291,8 @@ export class RaftGroup<Result> implements Ticked {
 
   /** Returns whether a linearizable read may look at the machine now, without asking other members. */
   holdsLease(): boolean {
-    this.#countRequest();
+    // The time of the previous check is recent enough in a burst, and saves a clock read.
+    this.#shared.ticker.keepAlive(this.#reads.checkedAtMs);
     return this.#reads.holdsLease();
   }
 
@@ -425,6 +422,7 @@ export class RaftGroup<Result> implements Ticked {
       droppedCount: proposals.droppedCount,
       inFlightCount: proposals.inFlightCount,
       waitingBytes: proposals.waitingBytes,
+      throttledMs: proposals.throttledMs,
       entryWait: proposals.entryWait,
       replayedCount: this.#replayedCount,
       leadCount: this.#role.leadCount,

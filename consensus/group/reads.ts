@@ -36,6 +36,8 @@ export class GroupReads {
   /** Distance between wall clock and monotonic clock, as of the last time that it changed much. */
   #wallAheadMs: number;
   #stop: ConsensusError | undefined;
+  /** Time of the last check of the lease. */
+  checkedAtMs = -Infinity;
 
   constructor(group: GroupState<unknown>) {
     this.#group = group;
@@ -144,6 +146,7 @@ export class GroupReads {
   #leaseIndex(): number | undefined {
     const { node, clock } = this.#group;
     const nowMs = clock.monotonicMs();
+    this.checkedAtMs = nowMs;
     const aheadMs = clock.wallMicros() / 1_000 - nowMs;
     if (Math.abs(aheadMs - this.#wallAheadMs) > wallJumpMs) {
       this.#wallAheadMs = aheadMs;

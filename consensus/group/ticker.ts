@@ -17,6 +17,8 @@ const tickMsMax = 100;
 const stallMsMin = 25;
 /** Time to read waiting messages after a stall. */
 const graceMs = 25;
+/** Time without a stall that must add up between two grace periods, so that timeouts still expire. */
+const graceIntervalMs = 2 * graceMs;
 const keepAliveMs = 50;
 
 /** Something with work to do at given times. */
@@ -39,6 +41,7 @@ export class GroupTicker {
   #dueAtMs = Infinity;
   #isTicking = false;
   #wasStalled = false;
+  #nextGraceAtMs = -Infinity;
   #keepAliveAtMs = Infinity;
   readonly #flush: () => void;
 
@@ -105,8 +108,10 @@ export class GroupTicker {
     const nowMs = this.#clock.monotonicMs();
     const lateMs = nowMs - this.#dueAtMs;
     const isStalled = lateMs >= stallMsMin;
-    // One grace period in a row: timeouts still expire on a loop that is always late.
-    const stallMs = lateMs + (this.#wasStalled ? 0 : graceMs);
+    if (isStalled) this.#nextGraceAtMs += lateMs;
+    const hasGrace = isStalled && !this.#wasStalled && nowMs >= this.#nextGraceAtMs;
+    if (hasGrace) this.#nextGraceAtMs = nowMs + graceIntervalMs;
+    const stallMs = lateMs + (hasGrace ? graceMs : 0);
     this.#wasStalled = isStalled;
     for (const ticked of this.#awake) {
       if (isStalled) ticked.stalled?.(stallMs, nowMs);

@@ -15,6 +15,8 @@ const syncLatencyExpiryMs = 30_000;
 
 /** A single sync of this duration counts as sustained. */
 const stalledSyncMs = 1_000;
+/** A longer sync is expected to recur only once it has: the disk may have hung and recovered. */
+const singleSyncMsMax = 2_000;
 const tickMs = 50;
 
 /** Measures syncs that run one at a time. */
@@ -39,6 +41,12 @@ export class SyncLatency {
   /** Duration of the last sync, or of the pending one if that is longer. */
   get currentMs(): number {
     return Math.max(this.lastMs, (this.#tickCount - 1) * tickMs);
+  }
+
+  /** Expected duration of the next sync, for timeouts. */
+  get expectedMs(): number {
+    const previousMs = this.#recentMs[1];
+    return Math.min(this.currentMs, Math.max(singleSyncMsMax, previousMs));
   }
 
   /** Latency in whole milliseconds, ignoring short outliers. */

@@ -63,7 +63,10 @@ export class ElectionTiming {
   lateVoteReceived(term: number, nowMs: number): void {
     // One late vote may come from a paused process. Only a failure of the backoff indicates a slow disk.
     if (2 ** this.#termCount < backoffFactorMax) return;
-    if (this.#campaign?.term === term) this.#voteLatencyMs = nowMs - this.#campaign.startMs;
+    if (this.#campaign?.term !== term) return;
+    // The voter may have hung only once. The bound doubles with each term, so any latency is reached.
+    const latencyMsMax = syncsPerVote * 2 ** this.#termCount * this.#timeoutMs;
+    this.#voteLatencyMs = Math.min(latencyMsMax, nowMs - this.#campaign.startMs);
   }
 
   /** Resets the backoff. */

@@ -415,6 +415,7 @@ export const metricCatalog: Readonly<Record<string, readonly [MetricKind, string
   group_durable_index: ["gauge", "Last entry in sstables"],
   group_proposals: ["counter", "Commands proposed to the group"],
   group_refused: ["counter", "Commands refused because too many waited or the disk is full"],
+  group_throttled_seconds: ["counter", "Time for which writes were paused for a lagging follower"],
   group_waiting_bytes: ["gauge", "Commands that wait for the next entry"],
   group_entries: ["counter", "Entries made of proposed commands"],
   group_entry_bytes: ["counter", "Bytes of entries made of proposed commands"],

@@ -18,6 +18,7 @@ export const noGroupCounts = {
   entryBytes: 0,
   refusedCount: 0,
   droppedCount: 0,
+  throttledMs: 0,
   leadCount: 0,
   installedCount: 0,
   entryWait: new DurationHistogram().statistics(),

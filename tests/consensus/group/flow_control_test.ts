@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { FlowControl } from "../../../consensus/group/flow_control.ts";
 import { TestCluster } from "../cluster_fixture.ts";
 import { followerOf } from "../group_fixture.ts";
@@ -47,4 +47,29 @@ Deno.test("a follower that is slower than the writes catches up while they conti
     await cluster.until(() => lag() < 100, "the lag is below a second of writes", 15_000);
     isWriting = false;
     await writing;
+    ok(leader.group.statistics().throttledMs > 0);
   }));
+
+/** Returns the share of an hour in which writes run, if a follower applies a share of the full rate. */
+function throughputBeside(capacity: number): number {
+  let appliedIndex = 0;
+  const source = { commitIndex: 0, followers: () => [followerOf(2, { appliedIndex })] };
+  const control = new FlowControl(source);
+  for (let sample = 0; sample < 7_200; sample++) {
+    control.review(sample * 500);
+    source.commitIndex += 100 - control.delayMs(sample * 500);
+    appliedIndex = Math.min(source.commitIndex, appliedIndex + 100 * capacity);
+  }
+  return source.commitIndex / 720_000;
+}
+
+Deno.test("FlowControl does not hold a group at the speed of a follower that stays slow", () => {
+  for (const capacity of [0.1, 0.3, 0.5, 0.7]) {
+    const throughput = throughputBeside(capacity);
+    ok(throughput > 0.9, `${throughput} beside a follower with ${capacity}`);
+  }
+});
+
+Deno.test("FlowControl keeps a follower current that is only a little too slow", () => {
+  equal(throughputBeside(0.9).toFixed(2), "0.90");
+});

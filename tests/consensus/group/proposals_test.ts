@@ -445,3 +445,18 @@ Deno.test("urgent proposals overtake a backlog in their own order, even if it is
     equal(outcomes[8].status, "rejected");
     equal(leader.machine.texts.join(""), "XYabcdefgh");
   }));
+
+Deno.test("a steady stream of urgent proposals does not starve the backlog", () =>
+  TestCluster.run({ count: 1, syncMs: 5 }, async (cluster) => {
+    const leader = await cluster.led();
+    const propose = (text: string, options: { share?: number; isUrgent?: boolean }) =>
+      leader.group.propose((out) => out.latin1(text), { ...cluster.deadline(leader), ...options });
+    const all = [..."abcd"].map((text) => propose(text, { share: 1 }));
+    for (let count = 0; count < 200; count++) {
+      all.push(propose("X", { isUrgent: true }));
+      await cluster.pass(1);
+    }
+    const applied = leader.machine.texts.join("");
+    await Promise.all(all);
+    equal(applied.replaceAll("X", ""), "abcd");
+  }));

@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { GroupTicker } from "../../../consensus/group/ticker.ts";
 import { TestCluster } from "../cluster_fixture.ts";
 import { ManualClock } from "../log_fixture.ts";
@@ -85,3 +85,15 @@ Deno.test("a leader sends heartbeats while requests keep its timers from firing"
     await cluster.pass(1_000);
     deepEqual(cluster.running.flatMap(({ roles }) => roles), before);
   }));
+
+Deno.test("GroupTicker lets timeouts expire on a loop that stalls at every other tick", () => {
+  const clock = new ManualClock();
+  const ticker = new GroupTicker(clock);
+  let discountedMs = 0;
+  const busy = { ...tickedEvery(10, clock), stalled: (stallMs: number) => discountedMs += stallMs };
+  ticker.changed(busy);
+  for (let round = 0; round < 100; round++) clock.advance(round % 2 === 0 ? 10 : 40);
+  // The loop ran for 1,000 ms and was stalled for 1,500 ms.
+  ok(discountedMs >= 1_500 && discountedMs <= 2_000, `${discountedMs} of 2,500 ms are discounted`);
+  ticker.remove(busy);
+});

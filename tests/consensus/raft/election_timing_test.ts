@@ -60,3 +60,24 @@ Deno.test("slow disks and late heartbeats do not extend a lease", () =>
     await cluster.pass(100);
     deepEqual([leader.group.isLeader, leader.group.holdsLease()], [true, false]);
   }));
+
+Deno.test("a split vote is repeated soon after disks that hung have recovered", () =>
+  TestCluster.run({ count: 3 }, async (cluster) => {
+    const leader = await cluster.led();
+    await cluster.settled();
+    cluster.crash(leader.nodeId);
+    for (const node of cluster.running) {
+      node.syncMs = 60_000;
+      node.group.campaign({ isForced: true });
+    }
+    await cluster.pass(59_000);
+    for (const node of cluster.running) node.syncMs = 1;
+    ok((await cluster.led(15_000)).group.isLeader);
+  }));
+
+Deno.test("ElectionTiming does not wait an hour because one vote took that long", () => {
+  const timing = new ElectionTiming(400);
+  for (const term of [1, 2, 3]) timing.campaignStarted(term, 0);
+  timing.lateVoteReceived(3, 3_600_000);
+  ok(400 * timing.factor < 30_000, `the factor is ${timing.factor}`);
+});

@@ -43,3 +43,21 @@ Deno.test(
     }
   }),
 );
+
+Deno.test(
+  "the oracle's next leader does not wait out a window sized for one slow disk",
+  withShare(0, async (share) => {
+    for (const seed of share.of(numbersTo(4))) {
+      // Odd seeds have several shards, and so an oracle.
+      using cluster = new PlainCluster(2 * seed - 1);
+      const [leader, other] = await cluster.settle();
+      leader.latencyMs = [1_400, 1_800][seed % 2];
+      const endMs = cluster.scheduler.nowMs + 8_000;
+      while (cluster.scheduler.nowMs < endMs) {
+        await cluster.write(other, 4_000);
+        await cluster.scheduler.run(200);
+      }
+      equal(leader.isLeading, false);
+    }
+  }),
+);
