@@ -124,13 +124,16 @@ export class AdmissionController {
   counts: AdmissionCounts = newCounts();
   readonly memory: MemoryGuard;
   readonly #clock: Clock;
+  readonly #closing: AbortSignal | undefined;
   readonly #loop: LoopBudget;
   readonly #flows = new Map<string, { readonly small: Flow; readonly large: Flow }>();
   /** Queues with waiters, served round-robin. */
   readonly #waiting = new Set<FairQueue<Slot>>();
   #timer: Timer | undefined;
 
-  constructor(clock: Clock, memory: MemoryGuard) {
+  /** @param closing Aborted when the server begins to stop. Queued requests are refused then. */
+  constructor(clock: Clock, memory: MemoryGuard, closing?: AbortSignal) {
+    this.#closing = closing;
     this.#clock = clock;
     this.memory = memory;
     this.#loop = new LoopBudget(clock, () => this.#startNext());
@@ -195,9 +198,7 @@ export class AdmissionController {
     slot.lane.activeCount--;
     const { flow } = slot;
     if (slot.isUpload) endUpload(slot);
-    else if (status === undefined) flow.window.end(costOf(slot), nowMs, undefined);
-    else if (wasBlocked(slot, nowMs, status)) flow.window.fail(costOf(slot), nowMs);
-    else flow.window.end(costOf(slot), nowMs, nowMs - slot.sinceMs);
+    else endWork(slot, nowMs, status);
     if (flow.work.size + flow.uploads.size > 0) this.#loop.drain();
   }
 
@@ -355,7 +356,8 @@ export class AdmissionController {
     const shedAtMs = latestStartMs(slot);
     // Ever more rarely: thousands may wait, and each is checked again before it starts.
     slot.reviewAtMs = Math.min(shedAtMs, nowMs + Math.min(nowMs - slot.sinceMs, reviewMsMax));
-    if (!isGone && nowMs < shedAtMs) return false;
+    const isStopping = this.#closing?.aborted === true && !slot.applicant.isUnsheddable;
+    if (!isGone && !isStopping && nowMs < shedAtMs) return false;
     this.#leave(slot, nowMs);
     slot.granted?.reject(isGone ? this.#abandon() : this.#shed());
     return true;
@@ -367,6 +369,9 @@ export class AdmissionController {
   }
 
   #shed(): RequestError {
+    if (this.#closing?.aborted === true) {
+      return new RequestError("stopping", "Cannot start the request: the server is stopping");
+    }
     this.counts.shedCount++;
     const cause = this.memory.isUnderPressure ? "near its memory limit" : "overloaded";
     return new RequestError(
@@ -422,9 +427,17 @@ function latestStartMs({ flow, applicant, isUpload }: Slot): number {
   return deadlineMs - workMs - (isUpload ? 0.1 * timeoutMs : 0);
 }
 
-/** Tells whether the latency of a request may be that of an unavailable shard, and not of load. */
-function wasBlocked({ flow, applicant }: Slot, nowMs: number, status: number): boolean {
+/** Tells the window how a request has ended. */
+function endWork(slot: Slot, nowMs: number, status: number | undefined): void {
+  const { flow: { window, isHeavy }, applicant: { startedAtMs, deadlineMs } } = slot;
+  if (status === undefined) return window.end(costOf(slot), nowMs, undefined);
   // A batch has status 200 even if a part of it has waited until the deadline.
-  const isTimedOut = status === 504 || nowMs >= applicant.deadlineMs - answerMs;
-  return status === 503 || (isTimedOut && !flow.isHeavy);
+  const isTimedOut = status === 504 || nowMs >= deadlineMs - answerMs;
+  // Its latency may be that of an unavailable shard, and not of load.
+  if (status === 503 || (isTimedOut && !isHeavy)) return window.fail(costOf(slot), nowMs);
+  const latencyMs = nowMs - slot.sinceMs;
+  const isLate = isTimedOut || latencyMs > 0.4 * (deadlineMs - startedAtMs);
+  // One client's very short timeout says nothing about the others.
+  if (isLate && latencyMs >= workMsMin) window.noteLate(nowMs, latencyMs);
+  window.end(costOf(slot), nowMs, latencyMs);
 }

@@ -7,6 +7,9 @@
  * below its target and shrinks otherwise. The latency is end to end, so a follower or an HTTP worker
  * backs off when the leader is the bottleneck.
  *
+ * A round takes the geometric mean, so that a few long queries or one slow shard do not close the
+ * window for all others.
+ *
  * Cost is in units of one small request.
  *
  * @module
@@ -28,19 +31,15 @@ interface Bounds {
   readonly latencyMsMax: number;
   /** Requests that may be in flight above that latency, as on a slow disk. */
   readonly slowCount: number;
-  /** Longest wait for a completion before the window is widened. */
-  readonly stallMsMax: number;
 }
 
 const light: Bounds = {
   latencyMsMax: 1_000,
   slowCount: 64,
-  stallMsMax: 500,
 };
 const heavy: Bounds = {
   latencyMsMax: 500,
   slowCount: 16,
-  stallMsMax: Infinity,
 };
 const roundMsMin = 20;
 /** One request with a very long deadline must not set the pace of all others. */
@@ -48,6 +47,9 @@ const sampleMsMax = 5_000;
 const idleMs = 5_000;
 /** Least time without a completion after which the requests in flight count as blocked. */
 const stallMsMin = 200;
+const stallMsMax = 500;
+/** Time for which a request that came close to its deadline makes the window cautious. */
+const lateMs = 20_000;
 
 /** An adaptive bound on the cost in flight. */
 export class AdmissionWindow {
@@ -60,6 +62,13 @@ export class AdmissionWindow {
   readonly #bounds: Bounds;
   #count = 0;
   #baseMs = 0;
+  /** The round with which the window began to shrink. */
+  #shrunkFrom: { readonly peakCost: number; readonly meanMs: number } | undefined;
+  /** Set if shrinking has not lowered the latency. */
+  #isSlow = false;
+  #lateAtMs = -Infinity;
+  /** Bound of the window after a late request. */
+  #ceiling = windowMax;
   /** Set from a failure until the next success. */
   #isFailing = false;
   #previousPeakCost = Infinity;
@@ -93,12 +102,21 @@ export class AdmissionWindow {
     this.#isFailing = false;
     this.#progressAtMs = nowMs;
     round.sampleCount++;
-    round.latencySumMs += Math.min(latencyMs, sampleMsMax);
+    if (latencyMs > 1) round.logLatencySum += Math.log(Math.min(latencyMs, sampleMsMax));
+    if (nowMs - round.startMs < roundMsMin) return;
     // A round lasts until the last adjustment has had an effect.
-    const meanMs = round.latencySumMs / round.sampleCount;
-    if (nowMs - round.startMs < Math.max(roundMsMin, meanMs, this.latencyMs / 2)) return;
-    this.#adjust(meanMs);
+    const meanMs = Math.exp(round.logLatencySum / round.sampleCount);
+    if (nowMs - round.startMs < Math.max(meanMs, this.latencyMs / 2)) return;
+    this.#adjust(meanMs, nowMs);
     this.#round = newRound(nowMs);
+  }
+
+  /** Notes a request that used much of its timeout. Many fast ones can hide a queue, as on a hot key. */
+  noteLate(nowMs: number, latencyMs: number): void {
+    // It started before the last reaction.
+    if (nowMs - latencyMs < this.#lateAtMs) return;
+    this.#lateAtMs = nowMs;
+    this.#ceiling = Math.max(2 * windowInitial, this.cost / 2);
   }
 
   /** Counts a request that timed out or found its shard unavailable. No other takes its place. */
@@ -113,8 +131,9 @@ export class AdmissionWindow {
    * capacity, such as a slow sync or a shard without a leader, and must not hold up the others.
    */
   widenIfStalled(nowMs: number): void {
-    const { stallMsMax } = this.#bounds;
-    const waitMs = Math.min(stallMsMax, stallMsMin + 2 * this.latencyMs);
+    // Heavy requests may be what keeps each other from completing.
+    const isPatient = this.#bounds === heavy && nowMs - this.#lateAtMs < lateMs;
+    const waitMs = Math.min(isPatient ? Infinity : stallMsMax, stallMsMin + 2 * this.latencyMs);
     if (this.cost < this.limit || nowMs - this.#progressAtMs < waitMs) return;
     this.#progressAtMs = nowMs;
     // After a timeout it only probes: the blocked requests may be the overload themselves.
@@ -123,24 +142,36 @@ export class AdmissionWindow {
     this.limit = Math.min(windowMax, this.cost + step);
   }
 
-  #adjust(meanMs: number): void {
+  #adjust(meanMs: number, nowMs: number): void {
     const { peakCost, peakCount } = this.#round;
     const requestCost = peakCost / peakCount;
     this.latencyMs = Math.max(meanMs, (this.latencyMs + meanMs) / 2);
     const isNearlyIdle = peakCount <= 2 || peakCost < windowMin + requestCost;
     if (isNearlyIdle || meanMs < this.#baseMs) this.#baseMs = meanMs;
+    const shrunkFrom = this.#shrunkFrom;
+    const isLate = nowMs - this.#lateAtMs < lateMs;
+    if (isLate) this.#isSlow = false;
+    else if (shrunkFrom !== undefined && peakCost <= 0.6 * shrunkFrom.peakCost) {
+      // If much less load has the same latency, that is not queueing delay.
+      this.#isSlow = Math.abs(meanMs / shrunkFrom.meanMs - 1) < 0.15;
+      if (this.#isSlow) this.#baseMs = meanMs;
+      this.#shrunkFrom = undefined;
+    }
     const allowanceMs = Math.max(delayTargetMs, this.#baseMs / 2);
     const { slowCount, latencyMsMax } = this.#bounds;
-    const isCapped = peakCount > slowCount;
+    const isCapped = peakCount > slowCount && !this.#isSlow;
     const targetMs = Math.min(this.#baseMs + allowanceMs, isCapped ? latencyMsMax : Infinity);
     const factor = Math.max(0.5, 1 + (targetMs - meanMs) / allowanceMs / 2);
+    this.#shrunkFrom = factor < 1 ? this.#shrunkFrom ?? { peakCost, meanMs } : undefined;
     // Only a window that was used is known to be safe, and the latest peak has not been measured yet.
     const safeCost = Math.max(windowInitial, 2 * Math.min(peakCost, this.#previousPeakCost));
     this.#previousPeakCost = peakCost;
     const limit = factor < 1
       ? factor * Math.min(this.limit, peakCost)
       : Math.min(factor * Math.max(this.limit, requestCost), safeCost);
-    this.limit = Math.min(windowMax, Math.max(windowMin, limit));
+    // The ceiling rises slowly enough for the next late request to come before the first timeout.
+    const ceiling = this.#ceiling * 2 ** ((nowMs - this.#lateAtMs) / lateMs);
+    this.limit = Math.min(windowMax, ceiling, Math.max(windowMin, limit));
   }
 }
 
@@ -149,9 +180,9 @@ interface Round {
   peakCost: number;
   peakCount: number;
   sampleCount: number;
-  latencySumMs: number;
+  logLatencySum: number;
 }
 
 function newRound(startMs: number): Round {
-  return { startMs, peakCost: 0, peakCount: 0, sampleCount: 0, latencySumMs: 0 };
+  return { startMs, peakCost: 0, peakCount: 0, sampleCount: 0, logLatencySum: 0 };
 }

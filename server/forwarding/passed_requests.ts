@@ -4,8 +4,9 @@
  * ```
  * http      varint length, head as JSON | body
  *   answer  varint length, head as JSON | body
- * head      [method, path and query, headers, id of the body, rank of the audit]
+ * head      [method, path and query, headers, id of the body, rank of the audit, id of the request]
  *   answer  [status, headers, id of the body, subject for the audit]
+ * http_cancel  the id of a request whose client has disconnected, as decimal digits
  * ```
  *
  * A small body follows its head. A large one, and one without an end, has an id by which the other
@@ -23,7 +24,7 @@ import { tokenEnded } from "../access/caller.ts";
 import type { AppContext } from "../context.ts";
 import { problemOf } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import type { Timeouts } from "../middleware/timeouts.ts";
+import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import { PassedBodies } from "./passed_bodies.ts";
 
 /** Names the node that passed a request on. Its receiver answers it, or refuses it. */
@@ -57,6 +58,8 @@ export class PassedRequest extends Request {
 type Head = readonly [string | number, ...unknown[]];
 
 const kind = "http";
+/** An older node refuses it, and finishes the request. */
+const cancelKind = "http_cancel";
 /** A larger body is sent in pieces. */
 const wholeSizeBytesMax = 262_144;
 /** The receiver may take this much longer than its deadline to say that it has passed. */
@@ -85,6 +88,9 @@ export class PassedRequests {
   readonly #config: PassedRequestsConfig;
   readonly #peers: PeerChannel;
   readonly #bodies: PassedBodies;
+  /** Requests of other nodes that are being answered, by source and id. */
+  readonly #running = new Map<string, AbortController>();
+  #lastId = 0;
 
   constructor(config: PassedRequestsConfig) {
     const { context: { peers, clock, config: { streamIdleMs } }, timeouts } = config;
@@ -93,6 +99,10 @@ export class PassedRequests {
     // Streams end by themselves after the idle time, and their last words are still to be read.
     this.#bodies = new PassedBodies({ peers, clock, timeouts, idleMs: 2 * streamIdleMs });
     peers.handle(kind, (source, message) => this.#answer(source, message));
+    peers.handle(cancelKind, (source, id) => {
+      this.#running.get(`${source} ${decoder.decode(id)}`)?.abort();
+      return Promise.resolve(new Uint8Array(0));
+    });
   }
 
   /**
@@ -127,15 +137,45 @@ export class PassedRequests {
     const isWhole = body === null || body.length <= wholeSizeBytesMax;
     const bodyId = isWhole ? 0 : this.#bodies.send(nodeId, ReadableStream.from(piecesOf(body)));
     const target = query === "" ? path : `${path}?${query}`;
-    const head = [request.method, target, [...headers], bodyId, exchange.auditRank] as const;
+    const id = ++this.#lastId;
+    const head = [request.method, target, [...headers], bodyId, exchange.auditRank, id] as const;
     const message = encode(head, isWhole ? body : null);
+    const unwatch = this.#cancelOnDisconnect(nodeId, id, request);
     try {
       const deadlineMs = clock.monotonicMs() + leftMs + graceMs;
       const answer = await this.#peers.call(nodeId, kind, message, { deadlineMs });
       return this.#response(nodeId, answer, { exchange, onEnd });
     } finally {
+      unwatch();
       if (bodyId !== 0) this.#bodies.end(bodyId);
     }
+  }
+
+  /** Tells the other node if the client disconnects, until the returned function is called. */
+  #cancelOnDisconnect(nodeId: NodeId, id: number, request: Request): () => void {
+    const { timeouts, context: { clock } } = this.#config;
+    const cancel = (): void => {
+      const deadlineMs = clock.monotonicMs() + graceMs;
+      this.#peers.call(nodeId, cancelKind, encoder.encode(`${id}`), { deadlineMs }).catch(() =>
+        undefined
+      );
+    };
+    let signal: AbortSignal | undefined;
+    // A signal is costly, so only a request that lasts until the next tick is watched.
+    const watching: TimeLimited = {
+      kind: "passed body",
+      endsAtMs: 0,
+      onTimeout() {
+        ({ signal } = request);
+        if (signal.aborted) cancel();
+        else signal.addEventListener("abort", cancel);
+      },
+    };
+    timeouts.add(watching);
+    return () => {
+      timeouts.remove(watching);
+      signal?.removeEventListener("abort", cancel);
+    };
   }
 
   #response(
@@ -171,9 +211,13 @@ export class PassedRequests {
   }
 
   async #answer(source: NodeId, message: Uint8Array): Promise<Uint8Array> {
-    const { head: [method, target, given, bodyId, auditRank = 0], body } = decode(message);
+    const { head: [method, target, given, bodyId, auditRank = 0, requestId], body } = decode(
+      message,
+    );
     const headers = new Headers(given as [string, string][]);
+    const cancelled = new AbortController();
     const request = new PassedRequest(target as string, {
+      signal: cancelled.signal,
       method: method as string,
       headers,
       body: bodyId === 0
@@ -181,7 +225,10 @@ export class PassedRequests {
         : this.#bodies.receive(source, bodyId as number, { endsAtClosing: false }),
     });
     request.auditRank = auditRank as number;
-    const response = await this.#config.answer(request);
+    const key = `${source} ${requestId}`;
+    this.#running.set(key, cancelled);
+    const response = await Promise.try(() => this.#config.answer(request))
+      .finally(() => this.#running.delete(key));
     const { status } = response;
     const answerHeaders = passedHeaders(response.headers);
     const sizeBytes = response.headers.get("content-length");

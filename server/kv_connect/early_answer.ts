@@ -70,20 +70,22 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
     this.#exchange.isUnsheddable = true;
     this.#exchange.lateStatus = promise;
     this.#exchange.isPartlyRefused = true;
+    let status = 200;
     try {
       await this.#answer(controller);
-      tellStatus(200);
+      tellStatus(status);
     } catch (error) {
       if (error instanceof InvariantError) onFatal(error);
       const { problem } = problemOf(error);
       this.#exchange.answered = problem;
-      tellStatus(problem.status);
+      status = problem.status;
+      tellStatus(status);
       if (this.#isGone) return;
       logger.log("warn", "call_refused", { requestId, reason: problem.detail });
       if (isTrouble(problem)) return controller.error(error);
       // The client takes an empty message for a refusal.
     } finally {
-      giveBack();
+      giveBack(status);
     }
     if (this.#pieces === undefined && !this.#isGone) controller.close();
   }

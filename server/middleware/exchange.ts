@@ -469,12 +469,12 @@ export class Exchange {
   }
 
   /** Keeps the place of a request whose work goes on after its answer began, until the returned function is called. */
-  keepPlace(): () => void {
+  keepPlace(): (status: number) => void {
     const { hasPlace } = this;
     this.hasPlace = false;
-    return () => {
+    return (status) => {
       this.hasPlace = hasPlace;
-      this.#host.giveBack(this, 200);
+      this.#host.giveBack(this, status);
     };
   }
 

@@ -106,7 +106,11 @@ export class RequestServer implements ExchangeHost {
     this.timeouts = new Timeouts(clock, closing, () => this.authenticator.look());
     this.authenticator = new Authenticator(context, () => this.timeouts.endRevoked());
     this.audit = new Audit(context);
-    this.admission = new AdmissionController(clock, new MemoryGuard(config.memoryLimitBytes));
+    this.admission = new AdmissionController(
+      clock,
+      new MemoryGuard(config.memoryLimitBytes),
+      closing,
+    );
     const isShared = () => this.authenticator.isShared;
     const share = (max: number) => new Shares(max, isShared, commons?.supply());
     this.#places = share(config.requestCountMax);

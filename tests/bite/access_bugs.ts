@@ -204,7 +204,7 @@ export const accessBugs: readonly PlantedBug[] = [
   {
     name: "fair use: a batch that has waited runs with a revoked token",
     file: "server/middleware/exchange.ts",
-    find: "if (caller.isEnded === true) throw tokenEnded();",
+    find: "if (this.caller.isEnded === true) throw tokenEnded();",
     replace: "",
     tests: ["tests/server/middleware/read_turns_test.ts"],
   },

@@ -164,3 +164,16 @@ Deno.test("admission: over HTTP/2 no body stays unread, and the excess is shed",
   deepEqual(new Set(statuses), new Set([200, 429]));
   equal(calls.count, statuses.filter((status) => status === 200).length);
 });
+
+Deno.test("admission: a stopping server refuses what is still queued", async () => {
+  const h = harness();
+  const calls = heldUp(h, "run");
+  const sent = await flood(() => put(h, "k"));
+  h.closing.abort();
+  await settled();
+  await pass(h, 100);
+  await problem(await sent[sent.length - 1], 503, "stopping");
+  calls.open();
+  equal((await sent[0]).status, 200);
+  await Promise.all(sent);
+});

@@ -53,3 +53,16 @@ Deno.test("AdmissionWindow only probes while every request times out", () => {
   }
   ok(window.cost > 0 && window.cost <= 200, `${window.cost}`);
 });
+
+Deno.test("AdmissionWindow stays open beside a few slow requests, unless they near their deadline", () => {
+  for (const isLate of [false, true]) {
+    const window = new AdmissionWindow(false);
+    for (let nowMs = 0; nowMs < 10_000; nowMs += 100) {
+      let count = 0;
+      for (; window.cost < window.limit; count++) window.start(1, nowMs);
+      if (isLate) window.noteLate(nowMs, 3_000);
+      while (count-- > 0) window.end(1, nowMs + 100, count % 10 === 0 ? 3_000 : 2);
+    }
+    ok(isLate ? window.limit < 200 : window.limit > 4_000, `${window.limit}`);
+  }
+});

@@ -220,3 +220,16 @@ for (const knowing of ["router", "data"] as const) {
     match(await list.text(), /"code":"unauthorized".*\n$/);
   });
 }
+
+Deno.test("a forwarded request ends once the router's client disconnects", async () => {
+  await using pair = await openPair();
+  const client = new AbortController();
+  const startMs = pair.clock.monotonicMs();
+  const polling = pair.router.fetch(
+    raw("/v1/queue/q/take?wait=200s", { method: "POST", signal: client.signal }),
+  );
+  await pair.clock.sleep(2_000);
+  client.abort();
+  await polling;
+  equal(pair.clock.monotonicMs() - startMs < 100_000, true);
+});
