@@ -30,6 +30,7 @@ import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../
 import type { ClusterControl } from "../cluster/control.ts";
 import { archiveOf, type ArchiveState } from "../cluster/archive_state.ts";
 import type { NodeIdentity } from "../cluster/identity.ts";
+import { importSince } from "../cluster/imported_configuration.ts";
 import type { Member } from "../cluster/member.ts";
 import type { MetaMachine } from "../cluster/meta_machine.ts";
 import type { EventText } from "../cluster/meta_state.ts";
@@ -39,6 +40,7 @@ import { type GroupCalls, jsonKind } from "../shard/group_calls.ts";
 import type { ReadGate } from "../shard/read_gate.ts";
 import type { ArchiveJobKind, JobFigures, JobProgress } from "./archive_admin.ts";
 import type { ArchiveTarget, ArchiveWork } from "./archive_work.ts";
+import { ConfigurationLog } from "./configuration_log.ts";
 import { endingStore, unlessAborted } from "./ending_store.ts";
 import { foundStore } from "./found_store.ts";
 import { LogShipping, newPastName, PlaceLostError } from "./log_shipping.ts";
@@ -208,6 +210,9 @@ export class Archiver {
   readonly #stopping = new AbortController();
   #pausing: { readonly timer: Timer; resolve(): void } | undefined;
   #running: Promise<void> | undefined;
+  /** The revocations that this node writes in place of an older archiver. */
+  readonly #revocations = new ConfigurationLog();
+  #revoking: Promise<void> | undefined;
 
   constructor(config: ArchiverConfig) {
     const { node, target: { target } } = config;
@@ -244,6 +249,7 @@ export class Archiver {
     this.#pausing?.timer.cancel();
     this.#pausing?.resolve();
     await this.#running;
+    await this.#revoking;
   }
 
   /** Looks at the state of the meta group, which has changed. */
@@ -326,6 +332,7 @@ export class Archiver {
       await isArchiving(node, known.archiverId, target);
     if (isTaken) {
       this.#freeSinceMs = Infinity;
+      if (node.channel.protocolOf(known.archiverId) < importSince) this.#writeRevocations(known);
       await this.#tidy();
       return false;
     }
@@ -369,6 +376,22 @@ export class Archiver {
     });
     await removeFolder({ disk, clock, directory: this.#scratchDirectory });
     this.#isTidy = true;
+  }
+
+  /** An older archiver writes no revocations, so the tokens of an earlier snapshot would stay valid in the archive. */
+  #writeRevocations({ knownPast }: ArchiveState): void {
+    const { node, target: { target, store } } = this.#config;
+    const { signal } = this.#stopping;
+    if (knownPast === undefined || this.#revoking !== undefined) return;
+    this.#revocations.observe(node.machine.state, 0);
+    this.#revocations.release(Infinity);
+    const found = endingStore(foundStore(store, { target, knownPast: () => knownPast }), signal);
+    this.#revoking = this.#revocations.writeRevocations(found).catch((error) => {
+      // The next check retries.
+      if (!signal.aborted) {
+        node.logger.log("warn", "archive_waits", { target, reason: String(error) });
+      }
+    }).finally(() => this.#revoking = undefined);
   }
 
   /** Works until the place is lost. @returns The state of the next past, if one has begun. */
