@@ -60,7 +60,8 @@ export function nextLeaderTickMs(core: RaftState, leader: LeaderState): number {
     // Each round for reads puts the next heartbeat off. The other duties of a tick must not wait for ever.
     return Math.min(leader.heartbeatDueMs, leader.tickedAtMs + core.options.electionTimeoutMs / 2);
   }
-  if (leader.commitHeldUntilMs > core.nowMs) return leader.commitHeldUntilMs;
+  // Only a tick ends the hold. Another input may have moved the time past it.
+  if (leader.commitHeldUntilMs > leader.tickedAtMs) return leader.commitHeldUntilMs;
   return core.log.lastIndex < leader.startIndex ? leader.heartbeatDueMs : Infinity;
 }
 

@@ -3,6 +3,7 @@ import { type Command, recoverQuorum } from "../../../sharding/mod.ts";
 import type { Declaration } from "../../../sharding/shard/declarations.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { fewOf, numbersTo } from "../../share.ts";
+import { SimClock } from "../../sim/sim_clock.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { createIndex, putText } from "../entry_building.ts";
 import { commit, unplacedCluster } from "../router/placed_cluster.ts";
@@ -104,4 +105,22 @@ Deno.test("A unique index fails, and names the keys, if a lost delete has left a
   match((await report(cluster)).join(), /FAILED and not enforced, because "u\/\d+" and "u\/\d+"/);
   deepEqual((await builtIndex(cluster)).clash?.toSorted(), [`u/${taker}`, `u/${former}`].sort());
   await commit(cluster, putUser(former, "y"));
+});
+
+Deno.test("A recovered node opens even if all its timers fire late", async () => {
+  await using cluster = await unplacedCluster();
+  const { setTimer } = SimClock.prototype;
+  const folder = await staleSurvivor(cluster, { place: 1, missed: [] });
+  await cluster.world.scheduler.until(
+    recoverQuorum({ ...folder, random: new SeededRandom(9), isConfirmed: true }),
+  );
+  SimClock.prototype.setTimer = function (delayMs, fire) {
+    return setTimer.call(this, delayMs + 40, fire);
+  };
+  try {
+    await cluster.start([["a", folder.image]], { isArchiving: false });
+  } finally {
+    SimClock.prototype.setTimer = setTimer;
+  }
+  deepEqual(await report(cluster), []);
 });
