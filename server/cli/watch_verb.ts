@@ -148,7 +148,6 @@ export async function* watchedCommits(
   { path, from, signal, clock, onCut }: FollowRequest,
 ): AsyncGenerator<Commit> {
   const stopped = new Promise((resolve) => signal.addEventListener("abort", resolve));
-  // With the first type alone, the server would hide errors as it does for an `EventSource`.
   const headers: Record<string, string> = { accept: "text/event-stream, application/problem+json" };
   if (from !== undefined) headers["last-event-id"] = from;
   let wasOpen = false;

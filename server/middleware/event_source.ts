@@ -5,6 +5,9 @@
  * 200. So it receives a temporary error as a stream without events. This happens at the listener: metrics and
  * forwarding nodes see the real status.
  *
+ * Other clients send the same `Accept` header and need the status to fail over. An `EventSource` differs from them
+ * by `Cache-Control: no-cache`, which browsers add to its requests.
+ *
  * @module
  */
 import { splitUrl } from "../wire/url.ts";
@@ -20,7 +23,8 @@ const lastingCodes: readonly string[] = ["overloaded", "standby", "removed"];
 export function keepEventSources(handle: Handler): Handler {
   return (request, connection) => {
     const isEventSource = splitUrl(request.url).path === watchPath && request.method === "GET" &&
-      request.headers.get("accept") === eventStream;
+      request.headers.get("accept") === eventStream &&
+      request.headers.get("cache-control") === "no-cache";
     if (!isEventSource) return handle(request, connection);
     const isReconnect = request.headers.has("last-event-id");
     return withRetry(handle(request, connection), isReconnect);
