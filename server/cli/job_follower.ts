@@ -5,7 +5,8 @@
  *
  * @module
  */
-import { SystemClock } from "../../storage/env/mod.ts";
+import { type Clock, SystemClock } from "../../storage/env/mod.ts";
+import { backoffMs } from "./backoff.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { Progress } from "./output.ts";
@@ -22,7 +23,11 @@ export interface JobRequest {
   readonly body?: object;
   /** Set if the job is returned as it has begun, in place of its result. */
   readonly isLeft?: boolean;
+  /** Times the polls. The system clock by default. */
+  readonly clock?: PollClock;
 }
+
+type PollClock = Pick<Clock, "monotonicMs" | "sleep">;
 
 interface JobProgress {
   readonly doneBytes?: number;
@@ -30,6 +35,9 @@ interface JobProgress {
 }
 
 const pollMs = 200;
+/** Time for which consecutive polls may fail with a temporary status. */
+const unavailableMsMax = 60_000;
+const temporaryStatuses: readonly unknown[] = [502, 503, 504];
 
 /**
  * Runs a job, draws its progress and returns its result.
@@ -41,8 +49,7 @@ export async function runJob(
   client: ServerCalls,
   request: JobRequest,
 ): Promise<Record<string, unknown>> {
-  const { path, name, method = "POST", body } = request;
-  const clock = new SystemClock();
+  const { path, name, method = "POST", body, clock = new SystemClock() } = request;
   let job = await client.json(path, { method, json: body });
   if (request.isLeft === true || (method === "PUT" && job.id === undefined)) return job;
   client.retryOverload(io);
@@ -50,7 +57,7 @@ export async function runJob(
   try {
     while (job.state === "running") {
       await clock.sleep(pollMs);
-      job = await client.json(`/v1/admin/jobs/${job.id}`);
+      job = await poll(client, `/v1/admin/jobs/${job.id}`, clock);
       const { doneBytes = 0, totalBytes = 0 } = (job.progress ?? {}) as JobProgress;
       if (totalBytes > 0) progress.update(doneBytes, totalBytes);
     }
@@ -59,4 +66,28 @@ export async function runJob(
   }
   if (job.state === "done") return (job.result ?? {}) as Record<string, unknown>;
   throw new CliError(`${name}_failed`, `Cannot finish the ${name}: ${job.reason}`);
+}
+
+/** Reads the state of a job. A failed poll says nothing about the job, so temporary errors are retried. */
+async function poll(
+  client: ServerCalls,
+  path: string,
+  clock: PollClock,
+): Promise<Record<string, unknown>> {
+  const deadlineMs = clock.monotonicMs() + unavailableMsMax;
+  for (let failureCount = 1;; failureCount++) {
+    try {
+      return await client.json(path);
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error;
+      const { code, message, cause } = error;
+      if (!temporaryStatuses.includes(Object(cause).status)) throw error;
+      if (clock.monotonicMs() >= deadlineMs) {
+        throw new CliError(code, `${message}; the job may still be running, see ${path}`, {
+          cause,
+        });
+      }
+      await clock.sleep(backoffMs(failureCount));
+    }
+  }
 }

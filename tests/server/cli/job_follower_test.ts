@@ -1,15 +1,20 @@
-import { deepEqual, equal, rejects } from "node:assert/strict";
+import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import type { ServerCalls } from "../../../server/cli/server_calls.ts";
 import { CliError } from "../../../server/cli/cli_error.ts";
 import { runJob } from "../../../server/cli/job_follower.ts";
 import { fakeIo } from "./harness.ts";
 
 /** A client that answers in turn. */
-function answering(answers: Record<string, unknown>[], paths: string[] = []): ServerCalls {
+function answering(
+  answers: (Record<string, unknown> | Error)[],
+  paths: string[] = [],
+): ServerCalls {
   return {
+    retryOverload: () => {},
     json: (path: string) => {
       paths.push(path);
-      return Promise.resolve(answers.shift() ?? {});
+      const answer = answers.shift() ?? {};
+      return answer instanceof Error ? Promise.reject(answer) : Promise.resolve(answer);
     },
   } as unknown as ServerCalls;
 }
@@ -36,4 +41,28 @@ Deno.test("runJob() fails with the work's own reason", async () => {
       error instanceof CliError && error.code === "vacuum_failed" &&
       /no room/.test(error.message),
   );
+});
+
+Deno.test("runJob() keeps polling through temporary errors, for a bounded time", async () => {
+  let nowMs = 0;
+  const clock = {
+    monotonicMs: () => nowMs,
+    sleep: (delayMs: number) => Promise.resolve(void (nowMs += delayMs)),
+  };
+  const follow = (statuses: readonly number[]) => {
+    nowMs = 0;
+    const client = answering([
+      { id: "9", state: "running" },
+      ...statuses.map((status) => new CliError(`http_${status}`, "No", { cause: { status } })),
+      { id: "9", state: "done", result: { n: 1 } },
+    ]);
+    return runJob(fakeIo().io, client, { path: "/p", name: "verify", clock });
+  };
+  deepEqual(await follow([503, 502, 504]), { n: 1 });
+  await rejects(follow([404]), { code: "http_404" });
+  await rejects(follow(Array(100).fill(503)), {
+    code: "http_503",
+    message: /may still be running/,
+  });
+  ok(nowMs >= 60_000 && nowMs < 66_000);
 });
