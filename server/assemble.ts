@@ -46,7 +46,7 @@ import { hostMemoryLimitBytes } from "./admission/memory_guard.ts";
 import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
 import { ProtectionLog } from "./archive/protection_log.ts";
-import type { ArchiveSetup } from "./config/archive_settings.ts";
+import { type ArchiveSetup, archiveWarnings } from "./config/archive_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
@@ -205,6 +205,11 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     logger,
   });
   const archives = options.archives.map((archive) => openArchive(archive, config));
+  if (setup.machine === undefined) {
+    for (const reason of archiveWarnings(archives, clock.wallMicros() / 1_000)) {
+      logger.log("warn", "setting_ignored", { setting: "archive", reason });
+    }
+  }
   const threads = new DataThreads({ ...options, disk, dataDirectory, logger });
   const executor = WorkerCompactionExecutor.isPermitted
     ? new WorkerCompactionExecutor()

@@ -41,7 +41,7 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
   const urls = splitUrls(config.text("archive"));
   // A wrong schedule is told before it is needed.
   const fallback = scheduleOf(config, new URLSearchParams());
-  const setups = urls.map((given) => {
+  return urls.map((given) => {
     const [place, query = ""] = given.split(/\?(.*)/s);
     if (!/^(file:|s3:\/\/)./.test(place)) {
       throw refuse(config, "archive", "it is file:///FOLDER or s3://BUCKET/PREFIX");
@@ -56,17 +56,30 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
       schedule,
     };
   });
-  // The cluster knows an archive by its URL without parameters, and would write to only one of the two.
-  const nameOf = (url: string): string => url.split("?")[0].replace(/\/+$/, "");
-  const distinct = [...new Set(setups.map(({ url }) => url.replace(/\/+(?=\?|$)/, "")))];
-  if (new Set(distinct.map(nameOf)).size < distinct.length) {
-    throw refuse(
-      config,
-      "archive",
-      "two archives have the same bucket and prefix; change one prefix",
-    );
-  }
-  return setups;
+}
+
+/**
+ * Describes the archive settings that have no effect. They are not errors, because earlier releases started with them.
+ *
+ * @param archives With their complete URLs, and the names by which the cluster knows them.
+ */
+export function archiveWarnings(
+  archives: readonly (Pick<ArchiveSetup, "url" | "schedule"> & { readonly target: string })[],
+  nowMs: number,
+): string[] {
+  const usedUrls = new Map(archives.map(({ target, url }) => [target, url]));
+  return archives.flatMap(({ target, url, schedule }) => {
+    const used = usedUrls.get(target);
+    if (used !== url) {
+      return `nothing is archived to ${url}: ${used} has the same bucket and prefix, and only the last one is used; ` +
+        "give the unused archive another prefix";
+    }
+    return (["full", "differential", "incremental", "drill"] as const)
+      .filter((job) => schedule[job] !== undefined && schedule[job](nowMs) === undefined)
+      .map((job) =>
+        `the ${job} schedule of ${target} never occurs; correct the date, or write "never" to turn the job off`
+      );
+  });
 }
 
 /** Splits a list of URLs. Within parameters, such as a cron list, a comma separates only before a scheme or a path. */
@@ -83,15 +96,12 @@ function scheduleOf(config: ServerConfig, given: URLSearchParams): BackupSchedul
   const timesOf = (name: TimesName): NextTime | undefined => {
     const parameter = given.get(parameters[name]);
     const text = parameter ?? config.word(name);
-    if (text === "never") return undefined;
-    let why = `${text} never occurs; write "never" to turn the job off`;
     try {
-      const nextTime = nextTimeOf(text);
-      if (nextTime(Date.now()) !== undefined) return nextTime;
+      return text === "never" ? undefined : nextTimeOf(text);
     } catch {
-      why = `${text} is not a time such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
+      const why = `${text} is not a time such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
+      throw refuse(config, parameter === null ? name : "archive", why);
     }
-    throw refuse(config, parameter === null ? name : "archive", why);
   };
   const keep = given.get(parameters.backupKeep);
   const keepMs = keep === null ? config.number("backupKeep") : parseDuration(keep);

@@ -248,5 +248,8 @@ Deno.test("assemble() warns of deprecated settings, and of those that contradict
       "setting_ignored replicas",
       "setting_ignored follow",
     ]);
+    deepEqual(await warningsOf({ archive: `file://${folder}/own`, backupFull: "0 3 31 2 *" }), [
+      "setting_ignored archive",
+    ]);
   });
 });

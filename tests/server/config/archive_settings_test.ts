@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, throws } from "node:assert/strict";
-import { readArchives } from "../../../server/config/archive_settings.ts";
+import { archiveWarnings, readArchives } from "../../../server/config/archive_settings.ts";
 import { readConfig } from "../../../server/config/config.ts";
 
 const read = (flags: Record<string, unknown>) => readArchives(readConfig({ flags }));
@@ -36,15 +36,30 @@ Deno.test("readArchives() keeps the commas of a cron list in a URL", () => {
   equal(archives[0].schedule.incremental?.(wednesdayMs), new Date(2026, 11, 23, 15).getTime());
 });
 
+Deno.test("Archive settings without an effect are accepted with a warning", () => {
+  const warningsOf = (flags: Record<string, unknown>): string =>
+    archiveWarnings(
+      read(flags).map((one) => ({ ...one, target: one.url.split("?")[0] })),
+      wednesdayMs,
+    ).join("\n");
+  equal(warningsOf({ archive: "file:a?full=0+0+29+2+*,file:b?full=never" }), "");
+  match(
+    warningsOf({ archive: "file:a", backupFull: "0 3 31 2 *" }),
+    /^the full .* never occurs.*$/,
+  );
+  match(warningsOf({ archive: "file:a?drill=0+3+31+4,6+*" }), /^the drill .* never occurs.*$/);
+  match(
+    warningsOf({ archive: "s3://a/p?endpoint=http://first,s3://a/p?endpoint=http://last" }),
+    /^nothing is archived to \S+first: \S+last has the same bucket and prefix.*$/,
+  );
+});
+
 const wrong: readonly (readonly [Record<string, unknown>, RegExp])[] = [
   [
     { archive: "/backup" },
     /^Cannot use archive=\/backup \(flag --archive\): it is file:\/\/\/FOLDER/,
   ],
-  [{ backupFull: "0 3 31 2 *" }, /never occurs/],
-  [{ archive: "file:a?drill=0+3+31+4,6+*" }, /archive=file:a .* never occurs/],
   [{ archive: "s3://a?region=b,/backup" }, /it is file:/],
-  [{ archive: "s3://a/p?endpoint=http://b,s3://a/p/?endpoint=http://c" }, /same bucket and prefix/],
   [{ archive: "ftp://a/b" }, /it is file:\/\/\/FOLDER or s3:/],
   [{ archive: "https://me:hidden@a/b?key=hidden" }, /^Cannot use archive=https:\/\/a\/b \(/],
   [{ backupFull: "weekly" }, /^Cannot use backupFull=weekly .*: weekly is not a time such as/],
