@@ -453,6 +453,13 @@ export class ClusterControl implements ClusterAdmin {
       const message = `${who.name} runs an older version, which knows no rights: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
+    if (
+      this.#parts.mayHaveDeclaredRules?.() && (asked.protocolVersion ?? 0) < reconciliationSince
+    ) {
+      const message = `${who.name} runs an older version, which cannot read the changes of ` +
+        "retention rules in this cluster: upgrade it first";
+      throw new PeerCallError("refused", message);
+    }
     if (machine.state.reconciliation && (asked.protocolVersion ?? 0) < reconciliationSince) {
       const message = `${who.name} runs an older version, and the cluster has had a forced ` +
         "recovery: upgrade it first";

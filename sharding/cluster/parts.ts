@@ -90,6 +90,8 @@ export interface ClusterParts {
   hasCatalog?(): boolean;
   /** Tells whether the cluster has had a link. */
   hasLinks?(): boolean;
+  /** Tells whether the logs may hold a `set_retention` declaration. */
+  mayHaveDeclaredRules?(): boolean;
   /** Notes durably that this node was removed. @throws {DiskError} */
   keepRemoval(reason: string): Promise<void>;
 }

@@ -18,6 +18,7 @@ import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../
 import { type Engine, hasLinks } from "../../storage/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
+import { olderMember } from "../backup/archiver.ts";
 import { Archives } from "../backup/archives.ts";
 import { PlacedData } from "../backup/placed_data.ts";
 import { ClusterControl } from "../cluster/control.ts";
@@ -37,6 +38,7 @@ import {
 } from "./damaged_data.ts";
 import { dataGroupIds, groupTitle, lockDataFolder, makeFolders } from "../cluster/data_folder.ts";
 import { openFolderKeys } from "../cluster/folder_keys.ts";
+import { reconciliationSince } from "../shard/declarations.ts";
 import { LocalDatabase } from "../shard/database_local.ts";
 import { GroupCalls } from "../shard/group_calls.ts";
 import { memberOfId } from "../cluster/meta_state.ts";
@@ -481,6 +483,9 @@ function openShards(
     whyStaysAlone: config.cluster?.whyStaysAlone,
     hasCatalog: () => router.replica.horizons.catalog !== undefined,
     hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
+    mayHaveDeclaredRules: (): boolean =>
+      control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
+      olderMember({ ...given, machine }, reconciliationSince) === undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

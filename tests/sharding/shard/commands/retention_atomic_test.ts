@@ -1,4 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
+import { reconciliationSince } from "../../../../sharding/shard/declarations.ts";
+import { packBody } from "../../../../sharding/shard/group_calls.ts";
 import { fewOf } from "../../../share.ts";
 import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
 import { run } from "../../node/resharded_cluster.ts";
@@ -37,4 +39,17 @@ Deno.test("A node lists a change of a retention rule as soon as it has acknowled
     equal(result.outcome === "committed" && result.deletedCount, rule ? 0 : 1);
     equal(cluster.member().node.database.retention().rules.length, rule ? 1 : 0);
   }
+});
+
+Deno.test("A release that cannot read a declared retention rule may not join", async () => {
+  await using cluster = await placedCluster();
+  const { node: { peers }, scheduler, soon } = cluster.member("b");
+  const join = (protocolVersion: number) => {
+    const who = { name: "d", role: "data", zone: "", peerAddress: "d", apiUrl: "" };
+    const question = { ...who, nonce: "d".repeat(32), protocolVersion };
+    return scheduler.until(peers.ask("a", "join", packBody(question), soon));
+  };
+  await run(cluster, command);
+  await rejects(join(reconciliationSince - 1), { code: "refused", message: /upgrade it first/ });
+  await join(reconciliationSince);
 });
