@@ -53,6 +53,7 @@ export function admitWriter(
   tree.lifecycle.check();
   if (bypassesFullDisk(tree, lanes, options)) return undefined;
   checkRoom(lanes.flushLane);
+  if (tree.memory.frozenBytes === 0 && tree.headroom?.isFlushDue) tree.memory.freezeLargest();
   if (options.freesRoom !== true && options.isCommitted !== true) {
     checkReserve(tree, lanes.compactionLane);
   }

@@ -25,6 +25,10 @@ export const reservedMemtableCount = 4;
 const reuseMsMax = 100;
 const reuseBytesMax = 1_048_576;
 
+/** Memtables are flushed early once they take this fraction of the free space, unless they are tiny. */
+const earlyFlushFraction = 1 / 8;
+const earlyFlushBytesMin = 2_097_152;
+
 /** Dependencies of {@linkcode DiskHeadroom}. */
 export interface DiskHeadroomConfig {
   readonly disk: Pick<Disk, "freeSpaceBytes">;
@@ -45,6 +49,7 @@ export class DiskHeadroom {
   readonly #config: DiskHeadroomConfig;
   #checkedAtMs = -Infinity;
   #checkedUsedBytes = 0;
+  #freeBytes = Infinity;
   #shortage: StorageError | undefined;
 
   constructor(config: DiskHeadroomConfig) {
@@ -65,10 +70,18 @@ export class DiskHeadroom {
     return this.#shortage;
   }
 
+  /** True if the memtables are large for this disk, and could soon cause a shortage that a flush avoids. */
+  get isFlushDue(): boolean {
+    const { memory: { usedBytes }, threadCount } = this.#config;
+    return usedBytes >= earlyFlushBytesMin && this.shortage === undefined &&
+      threadCount * usedBytes >= earlyFlushFraction * this.#freeBytes;
+  }
+
   #check(): StorageError | undefined {
     const { disk, directory, memory, memtableSizeBytesMax, segmentSizeBytes, threadCount } =
       this.#config;
     const freeBytes = disk.freeSpaceBytes(directory);
+    this.#freeBytes = freeBytes ?? Infinity;
     if (freeBytes === undefined) return undefined;
     const unflushedBytes = threadCount * memory.usedBytes;
     const keptBytes = unflushedBytes + Math.min(

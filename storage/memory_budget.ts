@@ -52,7 +52,7 @@ export class MemoryBudget {
       report: (activeBytes, frozenBytes) => {
         invariant(this.#members.has(member), "A tree reports before it leaves");
         this.#set(member, activeBytes, frozenBytes);
-        this.#freezeLargest();
+        this.#freezeIfDue();
       },
       leave: () => {
         this.#set(member, 0, 0);
@@ -69,10 +69,15 @@ export class MemoryBudget {
   }
 
   /** Freezes the largest active memtable if need be. One is enough: the next report looks again. */
-  #freezeLargest(): void {
+  #freezeIfDue(): void {
     const isDue = this.#activeBytes > this.capacityBytes * 7 / 8 ||
       (this.usedBytes > this.capacityBytes && this.#activeBytes > this.capacityBytes / 2);
-    if (!isDue || this.#isFreezing) return;
+    if (isDue) this.freezeLargest();
+  }
+
+  /** Freezes the largest active memtable. */
+  freezeLargest(): void {
+    if (this.#isFreezing) return;
     let largest: Member | undefined;
     for (const member of this.#members) {
       if (largest === undefined || member.activeBytes > largest.activeBytes) largest = member;

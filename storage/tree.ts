@@ -26,7 +26,7 @@ export interface EngineConfig {
   /** Shared by all trees of the node. */
   readonly memory: MemoryBudget;
   /** Shared by all trees of the node. A shortage is reported as the failure of each. */
-  readonly headroom?: Pick<DiskHeadroom, "shortage">;
+  readonly headroom?: Pick<DiskHeadroom, "shortage" | "isFlushDue">;
   /** Shared by all trees of the node. */
   readonly blockCache: BlockCache;
   /** Shared by all trees of the node; not closed here. Closing it first cuts a running merge short. */

@@ -520,10 +520,13 @@ export class NodeLog {
       if (this.#isClosed) return;
       const { clock, logger } = this.#config;
       const { code, message: reason } = error;
-      if (segments.spareFailure === undefined) {
-        logger.log("warn", "log_segment_failed", { code, reason });
-      }
+      const isFirst = segments.spareFailure === undefined;
       segments.spareFailure = error;
+      if (isFirst) {
+        logger.log("warn", "log_segment_failed", { code, reason });
+        // An idle group may pin old segments, although the log is within its size limit.
+        this.#retention.collect();
+      }
       this.#spareTimer = clock.setTimer(spareRetryMs, () => {
         this.#spareTimer = undefined;
         // An append may have made it meanwhile.

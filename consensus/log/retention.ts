@@ -4,7 +4,7 @@
  * Segments go in order, so only the oldest one is looked at:
  *
  * 1. A group that has entries in it above its truncation, or a pending base, pins it. If the log has grown
- *    past its bound, that group is asked to flush its machine, and truncates then.
+ *    past its bound, or the disk is short of space, that group is asked to flush its machine, and truncates then.
  * 2. A hard state in it is written anew, into the current segment. So is the base of a group with entries in
  *    it, unless a newer segment has a record of it. The same frame tells where the log will begin, so that a
  *    segment that was lost is not taken for a removed one.
@@ -84,7 +84,7 @@ export class LogRetention {
           const group = groups.get(groupId);
           if (group === undefined || group.segmentNeeded > number) continue;
           isPinned = true;
-          if (isTooLarge) this.#relieve(group);
+          if (isTooLarge || group.isShort) this.#relieve(group);
         }
         if (isPinned) return;
         await this.#moveStates();

@@ -183,3 +183,24 @@ Deno.test({
     }
   },
 });
+
+Deno.test({
+  name: "a disk smaller than the log's size limit keeps accepting overwrites",
+  ignore: !isLongRun || !canMount(),
+  fn: async () => {
+    const path = Deno.makeTempDirSync({ prefix: "ankylo_full_" });
+    await using stack = new AsyncDisposableStack();
+    ok(mount(path, "size=120m"));
+    stack.defer(() => unmount(path));
+    const server = await ServerProcess.start({
+      dataDirectory: `${path}/data`,
+      arguments: ["--log-segment-size", "32MiB", "--retention", "0s"],
+    });
+    stack.defer(async () => void await server.kill());
+    const valueOf = (count: number) => String(count).padEnd(500_000, "x");
+    for (let count = 1; count <= 300; count++) {
+      await untilDone(() => put(server, "a", valueOf(count)));
+    }
+    ok(await get(server, "a") === valueOf(300));
+  },
+});

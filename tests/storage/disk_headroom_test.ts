@@ -42,3 +42,16 @@ Deno.test("DiskHeadroom asks the disk again after a burst of writes, and not for
   Object.assign(state, { freeBytes: 1_000_000, usedBytes: 2_000_000 });
   equal(headroom.shortage?.code, "disk_full");
 });
+
+Deno.test("DiskHeadroom asks for a flush before large memtables cause a shortage", () => {
+  const cases = [[10e6, 60e6, true], [10e6, 1e9, false], [10e6, 5e6, false], [1e6, 6e6, false], [
+    10e6,
+    undefined,
+    false,
+  ]] as const;
+  for (const [usedBytes, freeBytes, isDue] of cases) {
+    const { state, headroom } = open(1);
+    Object.assign(state, { usedBytes, freeBytes });
+    equal(headroom.isFlushDue, isDue, `${usedBytes} used, ${freeBytes} free`);
+  }
+});
