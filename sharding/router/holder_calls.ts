@@ -10,11 +10,15 @@
  *
  * So no frame is large, however large a commit is. A node asks itself in the same way, without any bytes.
  *
+ * A cancellable question ends with an id, which a later `cancel_read` call names. A holder before peer protocol 14
+ * ignores the id, refuses that call, and works until the deadline.
+ *
  * @module
  */
 import { Packr } from "msgpackr/index-no-eval";
 import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { ShardError } from "../errors.ts";
 import { resharding, toCallError } from "../shard/failures.ts";
 import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/group_calls.ts";
 import type { RoutedShard } from "./routed_shard.ts";
@@ -32,6 +36,15 @@ export interface HolderContext {
   readonly shard: RoutedShard;
   readonly clock: Clock;
   readonly deadlineMs: number;
+  /** Throws once the caller has cancelled the call. */
+  onStep?(): void;
+}
+
+/** Options of a call to a holder. */
+export interface HolderCallOptions {
+  readonly deadlineMs: number;
+  /** Called periodically during a long call. An error that it throws cancels the call. */
+  onStep?(sizeBytes: number): void;
 }
 
 /** An answer, and what its holder has closed. */
@@ -59,7 +72,7 @@ export interface HolderCall<Question, Answer> {
   readonly question: Question;
 }
 
-type Asked = readonly [groupId: number, given: number, question: unknown];
+type Asked = readonly [groupId: number, given: number, question: unknown, id?: string];
 /** Bytes of the answer, or the number and the size of a large one. */
 type Told = Uint8Array | readonly [number: number, sizeBytes: number];
 
@@ -68,11 +81,15 @@ const pieceSizeBytes = 1_048_576;
 /** Time for which a large answer waits for the next piece to be fetched. */
 const keptMs = 10_000;
 const restKind = kindOf<readonly [number: number, start: number], Uint8Array>("rest");
+const cancelKind = kindOf<string, boolean>("cancel_read");
+const cancelPollMs = 100;
 
 /** The calls to holders that a node makes, and those that it answers. */
 export class HolderCalls {
   readonly #config: HolderCallsConfig;
   readonly #large = new Map<number, { readonly bytes: Uint8Array; timer?: Timer }>();
+  /** Ids of the cancellable calls that run on this node. Removing one cancels it. */
+  readonly #running = new Set<string>();
   #lastNumber: number;
   #isStopped = false;
 
@@ -81,16 +98,21 @@ export class HolderCalls {
     // No number of an earlier process comes again.
     this.#lastNumber = config.clock.wallMicros();
     config.calls.handle(restKind, config.metaGroup, (asked) => Promise.resolve(this.#piece(asked)));
+    config.calls.handle(
+      cancelKind,
+      config.metaGroup,
+      (id) => Promise.resolve(this.#running.delete(id)),
+    );
   }
 
   /** Answers a kind of call from now on. */
   serve<Question, Answer>(kind: HolderKind<Question, Answer>): void {
     const { calls, metaGroup, oracle } = this.#config;
     calls.handle(kindOf<Asked, Told>(kind.name), metaGroup, async (asked, options) => {
-      const [groupId, given, question] = asked;
+      const [groupId, given, question, id] = asked;
       oracle.heard(given);
       const call = { kind, groupId, question: question as Question };
-      const bytes = packed().encode(await this.#answer(call, options));
+      const bytes = packed().encode(await this.#answer(call, options, id));
       if (bytes.length <= pieceSizeBytes) return bytes;
       this.#keep(++this.#lastNumber, bytes);
       return [this.#lastNumber, bytes.length] as const;
@@ -98,14 +120,46 @@ export class HolderCalls {
   }
 
   /** Calls a holder once. @throws {ConsensusError} @throws {PeerCallError} */
-  async ask<Question, Answer>(
+  ask<Question, Answer>(
     nodeId: NodeId,
     call: HolderCall<Question, Answer>,
-    options: { readonly deadlineMs: number },
+    options: HolderCallOptions,
+  ): Promise<HolderAnswer<Answer>> {
+    const { deadlineMs, onStep } = options;
+    if (onStep === undefined) return this.#ask(nodeId, call, options);
+    const { calls, clock, metaGroup: group, nodeId: own } = this.#config;
+    const id = `${own}/${++this.#lastNumber}`;
+    return new Promise((resolve, reject) => {
+      const poll = () => {
+        if (this.#isStopped) return;
+        try {
+          onStep(0);
+          timer = clock.setTimer(cancelPollMs, poll);
+        } catch (error) {
+          reject(error);
+          if (nodeId === own) return void this.#running.delete(id);
+          // If this fails, the deadline ends the work.
+          calls.atNode(nodeId, { kind: cancelKind, group, question: id }, options).catch(() => {});
+        }
+      };
+      let timer = clock.setTimer(cancelPollMs, poll);
+      this.#ask(nodeId, call, { deadlineMs, id }).finally(() => timer.cancel()).then(
+        resolve,
+        reject,
+      );
+    });
+  }
+
+  async #ask<Question, Answer>(
+    nodeId: NodeId,
+    call: HolderCall<Question, Answer>,
+    options: { readonly deadlineMs: number; readonly id?: string },
   ): Promise<HolderAnswer<Answer>> {
     const { calls, metaGroup: group, oracle } = this.#config;
-    if (nodeId === this.#config.nodeId) return await this.#answer(call, options);
-    const question: Asked = [call.groupId, oracle.known, call.question];
+    const { id } = options;
+    if (nodeId === this.#config.nodeId) return await this.#answer(call, options, id);
+    const plain = [call.groupId, oracle.known, call.question] as const;
+    const question: Asked = id === undefined ? plain : [...plain, id];
     const kind = kindOf<Asked, Told>(call.kind.name);
     const told = await calls.atNode(nodeId, { kind, group, question }, options);
     if (told instanceof Uint8Array) return packr.unpack(told);
@@ -128,15 +182,24 @@ export class HolderCalls {
   async #answer<Question, Answer>(
     { kind, groupId, question }: HolderCall<Question, Answer>,
     { deadlineMs }: { readonly deadlineMs: number },
+    id: string | undefined,
   ): Promise<HolderAnswer<Answer>> {
     const { shardOf, clock } = this.#config;
+    if (id !== undefined) this.#running.add(id);
+    const onStep = id === undefined ? undefined : () => {
+      if (!this.#running.has(id)) {
+        throw new ShardError("deadline_exceeded", "Cannot finish the read: it was cancelled");
+      }
+    };
     try {
       const shard = shardOf(groupId);
       if (shard === undefined) throw resharding();
-      const answer = await kind.answer(question, { shard, clock, deadlineMs });
+      const answer = await kind.answer(question, { shard, clock, deadlineMs, onStep });
       return { closedVersion: shard.replica.closedVersion, answer };
     } catch (error) {
       throw toCallError(error);
+    } finally {
+      if (id !== undefined) this.#running.delete(id);
     }
   }
 

@@ -71,14 +71,14 @@ const remembersKind: HolderKind<{ readonly key: string; readonly id: Uint8Array 
 
 const scanKind: HolderKind<Asked<ScanOptions> & { readonly range: KeyRange }, ScanResult> = {
   name: "scan",
-  answer: ({ range, ...options }, { shard, deadlineMs }) =>
-    shard.reads.scan(range, { ...options, deadlineMs }),
+  answer: ({ range, ...options }, { shard, deadlineMs, onStep }) =>
+    shard.reads.scan(range, { ...options, deadlineMs, onStep }),
 };
 
 const countKind: HolderKind<{ readonly range: KeyRange; readonly at: number }, number> = {
   name: "count",
-  answer: async ({ range, at }, { shard, deadlineMs }) =>
-    (await shard.reads.count(range, { at, deadlineMs })).count,
+  answer: async ({ range, at }, { shard, deadlineMs, onStep }) =>
+    (await shard.reads.count(range, { at, deadlineMs, onStep })).count,
 };
 
 const conflictsKind: HolderKind<ConflictQuestion & { readonly at: number }, ConflictPage> = {
@@ -222,11 +222,11 @@ export class PlacedReads implements DistantReads {
     });
   }
 
-  count(range: KeyRange, { at, deadlineMs }: AtVersion): Promise<number> {
+  count(range: KeyRange, { at, deadlineMs, onStep }: ReadOptions & AtVersion): Promise<number> {
     return this.#retry({ deadlineMs }, async () => {
       const counts = await Promise.all(
         this.#config.shardsOf(range).map((shard) =>
-          shard.ask(countKind, { range, at }, { deadlineMs })
+          shard.ask(countKind, { range, at }, { deadlineMs, onStep })
         ),
       );
       return counts.reduce((sum, count) => sum + count, 0);
@@ -288,7 +288,7 @@ export class PlacedReads implements DistantReads {
     range: KeyRange,
     options: ScanOptions & AtVersion & { readonly sizeBytesMax: number },
   ): Promise<ScanResult> {
-    const { at, limit, sizeBytesMax, reverse, keysOnly, deadlineMs } = options;
+    const { at, limit, sizeBytesMax, reverse, keysOnly, deadlineMs, onStep } = options;
     const shards = this.#config.shardsOf(range);
     const share = (all: number) => Math.min(all, Math.ceil(shareFactor * all / shards.length));
     const asked = {
@@ -299,7 +299,10 @@ export class PlacedReads implements DistantReads {
       sizeBytesMax: share(sizeBytesMax),
     };
     const fill = async (lane: Lane, rest: KeyRange) => {
-      const part = await lane.shard.ask(scanKind, { ...asked, range: rest }, { deadlineMs });
+      const part = await lane.shard.ask(scanKind, { ...asked, range: rest }, {
+        deadlineMs,
+        onStep,
+      });
       return Object.assign(lane, { entries: part.entries, place: 0, hasMore: part.hasMore });
     };
     const lanes = await Promise.all(

@@ -18,7 +18,7 @@ import { resharding } from "../shard/failures.ts";
 import type { GroupCalls } from "../shard/group_calls.ts";
 import { type Leader, type Offer, runElsewhere } from "../shard/leader.ts";
 import type { GateOptions, ReadGate } from "../shard/read_gate.ts";
-import type { HolderCalls, HolderKind } from "./holder_calls.ts";
+import type { HolderCallOptions, HolderCalls, HolderKind } from "./holder_calls.ts";
 import type { Neighbours, ShardReport } from "./neighbours.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
@@ -258,11 +258,14 @@ export class PlacedShard implements KnownGroup {
   async ask<Question, Answer>(
     kind: HolderKind<Question, Answer>,
     question: Question,
-    options: AskOptions & { readonly nodeId?: NodeId },
+    options: AskOptions & HolderCallOptions & { readonly nodeId?: NodeId },
   ): Promise<Answer> {
     const { holders, neighbours, nodeId: own } = this.#config;
-    const { nodeId = this.holderFor(options), deadlineMs } = options;
-    const asking = holders.ask(nodeId, { kind, groupId: this.groupId, question }, { deadlineMs });
+    const { nodeId = this.holderFor(options), deadlineMs, onStep } = options;
+    const asking = holders.ask(nodeId, { kind, groupId: this.groupId, question }, {
+      deadlineMs,
+      onStep,
+    });
     const told = await (nodeId === own ? asking : neighbours.whileThere(nodeId, asking));
     // Its answer is right, but who took its place knows nothing of it.
     if (this.#isGone && options.nodeId === undefined) throw resharding();

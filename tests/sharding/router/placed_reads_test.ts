@@ -5,6 +5,7 @@ import type {
   QueryResult,
   ScanOptions,
 } from "../../../sharding/shard/database.ts";
+import { LocalDatabase } from "../../../sharding/shard/database_local.ts";
 import { prefixRange } from "../../../sharding/shard/key_codec.ts";
 import { parseCondition } from "../../../sharding/shard/query/language.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
@@ -293,5 +294,43 @@ Deno.test("a query through an index goes on while its shards are split, placed o
     });
     deepEqual(groups, keys.map((_, at) => ({ value: at + 1 - keys.length, count: 1 })));
     ok(plans.every(({ index }) => index?.fields === "a"));
+  }
+});
+
+Deno.test("PlacedReads cancels a count or scan on local and remote holders when its client is gone", async () => {
+  await using cluster = await placedCluster();
+  const { node: { database }, soon, scheduler, clock } = cluster.member("b");
+  const { prototype } = LocalDatabase;
+  for (const method of ["count", "scan"] as const) {
+    const original = prototype[method];
+    const read = database[method].bind(database);
+    let runningCount = 0;
+    let isGone = false;
+    const onStep = () => {
+      if (isGone) throw new Error("disconnected");
+    };
+    const reading = rejects(read({}, { ...soon, limit: 1, onStep }), /disconnected/);
+    // The holders now read as if their shards were endless.
+    prototype[method] = async (
+      _range: KeyRange,
+      options: Pick<ScanOptions, "onStep">,
+    ): Promise<never> => {
+      runningCount++;
+      try {
+        for (;; await clock.sleep(10)) options.onStep?.(0);
+      } finally {
+        runningCount--;
+      }
+    };
+    try {
+      await cluster.run(500);
+      equal(runningCount, 2);
+      isGone = true;
+      await cluster.run(200);
+      equal(runningCount, 0);
+      await scheduler.until(reading);
+    } finally {
+      Object.assign(prototype, { [method]: original });
+    }
   }
 });
