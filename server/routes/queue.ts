@@ -123,16 +123,17 @@ export function queueRoutes(context: AppContext): readonly Route[] {
           line.join(taker);
           return promise;
         };
-        const item = await (waitMs === 0 ? take() : exchange.wait(async () => {
-          const endsAtMs = exchange.startedAtMs + waitMs;
-          try {
-            await inTime(exchange, endsAtMs, take());
-          } finally {
-            line.leave(taker);
-          }
-          // It may have got an item just now.
-          return await promise;
-        }));
+        const item =
+          await (waitMs === 0 ? line.untilDeadline(taker, take()) : exchange.wait(async () => {
+            const endsAtMs = exchange.startedAtMs + waitMs;
+            try {
+              await inTime(exchange, endsAtMs, take());
+            } finally {
+              line.leave(taker);
+            }
+            // It may have got an item just now.
+            return await promise;
+          }));
         if (item === undefined) return exchange.answerEmpty(204);
         exchange.sawVersion(item.version, prefix + item.id);
         return answerItem(exchange, item, { isExact });

@@ -27,6 +27,7 @@ import {
 } from "../../sharding/mod.ts";
 import { submit } from "../access/gate.ts";
 import type { AppContext, AppDatabase } from "../context.ts";
+import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
 import { refusalOf } from "./commands.ts";
@@ -78,6 +79,10 @@ const wholeMs = 30_000;
 const ageMicrosMax = 50_000;
 /** Shortest wait for an item: the time of this node may be ahead of the leader's. */
 const dueMsMin = 5;
+/** Share of a request's timeout that is reserved for the commit and the response. */
+const reservedShare = 0.1;
+/** Lets a read with about the same deadline report its own failure first, such as a missing leader. */
+const graceMs = 100;
 
 /** Returns a version that tells the time in a queue. That of a read stands still while nobody writes. */
 export async function presentVersion(
@@ -165,6 +170,31 @@ export class QueueLine {
     this.#takers = this.#takers.filter((other) => other !== taker);
     taker.resolve(undefined);
     this.#call.resolve();
+  }
+
+  /** Waits for the result of a worker without `wait`, which is refused if it is still in line at its deadline. */
+  async untilDeadline<Result>({ exchange }: Taker, result: Promise<Result>): Promise<Result> {
+    const { clock } = this.#context;
+    const leftMs = Math.max(0, exchange.deadlineMs - clock.monotonicMs());
+    const timer = clock.setTimer(leftMs + graceMs, () => this.#shedLate());
+    try {
+      return await result;
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  /** Refuses the workers in line that have too little time left. One whose commit has begun is not in line. */
+  #shedLate(): void {
+    const nowMs = this.#context.clock.monotonicMs();
+    this.#takers = this.#takers.filter((taker) => {
+      const { deadlineMs, startedAtMs } = taker.exchange;
+      const reservedMs = (deadlineMs - startedAtMs) * reservedShare;
+      if (taker.isPatient || nowMs < deadlineMs - reservedMs) return true;
+      const message = "Cannot take an item in time: the queue is overloaded; nothing was taken";
+      taker.reject(new RequestError("overloaded", message));
+      return false;
+    });
   }
 
   async #serve(): Promise<void> {
@@ -258,6 +288,7 @@ export class QueueLine {
 
   /** Gives items to the first workers. Who does not get one goes back to the beginning of the line. */
   async #give({ items, version }: Look): Promise<void> {
+    this.#shedLate();
     const takers = this.#takers.splice(0, items.length);
     const isServed = await Promise.all(
       takers.map((taker, at) =>
@@ -270,6 +301,7 @@ export class QueueLine {
     const others = takers.filter((_, at) => !isServed[at]);
     this.#takers.unshift(...others);
     for (const taker of others) if (this.#gone.has(taker)) this.leave(taker);
+    this.#shedLate();
   }
 
   /** Renames an item. Returns false if the worker has not got it: another node was faster, or it was the last try. */

@@ -281,3 +281,26 @@ Deno.test("an item whose keys a unique index refuses goes to the dead ones", asy
   const { entries } = await (await h.send("GET", "/v1/kv")).json();
   deepEqual(entries.map(({ key }: { key: string }) => key.startsWith("jobs/dead/")), [true]);
 });
+
+Deno.test("a worker that is still in line at its deadline gets 429 and takes nothing", async () => {
+  const h = harness();
+  for (const value of ["a", "b", "c"]) await add(h, value);
+  const stall = Promise.withResolvers<void>();
+  const run = h.database.run.bind(h.database);
+  h.database.run = (command, options) => stall.promise.then(() => run(command, options));
+  const within = (timeout: string) =>
+    h.send("POST", "/v1/queue/jobs/take", { headers: { "ankylo-timeout": timeout } });
+  const committing = within("1s");
+  await settled();
+  const [late, almostLate, patient] = [within("2s"), within("4s"), take(h, "?wait=1m")];
+  await settled();
+  h.clock.advance(2_100);
+  await problem(await late, 429, "overloaded");
+  h.clock.advance(1_800);
+  stall.resolve();
+  await problem(await almostLate, 429, "overloaded");
+  equal((await (await committing).json()).value, "a");
+  equal((await patient)?.value, "b");
+  const next = await take(h);
+  deepEqual([next?.value, next?.tries], ["c", 1]);
+});
