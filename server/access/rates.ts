@@ -13,7 +13,8 @@
 import { type MadeToken, ratesOf } from "../../sharding/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
-import { readRanges, readWrite } from "../kv_connect/messages.ts";
+import { readRanges, readWrite, writeSizeBytesMax } from "../kv_connect/messages.ts";
+import { orderSizeBytesMax } from "../wire/limits.ts";
 
 const burstMs = 1_000;
 /** Sums of fractions are not exact. */
@@ -89,21 +90,24 @@ export class Rates {
 /**
  * Returns the operations in a body that this node passes on, as the routes count them.
  *
- * @param parsed Returns the value of a body in JSON or MessagePack.
+ * @param parsed Returns the value of a body in JSON or MessagePack, or a promise of it.
  */
-export function operationCountOf(
+export async function operationCountOf(
   operation: string,
   body: Uint8Array,
   parsed: () => unknown,
-): number {
+): Promise<number> {
   const lengthOf = (value: unknown, ...names: string[]) =>
     names.map((name) => (value as Record<string, unknown>)[name])
       .reduce((sum: number, list) => sum + (Array.isArray(list) ? list.length : 0), 0);
   try {
-    if (operation === "runBatch") return lengthOf(parsed(), "operations");
-    if (operation === "runTransaction") return lengthOf(parsed(), "mutations", "reads");
-    if (operation === "writeKv") return lengthOf(readWrite(body), "mutations", "enqueues");
-    if (operation === "readKv") return readRanges(body).length;
+    if (operation === "runBatch") return lengthOf(await parsed(), "operations");
+    if (operation === "runTransaction") return lengthOf(await parsed(), "mutations", "reads");
+    // The data node refuses larger bodies without parsing them.
+    if (operation === "writeKv" && body.length <= writeSizeBytesMax) {
+      return lengthOf(readWrite(body), "mutations", "enqueues");
+    }
+    if (operation === "readKv" && body.length <= orderSizeBytesMax) return readRanges(body).length;
   } catch {
     // The node that gets it says what is wrong with it.
   }

@@ -31,6 +31,7 @@ import { operationCountOf } from "../access/rates.ts";
 import type { AppContext } from "../context.ts";
 import { RequestError } from "../errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
+import { parseLargeMessage } from "../middleware/large_messages.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
 import { waitMsIn } from "../wire/parameters.ts";
@@ -187,8 +188,8 @@ export class Proxy {
     const isRead = request.method === "GET" || exchange.isHead;
     const body = isRead || request.body === null ? null : await exchange.readBody(limits);
     if (body !== null && exchange.hasRate) {
-      const parsed = () => exchange.messageOf(body).value;
-      exchange.countOperations(operationCountOf(operation, body, parsed));
+      const parsed = async () => (await parseLargeMessage(exchange, body)).value;
+      exchange.countOperations(await operationCountOf(operation, body, parsed));
     }
     // The protocol of `writeKv` does not name requests, and its clients repeat what may have happened.
     const name = exchange.header("idempotency-key") ??

@@ -40,6 +40,7 @@ import {
   readWrite,
   versionOf,
   writeAnswer,
+  writeSizeBytesMax,
   WriteStatus,
 } from "./messages.ts";
 
@@ -58,8 +59,6 @@ const mutationCountMax = 1_000;
 const valueSizeBytesMax = 65_536;
 const totalSizeBytesMax = 819_200;
 const totalKeySizeBytesMax = 81_920;
-/** Twice as much as the largest commit takes. */
-const bodySizeBytesMax = 2_097_152;
 
 /** Time after its deadline for which a node tries to find out if a commit has happened. */
 const findOutMsMax = 30_000;
@@ -73,7 +72,7 @@ const absent = new Uint8Array(10);
 export const writeCall: Call = async (exchange) => {
   const kv = new KvDatabase(exchange.path);
   const readBody = (body: Uint8Array) => ({ body, ...readWrite(body) });
-  const write = await readMessage(exchange, readBody, bodySizeBytesMax);
+  const write = await readMessage(exchange, readBody, writeSizeBytesMax);
   checkLimits(write, kv);
   const { database: { versionNow }, node } = exchange.context;
   const nowMicros = node.agreedMicros() ?? versionNow;

@@ -419,3 +419,6 @@ class Fields {
     );
   }
 }
+
+/** Largest body of an atomic write: twice the size of the largest commit. */
+export const writeSizeBytesMax = 2_097_152;

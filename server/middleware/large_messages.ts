@@ -24,7 +24,20 @@ const queues = new WeakMap<object, Promise<unknown>>();
 /** As `Exchange.readMessage`, for a body that may be large. */
 export async function readLargeMessage(exchange: Exchange, sizeBytesMax: number): Promise<Message> {
   const bytes = await exchange.readBody({ sizeBytesMax, code: "request_too_large" });
-  if (bytes.length <= smallSizeBytesMax) return exchange.messageOf(bytes);
+  return parseLargeMessage(exchange, bytes);
+}
+
+/** As `Exchange.messageOf`, for a body that may be large. */
+export function parseLargeMessage(
+  exchange: Exchange,
+  bytes: Uint8Array,
+): Message | Promise<Message> {
+  return bytes.length <= smallSizeBytesMax
+    ? exchange.messageOf(bytes)
+    : parseInSlices(exchange, bytes);
+}
+
+async function parseInSlices(exchange: Exchange, bytes: Uint8Array): Promise<Message> {
   const form = formOfBody(exchange.header("content-type"));
   const steps = form === "json" ? parseJsonInSteps(bytes) : unpackInSteps(bytes);
   const { clock } = exchange.context;

@@ -1,4 +1,4 @@
-import { deepEqual, equal } from "node:assert/strict";
+import { deepEqual, equal, ok } from "node:assert/strict";
 import { operationCountOf } from "../../../server/access/rates.ts";
 import { PassedRequest } from "../../../server/forwarding/passed_requests.ts";
 import type { MadeToken } from "../../../sharding/mod.ts";
@@ -67,9 +67,9 @@ Deno.test("Rates counts each operation, and a batch beyond a full bucket leaves 
   ] as const;
   for (const [operation, name, body] of calls) {
     equal((await h.send("POST", `/v2/${name}`, { body, headers: slow })).status, 200);
-    equal(operationCountOf(operation, body, () => null), 2);
+    equal(await operationCountOf(operation, body, () => null), 2);
   }
-  equal(operationCountOf("runTransaction", new Uint8Array(), () => commit), 3);
+  equal(await operationCountOf("runTransaction", new Uint8Array(), () => commit), 3);
   equal(await drain(h, slow), 3);
   h.clock.advance(900);
   await problem(await h.post("/v1/batch", gets(50), slow), 429, "overloaded");
@@ -116,4 +116,29 @@ Deno.test("Rates counts on a router, by operations, and not on the node that it 
   const slow = await token(h, "slow", { requestsPerSecond: 2 });
   equal(await drain(h, { ...slow, "ankylo-forwarded": "node2" }), 2);
   equal((await h.server.answer(new PassedRequest("/v1/kv/a", { headers: slow }))).status, 404);
+});
+
+Deno.test("a router counts the operations of a large body without parsing it in one step", async () => {
+  await using router = await Forwarding.open(() => Response.json({}), { config });
+  const slow = await token(router, "slow", { requestsPerSecond: 10 });
+  const headers = { ...slow, "content-type": "application/json" };
+  const post = async (body: string) =>
+    (await router.app.request("/v1/batch", { method: "POST", body, headers })).status;
+  const large = JSON.stringify({
+    operations: Array(10_000).fill({ op: "get", key: "a".repeat(100) }),
+  });
+  const { parse } = JSON;
+  let longest = 0;
+  JSON.parse = (text, reviver) => {
+    longest = Math.max(longest, text.length);
+    return parse(text, reviver);
+  };
+  try {
+    deepEqual([await post(large), await post("{")], [200, 429]);
+  } finally {
+    JSON.parse = parse;
+  }
+  ok(longest < large.length / 2, `${longest} characters in one step`);
+  const range = message([1, textKey("a".repeat(40_000))], [2, textKey("b")], [3, 1]);
+  equal(await operationCountOf("readKv", message([1, range], [1, range]), () => null), 1);
 });
