@@ -6,11 +6,12 @@
  */
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore, selectPendingLogs } from "../../storage/mod.ts";
-import type { MadeToken } from "../cluster/access_state.ts";
+import { emptyAccess, type MadeToken } from "../cluster/access_state.ts";
 import {
   type Configuration,
   importSince,
   nothingImported,
+  withImport,
 } from "../cluster/imported_configuration.ts";
 import type { MetaCommand } from "../cluster/meta_state.ts";
 import { isStandby, type StandbyState } from "../cluster/standby_state.ts";
@@ -90,6 +91,7 @@ export class StandbyMetadata {
       const { selected, ambiguous } = await selectPendingLogs(this.#store, { past });
       // After the base, this standby may have applied the writes of another cluster.
       const log = selected.find(({ base }) => position <= base);
+      // An absent member does not prevent this: that would lose writes. If it is older, it needs an upgrade to return.
       if (log !== undefined && olderMember(this.#config, importSince) === undefined) {
         await commit({ kind: "import", pendingLog: log.name });
         return true;
@@ -125,15 +127,19 @@ export class StandbyMetadata {
         `including revocations: ${error.message}`;
       return [...this.#notRestored, stale, neverArchived];
     }
-    await this.#import(archived);
+    const isUpgraded = this.#isUpgraded;
+    await (isUpgraded ? this.#import(archived) : this.#importCompatibly(archived));
     const { access, settings } = machine.state;
     const digests = new Set(access?.tokens.map(({ digest }) => digest));
     const sizes = new Map(access?.quotas.map(({ prefix, sizeBytesMax }) => [prefix, sizeBytesMax]));
     const values = new Map(Object.entries(settings));
     const local = "overridden on this cluster";
+    const refused = isUpgraded
+      ? local
+      : `${local}, or its issuer is gone and a member that may run an older version was down`;
     return [
       ...this.#notRestored,
-      ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), local),
+      ...tokenReport(archived.tokens.filter(({ digest }) => !digests.has(digest)), refused),
       ...archived.quotas.filter(({ prefix, sizeBytesMax }) => sizes.get(prefix) !== sizeBytesMax)
         .map(({ prefix }) => `the quota of ${JSON.stringify(prefix)}: ${local}`),
       ...Object.entries(archived.settings).filter(([name, value]) => values.get(name) !== value)
@@ -179,6 +185,30 @@ export class StandbyMetadata {
       const configuration = { version, tokenVersion, settings, quotas, tokens, removedIds };
       await commit({ kind: "import", configuration });
     }
+  }
+
+  /** Makes the first and only import with commands of peer protocol 13, which an absent older member can apply. */
+  async #importCompatibly(archived: ArchivedConfiguration): Promise<void> {
+    const { machine: { state: { standby, settings, access = emptyAccess } }, commit } =
+      this.#config;
+    if (!isStandby(standby)) return;
+    const merged = withImport({ settings, access, imported: nothingImported }, {
+      ...archived,
+      removedIds: [],
+    });
+    const values = new Map(Object.entries(settings));
+    const changed = Object.entries(merged.settings).filter(([name, value]) =>
+      values.get(name) !== value
+    );
+    if (changed.length > 0) await commit({ kind: "set", settings: Object.fromEntries(changed) });
+    for (const quota of merged.access.quotas) {
+      if (access.quotas.some(({ prefix }) => prefix === quota.prefix)) continue;
+      await commit({ kind: "access", change: { step: "quota", ...quota } });
+    }
+    // A token is accepted only after its issuer.
+    const tokens = merged.access.tokens.filter((token) => !access.tokens.includes(token))
+      .sort((left, right) => left.makers.length - right.makers.length);
+    for (const token of tokens) await commit({ kind: "access", change: { step: "create", token } });
   }
 
   /** Calls the store with a timeout and a few retries. @throws {ArchiveError} */

@@ -1,7 +1,9 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { neverArchived } from "../../../sharding/backup/archived_configuration.ts";
 import type { AccessChange } from "../../../sharding/cluster/access_state.ts";
+import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
 import { versionMax } from "../../../storage/mod.ts";
+import { MemoryHub } from "../../consensus/memory_transport.ts";
 import { foundersOf, SimMember } from "../cluster/sim_members.ts";
 import { ArchivedCluster, target } from "./archive_fixture.ts";
 import { configurationOf, digestsOf, tokenOf } from "./configuration_fixture.ts";
@@ -132,4 +134,42 @@ Deno.test("a promotion reports, and does not apply, the pending log of disks tha
   await primary.run(3_000);
   match(await promote(standby), /a restore with --pending-log \d/);
   deepEqual([await standby.text("k"), await standby.text("other")], ["original", undefined]);
+});
+
+Deno.test("a promotion or restore with an older member down brings the configuration in commands that it knows", async () => {
+  await using primary = await openPrimary();
+  const { store } = primary;
+  const { apply } = MetaMachine.prototype;
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => void (MetaMachine.prototype.apply = apply));
+  let hasImport = false;
+  MetaMachine.prototype.apply = function (entry) {
+    hasImport ||= new TextDecoder().decode(entry.payload).includes('"kind":"import"');
+    return apply.call(this, entry);
+  };
+  for (const until of [undefined, versionMax]) {
+    // A shared hub would confuse the node ids of different clusters on a disconnect.
+    const world = { ...primary.world, hub: new MemoryHub(primary.world.hub.clock, { delayMs: 1 }) };
+    const names = ["s", "t", "u"];
+    const standby = { openArchive: () => Promise.resolve({ store }), hasRootToken: true };
+    const given = { founders: foundersOf(names), standby };
+    const old = { ...given, protocolVersion: 13 };
+    const [member, , older] = await world.scheduler.until(Promise.all(
+      names.map((name, at) => SimMember.open(world, name, undefined, at === 2 ? old : given)),
+    ));
+    await primary.run(1_500);
+    const image = older.kill();
+    await primary.run(2_000);
+    const request = { from: target, until, withTokens: until !== undefined };
+    done(await world.scheduler.until(standbyOf(member).follow(request, member.soon)));
+    await primary.run(3_000);
+    equal(await (until === undefined ? promote(member) : report(member)), neverArchived);
+    const back = await world.scheduler.until(SimMember.open(world, names[2], image, old));
+    await primary.run(2_000);
+    for (const { node: { cluster }, soon } of [member, back]) {
+      deepEqual([digestsOf(cluster.access), cluster.access.quotas], [["a1", "b1", "c1"], quotas]);
+      equal((await world.scheduler.until(cluster.view(soon))).settings.splitSizeBytes, 2 ** 40);
+    }
+    deepEqual([hasImport, back.fatal], [false, []]);
+  }
 });
