@@ -64,7 +64,8 @@ export class SyncLatency {
   finished(): void {
     if (this.#startMs === undefined) return;
     this.#endMs = this.#clock.monotonicMs();
-    this.#recentMs.copyWithin(1, 0);
+    this.#recentMs[2] = this.#recentMs[1];
+    this.#recentMs[1] = this.#recentMs[0];
     this.#recentMs[0] = Math.min(this.#endMs - this.#startMs, (this.#tickCount + 1) * tickMs);
     this.#startMs = undefined;
     this.#tickCount = 0;

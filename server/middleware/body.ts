@@ -37,7 +37,7 @@ export interface BodyOwner {
 
 // As many small bodies as there may be requests fit into the memory of the largest bodies.
 const smallSizeBytes = 65_536;
-const smallReadBytes = 32_768;
+const smallReadBytes = 16_384;
 
 /** Reads bodies, and counts the memory of large ones. */
 export class BodyReader {
@@ -68,10 +68,14 @@ export class BodyReader {
    * `request_timeout`, `unauthorized`, `unsupported_media_type`; `invalid_request` if the client breaks it off,
    * `stopping` if this server does.
    */
-  read(owner: BodyOwner, limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
+  read(
+    owner: BodyOwner,
+    limits: BodyLimits,
+    length: string | null = owner.header("content-length"),
+  ): Promise<Uint8Array<ArrayBuffer>> {
     const coding = owner.header("content-encoding");
     if (coding !== null) refuseCoding(coding);
-    const declared = declaredLength(owner.header("content-length"), limits);
+    const declared = declaredLength(length, limits);
     if (declared === undefined || declared > smallSizeBytes || limits.isCrowded === true) {
       return this.#readChunks(owner, limits);
     }

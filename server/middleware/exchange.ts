@@ -50,6 +50,7 @@ import {
 } from "../wire/limits.ts";
 import { packMessage, unpackMessage } from "../wire/message_pack.ts";
 import type { freshnessQuery } from "../wire/parameters.ts";
+import { RequestHeaders } from "../wire/request_headers.ts";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
 import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
@@ -113,6 +114,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 export class Exchange {
   readonly context: AppContext;
   readonly request: Request;
+  readonly headers: RequestHeaders;
   /** Path as the client sent it. */
   readonly path: string;
   /** Query as the client sent it, without the question mark. */
@@ -162,7 +164,6 @@ export class Exchange {
   subject: Subject | undefined;
 
   readonly #host: ExchangeHost;
-  readonly #headers: Headers;
   readonly #isExplained: boolean;
   /** Highest version that the client has seen, this answer included. */
   #sessionVersion = 0;
@@ -186,10 +187,9 @@ export class Exchange {
     this.startedAtMs = host.context.clock.monotonicMs();
     this.deadlineMs = this.startedAtMs + timeoutMsDefault;
     this.#host = host;
-    this.#headers = request.headers;
-    // `has` makes the runtime hand over all headers together. Before that, each `get` is a call into it.
-    this.#isExplained = (this.#headers.has("ankylo-explain") &&
-      this.header("ankylo-explain") === "1") || host.context.config.hasDiagnosticHeaders;
+    this.headers = new RequestHeaders(request.headers);
+    this.#isExplained = this.header("ankylo-explain") === "1" ||
+      host.context.config.hasDiagnosticHeaders;
   }
 
   /** Name of the request: the client's own, or a new one. */
@@ -212,9 +212,9 @@ export class Exchange {
     return this.caller.id === "" ? this.requestId : this.caller.id;
   }
 
-  /** Returns a header; `null` if there is none. */
+  /** Returns a header by its name in lower case; `null` if there is none. */
   header(name: string): string | null {
-    return this.#headers.get(name);
+    return this.headers.get(name);
   }
 
   /** Reads session and timeout. @throws {RequestError} `invalid_request`, `version_abandoned`. */
@@ -293,11 +293,12 @@ export class Exchange {
     const { workload } = this;
     const { bodies } = this.#host;
     if (workload === undefined) return bodies.read(this, limits);
-    const sizeBytes = Number(this.header("content-length") ?? chunkedSizeBytes);
+    const length = this.header("content-length");
+    const sizeBytes = Number(length ?? chunkedSizeBytes);
     const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax;
     const reading = isLarge && !this.isUnsheddable
       ? this.#upload(workload, sizeBytes, limits)
-      : bodies.read(this, limits);
+      : bodies.read(this, limits, length);
     return reading.then((bytes) =>
       this.admit(bytes.length, this.context.clock.monotonicMs())?.then(() => bytes) ?? bytes
     );

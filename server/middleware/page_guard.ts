@@ -38,9 +38,9 @@ export class PageGuard {
    *
    * @throws {RequestError} `forbidden` for another host, or a page of another site.
    */
-  check({ url, headers }: Request): void {
+  check(request: Request, headers: Pick<Headers, "get"> = request.headers): void {
     // The host of an absolute target counts more than `Host`, and HTTP/2 has no `Host`.
-    const { origin } = splitUrl(url);
+    const { origin } = splitUrl(request.url);
     if (origin !== this.#knownOrigin) {
       this.#checkHost(hostOf(origin));
       this.#knownOrigin = origin;

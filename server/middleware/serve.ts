@@ -344,7 +344,9 @@ export class RequestServer implements ExchangeHost {
       exchange.caller = authenticator.callerOf(authorization, exchange.startedAtMs);
     }
     if (authenticator.isOpen) {
-      if (!(exchange.request instanceof PassedRequest)) this.#guard.check(exchange.request);
+      if (!(exchange.request instanceof PassedRequest)) {
+        this.#guard.check(exchange.request, exchange.headers);
+      }
     } else if (!isFree) {
       checkReach(exchange.caller.id, exchange.path);
       if (access === undefined) exchange.caller.rights.checkPrefix("admin", "");

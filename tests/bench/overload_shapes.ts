@@ -71,8 +71,12 @@ export const shapes: readonly Shape[] = [
   { name: "64 kB transactions", ...large, shardCount: 4 },
   {
     name: "256 KiB values",
-    script: `value = text(${valueBytes})
-function request() return wrk.format("PUT", "/v1/kv/" .. ${randomKey}, nil, value) end`,
+    // Made in advance: wrk shares its cores with the nodes.
+    script: `value, pool = text(${valueBytes}), {}
+function init()
+  for at = 1, 500 do pool[at] = wrk.format("PUT", "/v1/kv/" .. ${randomKey}, nil, value) end
+end
+function request() return pool[math.random(#pool)] end`,
     etcdScript: transactions(1, valueBytes).etcdScript,
     shardCount: 1,
   },
