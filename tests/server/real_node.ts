@@ -53,6 +53,8 @@ export async function withApp(
 ): Promise<void> {
   await withNode(
     async (open) => {
+      // As `assemble()` does before it serves requests.
+      await open.node.cluster.created;
       const closing = new AbortController();
       const { app } = application({
         database: open.node.database,

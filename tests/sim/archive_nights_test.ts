@@ -235,7 +235,11 @@ Deno.test("every moment comes back while a member joins, and while the archiver 
 });
 
 Deno.test("a data disk that is always 92 % full is backed up, and its log has no gap", async () => {
-  await using cluster = await ArchivedCluster.open(["a"], { retentionMs: 1 });
+  // The headroom for deletes is four memtables. Scaled down like the disk, it fits into the free 8 %.
+  await using cluster = await ArchivedCluster.open(["a"], {
+    retentionMs: 1,
+    memtableSizeBytesMax: 8_192,
+  });
   const { disk, node } = cluster.member();
   const history = new History(cluster);
   for (let count = 0; count < 100; count++) await cluster.put(`big ${count}`, "x".repeat(10_000));

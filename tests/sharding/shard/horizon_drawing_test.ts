@@ -1,4 +1,4 @@
-import { deepEqual, equal, throws } from "node:assert/strict";
+import { deepEqual, equal, rejects, throws } from "node:assert/strict";
 import { HorizonDrawing } from "../../../sharding/shard/horizon_drawing.ts";
 import { VersionClock } from "../../../storage/mod.ts";
 import type { DiskImage } from "../../sim/disk_image.ts";
@@ -218,7 +218,7 @@ class HeldCluster {
   }
 
   /** Takes everything that holds a version, and returns a check that all of it is still there. */
-  async hold(name: string): Promise<() => Promise<void>> {
+  async hold(name: string, { isCutOff = false } = {}): Promise<() => Promise<void>> {
     const member = this.members[name];
     const { node: { database }, scheduler } = member;
     const text = await this.members[name].text("key");
@@ -227,12 +227,9 @@ class HeldCluster {
     const range = { start: "ruled", end: "rulee" };
     const ruled = database.hold({ kind: "cursor", owner: "test" }, { range });
     await this.write(name, 1);
-    const watch = database.watch({
-      range: {},
-      withPrevious: false,
-      owner: "test",
-      from: held.version,
-    });
+    const openWatch = () =>
+      database.watch({ range: {}, withPrevious: false, owner: "test", from: held.version });
+    let watch = openWatch();
     const kinds = database.holders().map(({ kind }) => kind).sort();
     deepEqual(kinds, ["cursor", "export", "retention", "rule", "watch"]);
     return async () => {
@@ -242,6 +239,11 @@ class HeldCluster {
         database.get("key", { ...member.soon, snapshot: held }),
       );
       equal(new TextDecoder().decode(value?.bytes), text);
+      if (isCutOff) {
+        // An isolated node ends its watches. The client resumes from the same version.
+        await rejects(async () => await scheduler.until(watch.next()), { code: "no_leader" });
+        watch = openWatch();
+      }
       const batch = await scheduler.until(watch.next());
       equal(batch?.kind, "events", "the watch goes on from where it was");
       if (batch?.kind === "events") equal(batch.events[0].key, "key");
@@ -286,7 +288,7 @@ const changes: Record<string, (cluster: HeldCluster) => Promise<void>> = {
 for (const [what, change] of fewOf(2, Object.entries(changes))) {
   Deno.test(`What a follower holds beyond the retention survives ${what}`, async () => {
     using cluster = await HeldCluster.open();
-    const check = await cluster.hold("c");
+    const check = await cluster.hold("c", { isCutOff: what.endsWith("cut off") });
     await cluster.write("a", 2 * retentionMs / 1_000);
     await change(cluster);
     await cluster.write("b", 2);
