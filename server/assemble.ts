@@ -46,7 +46,7 @@ import { hostMemoryLimitBytes } from "./admission/memory_guard.ts";
 import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
 import { ProtectionLog } from "./archive/protection_log.ts";
-import { type ArchiveSetup, archiveWarnings } from "./config/archive_settings.ts";
+import { type ArchiveSetup, archiveWarnings, checkSchedules } from "./config/archive_settings.ts";
 import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
@@ -193,6 +193,9 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const keys = readKeyRing(keyFile);
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
   const dataDirectory = config.word("dataDir");
+  if (setup.machine === undefined && !disk.exists(`${dataDirectory}/NODE`)) {
+    checkSchedules(config, clock.wallMicros() / 1_000);
+  }
   const isLone = whyStaysAlone(options) !== undefined && isLoneMachine({ disk, dataDirectory });
   // Its threads are members, and no stranger may pass for one.
   const hasOwnSecret = isLone && config.number("dataThreads") > 1;

@@ -30,7 +30,15 @@ const parameters = {
   backupKeepFull: "keep_full",
 } as const;
 
-type TimesName = "backupFull" | "backupDifferential" | "backupIncremental" | "backupDrill";
+const timesNames = [
+  "backupFull",
+  "backupDifferential",
+  "backupIncremental",
+  "backupDrill",
+] as const;
+type TimesName = typeof timesNames[number];
+
+const neverOccurs = 'never occurs; correct the date, or write "never" to turn the job off';
 
 /**
  * Reads the fields about archives.
@@ -74,11 +82,29 @@ export function archiveWarnings(
       return `nothing is archived to ${url}: ${used} has the same bucket and prefix, and only the last one is used; ` +
         "give the unused archive another prefix";
     }
-    return (["full", "differential", "incremental", "drill"] as const)
-      .filter((job) => schedule[job] !== undefined && schedule[job](nowMs) === undefined)
-      .map((job) =>
-        `the ${job} schedule of ${target} never occurs; correct the date, or write "never" to turn the job off`
-      );
+    return impossibleJobs(schedule, nowMs)
+      .map((name) => `the ${parameters[name]} schedule of ${target} ${neverOccurs}`);
+  });
+}
+
+/**
+ * Refuses a schedule that never occurs. Only for a new data folder: an upgraded node must still start.
+ *
+ * @throws {ConfigError} `invalid_config`.
+ */
+export function checkSchedules(config: ServerConfig, nowMs: number): void {
+  const [field] = impossibleJobs(scheduleOf(config, new URLSearchParams()), nowMs);
+  if (field !== undefined) throw refuse(config, field, `the schedule ${neverOccurs}`);
+  const [name] = readArchives(config).flatMap(({ schedule }) => impossibleJobs(schedule, nowMs));
+  if (name !== undefined) {
+    throw refuse(config, "archive", `the ${parameters[name]} schedule ${neverOccurs}`);
+  }
+}
+
+function impossibleJobs(schedule: BackupSchedule, nowMs: number): TimesName[] {
+  return timesNames.filter((name) => {
+    const nextTime = schedule[parameters[name]];
+    return nextTime !== undefined && nextTime(nowMs) === undefined;
   });
 }
 

@@ -1,4 +1,4 @@
-import { deepEqual, equal, match } from "node:assert/strict";
+import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import {
   DenoDisk,
   type Disk,
@@ -251,5 +251,25 @@ Deno.test("assemble() warns of deprecated settings, and of those that contradict
     deepEqual(await warningsOf({ archive: `file://${folder}/own`, backupFull: "0 3 31 2 *" }), [
       "setting_ignored archive",
     ]);
+  });
+});
+
+Deno.test("assemble() refuses a backup schedule that never occurs if the data folder is new", async () => {
+  await withFolder(async (folder) => {
+    const archive = `file://${folder}/archive`;
+    const cases = [
+      [{ backupFull: "0 3 31 2 *" }, /--backup-full.* never occurs/],
+      [{ archive, backupIncremental: "0 3 30 2 *" }, /--backup-incremental.* never occurs/],
+      [{ archive: `${archive}?drill=0+3+31+4,6+*` }, /--archive.* drill schedule never occurs/],
+    ] as const;
+    // All cases share one folder: a refused start must leave it new.
+    for (const [given, message] of cases) {
+      const flags = { dataDir: `${folder}/data`, listen: "127.0.0.1:0", ...smallNode, ...given };
+      const server = createServer({
+        config: readConfig({ flags }),
+        parts: { logger: silentLogger },
+      });
+      await rejects(server.start(), { code: "invalid_config", message });
+    }
   });
 });
