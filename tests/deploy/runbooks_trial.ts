@@ -91,14 +91,19 @@ trial("two of five nodes are lost, with the majority of a shard", [], async (giv
   const lost = cluster.nodes.filter(({ setting }) => [node4, node5].includes(setting.name));
   const [first, second, third] = cluster.nodes.filter((node) => !lost.includes(node));
   const { run } = operator(given, { "http://127.0.0.1:4512": first.url, node4, node5 });
+  await run("ankylo index create user/ name");
   for (const node of lost) await node.kill();
   await eventually(async () => match(await run("ankylo shards"), /leaderless/));
   await eventually(async () =>
-    match(await run("ankylo give-up node4 node5"), /goes on from.*Nothing was changed/s)
+    match(
+      await run("ankylo give-up node4 node5"),
+      /goes on from.*has writes up to.*Nothing was changed/s,
+    )
   );
   tell(await run("ankylo give-up node4 node5 --yes"));
   match(await run("ankylo events"), /shard 1 goes on from/);
   await untilWhole(first);
+  await eventually(async () => match(await run("ankylo index"), /user\/.* ready/));
   await third.kill();
   await eventually(async () => {
     for (const key of keys) equal(await get(second, key), "Ada");
@@ -170,7 +175,8 @@ trial("restore a prefix, and everything", [], async (given) => {
   await without[Symbol.asyncDispose]();
 
   await serve("ankylo serve --data-dir new");
-  await run("ankylo restore --from s3://bucket/shop --to latest");
+  const restore = "ankylo restore --from s3://bucket/shop --to latest";
+  match(await run(`${restore} 2>&1`), /not restored:/);
   match(await run("ankylo get user/1"), /^Ada/);
 });
 
