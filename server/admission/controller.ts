@@ -323,7 +323,7 @@ export class AdmissionController {
   #startNext(): boolean {
     const nowMs = this.#clock.monotonicMs();
     for (const queue of this.#waiting) {
-      const slot = queue.peek();
+      const slot = nextOf(queue);
       if (slot === undefined || !this.#fits(slot, nowMs)) continue;
       // A wait shorter than a sweep is pacing, not overload.
       if (nowMs - slot.sinceMs >= sweepMs && this.#evict(slot, nowMs)) return true;
@@ -396,6 +396,18 @@ export class AdmissionController {
 
 function newCounts(): AdmissionCounts {
   return { waitCount: 0, waitMs: 0, shedCount: 0, abandonedCount: 0 };
+}
+
+/**
+ * Returns the request to start next: the oldest, unless the queue is too long for all to start in time. Some are
+ * shed in either order then, and the newest still has its whole timeout and a client that waits (adaptive LIFO).
+ */
+function nextOf(queue: FairQueue<Slot>): Slot | undefined {
+  const oldest = queue.peek();
+  if (oldest === undefined) return undefined;
+  const waitMsMax = latestStartMs(oldest) - oldest.applicant.startedAtMs;
+  const isTooLong = oldest.flow.window.drainMs(oldest.lane.items.size) > waitMsMax;
+  return isTooLong ? queue.newestBeside(oldest) : oldest;
 }
 
 function queueOf({ flow, isUpload }: Slot): FairQueue<Slot> {

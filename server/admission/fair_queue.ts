@@ -9,6 +9,8 @@ export interface Lane<Item> {
   /** Requests in flight. The user of the queue counts them. */
   activeCount: number;
   readonly items: Set<Item>;
+  /** Ends with the newest item. Earlier places may hold items that have left. */
+  stack: Item[];
 }
 
 const sweepCountMin = 1_024;
@@ -29,6 +31,7 @@ export class FairQueue<Item extends { readonly lane: Lane<Item> }> {
 
   add(item: Item): void {
     item.lane.items.add(item);
+    item.lane.stack.push(item);
     this.#waiting.add(item.lane);
     this.size++;
   }
@@ -36,6 +39,9 @@ export class FairQueue<Item extends { readonly lane: Lane<Item> }> {
   remove(item: Item): void {
     const { lane } = item;
     lane.items.delete(item);
+    const { items, stack } = lane;
+    while (stack.length > 0 && !items.has(stack[stack.length - 1])) stack.pop();
+    if (stack.length > 1.25 * items.size) lane.stack = [...items];
     this.size--;
     this.#waiting.delete(lane);
     if (lane.items.size > 0) this.#waiting.add(lane);
@@ -49,6 +55,11 @@ export class FairQueue<Item extends { readonly lane: Lane<Item> }> {
       if (best.activeCount === 0) break;
     }
     return best?.items.values().next().value;
+  }
+
+  /** Returns the newest item of the same tenant as a waiting one. */
+  newestBeside({ lane: { stack } }: Item): Item {
+    return stack[stack.length - 1];
   }
 
   /** Returns a copy of all waiting items. */
@@ -65,7 +76,7 @@ export class FairQueue<Item extends { readonly lane: Lane<Item> }> {
       }
       this.#sweepCount = Math.max(sweepCountMin, 2 * this.#lanes.size);
     }
-    const lane = { activeCount: 0, items: new Set<Item>() };
+    const lane = { activeCount: 0, items: new Set<Item>(), stack: [] };
     this.#lanes.set(tenant, lane);
     return lane;
   }

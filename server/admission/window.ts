@@ -62,6 +62,7 @@ export class AdmissionWindow {
   readonly #bounds: Bounds;
   #count = 0;
   #baseMs = 0;
+  #serviceMs = 0;
   /** The round with which the window began to shrink. */
   #shrunkFrom: { readonly peakCost: number; readonly meanMs: number } | undefined;
   /** Set if shrinking has not lowered the latency. */
@@ -78,6 +79,11 @@ export class AdmissionWindow {
   /** @param isHeavy Set if a single request can keep a thread busy for a long time. */
   constructor(isHeavy: boolean) {
     this.#bounds = isHeavy ? heavy : light;
+  }
+
+  /** Estimates the time in which so many more requests can start, by Little's law. */
+  drainMs(count: number): number {
+    return count * this.#serviceMs;
   }
 
   /** Counts a request that starts. */
@@ -146,6 +152,7 @@ export class AdmissionWindow {
     const { peakCost, peakCount } = this.#round;
     const requestCost = peakCost / peakCount;
     this.latencyMs = Math.max(meanMs, (this.latencyMs + meanMs) / 2);
+    this.#serviceMs += (meanMs / peakCount - this.#serviceMs) / 4;
     const isNearlyIdle = peakCount <= 2 || peakCost < windowMin + requestCost;
     if (isNearlyIdle || meanMs < this.#baseMs) this.#baseMs = meanMs;
     const shrunkFrom = this.#shrunkFrom;
