@@ -19,6 +19,7 @@
  */
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 import { RequestError } from "../errors.ts";
+import { timeoutMsDefault } from "../wire/limits.ts";
 import { FairQueue, type Lane } from "./fair_queue.ts";
 import { LoopBudget } from "./loop_budget.ts";
 import type { MemoryGuard, MemoryStatus } from "./memory_guard.ts";
@@ -47,7 +48,6 @@ const bytesPerCost = 8_192;
 /** Bodies of one workload that are being received or wait for a slot. The others stay in their sockets. */
 const uploadBytesMax = 8 * 1_048_576;
 const multiplexedBytesMax = 64 * 1_048_576;
-const shedPauseMsMax = 3_500;
 /** Time after which an unfinished upload stops counting, so that a slow client holds up nobody. */
 const uploadMsMax = 250;
 /** Least time that a request keeps for its work. A write that starts later may end in doubt. */
@@ -168,7 +168,7 @@ export class AdmissionController {
    * As `admitUpload`, for HTTP/2. An unread body would use up the flow-control window that all streams of its
    * connection share, so it cannot wait. It is buffered at once, or else the caller discards it.
    *
-   * @returns A promise if it is shed. That rejects after a pause, which paces clients that retry at once.
+   * @returns A promise that rejects if it is shed.
    */
   admitMultiplexedUpload(
     applicant: Applicant,
@@ -185,9 +185,7 @@ export class AdmissionController {
       this.#grant(slot, nowMs);
       return undefined;
     }
-    const pauseMs = Math.min(shedPauseMsMax, (applicant.deadlineMs - nowMs) * 0.7);
-    applicant.queuedMs += pauseMs;
-    return this.#clock.sleep(pauseMs).then(() => Promise.reject(this.#shed()));
+    return this.#shedUpload(applicant, nowMs);
   }
 
   /** Frees the slot of a request, if it has one. @param status That of its response, if it has finished. */
@@ -359,8 +357,21 @@ export class AdmissionController {
     const isStopping = this.#closing?.aborted === true && !slot.applicant.isUnsheddable;
     if (!isGone && !isStopping && nowMs < shedAtMs) return false;
     this.#leave(slot, nowMs);
-    slot.granted?.reject(isGone ? this.#abandon() : this.#shed());
+    if (isGone) slot.granted?.reject(this.#abandon());
+    else if (isStopping || !slot.isUpload) slot.granted?.reject(this.#shed());
+    else slot.granted?.resolve(this.#shedUpload(slot.applicant, nowMs));
     return true;
+  }
+
+  /** Rejects shortly before the deadline. That paces a client that retries at once, each time with its whole body. */
+  async #shedUpload(applicant: Applicant, nowMs: number): Promise<never> {
+    const { startedAtMs, deadlineMs } = applicant;
+    const endMs = startedAtMs + 0.95 * Math.min(deadlineMs - startedAtMs, timeoutMsDefault);
+    if (endMs > nowMs) {
+      applicant.queuedMs += endMs - nowMs;
+      await this.#clock.sleep(endMs - nowMs);
+    }
+    throw this.#shed();
   }
 
   #abandon(): RequestError {

@@ -37,7 +37,6 @@ export interface BodyOwner {
 
 // As many small bodies as there may be requests fit into the memory of the largest bodies.
 const smallSizeBytes = 65_536;
-const smallReadBytes = 16_384;
 
 /** Reads bodies, and counts the memory of large ones. */
 export class BodyReader {
@@ -94,7 +93,9 @@ export class BodyReader {
   async #readChunks(owner: BodyOwner, limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
     const { body } = owner.request;
     if (body === null) return new Uint8Array(0);
-    const reader = limits.isCrowded === true ? smallReads(body) : body.getReader();
+    const reader = limits.isCrowded === true
+      ? smallReads(body, Number(owner.header("content-length")))
+      : body.getReader();
     const cancel = () => void reader.cancel().catch(() => undefined);
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
@@ -165,11 +166,14 @@ export function discardBody({ body }: Request): () => void {
  */
 function smallReads(
   body: ReadableStream<Uint8Array>,
+  declaredBytes: number,
 ): Pick<ReadableStreamDefaultReader<Uint8Array>, "read" | "cancel"> {
+  // Each read has a fixed cost, so larger bodies take larger ones.
+  const readBytes = declaredBytes > 2 * smallSizeBytes ? 32_768 : 12_288;
   try {
     const reader = body.getReader({ mode: "byob" });
     return {
-      read: () => reader.read(new Uint8Array(smallReadBytes)),
+      read: () => reader.read(new Uint8Array(readBytes)),
       cancel: () => reader.cancel(),
     };
   } catch {

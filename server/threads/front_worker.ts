@@ -6,6 +6,7 @@
  * @module
  */
 import { SystemClock } from "../../storage/env/mod.ts";
+import { garbageBound } from "../admission/garbage_bound.ts";
 import { ApiListener, type ListenerTls } from "../api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
@@ -22,6 +23,7 @@ export interface FrontStart {
 }
 
 const figuresMs = 100;
+const overloadDelayMs = 500;
 
 function run({ setup, ends, address }: FrontStart): void {
   const clock = new SystemClock();
@@ -40,7 +42,12 @@ function run({ setup, ends, address }: FrontStart): void {
       onFatal("reason" in event ? event.reason : event.error);
     });
   }
-  setInterval(() => front.server.hasNewFigures && front.tellFigures(), figuresMs);
+  const boundGarbage = garbageBound(clock);
+  setInterval(() => {
+    if (!front.server.hasNewFigures) return;
+    front.tellFigures();
+    if (front.server.admission.queued().queueDelayMs > overloadDelayMs) boundGarbage();
+  }, figuresMs);
 
   let hasDescriptors = true;
   let listener: Promise<ApiListener>;

@@ -4,11 +4,14 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
+import { AdmissionController } from "../../../server/admission/controller.ts";
+import { MemoryGuard } from "../../../server/admission/memory_guard.ts";
 import { windowInitial } from "../../../server/admission/window.ts";
 import { grant } from "../access/made_tokens.ts";
 import { servingCount } from "../application.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { heldUp, settled } from "../held_calls.ts";
+import { ManualClock } from "../manual_clock.ts";
 
 const brief = { "ankylo-timeout": "200ms" };
 const set = { op: "set", key: "k", value: 1 };
@@ -159,7 +162,7 @@ Deno.test("admission: over HTTP/2 no body stays unread, and the excess is shed",
   equal(readCount, sent.length);
   calls.open();
   await sent[120];
-  await pass(h, 3_500);
+  await pass(h, 4_800);
   const statuses = (await Promise.all(sent)).map(({ status }) => status);
   deepEqual(new Set(statuses), new Set([200, 429]));
   equal(calls.count, statuses.filter((status) => status === 200).length);
@@ -176,4 +179,33 @@ Deno.test("admission: a stopping server refuses what is still queued", async () 
   calls.open();
   equal((await sent[0]).status, 200);
   await Promise.all(sent);
+});
+
+Deno.test("admission: the newest goes first only if the queue cannot drain in time", async () => {
+  for (const [count, isFifo] of [[20, true], [2_000, false]] as const) {
+    const clock = new ManualClock();
+    const controller = new AdmissionController(clock, new MemoryGuard(Infinity));
+    const started: number[] = [];
+    const startedAtMs = clock.monotonicMs();
+    const requests = Array.from({ length: count }, async (_, at) => {
+      const applicant = {
+        request: { signal: { aborted: false } },
+        caller: { tenant: "" },
+        startedAtMs,
+        deadlineMs: startedAtMs + 5_000,
+        isUnsheddable: false,
+        queuedMs: 0,
+        slot: undefined,
+      };
+      await controller.admit(applicant, "query", 0, startedAtMs);
+      started.push(at);
+      await clock.sleep(100);
+      controller.release(applicant, clock.monotonicMs(), 200);
+    });
+    await settled();
+    clock.advance(100);
+    await settled();
+    await requests[0];
+    equal(started[4], isFifo ? 4 : count - 1);
+  }
 });
