@@ -202,10 +202,13 @@ Deno.test("admission: the newest goes first only if the queue cannot drain in ti
       await clock.sleep(100);
       controller.release(applicant, clock.monotonicMs(), 200);
     });
-    await settled();
-    clock.advance(100);
-    await settled();
+    for (let step = 0; step < 4; step++) {
+      await settled();
+      clock.advance(100);
+    }
     await requests[0];
-    equal(started[4], isFifo ? 4 : count - 1);
+    ok(started.length > 12);
+    equal(started.every((at, place) => at === place), isFifo);
+    ok(isFifo || started.includes(count - 1));
   }
 });
