@@ -180,23 +180,31 @@ export class Applier {
       }
       this.#commit.version = base + results.length;
       if (this.#commit.meter.isDue(position - start)) yield;
-      results.push(yield* this.#applyCommand(decodeCommand(payload, start, position)));
+      const work = this.#applyCommand(decodeCommand(payload, start, position));
+      results.push(isSteps(work) ? yield* work : work);
     }
     return results;
   }
 
-  *#applyCommand({ command, request, writer }: DecodedCommand): Steps<AppliedResult> {
+  /** Returns steps only if it may have to pause: a generator for each put would be costly. */
+  #applyCommand(
+    { command, request, writer }: DecodedCommand,
+  ): AppliedResult | Steps<AppliedResult> {
     const commit = this.#commit;
     commit.writer = writer;
     commit.request = request;
     this.#counted.push("part" in command && hasOnlyClaims(command.part) ? "claim" : command.kind);
     if (commit.tenure.cededAt > 0 && !kindsOfCeded.has(command.kind)) return { outcome: "blocked" };
     if (isFollowing(commit.following) && hasKeys(footprint(command))) return refusalOf(command);
-    if (request === undefined) return yield* this.#evaluate(command);
+    return request === undefined ? this.#evaluate(command) : this.#applyOnce(command, request);
+  }
+
+  /** Applies a command, unless the result of its request is remembered. */
+  *#applyOnce(command: DecodedCommand["command"], request: RequestIdentity): Steps<AppliedResult> {
     // The outcome of an attempt is asked for beside that key. A part with claims may begin with another.
     const key = command.kind === "decide" ? command.attempt.firstKey : firstKey(footprint(command));
     const treeKey = requestTreeKey(key, request);
-    const { version } = commit;
+    const { version } = this.#commit;
     const remembered = this.#memory.recall(treeKey, request, version);
     if (command.kind === "decide") {
       return yield* this.#decide(command, { treeKey, request, remembered });
@@ -205,7 +213,7 @@ export class Applier {
       this.#counted.push("remembered");
       return remembered;
     }
-    const result = yield* this.#evaluate(command);
+    const result = yield* stepsOf(this.#evaluate(command));
     if (result.outcome === "blocked" || result.outcome === "unclaimed") return result;
     this.#memory.remember(treeKey, request, { version, result: asClientResult(result) });
     return result;
@@ -232,14 +240,21 @@ export class Applier {
     return result;
   }
 
-  *#evaluate(command: DecodedCommand["command"]): Steps<AppliedResult> {
+  #evaluate(command: DecodedCommand["command"]): AppliedResult | Steps<AppliedResult> {
     const { locks } = this.#commit;
     const isStep = command.kind === "prepare" || command.kind === "settle";
     if (locks.size > 0 && !isStep && locks.isBlocked(footprint(command))) {
       return { outcome: "blocked" };
     }
     const work = applyCommand(command, this.#commit);
-    const result = isSteps(work) ? yield* work : work;
+    return isSteps(work) ? this.#countAfter(work) : this.#count(work);
+  }
+
+  *#countAfter(work: Steps<AppliedResult>): Steps<AppliedResult> {
+    return this.#count(yield* work);
+  }
+
+  #count(result: AppliedResult): AppliedResult {
     if (result.outcome === "condition_failed" || result.outcome === "check_failed") {
       this.#counted.push("conflict");
     }
