@@ -270,7 +270,7 @@ export class ArchiveFollower {
       await this.#import(route, { from, isBegun: target > from });
       return true;
     } finally {
-      route.remove();
+      await route.remove();
     }
   }
 
@@ -296,7 +296,7 @@ export class ArchiveFollower {
         this.#config.signal,
       );
       if (route.reached > from) return route;
-      route.remove();
+      await route.remove();
     }
     if (from > 0) this.#missedAtMs = nowMs;
     return undefined;

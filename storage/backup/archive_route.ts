@@ -10,7 +10,13 @@
 import type { Clock } from "../env/mod.ts";
 import type { RetentionRule } from "../key_space.ts";
 import { type CatalogChanges, changesOfSteps } from "./catalog_changes.ts";
-import { type FetchedPiece, fetchManifest, fetchPiece, overlaps } from "./fetched_piece.ts";
+import {
+  type FetchedPiece,
+  fetchManifest,
+  fetchPiece,
+  overlaps,
+  removePieces,
+} from "./fetched_piece.ts";
 import type { ArchivedCluster, Backup } from "./manifest.ts";
 import { ArchiveError, type ObjectStore, type StoredObject } from "./object_store.ts";
 import {
@@ -65,7 +71,7 @@ export interface FollowedRoute {
   /** Bytes that were fetched. */
   readonly readBytes: number;
   /** Removes the files. */
-  remove(): void;
+  remove(): Promise<void>;
 }
 
 /** Means to follow a way. */
@@ -184,7 +190,7 @@ export async function followRoute(
     return fetched;
   };
   const steps: FollowedRoute["steps"][number][] = [];
-  const remove = () => steps.forEach(({ fetched }) => fetched.remove());
+  const remove = () => removePieces(steps.map(({ fetched }) => fetched), clock);
   try {
     for (let piece = ahead.shift(); piece !== undefined; piece = ahead.shift()) {
       const name = pieceName(piece);
@@ -209,7 +215,7 @@ export async function followRoute(
       fetching.delete(name);
     }
   } catch (error) {
-    remove();
+    await remove();
     throw error;
   } finally {
     // Those that were begun for a way that was given up.

@@ -140,6 +140,18 @@ export function overlaps({ smallestKey, largestKey }: TableMeta, prefix = ""): b
   return smallestKey.slice(0, prefix.length) <= prefix && largestKey >= prefix;
 }
 
+/** Removes fetched pieces in time slices. There may be thousands, and on a busy disk each takes milliseconds. */
+export async function removePieces(
+  pieces: readonly Pick<FetchedPiece, "remove">[],
+  clock?: Clock,
+): Promise<void> {
+  const slices = clock && new Slices(clock);
+  for (const piece of pieces) {
+    piece.remove();
+    await slices?.next();
+  }
+}
+
 /** Removes tables of the scratch folder, but for those that stay and those that were taken out of it. */
 export function removeTables(
   { disk, directory }: Pick<Scratch, "disk" | "directory">,

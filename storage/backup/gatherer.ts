@@ -16,7 +16,7 @@ import { Slices } from "../background.ts";
 import type { Clock } from "../env/mod.ts";
 import { listPast } from "./archive_route.ts";
 import { changesOfSteps } from "./catalog_changes.ts";
-import { type FetchedPiece, fetchPiece } from "./fetched_piece.ts";
+import { type FetchedPiece, fetchPiece, removePieces } from "./fetched_piece.ts";
 import { inParallel } from "./in_parallel.ts";
 import { ArchiveError, type ObjectStore } from "./object_store.ts";
 import { type Piece, pieceName } from "./piece.ts";
@@ -151,7 +151,7 @@ export class Gatherer {
       await this.#store.put(pieceName(whole), bytes);
       return whole;
     } finally {
-      for (const piece of fetched) piece.remove();
+      await removePieces(fetched, this.#clock);
     }
   }
 

@@ -109,7 +109,7 @@ export async function backUpNewer(
     await store.put(name, encodeManifest(name, backup));
     return { piece, sizeBytes: written.reduce((total, meta) => total + meta.sizeBytes, 0) };
   } finally {
-    followed.remove();
+    await followed.remove();
     removeTables(scratch, written);
   }
 }

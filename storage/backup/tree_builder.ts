@@ -172,7 +172,7 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
     for (const tree of trees) await tree.abandon();
     throw error;
   } finally {
-    followed.remove();
+    await followed.remove();
   }
 }
 

@@ -26,7 +26,7 @@ async function restored(archive: TestArchive, to: number) {
   const followed = await followRoute({ store, folder, from: 0, to }, { scratch });
   const merge = await PieceMerge.open(followed.steps, { scratch, clock, keeps: "newest" });
   const entries = drain(merge);
-  followed.remove();
+  await followed.remove();
   deepEqual(archive.disk.list(scratch.directory), []);
   return { entries, followed };
 }
@@ -72,7 +72,7 @@ Deno.test("followRoute() finds the log behind a backup though it is gathered whi
   const followed = await followRoute({ store, folder, from: 0, to: 9 }, { scratch });
   equal(followed.reached, 9);
   deepEqual(followed.leftOut, []);
-  followed.remove();
+  await followed.remove();
   deepEqual(archive.disk.list(scratch.directory), []);
 });
 

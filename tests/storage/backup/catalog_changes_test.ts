@@ -51,7 +51,7 @@ Deno.test("A way has the changes up to its end, also once its pieces are gathere
       const route = await followRoute({ store: archive.store, folder, from: 1, to }, archive);
       deepEqual(route.changes, changesWithin(changes, { after: 1, to }));
       if (isGathered && to === 9) equal(route.steps.length, 1);
-      route.remove();
+      await route.remove();
     }
   }
 });

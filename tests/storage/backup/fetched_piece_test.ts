@@ -1,6 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { fetchPiece } from "../../../storage/backup/fetched_piece.ts";
+import { fetchPiece, removePieces } from "../../../storage/backup/fetched_piece.ts";
 import { pieceName } from "../../../storage/backup/piece.ts";
+import { ManualClock } from "../../server/manual_clock.ts";
 import { TestArchive, write } from "./archive_fixture.ts";
 
 Deno.test("fetchPiece() refuses every object that is missing, cut or has a flipped byte", async () => {
@@ -48,4 +49,13 @@ Deno.test("fetchPiece() reads only the tables that may have a prefix", async () 
     const { tables } = await fetchPiece(piece, { store, scratch, prefix });
     equal(tables.length, count, prefix);
   }
+});
+
+Deno.test("removePieces() lets other work run between slow removals", async () => {
+  const clock = new ManualClock();
+  const events: string[] = [];
+  clock.yield = () => Promise.resolve(void events.push("yield"));
+  const piece = { remove: () => (events.push("remove"), clock.advance(20)) };
+  await removePieces([piece, piece], clock);
+  deepEqual(events, ["remove", "yield", "remove", "yield"]);
 });

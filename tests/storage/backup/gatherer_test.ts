@@ -32,7 +32,7 @@ async function restored(archive: TestArchive, to: number, keeps: "newest" | "all
   const followed = await followRoute({ store, folder, from, to }, { scratch });
   equal(followed.reached, to);
   const found = drain(await PieceMerge.open(followed.steps, { scratch, clock, keeps }));
-  followed.remove();
+  await followed.remove();
   return found;
 }
 

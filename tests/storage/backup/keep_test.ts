@@ -37,7 +37,7 @@ Deno.test("keepMoment() keeps all that a restore needs, though everything else i
   equal(followed.reached, 12);
   const merge = await PieceMerge.open(followed.steps, { scratch, clock, keeps: "newest" });
   deepEqual(drain(merge), ["ka@7=-", "kb@4=4", "kc@12=12"]);
-  followed.remove();
+  await followed.remove();
   const { problems, lastGood } = await verifyArchive({ ...archive, past: `${past}/kept/year` });
   deepEqual([problems, lastGood], [[], 15]);
 });
