@@ -33,6 +33,8 @@ const heldBackSizeBytesMin = 1_024;
 /** The memory of larger bodies is counted until the request is answered. */
 const heldBackSizeBytesMax = 65_536;
 const pauseMs = 100;
+/** Extra time for the body. It shares its connection with up to 200 others, and a timeout would not be retried. */
+const bodyGraceMs = 60_000;
 
 /** Answers a call with what it returns. */
 export async function answerCall(exchange: Exchange, call: Call): Promise<Response> {
@@ -106,7 +108,11 @@ class EarlyAnswer implements UnderlyingDefaultSource<Uint8Array<ArrayBuffer>> {
   async #answer(controller: ReadableStreamDefaultController<Bytes>): Promise<void> {
     const exchange = this.#exchange;
     const { clock, closing } = exchange.context;
+    const timeoutMs = exchange.deadlineMs - exchange.startedAtMs;
+    exchange.deadlineMs += bodyGraceMs;
     const run = await this.#call(exchange);
+    // Waiting for the body and for admission has not used up the time for the work.
+    exchange.deadlineMs = clock.monotonicMs() + timeoutMs;
     for (;;) {
       try {
         const bytes = await run();

@@ -328,10 +328,9 @@ export class Exchange {
    */
   admit(bodySizeBytes: number, nowMs: number): Promise<void> | undefined {
     if (this.workload === undefined) return undefined;
-    return this.#host.admission.admit(this, this.workload, bodySizeBytes, nowMs)?.then(() => {
-      if (this.isUnsheddable) this.deadlineMs += this.queuedMs;
-      this.#checkToken();
-    });
+    return this.#host.admission.admit(this, this.workload, bodySizeBytes, nowMs)?.then(() =>
+      this.#checkToken()
+    );
   }
 
   /** Produces one chunk of a streamed response under admission control. */

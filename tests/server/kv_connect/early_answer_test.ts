@@ -133,3 +133,20 @@ Deno.test("answerCall() does not try again after a broken invariant", async () =
   deepEqual(h.fatal, [h.database.failure]);
   await rejects(response.bytes());
 });
+
+Deno.test("answerCall() waits beyond the deadline for the body of a response that has begun", async () => {
+  const h = harness();
+  const bytes = message([
+    2,
+    message([1, textKey("a")], [2, message([1, new Uint8Array(2_000)], [2, 3])], [3, 1]),
+  ]);
+  const body = ReadableStream.from((async function* () {
+    await h.clock.sleep(20_000);
+    yield bytes;
+  })());
+  const headers = { "content-length": String(bytes.length) };
+  const response = await h.send("POST", "/v2/atomic_write", { body, headers });
+  await settled();
+  h.clock.advance(20_000);
+  match((await response.bytes()).toHex(), /^0801/);
+});
