@@ -118,14 +118,12 @@ Deno.test("batches and transactions that come at once hold no memory without a b
       ),
     );
     const wholeCount = end === "cut" ? 3 : 2;
-    // The requests of one thread come together, in their order.
-    const served = ends.keys().toArray().sort((left, right) =>
-      left % servingCount() - right % servingCount()
+    deepEqual(ends.filter((one) => one !== "whole"), Array(ends.length - wholeCount).fill(end));
+    // Each thread serves its requests in order. Threads interleave.
+    const overtaken = ends.filter((one, place) =>
+      one === end && ends[place + servingCount()] === "whole"
     );
-    deepEqual(
-      served.map((place) => ends[place]),
-      ends.map((_, place) => place < wholeCount ? "whole" : end),
-    );
+    deepEqual(overtaken, []);
     deepEqual([heldCount, h.server.answers.sizeBytesInFlight], [wholeCount, 0]);
   }
 });
