@@ -20,9 +20,9 @@ import { runWrk, type WrkResult } from "./wrk_load.ts";
 const clientCounts = [16, 200, 1_000, 2_000];
 const systems = ["ankylo", "etcd"] as const;
 
-/** One measurement. Terms and memory are of Ankylo only. */
+/** One measurement. Elections and memory are of Ankylo only. */
 interface Point extends WrkResult {
-  readonly newTermCount?: number;
+  readonly electionCount?: number;
   readonly peakMebibytes?: number;
 }
 
@@ -51,7 +51,7 @@ export async function runOverloadPart(settings: RunSettings, samples: Samples): 
   samples.sections.push([
     "## Overload\n",
     `Goodput with ${clientCounts.slice(1).join(", ")} clients against ${clientCounts[0]}.\n`,
-    "| load | goodput | 429 | other failures | new terms | peak RSS, MiB |",
+    "| load | goodput | 429 | other failures | elections | peak RSS, MiB |",
     "| --- | --- | ---: | ---: | ---: | ---: |",
     ...rows,
     "\n![Goodput against clients](overload.svg)",
@@ -83,7 +83,7 @@ function rowOf(shape: Shape, points: readonly Point[], samples: Samples): string
     many.map((values) => `${figure(medianRatio(values, few))}x`).join(", "),
     sum("shedCount"),
     sum("failedCount"),
-    sum("newTermCount"),
+    sum("electionCount"),
     Math.max(...points.map(({ peakMebibytes = 0 }) => peakMebibytes)),
   ];
   return `| ${cells.join(" | ")} |`;
@@ -111,11 +111,11 @@ async function measure(
       : leader;
     const run = await warmUp({ port, script: shape.script, fill: shape.fill?.script }, settings);
     await untilBalanced(processes);
-    const termsBefore = await termSum(leader);
+    const electionsBefore = await countElections(leader);
     const result = await run(clientCount);
     const peaks = processes.running.map(({ pid }) => residentMebibytes(pid, "VmHWM"));
-    const newTermCount = await termSum(leader) - termsBefore;
-    return { ...result, newTermCount, peakMebibytes: Math.round(Math.max(...peaks)) };
+    const electionCount = await countElections(leader) - electionsBefore;
+    return { ...result, electionCount, peakMebibytes: Math.round(Math.max(...peaks)) };
   } finally {
     await processes.remove();
   }
@@ -153,15 +153,14 @@ async function warmUp(
   return (clientCount) => runWrk({ ...load, clientCount, seconds });
 }
 
-/** Returns the sum of the Raft terms of all groups. */
-async function termSum(port: number): Promise<number> {
+/** Counts the elections so far. Transfers, by which a new cluster spreads its leaders, are none. */
+async function countElections(port: number): Promise<number> {
   const response = await fetch(`http://127.0.0.1:${port}/v1/events`);
-  const { events }: { events: { group?: string; term?: number }[] } = await response.json();
-  return Map.groupBy(events, ({ group }) => group).values()
-    .reduce((sum, some) => sum + Math.max(...some.map(({ term }) => term ?? 0)), 0);
+  const { events }: { events: { kind: string }[] } = await response.json();
+  return events.filter(({ kind }) => kind === "election").length;
 }
 
-/** Waits until a new cluster has spread its leaders: each transfer starts a term. */
+/** Waits until the leaders of a new cluster are on different nodes. */
 async function untilBalanced(processes: ClusterProcesses): Promise<void> {
   await until("balanced leaders", async () => {
     const leaders = (await processes.picture(processes.nodes[0]))?.shardLeaders ?? [null];
