@@ -26,7 +26,7 @@ interface Point extends WrkResult {
   readonly peakMebibytes?: number;
 }
 
-/** Runs the part, and writes the plot to `results/overload.svg`. */
+/** Runs the part, and writes the plot to `docs/overload.svg`. */
 export async function runOverloadPart(settings: RunSettings, samples: Samples): Promise<void> {
   if (programPath("wrk") === undefined) return settings.onStep("skipped: wrk is not installed");
   const pattern = new RegExp(Deno.env.get("ANKYLO_BENCH_SHAPE") ?? "");
@@ -54,7 +54,7 @@ export async function runOverloadPart(settings: RunSettings, samples: Samples): 
     "| load | goodput | 429 | other failures | elections | peak RSS, MiB |",
     "| --- | --- | ---: | ---: | ---: | ---: |",
     ...rows,
-    "\n![Goodput against clients](overload.svg)",
+    "\n![Goodput against clients](../../../docs/overload.svg)",
   ].join("\n"));
   const panels = chosen.map((shape) => ({
     title: shape.name,
@@ -64,7 +64,7 @@ export async function runOverloadPart(settings: RunSettings, samples: Samples): 
     })),
   }));
   Deno.writeTextFileSync(
-    new URL("results/overload.svg", import.meta.url),
+    new URL("../../docs/overload.svg", import.meta.url),
     linePlots("Successful requests per second, by number of clients", clientCounts, panels),
   );
 }

@@ -34,7 +34,7 @@ export function readTree(root: URL): Tree {
         if (!skipped.has(entry.name)) visit(`${path}/`);
       } else if (entry.isFile && textEndings.test(path)) {
         tree.set(path, Deno.readTextFileSync(new URL(path, root)));
-      } else if (entry.isFile && path.endsWith(".png")) {
+      } else if (entry.isFile && /\.(png|svg)$/.test(path)) {
         // Documents may show a picture.
         tree.set(path, "");
       }
