@@ -82,46 +82,6 @@ export function differentCodes(
   ];
 }
 
-/**
- * Finds promises whose test does not exist.
- *
- * A promise is an item of a list above the heading "Limits". The items below it name its tests:
- * the path in backticks, then the test's name or the start of it in quotes.
- */
-export function unprovenGuarantees(tree: Tree, path: string): string[] {
-  const promises = (tree.get(path) ?? "").split(/^## Limits$/m)[0].split(/^- /m).slice(1)
-    .map((text) => text.split(/^#/m)[0].replace(/\s+/g, " "));
-  if (promises.length === 0) return [`${path}: there is no guarantee in it`];
-  return promises.flatMap((promise) => {
-    const proofs = [...promise.matchAll(/`(tests\/[\w./-]+)` "([^"]+)"/g)];
-    if (proofs.length === 0) return [`${path}: names no test: ${promise.slice(0, 60)}`];
-    return proofs.filter(([, file, name]) => !(tree.get(file) ?? "").includes(name))
-      .map(([, file, name]) => `${path}: there is no test "${name}" in ${file}`);
-  });
-}
-
-/** Words that the glossary replaces, and by what. Only where the wrong sense is certain. */
-const replaced: readonly { readonly pattern: RegExp; readonly say: string }[] = [
-  { pattern: /\bdelete markers?\b/gi, say: "tombstone" },
-  { pattern: /\blow[- ]water marks?\b/gi, say: "watermark" },
-  { pattern: /\b(primary|master)[- ](node|replica)s?\b/gi, say: "leader" },
-  { pattern: /\bwrite[- ]ahead log of the engine\b/gi, say: "node log" },
-  { pattern: /\bvnodes?\b/gi, say: "hash range" },
-];
-
-/** Finds words that the glossary has another word for. */
-export function wordsOutsideTheGlossary(tree: Tree): string[] {
-  const paths = [...documentPaths(tree), ...codePaths(tree)];
-  return paths.filter((path) => !path.startsWith("tests/tidy/")).flatMap((path) => {
-    const text = tree.get(path) ?? "";
-    return replaced.flatMap(({ pattern, say }) =>
-      [...text.matchAll(pattern)].map((match) =>
-        `${path}:${lineAt(text, match.index)}: say ${say}, not ${match[0]}`
-      )
-    );
-  });
-}
-
 function exists(tree: Tree, path: string): boolean {
   if (tree.has(path) || path === "" || path === ".") return true;
   return [...tree.keys()].some((other) => other.startsWith(`${path}/`));

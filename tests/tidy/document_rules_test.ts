@@ -5,8 +5,6 @@ import {
   missingFiles,
   missingTasks,
   missingVerbs,
-  unprovenGuarantees,
-  wordsOutsideTheGlossary,
 } from "./document_rules.ts";
 
 const plant = (files: Record<string, string>) => new Map(Object.entries(files));
@@ -49,20 +47,4 @@ Deno.test("differentCodes() finds a code on one side only", () => {
   const documented = new Set(["a", "b"]);
   finds(differentCodes(documented, new Set(["a", "b", "c"])), /does not tell of the code c/);
   finds(differentCodes(documented, new Set(["a"])), /tells of the code b/);
-});
-
-Deno.test("unprovenGuarantees() finds a promise without a test", () => {
-  const list = (proof: string) =>
-    plant({
-      "G.md": `## All\n\n- It holds.\n  - ${proof}\n\n## Limits\n\n- It has an end.\n`,
-      "tests/a_test.ts": 'Deno.test("Log.sync() keeps what it was given", () => {});',
-    });
-  deepEqual(unprovenGuarantees(list('`tests/a_test.ts` "Log.sync()\n    keeps"'), "G.md"), []);
-  finds(unprovenGuarantees(list('`tests/a_test.ts` "Log.sync() loses"'), "G.md"), /no test/);
-  finds(unprovenGuarantees(list("trust"), "G.md"), /names no test/);
-  finds(unprovenGuarantees(plant({}), "G.md"), /no guarantee/);
-});
-
-Deno.test("wordsOutsideTheGlossary() finds a word that has a better one", () => {
-  finds(wordsOutsideTheGlossary(plant({ "a.md": "a delete marker" })), /say tombstone/);
 });

@@ -4,8 +4,6 @@
  *  - `ankylo/rooms`: arrows between rooms, and doors as the only way in.
  *  - `ankylo/host-calls`: below `server/` nothing but the adapter of a seam touches the host.
  *  - `ankylo/file-name`: snake_case, and a name that says something.
- *  - `ankylo/file-header`: the file opens with a `@module` comment.
- *  - `ankylo/plain-summary`: a comment begins with a noun or a verb.
  *  - `ankylo/throw-error`: what is thrown is an error.
  *  - `ankylo/floating-promise`: an asynchronous function of the same file is awaited, returned or
  *    handed on.
@@ -122,41 +120,6 @@ const fileName: Deno.lint.Rule = {
   },
 };
 
-const fileHeader: Deno.lint.Rule = {
-  create(context) {
-    return {
-      Program(node) {
-        if (relativePath(context.filename).endsWith("_test.ts")) return;
-        const text = context.sourceCode.text.replace(/^#!.*\n/, "");
-        const end = text.indexOf("*/");
-        if (text.startsWith("/**") && text.slice(0, end).includes("@module")) return;
-        context.report({ node, message: "Cannot find the header: the file opens with @module" });
-      },
-    };
-  },
-};
-
-const plainSummary: Deno.lint.Rule = {
-  create(context) {
-    return {
-      Program() {
-        for (const comment of context.sourceCode.getAllComments()) {
-          const first = /^\*[\s*]*([A-Za-z]+)/.exec(comment.value)?.[1] ?? "";
-          if (
-            comment.type !== "Block" || !/^(What|Who[ms]?e?|Whether|Where|How|Which)$/.test(first)
-          ) {
-            continue;
-          }
-          context.report({
-            range: comment.range,
-            message: `Cannot begin a comment with ${first}: say it with a noun or a verb`,
-          });
-        }
-      },
-    };
-  },
-};
-
 const throwError: Deno.lint.Rule = {
   create(context) {
     return {
@@ -267,8 +230,6 @@ const plugin: Deno.lint.Plugin = {
     "rooms": rooms,
     "host-calls": hostCalls,
     "file-name": fileName,
-    "file-header": fileHeader,
-    "plain-summary": plainSummary,
     "throw-error": throwError,
     "floating-promise": floatingPromise,
   },

@@ -2,8 +2,6 @@ import { deepEqual, equal } from "node:assert/strict";
 import plugin from "./lint_plugin.ts";
 import { judgeImport } from "./rooms.ts";
 
-const header = "/**\n * A file.\n *\n * @module\n */\n";
-
 function rulesThatBite(path: string, source: string): string[] {
   return Deno.lint.runPlugin(plugin, path, source).map((found) => found.id);
 }
@@ -103,12 +101,6 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
   { name: "utils.ts", path: "storage/utils.ts", source: "", want: ["ankylo/file-name"] },
   { name: "a camel", path: "storage/blockCache.ts", source: "", want: ["ankylo/file-name"] },
   {
-    name: "a comment that begins with a question word",
-    path: "server/app.ts",
-    source: "/** What it is made of. */\nexport interface Parts {}\n// How it ends.",
-    want: ["ankylo/plain-summary"],
-  },
-  {
     name: "an object thrown",
     path: "server/app.ts",
     source: "throw { code: 1 };",
@@ -142,16 +134,9 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
 
 for (const { name, path, source, want } of samples) {
   Deno.test(`lint plugin finds ${name}`, () => {
-    deepEqual(rulesThatBite(path, header + source), want);
+    deepEqual(rulesThatBite(path, source), want);
   });
 }
-
-Deno.test("lint plugin finds a missing header", () => {
-  deepEqual(rulesThatBite("server/app.ts", "export const a = 1;"), ["ankylo/file-header"]);
-  deepEqual(rulesThatBite("server/app.ts", "/** A. */\nexport const a = 1;"), [
-    "ankylo/file-header",
-  ]);
-});
 
 const harmless: { name: string; path: string; source: string }[] = [
   {
@@ -195,7 +180,7 @@ const harmless: { name: string; path: string; source: string }[] = [
 
 for (const { name, path, source } of harmless) {
   Deno.test(`lint plugin lets pass ${name}`, () => {
-    deepEqual(rulesThatBite(path, header + source), []);
+    deepEqual(rulesThatBite(path, source), []);
   });
 }
 

@@ -15,16 +15,12 @@ export interface ImportFact {
   readonly target: string;
   /** The names as the target exports them; `*` for all. */
   readonly names: readonly string[];
-  /** Set for `export … from`. */
-  readonly isReexport: boolean;
 }
 
 /** A name declared in a file and handed out. */
 export interface ExportFact {
   readonly name: string;
   readonly line: number;
-  /** Set if a JSDoc comment stands before it. */
-  readonly isDocumented: boolean;
 }
 
 /** A call whose result nobody takes. */
@@ -44,8 +40,6 @@ export interface SourceFacts {
   /** Functions and methods declared here, and whether each answers with a promise. */
   readonly declared: readonly { readonly name: string; readonly isPromise: boolean }[];
   readonly bareCalls: readonly BareCallFact[];
-  /** Set if a function does something, constructors not counted. */
-  readonly hasBehaviour: boolean;
 }
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] extends readonly (infer E)[] ? E[] : T[K] };
@@ -59,7 +53,6 @@ export function readFacts(path: string, source: string): SourceFacts {
     exports: [],
     declared: [],
     bareCalls: [],
-    hasBehaviour: false,
   };
   const rule: Deno.lint.Rule = { create: () => visitor(facts, source) };
   Deno.lint.runPlugin({ name: "facts", rules: { read: rule } }, path, source);
@@ -69,36 +62,26 @@ export function readFacts(path: string, source: string): SourceFacts {
 function visitor(facts: Mutable<SourceFacts>, source: string): Deno.lint.LintVisitor {
   const lineOf = (node: Deno.lint.Node): number => lineAt(source, node.range[0]);
   const textOf = (node: Deno.lint.Node): string => source.slice(node.range[0], node.range[1]);
-  const addImport = (specifier: string, names: string[], isReexport: boolean): void => {
+  const addImport = (specifier: string, names: string[]): void => {
     if (!specifier.startsWith(".")) facts.packages.push(specifier);
-    else facts.imports.push({ target: resolvePath(facts.path, specifier), names, isReexport });
-  };
-  const addFunction = (node: Deno.lint.Node, name: string): void => {
-    const isEmpty = /\{\s*\}$/.test(textOf(node));
-    if (name !== "constructor" && !isEmpty) facts.hasBehaviour = true;
+    else facts.imports.push({ target: resolvePath(facts.path, specifier), names });
   };
   const declare = (name: string, isAsync: boolean, answer: Deno.lint.Node | undefined): void => {
     const text = answer === undefined ? "" : textOf(answer);
     facts.declared.push({ name, isPromise: isAsync || /^:?\s*Promise</.test(text) });
   };
   return {
-    ...importVisitor(facts, addImport, {
-      lineOf,
-      isDocumented: (node) => /\*\/\s*$/.test(source.slice(0, node.range[0])),
-    }),
+    ...importVisitor(facts, addImport, lineOf),
     FunctionDeclaration(node) {
       const name = node.id?.name ?? "default";
-      addFunction(node, name);
       declare(name, node.async, node.returnType);
     },
     ArrowFunctionExpression(node) {
       const name = nameOfOwner(node);
-      addFunction(node, name);
       declare(name, node.async, node.returnType);
     },
     FunctionExpression(node) {
       const name = nameOfOwner(node);
-      addFunction(node, name);
       declare(name, node.async, node.returnType);
     },
     TSMethodSignature(node) {
@@ -113,11 +96,8 @@ function visitor(facts: Mutable<SourceFacts>, source: string): Deno.lint.LintVis
 
 function importVisitor(
   facts: Mutable<SourceFacts>,
-  add: (specifier: string, names: string[], isReexport: boolean) => void,
-  about: {
-    lineOf: (node: Deno.lint.Node) => number;
-    isDocumented: (node: Deno.lint.Node) => boolean;
-  },
+  add: (specifier: string, names: string[]) => void,
+  lineOf: (node: Deno.lint.Node) => number,
 ): Deno.lint.LintVisitor {
   return {
     ImportDeclaration(node) {
@@ -128,24 +108,23 @@ function importVisitor(
           ? "default"
           : "*"
       );
-      add(node.source.value, names, false);
+      add(node.source.value, names);
     },
     ImportExpression(node) {
-      if (node.source.type === "Literal") add(String(node.source.value), ["*"], false);
+      if (node.source.type === "Literal") add(String(node.source.value), ["*"]);
     },
     ExportAllDeclaration(node) {
-      add(node.source.value, ["*"], true);
+      add(node.source.value, ["*"]);
     },
     ExportNamedDeclaration(node) {
       if (node.source !== null && node.source !== undefined) {
         const names = node.specifiers.map((specifier) => keyName(specifier.local));
-        add(String((node.source as Deno.lint.StringLiteral).value), names, true);
+        add(String((node.source as Deno.lint.StringLiteral).value), names);
         return;
       }
-      const line = about.lineOf(node);
-      const isDocumented = about.isDocumented(node);
+      const line = lineOf(node);
       for (const name of declaredNames(node.declaration)) {
-        facts.exports.push({ name, line, isDocumented });
+        facts.exports.push({ name, line });
       }
     },
   };

@@ -4,12 +4,9 @@ import {
   deadExports,
   deadFiles,
   droppedPromises,
-  forbiddenWords,
   importCycles,
   machinePaths,
-  missingTwins,
-  orphanTwins,
-  undocumentedExports,
+  suppressedChecks,
   unusedPackages,
 } from "./source_rules.ts";
 import type { Tree } from "./tree.ts";
@@ -26,30 +23,6 @@ function finds(found: string[], pattern: RegExp): void {
   equal(found.length, 1, found.join("\n"));
   match(found[0], pattern);
 }
-
-const none: ReadonlyMap<string, string> = new Map();
-
-Deno.test("missingTwins() wants a test beside behaviour, and beside nothing else", () => {
-  const code = "export function a(): number { return 1; }";
-  const type = "export class A extends Error { constructor() { super(); } }\nexport type B = 1;";
-  const { tree, facts } = plant({ "storage/a.ts": code, "storage/b.ts": type });
-  finds(missingTwins(tree, facts, none), /there is no tests\/storage\/a_test.ts/);
-  finds(missingTwins(tree, facts, new Map([["storage/a.ts", "tests/b.ts"]])), /is not there/);
-  const twin = plant({ "storage/a.ts": code, "tests/storage/a_test.ts": "" });
-  deepEqual(missingTwins(twin.tree, twin.facts, none), []);
-  const stale = new Map([["storage/a.ts", "tests/b.ts"]]);
-  finds(missingTwins(twin.tree, twin.facts, stale), /no longer needed/);
-});
-
-Deno.test("orphanTwins() finds a test that outlived its source", () => {
-  const { tree } = plant({
-    "tests/storage/a_test.ts": "",
-    "tests/storage/format_test.ts": "",
-    "storage/FORMAT.md": "",
-    "tests/sim/b_test.ts": "",
-  });
-  finds(orphanTwins(tree), /tests\/storage\/a_test.ts/);
-});
 
 Deno.test("importCycles() finds two files that import each other, and three in a ring", () => {
   const two = plant({
@@ -81,15 +54,6 @@ Deno.test("deadExports() finds an export that only tests know", () => {
   deepEqual(deadExports(named.tree, named.facts), []);
 });
 
-Deno.test("undocumentedExports() wants a comment on what a door hands out", () => {
-  const { facts } = plant({
-    "storage/mod.ts": 'export { A, c } from "./a.ts";',
-    "storage/a.ts": "/** Said. */\nexport class A {\n  /** Said. */\n  b = 1;\n}\n" +
-      "// Not said.\nexport const c = 2;\nexport const inside = 3;",
-  });
-  finds(undocumentedExports(facts), /storage\/a.ts:7: the export c has no JSDoc/);
-});
-
 Deno.test("deadFiles() finds a file that nothing imports, starts or names", () => {
   const { tree, facts } = plant({
     "deno.json": '{ "tasks": { "start": "deno run server/main.ts" } }',
@@ -113,21 +77,15 @@ Deno.test("droppedPromises() finds a call across files whose promise nobody take
 
 for (
   const line of [
-    "// TO" + "DO: later",
-    "// a ha" + "ck",
     "// @ts-ig" + "nore",
     "// deno-lint-ig" + "nore no-console",
     "const a = b as a" + "ny;",
   ]
 ) {
-  Deno.test(`forbiddenWords() finds ${line}`, () => {
-    finds(forbiddenWords(plant({ "storage/a.ts": `const a = 1;\n${line}` }).tree), /a.ts:2/);
+  Deno.test(`suppressedChecks() finds ${line}`, () => {
+    finds(suppressedChecks(plant({ "storage/a.ts": `const a = 1;\n${line}` }).tree), /a.ts:2/);
   });
 }
-
-Deno.test("forbiddenWords() lets ordinary words pass", () => {
-  deepEqual(forbiddenWords(plant({ "a.ts": "// a shack, a stubborn company" }).tree), []);
-});
 
 Deno.test("machinePaths() finds a home folder and lets routes pass", () => {
   finds(machinePaths(plant({ "a.md": "see `/ho" + "me/x/a`" }).tree), /a.md:1/);

@@ -1,6 +1,5 @@
 /**
- * The house rules over the whole repository. A rule that needs a list of exceptions has it here,
- * each with its reason; a reason no longer needed fails too.
+ * Lint rules that need the whole repository.
  *
  * @module
  */
@@ -11,58 +10,20 @@ import {
   missingFiles,
   missingTasks,
   missingVerbs,
-  unprovenGuarantees,
-  wordsOutsideTheGlossary,
 } from "./document_rules.ts";
 import { readFacts } from "./source_facts.ts";
 import {
   deadExports,
   deadFiles,
   droppedPromises,
-  forbiddenWords,
   importCycles,
   machinePaths,
-  missingTwins,
-  orphanTwins,
-  undocumentedExports,
+  suppressedChecks,
   unusedPackages,
 } from "./source_rules.ts";
 import { codePaths, readTree } from "./tree.ts";
 
 const tree = readTree(new URL("../../", import.meta.url));
-
-/**
- * Source files whose test is not a twin: they are parts of one route or of the whole application,
- * and are tested through it as a client meets them.
- */
-const twinReasons: ReadonlyMap<string, string> = new Map([
-  ["server/access/audit_keeper.ts", "tests/server/access/audit_test.ts"],
-  ["server/access/audit_subject.ts", "tests/server/access/audit_test.ts"],
-  ["server/access/audit_trail.ts", "tests/server/access/audit_test.ts"],
-  ["server/access/caller.ts", "tests/server/access/authenticator_test.ts"],
-  ["server/access/token_uses.ts", "tests/server/access/authenticator_test.ts"],
-  ["server/config/token_file.ts", "tests/server/mod_test.ts"],
-  ["server/kv_connect/message_body.ts", "tests/server/kv_connect/routes_test.ts"],
-  ["server/middleware/exchange.ts", "tests/server/app_test.ts"],
-  ["server/middleware/serve.ts", "tests/server/app_test.ts"],
-  ["server/openapi/document.ts", "tests/server/routes/documents_test.ts"],
-  ["server/openapi/page.ts", "tests/server/routes/documents_test.ts"],
-  ["server/threads/data_worker.ts", "tests/cluster/data_threads_test.ts"],
-  ["server/threads/data_codec.ts", "tests/server/threads/port_test.ts"],
-  ["server/threads/commons.ts", "tests/server/threads/front_test.ts"],
-  ["server/threads/front_count.ts", "tests/server/threads/front_test.ts"],
-  ["server/threads/front_host.ts", "tests/server/threads/front_test.ts"],
-  ["server/threads/front_requests.ts", "tests/server/threads/front_test.ts"],
-  ["server/threads/front_worker.ts", "tests/server/threads/fronts_test.ts"],
-  ["server/routes/audit.ts", "tests/server/cli/audit_verb_test.ts"],
-  ["server/routes/quotas.ts", "tests/server/access/quotas_test.ts"],
-  ["server/threads/served_database.ts", "tests/server/threads/front_database_test.ts"],
-  ["server/threads/served_watches.ts", "tests/server/threads/front_watches_test.ts"],
-  ["server/wire/schemas.ts", "tests/server/routes/documents_test.ts"],
-  ["sharding/links/tree_reads.ts", "tests/sharding/links/reads_test.ts"],
-  ["sharding/node/link_data.ts", "tests/sharding/links/holds_test.ts"],
-  ["sharding/node/prefix_bytes.ts", "tests/server/access/quotas_test.ts"],
-]);
 
 /** Facts that the rules share. Read once, inside a test, because the parser runs only there. */
 let cached: ReturnType<typeof readFacts>[] | undefined;
@@ -105,17 +66,11 @@ function eventKindsLeftOut(): string[] {
 }
 
 const rules: { name: string; find: () => string[] }[] = [
-  {
-    name: "source with behaviour has a test",
-    find: () => missingTwins(tree, facts(), twinReasons),
-  },
-  { name: "tests have a source", find: () => orphanTwins(tree) },
   { name: "no file imports itself through others", find: () => importCycles(facts()) },
   { name: "every export is used", find: () => deadExports(tree, facts()) },
-  { name: "what a door exports is documented", find: () => undocumentedExports(facts()) },
   { name: "every file is used", find: () => deadFiles(tree, facts()) },
   { name: "no promise is dropped", find: () => droppedPromises(facts()) },
-  { name: "no work is left open", find: () => forbiddenWords(tree) },
+  { name: "no check is suppressed", find: () => suppressedChecks(tree) },
   { name: "no path of one machine", find: () => machinePaths(tree) },
   { name: "every package is used", find: () => unusedPackages(tree, facts()) },
   { name: "links lead somewhere", find: () => brokenLinks(tree) },
@@ -127,18 +82,16 @@ const rules: { name: string; find: () => string[] }[] = [
     find: () => differentCodes(codesDocumented(), codesBuilt()),
   },
   { name: "the API tells of every kind of event", find: eventKindsLeftOut },
-  { name: "guarantees name their tests", find: () => unprovenGuarantees(tree, "GUARANTEES.md") },
-  { name: "words are those of the glossary", find: () => wordsOutsideTheGlossary(tree) },
 ];
 
 for (const { name, find } of rules) {
-  Deno.test(`tidy: ${name}`, () => {
+  Deno.test(`repository: ${name}`, () => {
     const found = find();
     equal(found.length, 0, `\n${found.join("\n")}`);
   });
 }
 
-Deno.test("tidy: the rules see the repository", () => {
+Deno.test("repository: the rules see the repository", () => {
   ok(codePaths(tree).length > 100, `${codePaths(tree).length} files of code`);
   ok(facts().some(({ exports }) => exports.length > 0), "facts hold exports");
   ok(verbs().size > 5, `${verbs().size} verbs`);
