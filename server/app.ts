@@ -10,8 +10,8 @@
 import { Hono } from "hono";
 import { RegExpRouter } from "hono/router/reg-exp-router";
 import { KeyRotation } from "./access/key_rotation.ts";
-import type { AppContext } from "./context.ts";
-import { RequestError } from "./errors.ts";
+import type { AppContext } from "./http/context.ts";
+import { RequestError } from "./wire/errors.ts";
 import type { Connection, Exchange } from "./middleware/exchange.ts";
 import { patternFinder, type Route } from "./middleware/route.ts";
 import { RequestServer } from "./middleware/serve.ts";

@@ -23,7 +23,7 @@ import {
   openScratch,
   readIdentity,
   type Scratch,
-} from "../sharding/mod.ts";
+} from "./node/mod.ts";
 import {
   type Clock,
   DenoDisk,
@@ -51,18 +51,18 @@ import type { ClusterSetup } from "./config/cluster_settings.ts";
 import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
-import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./context.ts";
+import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./http/context.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { shortWay } from "./short_way.ts";
 import { ConsoleLogger } from "./telemetry/logger_console.ts";
 import { ThreadMeter } from "./telemetry/thread_meter.ts";
-import { commonMemory, Commons } from "./threads/commons.ts";
+import { commonMemory, Commons } from "./http/commons.ts";
 import { DataThreads } from "./threads/data_threads.ts";
 import { FrontHost } from "./threads/front_host.ts";
-import type { Port } from "./threads/port.ts";
+import type { Port } from "./wire/port.ts";
 import { serveDatabase, type ServedDatabase } from "./threads/served_database.ts";
-import { HttpLinkCaller } from "./wire/link_caller.ts";
+import { HttpLinkCaller } from "./link_caller.ts";
 
 /** Adapters that replace those of the host. */
 export interface HostParts {

@@ -14,7 +14,7 @@
  * @module
  */
 import { DescriptorReserve, type Timer } from "../storage/env/mod.ts";
-import { ApiListener } from "./api_listener.ts";
+import { ApiListener } from "./http/api_listener.ts";
 import { assemble, type Assembly, type HostParts } from "./assemble.ts";
 import { readArchives } from "./config/archive_settings.ts";
 import { readClusterSetup } from "./config/cluster_settings.ts";
@@ -22,7 +22,7 @@ import type { ServerConfig } from "./config/config.ts";
 import { type Credentials, readCredentials, renewCredentials } from "./config/credentials.ts";
 import { followTokenFile } from "./config/token_file.ts";
 import { formatHostPort, parseHostPort } from "./config/values.ts";
-import { problemBody } from "./errors.ts";
+import { problemBody } from "./wire/errors.ts";
 import { keepEventSources } from "./middleware/event_source.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { frontCountOf } from "./threads/front_count.ts";

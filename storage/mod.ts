@@ -14,39 +14,39 @@ export {
   type PlannedRoute,
   planRoute,
   type RouteRequest,
-} from "./backup/archive_route.ts";
-export { type CatalogChanges, changesWithin, joinedChanges } from "./backup/catalog_changes.ts";
-export { isArchiveName, withoutForeignObjects } from "./backup/archive_layout.ts";
-export { unrelatedTimelines } from "./backup/lineage.ts";
-export { probeRestore } from "./backup/restore_probe.ts";
-export { Gatherer, type GatherOutcome } from "./backup/gatherer.ts";
+} from "./archive/archive_route.ts";
+export { type CatalogChanges, changesWithin, joinedChanges } from "./archive/catalog_changes.ts";
+export { isArchiveName, withoutForeignObjects } from "./archive/archive_layout.ts";
+export { unrelatedTimelines } from "./archive/lineage.ts";
+export { probeRestore } from "./archive/restore_probe.ts";
+export { Gatherer, type GatherOutcome } from "./archive/gatherer.ts";
 export {
   backUpNewer,
   type NewerBackupOutcome,
   type NewerBackupRequest,
-} from "./backup/newer_backup.ts";
+} from "./archive/newer_backup.ts";
 export {
   type BuildOutcome,
   type BuildRequest,
   buildTrees,
   type DerivedEntry,
-} from "./backup/tree_builder.ts";
+} from "./archive/tree_builder.ts";
 export {
   type KnownManifests,
   surveyArchive,
   type SurveyedBackup,
   type SurveyedPast,
-} from "./backup/archive_survey.ts";
+} from "./archive/archive_survey.ts";
 export {
   dropPast,
   expireArchive,
   type ExpireOutcome,
   type ExpireRequest,
-} from "./backup/expire.ts";
-export { FolderStore } from "./backup/folder_store.ts";
-export { type FetchedPiece, fetchPiece } from "./backup/fetched_piece.ts";
-export { CopyPacer } from "./backup/copy_pacer.ts";
-export { type KeptPlace, KeptTables, type ReadTable, tablesOf } from "./backup/kept_tables.ts";
+} from "./archive/expire.ts";
+export { FolderStore } from "./archive/folder_store.ts";
+export { type FetchedPiece, fetchPiece } from "./archive/fetched_piece.ts";
+export { CopyPacer } from "./archive/copy_pacer.ts";
+export { type KeptPlace, KeptTables, type ReadTable, tablesOf } from "./archive/kept_tables.ts";
 export {
   folderLayouts,
   listIfReadable,
@@ -60,14 +60,14 @@ export {
   type ArchivedTable,
   type Backup,
   encodeManifest,
-} from "./backup/manifest.ts";
-export { keepMoment, type KeepRequest, type KeptMoment } from "./backup/keep.ts";
+} from "./archive/manifest.ts";
+export { keepMoment, type KeepRequest, type KeptMoment } from "./archive/keep.ts";
 export {
   ArchiveError,
   type ArchiveErrorCode,
   type ObjectStore,
   type StoredObject,
-} from "./backup/object_store.ts";
+} from "./archive/object_store.ts";
 export {
   deletePoint,
   getPoint,
@@ -78,16 +78,23 @@ export {
   putPast,
   putPoint,
   type RestorePoint,
-} from "./backup/past.ts";
-export { getSoundNote, putNote } from "./backup/note.ts";
-export { findRoute, isFull, type Piece, pieceName, piecesIn, versionName } from "./backup/piece.ts";
+} from "./archive/past.ts";
+export { getSoundNote, putNote } from "./archive/note.ts";
+export {
+  findRoute,
+  isFull,
+  type Piece,
+  pieceName,
+  piecesIn,
+  versionName,
+} from "./archive/piece.ts";
 export {
   type MergeOptions,
   type MergeStep,
   PieceMerge,
   type TreeKeyRange,
-} from "./backup/piece_merge.ts";
-export { type PieceNote, type PieceWrite, writeLogPiece } from "./backup/piece_table.ts";
+} from "./archive/piece_merge.ts";
+export { type PieceNote, type PieceWrite, writeLogPiece } from "./archive/piece_table.ts";
 export {
   configurationName,
   configurationsIn,
@@ -95,7 +102,7 @@ export {
   type ListedConfiguration,
   listRevocations,
   putRevocation,
-} from "./backup/configuration_objects.ts";
+} from "./archive/configuration_objects.ts";
 export {
   listPendingLogs,
   pendingBase,
@@ -103,18 +110,18 @@ export {
   timelineNames,
   withPendingLog,
   withSelectedLogs,
-} from "./backup/pending_log.ts";
-export { reachOf, type Span } from "./backup/reach.ts";
-export { openScratch, type Scratch } from "./backup/scratch.ts";
-export { keyIdOf as archiveKeyIdOf, SealedStore } from "./backup/sealed_store.ts";
-export { checkStore, type StoreCheck } from "./backup/store_check.ts";
-export { S3Store } from "./backup/store_s3_deno.ts";
+} from "./archive/pending_log.ts";
+export { reachOf, type Span } from "./archive/reach.ts";
+export { openScratch, type Scratch } from "./archive/scratch.ts";
+export { keyIdOf as archiveKeyIdOf, SealedStore } from "./archive/sealed_store.ts";
+export { checkStore, type StoreCheck } from "./archive/store_check.ts";
+export { S3Store } from "./archive/store_s3_deno.ts";
 export {
   type ArchiveProblem,
   verifyArchive,
   verifyBackup,
   type VerifyReport,
-} from "./backup/verify.ts";
+} from "./archive/verify.ts";
 export { type CheckProblem, type CheckProgress, type CheckReport, checkTree } from "./check.ts";
 export { type CompactionExecutor, InlineCompactionExecutor } from "./compaction/executor.ts";
 export { WorkerCompactionExecutor } from "./compaction/executor_worker.ts";

@@ -11,7 +11,7 @@ import {
   type ListOptions,
   type ObjectStore,
   type StoredObject,
-} from "../storage/backup/object_store.ts";
+} from "../storage/archive/object_store.ts";
 import type { Clock, Random } from "../storage/env/mod.ts";
 
 /** Options of a {@linkcode FaultyStore}. */

@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { FolderStore } from "../storage/backup/folder_store.ts";
+import { FolderStore } from "../storage/archive/folder_store.ts";
 import { SeededRandom } from "../storage/env/mod.ts";
 import { FaultyStore } from "./faulty_store.ts";
 import { Scheduler } from "./sim/scheduler.ts";

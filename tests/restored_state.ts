@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { valueBodyStart, valueExpiry } from "../sharding/shard/value.ts";
-import { userKeyOf } from "../sharding/shard/key_codec.ts";
-import { followRoute } from "../storage/backup/archive_route.ts";
-import type { ObjectStore } from "../storage/backup/object_store.ts";
-import { PieceMerge } from "../storage/backup/piece_merge.ts";
-import { openScratch } from "../storage/backup/scratch.ts";
+import { valueBodyStart, valueExpiry } from "../sharding/shard/model/value.ts";
+import { userKeyOf } from "../sharding/shard/model/key_codec.ts";
+import { followRoute } from "../storage/archive/archive_route.ts";
+import type { ObjectStore } from "../storage/archive/object_store.ts";
+import { PieceMerge } from "../storage/archive/piece_merge.ts";
+import { openScratch } from "../storage/archive/scratch.ts";
 import type { Clock } from "../storage/env/mod.ts";
 import { EntryKind } from "../storage/mod.ts";
 import { MemoryDisk } from "./storage/memory_disk.ts";

@@ -32,10 +32,10 @@ export async function loadTests(paths: readonly string[]): Promise<void> {
 /**
  * Declares the tests of one part. The path of a file chooses its part, so a new file moves no other.
  *
- * @param url The `import.meta.url` of a file in `parts/`.
+ * @param url The `import.meta.url` of a file in `runner/`.
  */
 export function loadPart(url: string): Promise<void> {
-  const parts = [...Deno.readDirSync(new URL("parts/", import.meta.url))].map(({ name }) => name)
+  const parts = [...Deno.readDirSync(new URL("runner/", import.meta.url))].map(({ name }) => name)
     .filter((name) => name.endsWith(".ts")).sort();
   const isOwn = (path: string) => url.endsWith(`/${parts[crc32(path) % parts.length]}`);
   return loadTests(testFiles("tests").filter((path) => path !== alone && isOwn(path)));

@@ -10,7 +10,7 @@
  * @module
  */
 import type { Timer } from "../../storage/env/mod.ts";
-import { type AppContext, auditLevels } from "../context.ts";
+import { type AppContext, auditLevels } from "../http/context.ts";
 import { PassedRequest } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";

@@ -6,9 +6,9 @@
  *
  * @module
  */
-import type { AuditSeal } from "../../sharding/mod.ts";
+import type { AuditSeal } from "../node/mod.ts";
 import { DiskError, type Timer } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
+import type { AppContext } from "../http/context.ts";
 import type { TrailPlace } from "./audit_seals.ts";
 import type { AuditTrail } from "./audit_trail.ts";
 

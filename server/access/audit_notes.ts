@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Command, KeyRange } from "../../sharding/mod.ts";
+import type { Command, KeyRange } from "../node/mod.ts";
 
 /** The operations of a batch, and the result of each. */
 export interface TouchedBatch {

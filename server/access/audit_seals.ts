@@ -13,7 +13,7 @@
  */
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
-import type { AuditSeal } from "../../sharding/mod.ts";
+import type { AuditSeal } from "../node/mod.ts";
 import { type Clock, type Disk, DiskError } from "../../storage/env/mod.ts";
 
 /** The fields of a line that seals. */

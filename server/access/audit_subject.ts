@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { footprint, type KeyRange } from "../../sharding/mod.ts";
+import { footprint, type KeyRange } from "../node/mod.ts";
 import { withoutSecrets } from "../config/values.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";

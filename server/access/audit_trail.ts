@@ -15,7 +15,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import type { AuditSeal } from "../../sharding/mod.ts";
+import type { AuditSeal } from "../node/mod.ts";
 import { ByteWriter, type Clock, type Logger, type Timer } from "../../storage/env/mod.ts";
 import {
   addMarks,

@@ -15,13 +15,14 @@
  * @module
  */
 import { hash, randomBytes } from "node:crypto";
-import type { AccessState, MadeToken } from "../../sharding/mod.ts";
+import type { AccessState, MadeToken } from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
-import type { AccessToken, AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import { type Caller, everybody } from "./caller.ts";
 import { Rights } from "./rights.ts";
 import { TokenUses } from "./token_uses.ts";
+import type { AccessToken } from "../config/credentials.ts";
 
 const bearer = /^bearer +(\S+) *$/i;
 const headerLengthMax = 4_096;

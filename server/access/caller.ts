@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { MadeToken } from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+import type { MadeToken } from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
 import { Rights } from "./rights.ts";
 
 /** The holder of an access token. */

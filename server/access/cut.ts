@@ -7,9 +7,9 @@
  *
  * @module
  */
-import { joinedPages, type KeyRange, prefixRange, type QueryOptions } from "../../sharding/mod.ts";
-import type { AppDatabase } from "../context.ts";
-import type { RequestError } from "../errors.ts";
+import { joinedPages, type KeyRange, prefixRange, type QueryOptions } from "../node/mod.ts";
+import type { AppDatabase } from "../http/context.ts";
+import type { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { keyShown, prefixDetails } from "../wire/keys.ts";
 import { pageSizeBytesMax } from "../wire/limits.ts";

@@ -11,9 +11,9 @@ import {
   footprint,
   type NewValue,
   type RequestIdentity,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
-import { itemType, openItem } from "../routes/queue_item.ts";
+import { itemType, openItem } from "../wire/queue_item.ts";
 import type { Rights } from "./rights.ts";
 
 /** Options of {@linkcode submit}. */

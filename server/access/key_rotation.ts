@@ -4,9 +4,9 @@
  *
  * @module
  */
-import type { EncryptionView, VacuumRequest } from "../../sharding/mod.ts";
+import type { EncryptionView, VacuumRequest } from "../node/mod.ts";
 import { InvariantError } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
+import type { AppContext } from "../http/context.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 
 interface Question extends Pick<VacuumRequest, "ioBytesPerSecond"> {

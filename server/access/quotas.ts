@@ -6,11 +6,11 @@
  *
  * @module
  */
-import { type Command, hashCount, type Quota, type ShardBytes } from "../../sharding/mod.ts";
+import { type Command, hashCount, type Quota, type ShardBytes } from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
 import { formatSize } from "../config/values.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import { keyShown, prefixDetails } from "../wire/keys.ts";
 

@@ -10,10 +10,10 @@
  *
  * @module
  */
-import { type MadeToken, ratesOf } from "../../sharding/mod.ts";
+import { type MadeToken, ratesOf } from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
-import { readRanges, readWrite, writeSizeBytesMax } from "../kv_connect/messages.ts";
+import { RequestError } from "../wire/errors.ts";
+import { readRanges, readWrite, writeSizeBytesMax } from "../wire/kv_messages.ts";
 import { orderSizeBytesMax } from "../wire/limits.ts";
 
 const burstMs = 1_000;

@@ -12,8 +12,8 @@ import {
   type Right,
   type RightLevel,
   rightLevels,
-} from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+} from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
 import { keyDetails, keyShown, prefixDetails } from "../wire/keys.ts";
 
 /** A range with a first key. Without an end it goes on for ever. */

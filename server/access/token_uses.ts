@@ -6,9 +6,9 @@
  *
  * @module
  */
-import type { MadeToken } from "../../sharding/mod.ts";
+import type { MadeToken } from "../node/mod.ts";
 import type { Timer } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
+import type { AppContext } from "../http/context.ts";
 
 const hourMicros = 3_600_000_000;
 /** Uses gather for this long. */

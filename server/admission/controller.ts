@@ -18,7 +18,7 @@
  * @module
  */
 import type { Clock, Timer } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";
 import { FairQueue, type Lane } from "./fair_queue.ts";
 import { LoopBudget } from "./loop_budget.ts";

@@ -16,12 +16,12 @@ import {
   SealedStore,
   verifyArchive,
   withSelectedLogs,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import type { KeepTerms } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import { duration, flag, integerText, moment, textField, type ValuesOf } from "../wire/fields.ts";
 import { timeText } from "../wire/times.ts";
+import type { KeepTerms } from "../config/archive_settings.ts";
 
 /** The kinds of work. */
 export const archiveTasks = ["verify", "expire", "keep", "check"] as const;

@@ -14,7 +14,7 @@ import {
   surveyArchive,
   type SurveyedBackup,
   type SurveyedPast,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { described, listSchema, objectSchema, time, versionstamp } from "../wire/schemas.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
 

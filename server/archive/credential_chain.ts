@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { ArchiveError } from "../../sharding/mod.ts";
+import { ArchiveError } from "../node/mod.ts";
 import { addressOf, awsEndpoint } from "./bucket_location.ts";
 import type { ExpiringCredentials } from "./credential_cache.ts";
 

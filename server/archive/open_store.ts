@@ -23,7 +23,7 @@ import {
   S3Store,
   SealedStore,
   withoutForeignObjects,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import {
   DenoDisk,
   type NamedKey,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ArchiveAdmin, ArchiveStatus } from "../../sharding/mod.ts";
+import type { ArchiveAdmin, ArchiveStatus } from "../node/mod.ts";
 import type { Clock, Logger, Timer } from "../../storage/env/mod.ts";
 
 const lookMs = 1_000;

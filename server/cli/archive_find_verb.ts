@@ -6,12 +6,7 @@
  */
 import type { Command } from "commander";
 import { Option } from "commander";
-import {
-  type ArchivedWrite,
-  findWrites,
-  type FoundWrites,
-  prefixRange,
-} from "../../sharding/mod.ts";
+import { type ArchivedWrite, findWrites, type FoundWrites, prefixRange } from "../node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { timelineUrl } from "../archive/open_store.ts";
 import { keyJson } from "../wire/entries.ts";

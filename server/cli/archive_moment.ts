@@ -11,7 +11,7 @@ import {
   surveyArchive,
   type SurveyedPast,
   unrelatedTimelines,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { timelineUrl } from "../archive/open_store.ts";
 import { versionstampText } from "../wire/times.ts";
 import { CliError } from "./cli_error.ts";

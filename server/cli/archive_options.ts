@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { type ObjectStore, withSelectedLogs } from "../../sharding/mod.ts";
+import { type ObjectStore, withSelectedLogs } from "../node/mod.ts";
 import { noKeyId } from "../../storage/env/mod.ts";
 import { type OpenedStore, openStore } from "../archive/open_store.ts";
 import { usageError } from "./cli_error.ts";

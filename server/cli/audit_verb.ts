@@ -6,7 +6,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { auditDirectory, type AuditSeal, readIdentity, readSeals } from "../../sharding/mod.ts";
+import { auditDirectory, type AuditSeal, readIdentity, readSeals } from "../node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { type AuditReport, reaches, verifyTrail } from "../access/audit_seals.ts";
 import { parseDurationMs } from "../wire/times.ts";

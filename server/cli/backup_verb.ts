@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { openScratch } from "../../sharding/mod.ts";
+import { openScratch } from "../node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { readQuery } from "../wire/fields.ts";
 import { parseTime, versionstampText } from "../wire/times.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { checkDataFolder, checkFolderIndexes } from "../../sharding/mod.ts";
+import { checkDataFolder, checkFolderIndexes } from "../node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { indexCheckObject } from "../routes/indexes.ts";
 import { CliError, usageError } from "./cli_error.ts";

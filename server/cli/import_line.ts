@@ -14,8 +14,8 @@
  * @module
  */
 import { durationText, parseDurationMs, parseTime } from "../wire/times.ts";
-import { RequestError } from "../errors.ts";
-import { v8OfJson, valueForm } from "../../sharding/mod.ts";
+import { RequestError } from "../wire/errors.ts";
+import { v8OfJson, valueForm } from "../node/mod.ts";
 import { checkJson } from "../wire/entries.ts";
 
 /** A line that was not imported. */

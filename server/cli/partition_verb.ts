@@ -4,7 +4,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { localPartitionNamed, type Partitioning, partitionUnits } from "../../sharding/mod.ts";
+import { localPartitionNamed, type Partitioning, partitionUnits } from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { partitionCountMax } from "../wire/limits.ts";
 import type { CliIo } from "./cli_io.ts";

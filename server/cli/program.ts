@@ -8,7 +8,7 @@
  */
 import { Command, CommanderError } from "commander";
 import { ConfigError } from "../config/config.ts";
-import { productVersion } from "../version.ts";
+import { productVersion } from "../wire/version.ts";
 import { addArchive } from "./archive_verb.ts";
 import { addAudit } from "./audit_verb.ts";
 import { addBackup } from "./backup_verb.ts";

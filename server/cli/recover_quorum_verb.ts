@@ -12,7 +12,7 @@ import {
   recoverQuorum,
   type RecoverReport,
   type RecoveryPreview,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { archivedKeys, planArchived } from "../../sharding/mod.ts";
+import { archivedKeys, planArchived } from "../node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import type { CliIo } from "./cli_io.ts";

@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { archivedKeys, type StoredEntry } from "../../sharding/mod.ts";
+import { archivedKeys, type StoredEntry } from "../node/mod.ts";
 import { latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../wire/limits.ts";
 import { durationText, parseTime, timeText, versionstampText } from "../wire/times.ts";

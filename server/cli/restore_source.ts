@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type ObjectStore, selectPendingLogs, withPendingLog } from "../../sharding/mod.ts";
+import { type ObjectStore, selectPendingLogs, withPendingLog } from "../node/mod.ts";
 import { findMoment, type FoundMoment, type OpenArchive } from "./archive_moment.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";

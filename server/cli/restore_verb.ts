@@ -2,7 +2,7 @@
  * `ankylo restore`: brings a past state back out of an archive.
  *
  * ```
- * --data-dir DIR                 everything, or one prefix, into a new folder   (sharding/backup/restored_folder.ts)
+ * --data-dir DIR                 everything, or one prefix, into a new folder   (server/backup/restored_folder.ts)
  * --prefix P, --key K            one prefix or key into the running cluster     (restore_prefix.ts)
  * neither                        everything into an empty running cluster       (restore_into_cluster.ts)
  * ```
@@ -16,7 +16,7 @@ import {
   pausedText,
   readConfiguration,
   restoreFolder,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { seedFromHost } from "../assemble.ts";
 import { choicesText, type FoundMoment, type OpenArchive, unrelatedTo } from "./archive_moment.ts";

@@ -21,7 +21,7 @@ import {
 } from "../config/config.ts";
 import { type ConfigField, environmentNameOf, flagOf } from "../config/field.ts";
 import { configFields } from "../config/fields.ts";
-import { narrowestCommand } from "../config/permissions.ts";
+import { narrowestCommand } from "./permissions.ts";
 import { createServer, type HostParts, type Server } from "../mod.ts";
 import { CliError, exitCodes, oneLine } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";

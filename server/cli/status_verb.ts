@@ -8,9 +8,9 @@
  * @module
  */
 import type { Command } from "commander";
-import type { EncryptionView } from "../../sharding/mod.ts";
+import type { EncryptionView } from "../node/mod.ts";
 import type { AdmissionStatus } from "../admission/controller.ts";
-import { sizeOf, type ThreadView, type TreeSize } from "../threads/advice.ts";
+import { sizeOf, type ThreadView, type TreeSize } from "../telemetry/advice.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { heldShards, ledShards, type MemberRow, threadsOf } from "./members_verb.ts";

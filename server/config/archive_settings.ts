@@ -7,9 +7,16 @@
  * @module
  */
 import { Cron } from "croner";
-import type { BackupSchedule, NextTime } from "../../sharding/mod.ts";
+import type { BackupSchedule, NextTime } from "../node/mod.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { parseDuration, withoutSecrets } from "./values.ts";
+
+/** The part of an archive that `expire` leaves. */
+export interface KeepTerms {
+  /** Time before the newest moment. */
+  readonly keepMs: number;
+  readonly keepFullCount: number;
+}
 
 /** An archive that the node is to work for. */
 export interface ArchiveSetup {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Founder, type MemberRole, type ShardLayout, threadName } from "../../sharding/mod.ts";
+import { type Founder, type MemberRole, type ShardLayout, threadName } from "../node/mod.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
 import { formatHostPort, parseHostPort } from "./values.ts";
 

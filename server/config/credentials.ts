@@ -7,7 +7,13 @@
  */
 import { createHmac, createPrivateKey, X509Certificate } from "node:crypto";
 import { ConfigError, type ServerConfig } from "./config.ts";
-import type { AccessToken } from "../context.ts";
+
+/** An access token. */
+export interface AccessToken {
+  /** Short name for logs and change records. Two tokens may share one. */
+  readonly name: string;
+  readonly token: string;
+}
 
 /** The secrets of a node. */
 export interface Credentials {

@@ -6,7 +6,7 @@
  * @module
  */
 import { resolve } from "node:path";
-import { archiveKeyIdOf } from "../../sharding/mod.ts";
+import { archiveKeyIdOf } from "../node/mod.ts";
 import {
   isKeyId,
   KeyRing,

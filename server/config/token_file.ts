@@ -4,9 +4,8 @@
  * @module
  */
 import type { Clock, Logger, Timer } from "../../storage/env/mod.ts";
-import type { AccessToken } from "../context.ts";
 import type { ServerConfig } from "./config.ts";
-import { readTokens } from "./credentials.ts";
+import { type AccessToken, readTokens } from "./credentials.ts";
 
 const lookMs = 5_000;
 

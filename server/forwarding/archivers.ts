@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { ArchiveState } from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { ArchiveState } from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { forwardedHeader } from "./passed_requests.ts";
 import type { Proxy } from "./proxy.ts";

@@ -8,8 +8,8 @@
  *
  * @module
  */
-import type { ClusterView, MemberView, NodeId, ShardView } from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
+import type { ClusterView, MemberView, NodeId, ShardView } from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
 
 /** A node with data. */
 export type DataNode = Pick<MemberView, "nodeId" | "name" | "zone" | "machine">;

@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { type NodeId, type PeerChannel, retry } from "../../sharding/mod.ts";
+import { type NodeId, type PeerChannel, retry } from "../node/mod.ts";
 import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 

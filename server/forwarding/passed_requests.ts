@@ -17,12 +17,12 @@
  *
  * @module
  */
-import type { NodeId, PeerChannel } from "../../sharding/mod.ts";
+import type { NodeId, PeerChannel } from "../node/mod.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import type { Subject } from "../access/audit_notes.ts";
 import { tokenEnded } from "../access/caller.ts";
-import type { AppContext } from "../context.ts";
-import { problemOf } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { problemOf } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import { PassedBodies } from "./passed_bodies.ts";

@@ -19,17 +19,11 @@
  *
  * @module
  */
-import {
-  type CallEffect,
-  isUncertain,
-  retry,
-  ShardError,
-  untilReplaced,
-} from "../../sharding/mod.ts";
+import { type CallEffect, isUncertain, retry, ShardError, untilReplaced } from "../node/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
 import { operationCountOf } from "../access/rates.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { parseLargeMessage } from "../middleware/large_messages.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";

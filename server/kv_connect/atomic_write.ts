@@ -13,12 +13,12 @@ import {
   type Mutation,
   type RequestIdentity,
   ShardError,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { submit } from "../access/gate.ts";
 import type { Rights } from "../access/rights.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { identityOf, refusalOf } from "../routes/commands.ts";
-import { isPause, itemName, newSerial, termsDefault, withTerms } from "../routes/queue_item.ts";
+import { isPause, itemName, newSerial, termsDefault, withTerms } from "../wire/queue_item.ts";
 import {
   queueDelayMsMax,
   queuePauseCountMax,
@@ -42,7 +42,7 @@ import {
   writeAnswer,
   writeSizeBytesMax,
   WriteStatus,
-} from "./messages.ts";
+} from "../wire/kv_messages.ts";
 
 type Transaction = Extract<Command, { readonly kind: "transaction" }>;
 

@@ -18,16 +18,11 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import {
-  contentTypeU64,
-  contentTypeV8,
-  type NewValue,
-  type StoredEntry,
-} from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+import { contentTypeU64, contentTypeV8, type NewValue, type StoredEntry } from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
 import { keyText } from "../wire/keys.ts";
 import { keySizeBytesMax } from "../wire/limits.ts";
-import { type KvEntry, ValueEncoding } from "./messages.ts";
+import { type KvEntry, ValueEncoding } from "../wire/kv_messages.ts";
 
 /** Beginning of the URLs of databases with a name. */
 export const databasePathPrefix = "/db/";

@@ -13,7 +13,7 @@
  * @module
  */
 import { InvariantError } from "../../storage/env/mod.ts";
-import { type ProblemBody, problemOf } from "../errors.ts";
+import { type ProblemBody, problemOf } from "../wire/errors.ts";
 import { forwardedHeader } from "../forwarding/passed_requests.ts";
 import { answerSizeBytesSmall } from "../middleware/answer_memory.ts";
 import type { Exchange } from "../middleware/exchange.ts";

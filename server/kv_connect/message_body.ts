@@ -6,7 +6,7 @@
  * @module
  */
 import { MalformedBytesError } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 
 /** Refuses a call. @throws {RequestError} */

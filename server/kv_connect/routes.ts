@@ -17,9 +17,9 @@
  *
  * @module
  */
-import { prefixRange } from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
-import { type ProblemBody, RequestError } from "../errors.ts";
+import { prefixRange } from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
+import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { StreamPacer } from "../middleware/stream_pacer.ts";

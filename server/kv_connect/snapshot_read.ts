@@ -7,15 +7,15 @@
  *
  * @module
  */
-import type { KeyRange, SnapshotHold, StoredEntry } from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+import type { KeyRange, SnapshotHold, StoredEntry } from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
 import { orderSizeBytesMax } from "../wire/limits.ts";
 import { KvDatabase } from "./database.ts";
 import type { Call } from "./early_answer.ts";
 import { readMessage, refuse } from "./message_body.ts";
-import { type KvEntry, rangesAnswer, type ReadRange, readRanges } from "./messages.ts";
+import { type KvEntry, rangesAnswer, type ReadRange, readRanges } from "../wire/kv_messages.ts";
 
 const rangeCountMax = 10;
 const entryCountMax = 1_000;

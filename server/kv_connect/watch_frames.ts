@@ -10,16 +10,16 @@
  *
  * @module
  */
-import { type Freshness, ShardError, type Watch } from "../../sharding/mod.ts";
+import { type Freshness, ShardError, type Watch } from "../node/mod.ts";
 import { InvariantError } from "../../storage/env/mod.ts";
-import { problemOf } from "../errors.ts";
+import { problemOf } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { StreamPacer } from "../middleware/stream_pacer.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import { orderSizeBytesMax, timeoutMsDefault } from "../wire/limits.ts";
 import { KvDatabase } from "./database.ts";
 import { readMessage, refuse } from "./message_body.ts";
-import { pingFrame, readWatchedKeys, watchFrame } from "./messages.ts";
+import { pingFrame, readWatchedKeys, watchFrame } from "../wire/kv_messages.ts";
 
 const keyCountMax = 10;
 /** Time between two frames while nothing changes, after which a client can tell that the node is there. */

@@ -9,8 +9,8 @@
  *
  * @module
  */
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { GzipPieces } from "./compression.ts";
 import { Shares } from "./shares.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";

@@ -9,7 +9,7 @@
  * @module
  */
 import { type Caller, tokenEnded } from "../access/caller.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Shares } from "./shares.ts";
 import type { TimeLimited, Timeouts } from "./timeouts.ts";
 

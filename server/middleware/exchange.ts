@@ -12,7 +12,7 @@ import {
   type Freshness,
   isAbandoned,
   type KeyRange,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import type { Subject, Touched } from "../access/audit_notes.ts";
 import { type Caller, stranger, tokenEnded } from "../access/caller.ts";
 import type { Quotas } from "../access/quotas.ts";
@@ -23,14 +23,14 @@ import {
   smallBodyBytes,
   type Workload,
 } from "../admission/controller.ts";
-import type { AppContext } from "../context.ts";
+import type { AppContext } from "../http/context.ts";
 import {
   type ProblemBody,
   problemBody,
   type ProblemCode,
   type ProblemDetails,
   RequestError,
-} from "../errors.ts";
+} from "../wire/errors.ts";
 import {
   type Field,
   ruleBroken,

@@ -14,7 +14,7 @@
  * @module
  */
 import { isLoopback } from "../config/values.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import { splitUrl } from "../wire/url.ts";
 
 /** Refuses the requests of web pages. */

@@ -11,8 +11,8 @@
  * @module
  */
 import type { Timer } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Shares } from "./shares.ts";
 
 /** Time that a request keeps for its work, or half of a short one. A write that begins later may end in doubt. */

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Workload } from "../admission/controller.ts";
-import type { ProblemBody, ProblemCode } from "../errors.ts";
+import type { ProblemBody, ProblemCode } from "../wire/errors.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Fields, JsonSchema, ValuesOf } from "../wire/fields.ts";
 import type { BodyForm } from "../wire/forms.ts";

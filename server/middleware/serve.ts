@@ -18,14 +18,14 @@ import {
   type AdmissionStatus,
 } from "../admission/controller.ts";
 import { MemoryGuard } from "../admission/memory_guard.ts";
-import type { AppContext } from "../context.ts";
-import { problemOf, RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { problemOf, RequestError } from "../wire/errors.ts";
 import { PassedRequest, PassedRequests } from "../forwarding/passed_requests.ts";
 import { Proxy } from "../forwarding/proxy.ts";
 import { HotKeys, type HotNames } from "../telemetry/hot_keys.ts";
 import { type RouteFigures, RouteMeter } from "../telemetry/route_meter.ts";
 import type { ThreadLoad } from "../telemetry/thread_meter.ts";
-import type { ThreadView } from "../threads/advice.ts";
+import type { ThreadView } from "../telemetry/advice.ts";
 import { readQuery } from "../wire/fields.ts";
 import { negotiate } from "../wire/forms.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";

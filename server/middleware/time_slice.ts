@@ -7,7 +7,7 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "./exchange.ts";
 
 const sliceMsMax = 2;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type ProblemCode, problemKinds } from "../errors.ts";
+import { type ProblemCode, problemKinds } from "../wire/errors.ts";
 import type { Route } from "../middleware/route.ts";
 import { describedSchema, type JsonSchema } from "../wire/fields.ts";
 import { mediaTypes } from "../wire/forms.ts";

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type ProblemKind, problemKinds } from "../errors.ts";
+import { type ProblemKind, problemKinds } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { mediaTypes } from "../wire/forms.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { ArchiveState, ArchiveStatus } from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { ArchiveState, ArchiveStatus } from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import { archiverOf, type Archivers } from "../forwarding/archivers.ts";
 import { type Route, route, writeProblems } from "../middleware/route.ts";
 import { flag, required } from "../wire/fields.ts";

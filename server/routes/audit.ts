@@ -4,7 +4,7 @@
  * @module
  */
 import { verifyTrail } from "../access/audit_seals.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import { type Route, route } from "../middleware/route.ts";
 import { described, listSchema, objectSchema } from "../wire/schemas.ts";
 import { type Jobs, jobSchema } from "./jobs.ts";

@@ -3,17 +3,11 @@
  *
  * @module
  */
-import {
-  type ArchiveState,
-  deletePoint,
-  type ObjectStore,
-  points,
-  putPoint,
-} from "../../sharding/mod.ts";
+import { type ArchiveState, deletePoint, type ObjectStore, points, putPoint } from "../node/mod.ts";
 import { archiveTasks, runArchiveTask, taskQuery } from "../archive/archive_tasks.ts";
 import { backupsSchema, readBackups } from "../archive/backups_view.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Archivers } from "../forwarding/archivers.ts";
 import { type Route, route, writeProblems } from "../middleware/route.ts";
 import { required, textField, word } from "../wire/fields.ts";

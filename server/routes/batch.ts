@@ -11,11 +11,11 @@ import {
   type BatchOperationResult,
   commandOfOperation,
   type Condition,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { invariant, mapInSteps, runSteps, StepMeter, type Steps } from "../../storage/env/mod.ts";
 import { refusals } from "../access/audit_notes.ts";
 import { admitCommand, shownResult } from "../access/gate.ts";
-import { problemBody, problemOf, RequestError } from "../errors.ts";
+import { problemBody, problemOf, RequestError } from "../wire/errors.ts";
 import { inDoubtHeader } from "../forwarding/passed_requests.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {

@@ -13,9 +13,9 @@ import {
   type MemberView,
   type RecoveryView,
   sumOf,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { formatHostPort, parseHostPort } from "../config/values.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
 import {
   boolean,

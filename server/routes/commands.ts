@@ -10,10 +10,10 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import type { Command, CommandResult, Declaration, RequestIdentity } from "../../sharding/mod.ts";
+import type { Command, CommandResult, Declaration, RequestIdentity } from "../node/mod.ts";
 import { finishSteps, type Steps } from "../../storage/env/mod.ts";
 import { submit } from "../access/gate.ts";
-import { type ProblemCode, type ProblemDetails, RequestError } from "../errors.ts";
+import { type ProblemCode, type ProblemDetails, RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { keyDetails, keyShown, keyText } from "../wire/keys.ts";
 import { oldestDetails, versionstampText } from "../wire/times.ts";

@@ -17,11 +17,11 @@ import {
   policyLimits,
   type PolicyWish,
   unnamedLinks,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
 import { submit } from "../access/gate.ts";
 import { cutRange, readsOf } from "../access/cut.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
   jsonOrMsgpack,

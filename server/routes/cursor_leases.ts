@@ -19,10 +19,10 @@
  *
  * @module
  */
-import { type KeyRange, ShardError, type SnapshotHold } from "../../sharding/mod.ts";
+import { type KeyRange, ShardError, type SnapshotHold } from "../node/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Shares } from "../middleware/shares.ts";
 import type { TimeLimited, Timeouts } from "../middleware/timeouts.ts";
 import type { CursorToken } from "../wire/cursor_token.ts";

@@ -7,7 +7,7 @@
  * @module
  */
 import { type DashboardFile, dashboardFiles } from "../dashboard/files.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
 import { SharedBody } from "../middleware/shared_body.ts";

@@ -12,8 +12,8 @@ import {
   type KeyRange,
   prefixRange,
   type StoredEntry,
-} from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
+} from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
 
 /** The part of a range that folders hide. */

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { type ClusterAdmin, ShardError } from "../../sharding/mod.ts";
-import type { ProblemCode, ProblemDetails } from "../errors.ts";
+import { type ClusterAdmin, ShardError } from "../node/mod.ts";
+import type { ProblemCode, ProblemDetails } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
-import { machineState } from "../threads/machine.ts";
+import { machineState } from "../http/machine.ts";
 import { duration } from "../wire/fields.ts";
 import { objectSchema } from "../wire/schemas.ts";
 

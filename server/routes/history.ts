@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { KeyHistory, KeyVersion } from "../../sharding/mod.ts";
+import type { KeyHistory, KeyVersion } from "../node/mod.ts";
 import { latin1Bytes, mapInSteps, type Steps } from "../../storage/env/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../middleware/large_messages.ts";

@@ -17,13 +17,13 @@ import {
   type ReplicaIndexFigures,
   ShardError,
   userKeyOf,
-} from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+} from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
-import { checkMachineIndexes } from "../threads/machine.ts";
+import { checkMachineIndexes } from "../http/machine.ts";
 import { boolean, readFields, schemaOf, text, unreadable, type ValuesOf } from "../wire/fields.ts";
 import { keyDetails, keyShown, keyText, prefixDetails } from "../wire/keys.ts";
 import { timeoutMsDefault } from "../wire/limits.ts";

@@ -14,13 +14,13 @@
  * @module
  */
 import { InvariantError } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Proxy } from "../forwarding/proxy.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
-import { checkMachine } from "../threads/machine.ts";
+import { checkMachine } from "../http/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 
 const jobKinds = [

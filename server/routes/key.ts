@@ -11,8 +11,8 @@ import {
   type RightLevel,
   type StoredValue,
   utf8Text,
-} from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+} from "../node/mod.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
   jsonOrMsgpack,

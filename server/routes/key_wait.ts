@@ -17,9 +17,9 @@ import {
   ShardError,
   type Watch,
   type WatchBatch,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { tokenEnded } from "../access/caller.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { timeoutMsDefault, waitMsMax } from "../wire/limits.ts";

@@ -5,10 +5,10 @@
  *
  * @module
  */
-import { type LinksView, type LinkView, ShardError } from "../../sharding/mod.ts";
+import { type LinksView, type LinkView, ShardError } from "../node/mod.ts";
 import { isLoopback, parseSize } from "../config/values.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError, withTimes } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError, withTimes } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {
   jsonOrMsgpack,

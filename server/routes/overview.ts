@@ -7,8 +7,8 @@
  * @module
  */
 import process from "node:process";
-import { type ClusterAdmin, type ShardView, sumOf } from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
+import { type ClusterAdmin, type ShardView, sumOf } from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
 import { archiverOf } from "../forwarding/archivers.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Exchange } from "../middleware/exchange.ts";

@@ -5,10 +5,10 @@
  *
  * @module
  */
-import type { ArchiveStatus } from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
+import type { ArchiveStatus } from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
 import type { Load } from "../telemetry/load_series.ts";
-import { productVersion } from "../version.ts";
+import { productVersion } from "../wire/version.ts";
 
 type ArchivePhase = ArchiveStatus["phase"];
 

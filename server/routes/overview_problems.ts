@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { LinkView, ShardView } from "../../sharding/mod.ts";
-import { withTimes } from "../errors.ts";
+import type { LinkView, ShardView } from "../node/mod.ts";
+import { withTimes } from "../wire/errors.ts";
 import type { ArchiveFigures, NodeFigures } from "./overview_figures.ts";
 
 /** Codes of the problems. */

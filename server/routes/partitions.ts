@@ -13,7 +13,7 @@ import {
   prefixRange,
   rulePrefixSizeBytesMax,
   userKeyOf,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";

@@ -23,10 +23,10 @@ import {
   restOf,
   type SnapshotHold,
   type StoredEntry,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { readsOf } from "../access/cut.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { QueryText } from "../wire/cursor_token.ts";
 import { flag, repeatedText, text, unreadable, type ValuesOf } from "../wire/fields.ts";

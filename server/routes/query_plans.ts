@@ -19,7 +19,7 @@ import {
   type QueryResult,
   treeRange,
   userKeyOf,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { unreadable } from "../wire/fields.ts";
 import { keyText } from "../wire/keys.ts";

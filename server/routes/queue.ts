@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { Command } from "../../sharding/mod.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { Command } from "../node/mod.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../middleware/route.ts";
 import { contentJson, contentObject, type EntryShape } from "../wire/entries.ts";
@@ -24,7 +24,7 @@ import { percentDecode } from "../wire/url.ts";
 import { runCommand } from "./commands.ts";
 import { identityOfWrite, readNewValue } from "./key.ts";
 import { inTime } from "./key_wait.ts";
-import { itemName, newSerial, parseItemName } from "./queue_item.ts";
+import { itemName, newSerial, parseItemName } from "../wire/queue_item.ts";
 import { keepItem, presentVersion, QueueLine, type TakenItem, type Taker } from "./queue_line.ts";
 
 const pathPrefix = "/v1/queue/";

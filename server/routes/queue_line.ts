@@ -24,14 +24,14 @@ import {
   type StoredEntry,
   type StoredValue,
   type Watch,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { submit } from "../access/gate.ts";
-import type { AppContext, AppDatabase } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext, AppDatabase } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
 import { refusalOf } from "./commands.ts";
-import { type ItemName, itemName, openItem, parseItemName } from "./queue_item.ts";
+import { type ItemName, itemName, openItem, parseItemName } from "../wire/queue_item.ts";
 import { timeoutMsDefault, waitMsMax } from "../wire/limits.ts";
 
 /** An item that a worker has for some time. */

@@ -3,15 +3,10 @@
  *
  * @module
  */
-import {
-  accessLimits,
-  prefixRange,
-  rulePrefixSizeBytesMax,
-  ShardError,
-} from "../../sharding/mod.ts";
+import { accessLimits, prefixRange, rulePrefixSizeBytesMax, ShardError } from "../node/mod.ts";
 import type { Quotas, QuotaUse } from "../access/quotas.ts";
 import { parseSize } from "../config/values.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
 import { integer, readFields, required, schemaOf, text, unreadable } from "../wire/fields.ts";

@@ -14,11 +14,11 @@ import {
   type ScanResult,
   ShardError,
   type SnapshotHold,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { cutRange, readsOf } from "../access/cut.ts";
 import { forbidden } from "../access/rights.ts";
-import type { AppContext } from "../context.ts";
-import { RequestError } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { answerInSlices, jsonAnswer, packedAnswer } from "../middleware/large_messages.ts";
 import { clientCheck } from "../middleware/time_slice.ts";

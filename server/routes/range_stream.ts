@@ -16,11 +16,11 @@ import {
   restOf,
   type SnapshotHold,
   type StoredEntry,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { readsOf } from "../access/cut.ts";
 import { tokenEnded } from "../access/caller.ts";
-import type { AppContext } from "../context.ts";
-import { type ProblemBody, problemBody, problemOf } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { type ProblemBody, problemBody, problemOf } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../middleware/timeouts.ts";
 import { entryJson } from "../wire/entries.ts";

@@ -9,7 +9,7 @@ import {
   type RetentionView,
   rulePrefixSizeBytesMax,
   ShardError,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
 import { duration, integer, readFields, schemaOf, text, unreadable } from "../wire/fields.ts";

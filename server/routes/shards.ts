@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { shardStates, type ShardView } from "../../sharding/mod.ts";
+import { shardStates, type ShardView } from "../node/mod.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import { integerText, text, unreadable, word } from "../wire/fields.ts";
 import { checkKey } from "../wire/keys.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { type Standby, type StandbyView, versionMax } from "../../sharding/mod.ts";
+import { type Standby, type StandbyView, versionMax } from "../node/mod.ts";
 import { pastName } from "../archive/archive_tasks.ts";
-import { RequestError, withTimes } from "../errors.ts";
+import { RequestError, withTimes } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import { boolean, moment, readFields, required, schemaOf, text } from "../wire/fields.ts";

@@ -5,9 +5,9 @@
  *
  * @module
  */
-import { type FieldStatistics, fieldTypes, type Scalar } from "../../sharding/mod.ts";
+import { type FieldStatistics, fieldTypes, type Scalar } from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
+import type { AppContext } from "../http/context.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import { readProblems, type Route, route } from "../middleware/route.ts";
 import { readFields, schemaOf, text } from "../wire/fields.ts";

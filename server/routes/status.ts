@@ -9,17 +9,17 @@ import {
   type ClusterView,
   memberRoles,
   ShardError,
-} from "../../sharding/mod.ts";
-import type { AppContext, NodeView } from "../context.ts";
+} from "../node/mod.ts";
+import type { AppContext, NodeView } from "../http/context.ts";
 import { archiverOf } from "../forwarding/archivers.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import { SharedBody } from "../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../telemetry/metrics.ts";
 import { ProcessSampler } from "../telemetry/process_sampler.ts";
-import { machineAdvice, machineLoad, machineState } from "../threads/machine.ts";
+import { machineAdvice, machineLoad, machineState } from "../http/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
-import { productVersion } from "../version.ts";
+import { productVersion } from "../wire/version.ts";
 import { linksInTime, linkStatistics } from "./links.ts";
 
 /** Time for which `/metrics` waits for the state of the cluster. */

@@ -19,11 +19,11 @@ import {
   prefixRange,
   type Right,
   rightLevels,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { type Authenticator, madePrefix } from "../access/authenticator.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { forbidden } from "../access/rights.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
 import {

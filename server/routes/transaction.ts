@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Check, type Command, hasNumber, type Mutation } from "../../sharding/mod.ts";
+import { type Check, type Command, hasNumber, type Mutation } from "../node/mod.ts";
 import { mapInSteps, runSteps, type Steps } from "../../storage/env/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import {

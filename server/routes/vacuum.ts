@@ -4,18 +4,13 @@
  *
  * @module
  */
-import type { Database, Holder, VacuumReport } from "../../sharding/mod.ts";
+import type { Database, Holder, VacuumReport } from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { KeyRotation } from "../access/key_rotation.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
-import {
-  machineHolders,
-  releaseOnMachine,
-  reportMachine,
-  vacuumMachine,
-} from "../threads/machine.ts";
+import { machineHolders, releaseOnMachine, reportMachine, vacuumMachine } from "../http/machine.ts";
 import {
   boolean,
   type Field,

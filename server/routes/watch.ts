@@ -7,9 +7,9 @@
  *
  * @module
  */
-import { type KeyRange, prefixRange, ShardError } from "../../sharding/mod.ts";
+import { type KeyRange, prefixRange, ShardError } from "../node/mod.ts";
 import { cutRange, readsOf } from "../access/cut.ts";
-import type { AppContext } from "../context.ts";
+import type { AppContext } from "../http/context.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route } from "../middleware/route.ts";
 import { StreamPacer } from "../middleware/stream_pacer.ts";

@@ -10,10 +10,10 @@
  *
  * @module
  */
-import type { Watch, WatchBatch, WatchEvent } from "../../sharding/mod.ts";
+import type { Watch, WatchBatch, WatchEvent } from "../node/mod.ts";
 import { InvariantError } from "../../storage/env/mod.ts";
-import type { AppContext } from "../context.ts";
-import { problemOf } from "../errors.ts";
+import type { AppContext } from "../http/context.ts";
+import { problemOf } from "../wire/errors.ts";
 import { joinBytes } from "../middleware/body.ts";
 import type { PacedStream, StreamPacer } from "../middleware/stream_pacer.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../middleware/timeouts.ts";

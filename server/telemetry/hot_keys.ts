@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Command, footprint } from "../../sharding/mod.ts";
+import { type Command, footprint } from "../node/mod.ts";
 
 /** Names with the requests a second that concern them, most first. */
 export type Rates = readonly (readonly [name: string, perSecond: number])[];

@@ -18,13 +18,13 @@ import {
   threadName,
   threadsIn,
   tidyThread,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import type { Logger } from "../../storage/env/mod.ts";
 import { type ClusterSetup, threadAddress } from "../config/cluster_settings.ts";
 import { ConfigError, type ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
-import type { DataThread } from "../context.ts";
-import { closePort, errorOf, type PlainError, Port, type PortEnd, portEnds } from "./port.ts";
+import type { DataThread } from "../http/context.ts";
+import { closePort, errorOf, type PlainError, Port, type PortEnd, portEnds } from "../wire/port.ts";
 
 /** The first message to a thread. Each later one is its end of a port to a front. */
 export interface ThreadStart {

@@ -5,15 +5,15 @@
  *
  * @module
  */
-import { tidyThread } from "../../sharding/mod.ts";
+import { tidyThread } from "../node/mod.ts";
 import { DenoDisk, DescriptorReserve, type Logger } from "../../storage/env/mod.ts";
 import { assemble, type Assembly, consoleLogger } from "../assemble.ts";
 import { readArchives } from "../config/archive_settings.ts";
 import { ServerConfig, type Setting } from "../config/config.ts";
 import type { Credentials } from "../config/credentials.ts";
 import { type ThreadOpening, threadSettings, type ThreadStart } from "./data_threads.ts";
-import { serveMachine } from "./machine.ts";
-import { plainError, Port, type PortEnd } from "./port.ts";
+import { serveMachine } from "../http/machine.ts";
+import { plainError, Port, type PortEnd } from "../wire/port.ts";
 
 const scope = globalThis as unknown as Pick<Worker, "onmessage" | "postMessage">;
 const closing = new AbortController();

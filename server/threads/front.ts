@@ -10,10 +10,10 @@
  *
  * @module
  */
-import { type ClusterAdmin, ShardMap } from "../../sharding/mod.ts";
+import { type ClusterAdmin, ShardMap } from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import type { AppContext, NodeView } from "../context.ts";
-import { problemOf } from "../errors.ts";
+import type { AppContext, NodeView } from "../http/context.ts";
+import { problemOf } from "../wire/errors.ts";
 import { isSpreadable } from "../forwarding/proxy.ts";
 import { kvConnectRoutes } from "../kv_connect/routes.ts";
 import type { Connection } from "../middleware/exchange.ts";
@@ -28,11 +28,11 @@ import { rangeRoutes } from "../routes/range.ts";
 import { transactionRoutes } from "../routes/transaction.ts";
 import { watchRoutes } from "../routes/watch.ts";
 import { splitUrl } from "../wire/url.ts";
-import { Commons } from "./commons.ts";
+import { Commons } from "../http/commons.ts";
 import { FrontDatabase } from "./front_database.ts";
 import type { FrontSetup, NodeState, StateNote } from "./front_host.ts";
 import { passRequests } from "./front_requests.ts";
-import type { Port } from "./port.ts";
+import type { Port } from "../wire/port.ts";
 
 /** Dependencies of a {@linkcode Front}. */
 export interface FrontConfig {

@@ -37,12 +37,12 @@ import {
   type Standings,
   type Watch,
   type WatchRequest,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { type Clock, invariant, InvariantError } from "../../storage/env/mod.ts";
-import type { AppDatabase } from "../context.ts";
-import { readData, writeData } from "./data_codec.ts";
+import type { AppDatabase } from "../http/context.ts";
+import { readData, writeData } from "../wire/data_codec.ts";
 import { FrontWatches } from "./front_watches.ts";
-import { asRead, errorOf, type PlainError, plainError, type Port } from "./port.ts";
+import { asRead, errorOf, type PlainError, plainError, type Port } from "../wire/port.ts";
 import {
   type DatabaseState,
   type DatabaseTime,

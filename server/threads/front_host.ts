@@ -8,24 +8,20 @@
  * @module
  */
 import type { Hono } from "hono";
-import {
-  type AccessState,
-  type AdminCommand,
-  ratesOf,
-  type Standings,
-} from "../../sharding/mod.ts";
+import { type AccessState, type AdminCommand, ratesOf, type Standings } from "../node/mod.ts";
 import type { Logger } from "../../storage/env/mod.ts";
 import type { Audit } from "../access/audit.ts";
 import type { QuotaUse } from "../access/quotas.ts";
-import type { AccessToken, AppConfig } from "../context.ts";
+import type { AppConfig } from "../http/context.ts";
 import type { Handler } from "../middleware/page_access.ts";
 import type { Figures, FrontsView, RequestServer } from "../middleware/serve.ts";
 import type { HotNames } from "../telemetry/hot_keys.ts";
-import type { ThreadView } from "./advice.ts";
-import type { Commons } from "./commons.ts";
+import type { ThreadView } from "../telemetry/advice.ts";
+import type { Commons } from "../http/commons.ts";
 import { answerRequests } from "./front_requests.ts";
-import type { Port } from "./port.ts";
+import type { Port } from "../wire/port.ts";
 import type { ServedDatabase } from "./served_database.ts";
+import type { AccessToken } from "../config/credentials.ts";
 
 /** All that a front gets at its start, beside its ports. Plain data. */
 export interface FrontSetup {

@@ -22,10 +22,10 @@ import {
   type WatchOptions,
   watchOptionsDefault,
   type WatchRequest,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
-import { writeData } from "./data_codec.ts";
-import { asRead, type Port } from "./port.ts";
+import { writeData } from "../wire/data_codec.ts";
+import { asRead, type Port } from "../wire/port.ts";
 import { nextCode, readReport, Recent, sizeOf, type WatchReport } from "./served_watches.ts";
 
 /** Bounds of the queues of a front. */

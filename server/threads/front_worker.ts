@@ -7,12 +7,12 @@
  */
 import { SystemClock } from "../../storage/env/mod.ts";
 import { garbageBound } from "../admission/garbage_bound.ts";
-import { ApiListener, type ListenerTls } from "../api_listener.ts";
+import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
 import { Front } from "./front.ts";
 import type { FrontSetup } from "./front_host.ts";
-import { Port, type PortEnd } from "./port.ts";
+import { Port, type PortEnd } from "../wire/port.ts";
 
 /** The one message to the thread. */
 export interface FrontStart {

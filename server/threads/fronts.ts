@@ -12,11 +12,11 @@
  * @module
  */
 import { hasRoomForThread } from "../../storage/env/mod.ts";
-import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../api_listener.ts";
+import { ApiListener, type ApiListenerOptions, type ListenerTls } from "../http/api_listener.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import type { FrontHost } from "./front_host.ts";
 import type { FrontStart } from "./front_worker.ts";
-import { asUrgent, closePort, Port, type PortEnd, portEnds } from "./port.ts";
+import { asUrgent, closePort, Port, type PortEnd, portEnds } from "../wire/port.ts";
 
 /** The module of a front's thread. */
 export const frontModule: URL = new URL("./front_worker.ts", import.meta.url);

@@ -25,10 +25,10 @@ import {
   type RetentionView,
   ShardError,
   type Standings,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import type { ByteReader, ByteWriter, Clock, Timer } from "../../storage/env/mod.ts";
-import { readData, writeData } from "./data_codec.ts";
-import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "./port.ts";
+import { readData, writeData } from "../wire/data_codec.ts";
+import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "../wire/port.ts";
 import { type HeldVersion, serveHolds, serveWatches } from "./served_watches.ts";
 
 /** Codes of the hot calls. */

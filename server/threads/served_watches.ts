@@ -20,10 +20,10 @@ import {
   type WatchBatch,
   type WatchEvent,
   type WatchRequest,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { type ByteReader, type ByteWriter, invariant } from "../../storage/env/mod.ts";
-import { readData, writeData } from "./data_codec.ts";
-import type { Port } from "./port.ts";
+import { readData, writeData } from "../wire/data_codec.ts";
+import type { Port } from "../wire/port.ts";
 
 /** Code of the hot call for the next batch of a watch. */
 export const nextCode = 16;

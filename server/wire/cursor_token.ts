@@ -16,8 +16,8 @@
  */
 import { crc32 } from "node:zlib";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
-import type { KeyRange } from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+import type { KeyRange } from "../node/mod.ts";
+import { RequestError } from "./errors.ts";
 import {
   boundSizeBytesMax,
   conditionCountMax,

@@ -20,9 +20,9 @@ import {
   v8OfJson,
   type ValueForm,
   valueForm,
-} from "../../sharding/mod.ts";
+} from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "./errors.ts";
 import { base64, type Field, textField, unreadable, type ValuesOf } from "./fields.ts";
 import { keyText } from "./keys.ts";
 import { contentTypeLengthMax } from "./limits.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Condition } from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+import type { Condition } from "../node/mod.ts";
+import { RequestError } from "./errors.ts";
 import { unreadable } from "./fields.ts";
 import { parseVersionstamp, quotedVersionstamp, versionNever } from "./times.ts";
 

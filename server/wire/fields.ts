@@ -12,7 +12,7 @@
  *
  * @module
  */
-import { RequestError } from "../errors.ts";
+import { RequestError } from "./errors.ts";
 import { ttlMsMax, ttlMsMin } from "./limits.ts";
 import { durationText, parseDurationMs, parseMoment } from "./times.ts";
 import { percentDecode } from "./url.ts";

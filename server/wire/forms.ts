@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { RequestError } from "../errors.ts";
+import { RequestError } from "./errors.ts";
 
 /** Form of a body. */
 export type BodyForm = "json" | "msgpack" | "ndjson" | "events" | "html" | "text" | "bytes";

@@ -8,7 +8,7 @@
  * @module
  */
 import { latin1Bytes, type Steps } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "./errors.ts";
 
 const [quote, backslash, comma] = latin1Bytes('"\\,');
 const [openingBrace, closingBrace, openingBracket, closingBracket] = latin1Bytes("{}[]");

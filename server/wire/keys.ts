@@ -6,9 +6,9 @@
  *
  * @module
  */
-import { bytesOfText, utf8Text } from "../../sharding/mod.ts";
+import { bytesOfText, utf8Text } from "../node/mod.ts";
 import { latin1Bytes, latin1Decode } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "./errors.ts";
 import { base64, type Field, unreadable, type ValuesOf } from "./fields.ts";
 import { keySizeBytesMax } from "./limits.ts";
 

@@ -8,9 +8,9 @@
  */
 import { isUtf8 } from "node:buffer";
 import { Packr, Unpackr } from "msgpackr/index-no-eval";
-import { jsonDepthMax } from "../../sharding/mod.ts";
+import { jsonDepthMax } from "../node/mod.ts";
 import { mapInSteps, type Steps } from "../../storage/env/mod.ts";
-import { RequestError } from "../errors.ts";
+import { RequestError } from "./errors.ts";
 
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, int64AsType: "auto" });
 const packr = new Packr({ useRecords: false, mapsAsObjects: true, variableMapSize: true });

@@ -10,7 +10,7 @@
  * @module
  */
 import { isUtf8 } from "node:buffer";
-import type { StoredEntry } from "../../sharding/mod.ts";
+import type { StoredEntry } from "../node/mod.ts";
 import { ByteWriter, latin1Bytes } from "../../storage/env/mod.ts";
 import { entryJson, type EntryShape, expiresAtJson } from "./entries.ts";
 import { versionstampText } from "./times.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type KeyRange, prefixRange } from "../../sharding/mod.ts";
-import { RequestError } from "../errors.ts";
+import { type KeyRange, prefixRange } from "../node/mod.ts";
+import { RequestError } from "./errors.ts";
 import { duration, text, textField, time, type ValuesOf, word } from "./fields.ts";
 import { boundSizeBytesMax, keySizeBytesMax, waitMsMax } from "./limits.ts";
 import { parseMoment } from "./times.ts";

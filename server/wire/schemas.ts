@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { problemKinds } from "../errors.ts";
+import { problemKinds } from "./errors.ts";
 import type { JsonSchema } from "./fields.ts";
 
 type BaseType = "string" | "integer" | "number" | "boolean" | "object";

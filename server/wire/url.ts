@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { RequestError } from "../errors.ts";
+import { RequestError } from "./errors.ts";
 
 /** Parts of a URL, as they came. */
 export interface UrlParts {

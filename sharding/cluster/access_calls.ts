@@ -15,12 +15,11 @@
  * @module
  */
 import { StorageError } from "../../storage/mod.ts";
-import { jsonKind } from "../shard/group_calls.ts";
+import { jsonKind } from "../shard/rpc/group_calls.ts";
 import { type AccessChange, accessSince, isOfSecrets } from "./access_state.ts";
 import type { AdminOutcome } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
-import { type ClusterParts, proposeMeta } from "./parts.ts";
-import { whyUnknown } from "./placement_orders.ts";
+import { type ClusterParts, proposeMeta, whyUnknown } from "./parts.ts";
 
 const indexKind = jsonKind<null, number>("access-index");
 const keepKind = jsonKind<number, void>("access-keep", { isForMembers: true });

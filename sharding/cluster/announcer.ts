@@ -7,8 +7,8 @@
  * @module
  */
 import type { ClusterParts } from "./parts.ts";
-import { toShardError } from "../shard/failures.ts";
-import { ShardError } from "../errors.ts";
+import { toShardError } from "../shard/model/failures.ts";
+import { ShardError } from "../shard/model/errors.ts";
 import type { AdminOutcome } from "./member.ts";
 import { memberOfId, type MetaCommand } from "./meta_state.ts";
 

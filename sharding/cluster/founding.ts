@@ -38,7 +38,7 @@ import {
   protocolVersionMax,
 } from "../../consensus/mod.ts";
 import type { Clock, Disk, Logger, Random } from "../../storage/env/mod.ts";
-import { packBody, unpackBody } from "../shard/group_calls.ts";
+import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import { threadsDirectory } from "./data_folder.ts";
 import {
   dropClaim,

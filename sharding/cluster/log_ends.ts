@@ -21,7 +21,7 @@ import {
   type PeerChannel,
 } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { packBody, unpackBody } from "../shard/group_calls.ts";
+import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 
 /** Dependencies of {@linkcode LogEnds}. */
 export interface LogEndsConfig {

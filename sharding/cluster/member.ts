@@ -4,8 +4,13 @@
  * @module
  */
 import type { NodeId } from "../../consensus/mod.ts";
-import type { LeaderView } from "../shard/group_calls.ts";
-import type { HashRange, MappedShard, PartitionKeyRule, ShardMap } from "../shard/shard_map.ts";
+import type { LeaderView } from "../shard/rpc/group_calls.ts";
+import type {
+  HashRange,
+  MappedShard,
+  PartitionKeyRule,
+  ShardMap,
+} from "../shard/model/shard_map.ts";
 import type { AccessChange, AccessState } from "./access_state.ts";
 import type { ReconciliationView } from "./reconciliation_state.ts";
 
@@ -356,4 +361,9 @@ export interface ClusterAdmin {
   events(options: { readonly limit: number; readonly after?: number }): readonly ClusterEvent[];
   /** Runs an order at the meta leader. @throws {ShardError} `no_leader`, `outcome_unknown`. */
   run(command: AdminCommand, options: { readonly deadlineMs: number }): Promise<AdminOutcome>;
+}
+
+/** Returns the outcome of a rejected admin operation. */
+export function refused(code: string, reason: string): AdminOutcome {
+  return { isDone: false, code, reason };
 }

@@ -12,7 +12,7 @@ import {
   PeerCallError,
   type PeerChannel,
 } from "../../consensus/mod.ts";
-import { packBody, unpackBody } from "../shard/group_calls.ts";
+import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import type { NodeIdentity } from "./identity.ts";
 import type { Member } from "./member.ts";
 import type { ShardLayout } from "./shard_layout.ts";

@@ -34,9 +34,9 @@ import {
   invariant,
   type Timer,
 } from "../../storage/env/mod.ts";
-import { checkDeadline, noLeader } from "../shard/failures.ts";
-import { givenWindowMicros, type VersionGiver } from "../shard/given_versions.ts";
-import type { CallKind, GroupCalls, GroupView } from "../shard/group_calls.ts";
+import { checkDeadline, noLeader } from "../shard/model/failures.ts";
+import { givenWindowMicros, type VersionGiver } from "../shard/replica/given_versions.ts";
+import type { CallKind, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 
 /** Dependencies of an {@linkcode Oracle}. */
 export interface OracleConfig {

@@ -5,7 +5,7 @@
  */
 import type { ClusterTime, NodeId, PeerChannel, RaftGroup } from "../../consensus/mod.ts";
 import type { ByteWriter, Clock, Logger } from "../../storage/env/mod.ts";
-import type { GroupCalls, GroupView } from "../shard/group_calls.ts";
+import type { GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import type { NodeIdentity } from "./identity.ts";
 import type { LogEnds } from "./log_ends.ts";
 import type { AdminOutcome, MemberIntroduction } from "./member.ts";
@@ -180,4 +180,28 @@ export function proposeMeta(
   const encode = (out: ByteWriter) => encodeMetaCommand(out, command);
   // Accepted on full disks as well: removing a member may give the others room.
   return metaGroup.propose(encode, { ...options, isUpkeep: true });
+}
+
+/** Names a member that is away or runs a program before a version of the peers' protocol; undefined if none does. */
+export function whyUnknown(
+  { machine, channel, identity }: Pick<ClusterParts, "machine" | "channel" | "identity">,
+  version: number,
+): string | undefined {
+  // A lone node has nobody else who would hold it to that.
+  if (channel.ownProtocol < version) {
+    return `${identity.nodeName} runs with an older --peer-protocol`;
+  }
+  // One that is away may be older too, and would stop at the first entry that it does not know.
+  const unknown = machine.state.members.find(({ nodeId, isExpected }) =>
+    !isExpected && nodeId !== identity.nodeId && channel.protocolOf(nodeId) < version
+  );
+  if (unknown === undefined) return undefined;
+  const found = channel.isConnected(unknown.nodeId) ? "runs an older version" : "is away";
+  return `${unknown.name} ${found}`;
+}
+
+/** Submits commands to the meta group from any node. */
+export interface MetaProposer {
+  /** Proposes a command at the leader, once. @throws {ShardError} @throws {PeerCallError} */
+  propose(command: MetaCommand, options: { readonly deadlineMs: number }): Promise<AdminOutcome>;
 }

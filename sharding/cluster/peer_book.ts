@@ -21,7 +21,7 @@
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import { DiskError, type Timer } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
-import { packBody, unpackBody } from "../shard/group_calls.ts";
+import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import type { WhoAnswer } from "./introduction.ts";
 import type { Member, MemberIntroduction } from "./member.ts";
 import {

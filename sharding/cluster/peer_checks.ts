@@ -10,7 +10,7 @@
 import { ConsensusError, PeerCallError, type PeerChannel } from "../../consensus/mod.ts";
 import type { Clock, Disk, Logger, Timer } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
-import { packBody, unpackBody } from "../shard/group_calls.ts";
+import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import { groupDirectory, metaGroupId } from "./data_folder.ts";
 import { type NodeIdentity, readLegacyIdentity } from "./identity.ts";
 import type { WhoAnswer } from "./introduction.ts";

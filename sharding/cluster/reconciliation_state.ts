@@ -2,7 +2,7 @@
  * The progress of a reconciliation in the meta group. It follows each forced recovery of a cluster with several
  * shards, because a shard that continues from a stale copy has missed declarations and claims.
  *
- * | phase         | work (`node/reconciler.ts`)                    | blocked (`shard/recovery_fence.ts`)                 |
+ * | phase         | work (`node/reconciler.ts`)                    | blocked (`commands/recovery_fence.ts`)                 |
  * | ------------- | ---------------------------------------------- | --------------------------------------------------- |
  * | `reconciling` | all shards get the definitions of the newest   | writes to stale shards and under unique indexes,    |
  * |               |                                                | declarations, builds, splits, merges, links, VACUUM |
@@ -11,7 +11,7 @@
  *
  * @module
  */
-import type { FenceState } from "../shard/recovery_fence.ts";
+import type { FenceState } from "../shard/commands/recovery_fence.ts";
 
 /** A shard that may have lost the end of its log. */
 export interface StaleShard {

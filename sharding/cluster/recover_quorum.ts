@@ -46,9 +46,9 @@ import {
   removeFolderSync,
   StorageError,
 } from "../../storage/mod.ts";
-import { decodeCommand } from "../shard/command.ts";
-import { entryHeaderSizeBytes } from "../shard/entry_header.ts";
-import { decodeMachineState } from "../shard/machine_state.ts";
+import { decodeCommand } from "../shard/commands/command.ts";
+import { entryHeaderSizeBytes } from "../shard/commands/entry_header.ts";
+import { decodeMachineState } from "../shard/replica/machine_state.ts";
 import {
   dataGroupIds,
   groupDirectory,

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { PartitionKeyRule } from "../shard/shard_map.ts";
+import type { PartitionKeyRule } from "../shard/model/shard_map.ts";
 
 /** Number of shards, and the rule that gives each key its shard. */
 export interface ShardLayout {

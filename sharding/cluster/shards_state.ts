@@ -20,7 +20,7 @@
  */
 import type { EntryId, Membership, NodeId } from "../../consensus/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
-import { hashCount, type HashRange, ShardMap } from "../shard/shard_map.ts";
+import { hashCount, type HashRange, ShardMap } from "../shard/model/shard_map.ts";
 import type { ShardLayout } from "./shard_layout.ts";
 
 /** The group of the first shard; those of the others follow. On disk since format 1: never renumber. */

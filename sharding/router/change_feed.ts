@@ -13,11 +13,11 @@
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
-import { ChangeKind } from "../shard/change_record.ts";
-import type { AppliedChange } from "../shard/commit.ts";
-import type { ReadGate } from "../shard/read_gate.ts";
-import type { ReplicaView } from "../shard/replica_view.ts";
-import { valueExpiry } from "../shard/value.ts";
+import { ChangeKind } from "../shard/model/change_record.ts";
+import type { AppliedChange } from "../shard/commands/commit.ts";
+import type { ReadGate } from "../shard/replica/read_gate.ts";
+import type { ReplicaView } from "../shard/replica/replica_view.ts";
+import { valueExpiry } from "../shard/model/value.ts";
 import type { HubEntry, WatchHub } from "../shard/watch/hub.ts";
 
 /** A change, and the shard that has applied it. */

@@ -18,9 +18,9 @@
 import { Packr } from "msgpackr/index-no-eval";
 import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import type { Clock, Timer } from "../../storage/env/mod.ts";
-import { ShardError } from "../errors.ts";
-import { resharding, toCallError } from "../shard/failures.ts";
-import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/group_calls.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import { resharding, toCallError } from "../shard/model/failures.ts";
+import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
 /** A kind of call to a holder. Questions and answers are plain data, with bytes. */

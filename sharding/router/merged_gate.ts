@@ -16,11 +16,11 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import { largestHorizon } from "../../storage/mod.ts";
-import type { VersionGiver } from "../shard/given_versions.ts";
-import { checkDeadline } from "../shard/failures.ts";
-import type { ShardMap } from "../shard/shard_map.ts";
-import { checkGiven, type GateOptions, type ReadGate } from "../shard/read_gate.ts";
-import type { ReplicaView } from "../shard/replica_view.ts";
+import type { VersionGiver } from "../shard/replica/given_versions.ts";
+import { checkDeadline } from "../shard/model/failures.ts";
+import type { ShardMap } from "../shard/model/shard_map.ts";
+import { checkGiven, type GateOptions, type ReadGate } from "../shard/replica/read_gate.ts";
+import type { ReplicaView } from "../shard/replica/replica_view.ts";
 
 /** Dependencies of a {@linkcode MergedGate}. */
 export interface MergedGateConfig {

@@ -4,11 +4,11 @@
  *
  * @module
  */
-import { ShardError } from "../errors.ts";
-import type { CommandResult } from "../shard/database.ts";
-import { firstKey, hasKeys } from "../shard/footprint.ts";
-import type { Leader, Offer } from "../shard/leader.ts";
-import type { ShardMap } from "../shard/shard_map.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import type { CommandResult } from "../shard/api/database.ts";
+import { firstKey, hasKeys } from "../shard/commands/footprint.ts";
+import type { Leader, Offer } from "../shard/replica/leader.ts";
+import type { ShardMap } from "../shard/model/shard_map.ts";
 
 /** The leaders of several shards as one. */
 export class MergedLeader {

@@ -12,14 +12,14 @@ import type {
   RetentionRule,
   SnapshotHolder as TreeHolder,
 } from "../../storage/mod.ts";
-import { ShardError } from "../errors.ts";
-import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/database.ts";
-import type { AbandonedSpan } from "../shard/abandoned_span.ts";
-import { joinedCatalog } from "../shard/declarations.ts";
-import type { ArchivePosition } from "../shard/horizon_drawing.ts";
-import type { KeyRange } from "../shard/key_codec.ts";
-import type { ShardMap } from "../shard/shard_map.ts";
-import type { ReplicaView } from "../shard/replica_view.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import type { HoldOptions, SnapshotHold, SnapshotHolder } from "../shard/api/database.ts";
+import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
+import { joinedCatalog } from "../shard/model/declarations.ts";
+import type { ArchivePosition } from "../shard/replica/horizon_drawing.ts";
+import type { KeyRange } from "../shard/model/key_codec.ts";
+import type { ShardMap } from "../shard/model/shard_map.ts";
+import type { ReplicaView } from "../shard/replica/replica_view.ts";
 import type { Sample } from "../shard/statistics/sample.ts";
 import { MergedStore } from "./merged_store.ts";
 

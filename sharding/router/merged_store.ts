@@ -16,16 +16,16 @@ import {
   userSpace,
 } from "../../storage/mod.ts";
 import { invariant } from "../../storage/env/mod.ts";
-import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/key_codec.ts";
-import type { ShardMap } from "../shard/shard_map.ts";
+import { type TreeRange, userKeyOf, userSpaceEnd } from "../shard/model/key_codec.ts";
+import type { ShardMap } from "../shard/model/shard_map.ts";
 import type {
   ReadStore,
   StoreCursor,
   StoreEntry,
   StoreRange,
   StoreValue,
-} from "../shard/replica_store.ts";
-import { firstKeyOfRequest } from "../shard/request_memory.ts";
+} from "../shard/model/replica_store.ts";
+import { firstKeyOfRequest } from "../shard/model/request_memory.ts";
 
 /** Several trees as one. */
 export class MergedStore implements ReadStore {

@@ -17,8 +17,8 @@ import type { Membership, NodeId, PeerChannel } from "../../consensus/mod.ts";
 import { ConsensusError } from "../../consensus/mod.ts";
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
-import type { AbandonedSpan } from "../shard/abandoned_span.ts";
-import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
+import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
+import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
 
 /** A shard, as its leader tells of it. */
 export interface ShardReport {

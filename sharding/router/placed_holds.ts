@@ -12,14 +12,14 @@ import {
   type Horizons,
   type SnapshotHolder as TreeHolder,
 } from "../../storage/mod.ts";
-import { ShardError } from "../errors.ts";
-import type { AbandonedSpan } from "../shard/abandoned_span.ts";
-import type { HoldOptions, KeyRange, SnapshotHold, SnapshotHolder } from "../shard/database.ts";
-import { resharding } from "../shard/failures.ts";
-import type { ArchivedLog, ArchivePosition } from "../shard/horizon_drawing.ts";
-import { treeRange } from "../shard/key_codec.ts";
-import type { ReadStore } from "../shard/replica_store.ts";
-import type { ReplicaView } from "../shard/replica_view.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
+import type { HoldOptions, KeyRange, SnapshotHold, SnapshotHolder } from "../shard/api/database.ts";
+import { resharding } from "../shard/model/failures.ts";
+import type { ArchivedLog, ArchivePosition } from "../shard/replica/horizon_drawing.ts";
+import { treeRange } from "../shard/model/key_codec.ts";
+import type { ReadStore } from "../shard/model/replica_store.ts";
+import type { ReplicaView } from "../shard/replica/replica_view.ts";
 import { mergedHorizons } from "./merged_replica.ts";
 import type { PlacedShard } from "./placed_shard.ts";
 

@@ -15,7 +15,7 @@
 import { PeerCallError } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { type Catalog, emptyCatalog } from "../../storage/mod.ts";
-import { ShardError } from "../errors.ts";
+import { ShardError } from "../shard/model/errors.ts";
 import type {
   GetResult,
   HistoryOptions,
@@ -26,17 +26,21 @@ import type {
   ScanOptions,
   ScanResult,
   StoredEntry,
-} from "../shard/database.ts";
+} from "../shard/api/database.ts";
 import type { DistantReads, ValuesQuestion } from "../shard/database_local.ts";
-import { joinedCatalog } from "../shard/declarations.ts";
-import { resharding } from "../shard/failures.ts";
-import type { GroupCalls } from "../shard/group_calls.ts";
-import { spanOf, type StoredSpan } from "../shard/index/claim_check.ts";
-import { treeKeyOf } from "../shard/key_codec.ts";
-import { type ConflictPage, type ConflictQuestion, joinedPages } from "../shard/link/conflicts.ts";
+import { joinedCatalog } from "../shard/model/declarations.ts";
+import { resharding } from "../shard/model/failures.ts";
+import type { GroupCalls } from "../shard/rpc/group_calls.ts";
+import { spanOf, type StoredSpan } from "../shard/maintenance/claim_check.ts";
+import { treeKeyOf } from "../shard/model/key_codec.ts";
+import {
+  type ConflictPage,
+  type ConflictQuestion,
+  joinedPages,
+} from "../shard/conflicts/conflicts.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "../shard/query/run.ts";
 import type { QueryStep, StepResult } from "../shard/query/step.ts";
-import type { StoreValue } from "../shard/replica_store.ts";
+import type { StoreValue } from "../shard/model/replica_store.ts";
 import type { HolderKind } from "./holder_calls.ts";
 import { type PlacedShard, reachHere } from "./placed_shard.ts";
 

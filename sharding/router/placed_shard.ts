@@ -12,12 +12,12 @@ import { ConsensusError, type Membership, type NodeId } from "../../consensus/mo
 import { hasLinks, type Horizons } from "../../storage/mod.ts";
 import type { KnownGroup } from "../cluster/parts.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
-import type { AbandonedSpan } from "../shard/abandoned_span.ts";
-import type { AppliedResult, CommandResult } from "../shard/command_result.ts";
-import { resharding } from "../shard/failures.ts";
-import type { GroupCalls } from "../shard/group_calls.ts";
-import { type Leader, type Offer, runElsewhere } from "../shard/leader.ts";
-import type { GateOptions, ReadGate } from "../shard/read_gate.ts";
+import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
+import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
+import { resharding } from "../shard/model/failures.ts";
+import type { GroupCalls } from "../shard/rpc/group_calls.ts";
+import { type Leader, type Offer, runElsewhere } from "../shard/replica/leader.ts";
+import type { GateOptions, ReadGate } from "../shard/replica/read_gate.ts";
 import type { HolderCallOptions, HolderCalls, HolderKind } from "./holder_calls.ts";
 import type { Neighbours, ShardReport } from "./neighbours.ts";
 import type { RoutedShard } from "./routed_shard.ts";

@@ -5,9 +5,9 @@
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import { Slices } from "../../storage/mod.ts";
-import { fieldsOf } from "../shard/index/entries.ts";
-import { treeKeyOf } from "../shard/key_codec.ts";
-import { fieldText } from "../shard/query/language.ts";
+import { fieldsOf } from "../shard/indexes/entries.ts";
+import { treeKeyOf } from "../shard/model/key_codec.ts";
+import { fieldText } from "../shard/documents/language.ts";
 import { countDistinct, cutsOf, type Stretch, valuesIn } from "../shard/statistics/distinct.ts";
 import {
   countSample,

@@ -14,13 +14,13 @@
  */
 import { type Clock, InvariantError, type Logger } from "../../storage/env/mod.ts";
 import { dropsOf, Slices } from "../../storage/mod.ts";
-import { pause } from "../shard/pause.ts";
-import { ShardError } from "../errors.ts";
-import { ChangeKind } from "../shard/change_record.ts";
-import type { KeyRange } from "../shard/database.ts";
-import { ExpiryWalk } from "../shard/expiry_index.ts";
-import { resharding, toShardError } from "../shard/failures.ts";
-import type { VersionGiver } from "../shard/given_versions.ts";
+import { pause } from "../shard/model/pause.ts";
+import { ShardError } from "../shard/model/errors.ts";
+import { ChangeKind } from "../shard/model/change_record.ts";
+import type { KeyRange } from "../shard/api/database.ts";
+import { ExpiryWalk } from "../shard/model/expiry_index.ts";
+import { resharding, toShardError } from "../shard/model/failures.ts";
+import type { VersionGiver } from "../shard/replica/given_versions.ts";
 import { type CatchUpRequest, commitsOf } from "../shard/watch/catch_up.ts";
 import { ChangeEvents, isWithin, type SharedEvent } from "../shard/watch/event.ts";
 import type { PulledWatches } from "../shard/watch/hub.ts";

@@ -6,9 +6,9 @@
 import type { Membership } from "../../consensus/mod.ts";
 import type { Engine } from "../../storage/mod.ts";
 import type { LocalDatabase } from "../shard/database_local.ts";
-import type { Leader } from "../shard/leader.ts";
-import type { ReadGate } from "../shard/read_gate.ts";
-import type { Replica } from "../shard/replica.ts";
+import type { Leader } from "../shard/replica/leader.ts";
+import type { ReadGate } from "../shard/replica/read_gate.ts";
+import type { Replica } from "../shard/replica/replica.ts";
 import type { Sample } from "../shard/statistics/sample.ts";
 import type { TransactionShard } from "./transactions.ts";
 

@@ -18,12 +18,12 @@
  */
 import type { Random } from "../../storage/env/mod.ts";
 import type { ShardRecord } from "../cluster/shards_state.ts";
-import type { KeyRange, RequestIdentity } from "../shard/database.ts";
-import type { Footprint } from "../shard/footprint.ts";
-import type { Leader } from "../shard/leader.ts";
-import { ShardMap } from "../shard/shard_map.ts";
-import type { ReadGate } from "../shard/read_gate.ts";
-import type { Replica } from "../shard/replica.ts";
+import type { KeyRange, RequestIdentity } from "../shard/api/database.ts";
+import type { Footprint } from "../shard/commands/footprint.ts";
+import type { Leader } from "../shard/replica/leader.ts";
+import { ShardMap } from "../shard/model/shard_map.ts";
+import type { ReadGate } from "../shard/replica/read_gate.ts";
+import type { Replica } from "../shard/replica/replica.ts";
 import { type HubEntry, WatchHub } from "../shard/watch/hub.ts";
 import type { WatchOptions } from "../shard/watch/queue.ts";
 import type { ProbedShard, WatchScope } from "../shard/watch/staleness_monitor.ts";

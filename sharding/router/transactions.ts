@@ -13,7 +13,7 @@
  * all go. From the second attempt on it prepares one shard after the other, home too, in the order of their
  * numbers, and waits for keys. So nobody waits in a ring.
  *
- * A command that takes claims (`shard/index/claims.ts`) has parts in their shards and in those of their owners. An
+ * A command that takes claims (`indexes/claims.ts`) has parts in their shards and in those of their owners. An
  * attempt that finds other claims or owners than planned is given up, and the next one knows better.
  *
  * A shard whose locks are not settled after a while asks home for the **outcome** of their attempt: it runs, has
@@ -47,7 +47,7 @@ import {
   type Timer,
 } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../../consensus/mod.ts";
-import { ShardError } from "../errors.ts";
+import { ShardError } from "../shard/model/errors.ts";
 import {
   decodeCommand,
   decodeHead,
@@ -55,8 +55,8 @@ import {
   footprint,
   freesRoom,
   type StepCommand,
-} from "../shard/command.ts";
-import type { AppliedResult, CommandResult } from "../shard/command_result.ts";
+} from "../shard/commands/command.ts";
+import type { AppliedResult, CommandResult } from "../shard/model/command_result.ts";
 import type { Attempt } from "../shard/commands/across.ts";
 import {
   claimingPart,
@@ -70,7 +70,7 @@ import {
   type PartAnswer,
   rangeDeletionPart,
 } from "../shard/commands/part.ts";
-import type { RequestIdentity } from "../shard/database.ts";
+import type { RequestIdentity } from "../shard/api/database.ts";
 import type { Declare } from "../shard/commands/declare.ts";
 import {
   answerMsMax,
@@ -78,22 +78,22 @@ import {
   isUncertain,
   resharding,
   toShardError,
-} from "../shard/failures.ts";
-import { firstKey, type Footprint, noKeys, probeInSlices } from "../shard/footprint.ts";
-import { type GroupCalls, type GroupView, jsonKind } from "../shard/group_calls.ts";
+} from "../shard/model/failures.ts";
+import { firstKey, type Footprint, noKeys, probeInSlices } from "../shard/commands/footprint.ts";
+import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
 import {
   claimantsSizeBytesMax,
   type ClaimNote,
   ClaimPlan,
   firstTooLarge,
   lockedKeyOf,
-} from "../shard/index/claim_plan.ts";
-import type { AcrossShards, Leader, Offer } from "../shard/leader.ts";
-import { lockCountMax } from "../shard/locks.ts";
-import type { ShardMap } from "../shard/shard_map.ts";
-import type { Replica } from "../shard/replica.ts";
-import { commitOf, identitySizeBytes, requestTreeKey } from "../shard/request_memory.ts";
-import { valueWriter } from "../shard/value.ts";
+} from "../shard/model/claim_plan.ts";
+import type { AcrossShards, Leader, Offer } from "../shard/replica/leader.ts";
+import type { ShardMap } from "../shard/model/shard_map.ts";
+import type { Replica } from "../shard/replica/replica.ts";
+import { commitOf, identitySizeBytes, requestTreeKey } from "../shard/model/request_memory.ts";
+import { valueWriter } from "../shard/model/value.ts";
+import { lockCountMax } from "../shard/model/lock_limit.ts";
 
 /** A shard, as transactions use it. */
 export interface TransactionShard {

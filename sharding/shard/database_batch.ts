@@ -27,9 +27,9 @@ import type {
   SnapshotHold,
   SnapshotHolder,
   WriteOptions,
-} from "./database.ts";
+} from "./api/database.ts";
 import { readsSizeBytesMax } from "./commands/transaction.ts";
-import { ShardError } from "../errors.ts";
+import { ShardError } from "./model/errors.ts";
 
 /** Most operations of a batch that wait for the log at a time. */
 const inFlightCountMax = 1_024;

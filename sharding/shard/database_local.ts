@@ -14,11 +14,11 @@ import {
   type Steps,
 } from "../../storage/env/mod.ts";
 import { type Catalog, emptyCatalog, linkSpaces, StorageError } from "../../storage/mod.ts";
-import { ShardError } from "../errors.ts";
-import { encodeCommand, footprint, freesRoom, refusalOf } from "./command.ts";
+import { ShardError } from "./model/errors.ts";
+import { encodeCommand, footprint, freesRoom, refusalOf } from "./commands/command.ts";
 import { protocolFor } from "./commands/mutation.ts";
 import { evaluateReads, evaluateReadsInSteps, readsSizeBytesMax } from "./commands/transaction.ts";
-import { type AbandonedSpan, checkKept } from "./abandoned_span.ts";
+import { type AbandonedSpan, checkKept } from "./model/abandoned_span.ts";
 import type {
   BatchOperation,
   BatchOperationResult,
@@ -47,33 +47,33 @@ import type {
   Watch,
   WatchRequest,
   WriteOptions,
-} from "./database.ts";
+} from "./api/database.ts";
 import { runBatch } from "./database_batch.ts";
-import { catalogSince } from "./declarations.ts";
-import { checkDeadline, resharding, toShardError } from "./failures.ts";
-import { firstKey, type Footprint, probeInSlices } from "./footprint.ts";
+import { catalogSince } from "./model/declarations.ts";
+import { checkDeadline, resharding, toShardError } from "./model/failures.ts";
+import { firstKey, type Footprint, probeInSlices } from "./commands/footprint.ts";
 import { readHistory } from "./history.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
-import { treeKeyOf, treeRange, userKeyOf } from "./key_codec.ts";
-import type { Leader, OrderedCommand, ProbedReplica } from "./leader.ts";
-import { type ConflictPage, type ConflictQuestion, readConflicts } from "./link/conflicts.ts";
-import { linksOf, linksSince, mayHaveRecord } from "./link/settings.ts";
-import { documentOf, valueForm } from "./query/fields.ts";
+import { treeKeyOf, treeRange, userKeyOf } from "./model/key_codec.ts";
+import type { Leader, OrderedCommand, ProbedReplica } from "./replica/leader.ts";
+import { type ConflictPage, type ConflictQuestion, readConflicts } from "./conflicts/conflicts.ts";
+import { linksOf, linksSince, mayHaveRecord } from "./conflicts/settings.ts";
+import { documentOf, valueForm } from "./documents/fields.ts";
 import { type Rank, rankInSteps } from "./query/ranking.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
 import { type QueryStep, type StepResult, walkStep } from "./query/step.ts";
-import { walkRange } from "./range_walk.ts";
-import type { GateOptions, ReadGate } from "./read_gate.ts";
-import type { StoreValue } from "./replica_store.ts";
-import type { ReplicaView } from "./replica_view.ts";
-import { requestMemoryMicros, requestTreeKey } from "./request_memory.ts";
+import { walkRange } from "./model/range_walk.ts";
+import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
+import type { StoreValue } from "./model/replica_store.ts";
+import type { ReplicaView } from "./replica/replica_view.ts";
+import { requestMemoryMicros, requestTreeKey } from "./model/request_memory.ts";
 import {
   decodeValue,
   expiresAtOf,
   valueBodyStart,
   valueContentType,
   WriterTexts,
-} from "./value.ts";
+} from "./model/value.ts";
 
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */

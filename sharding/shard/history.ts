@@ -20,9 +20,9 @@ import {
   type Horizons,
   ruleOf,
 } from "../../storage/mod.ts";
-import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "./database.ts";
-import { checkDeadline } from "./failures.ts";
-import type { ReadStore, StoreEntry } from "./replica_store.ts";
+import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "./api/database.ts";
+import { checkDeadline } from "./model/failures.ts";
+import type { ReadStore, StoreEntry } from "./model/replica_store.ts";
 import {
   decodeTombstone,
   decodeValue,
@@ -31,7 +31,7 @@ import {
   valueExpiry,
   valueWriter,
   writerNames,
-} from "./value.ts";
+} from "./model/value.ts";
 
 const noBytes = new Uint8Array(0);
 const sizeBytesMax = 16_777_216;

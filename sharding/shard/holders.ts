@@ -4,9 +4,9 @@
  *
  * @module
  */
-import type { Holder, RetentionTerm, RetentionView, SnapshotHolder } from "./database.ts";
-import { userKeyOf } from "./key_codec.ts";
-import type { ReplicaView } from "./replica_view.ts";
+import type { Holder, RetentionTerm, RetentionView, SnapshotHolder } from "./api/database.ts";
+import { userKeyOf } from "./model/key_codec.ts";
+import type { ReplicaView } from "./replica/replica_view.ts";
 
 const retentionId = "retention";
 const ruleIdStart = "rule:";

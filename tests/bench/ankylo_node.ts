@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { Api, inPieces } from "../real/api.ts";
-import { folderBytes } from "../real/folder.ts";
+import { Api, inPieces } from "../datasets/api.ts";
+import { folderBytes } from "../datasets/folder.ts";
 import { type Peer, startPeer } from "./peers.ts";
 import { keyText, valueText } from "./protocols.ts";
 

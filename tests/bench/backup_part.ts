@@ -7,7 +7,7 @@
  * @module
  */
 import { runCommand } from "../command_process.ts";
-import { folderBytes } from "../real/folder.ts";
+import { folderBytes } from "../datasets/folder.ts";
 import { AnkyloNode } from "./ankylo_node.ts";
 import { runLoadProcess } from "./load_process.ts";
 import { isInstalled, startPeer } from "./peers.ts";

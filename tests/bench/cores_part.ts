@@ -6,9 +6,9 @@
  *
  * @module
  */
-import type { ThreadView } from "../../server/threads/advice.ts";
+import type { ThreadView } from "../../server/telemetry/advice.ts";
 import type { DurationStatistics } from "../../storage/env/mod.ts";
-import { Api } from "../real/api.ts";
+import { Api } from "../datasets/api.ts";
 import { until } from "./ankylo_node.ts";
 import { connectionsPerCore, type Costs, forecast } from "./cores_model.ts";
 import { fill, runLoadProcess } from "./load_process.ts";

@@ -6,7 +6,7 @@
  */
 import { AnkyloNode, comes, until } from "./ankylo_node.ts";
 import { type MeteredLoad, runMeteredLoad } from "./load_process.ts";
-import { keyPath, versionOf } from "../real/api.ts";
+import { keyPath, versionOf } from "../datasets/api.ts";
 import { keyText, valueSizeBytes } from "./protocols.ts";
 import { type RunSettings, type Samples, undisturbed } from "./samples.ts";
 

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { Api } from "../real/api.ts";
+import { Api } from "../datasets/api.ts";
 import { comes, fillByBatches } from "./ankylo_node.ts";
 import { AnkyloCluster, type ClusterPeer, startCluster } from "./cluster_peers.ts";
 import { loadedOf } from "./cluster_part.ts";

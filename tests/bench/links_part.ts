@@ -8,7 +8,7 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import { inPieces } from "../real/api.ts";
+import { inPieces } from "../datasets/api.ts";
 import { AnkyloNode, until } from "./ankylo_node.ts";
 import { couchAuthorization, type CouchDb, startCouchDb } from "./couchdb.ts";
 import { type LagSide, measureLag } from "./link_lag.ts";

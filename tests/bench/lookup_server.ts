@@ -6,7 +6,7 @@
  * @module
  */
 import { DatabaseSync } from "node:sqlite";
-import type { Place } from "../real/places.ts";
+import type { Place } from "../datasets/places.ts";
 
 /** The index of `Deno KV` has the keys of the places; that of `Deno KV, copies` has their values too. */
 export type StoreName = "Deno KV" | "Deno KV, copies" | "SQLite";

@@ -9,8 +9,8 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { freePorts } from "../free_ports.ts";
-import { Api, inPieces } from "../real/api.ts";
-import type { Place } from "../real/places.ts";
+import { Api, inPieces } from "../datasets/api.ts";
+import type { Place } from "../datasets/places.ts";
 import { AnkyloNode, until } from "./ankylo_node.ts";
 import { addLoad, runMeteredLoad } from "./load_process.ts";
 import type { StoreName } from "./lookup_server.ts";
@@ -38,7 +38,7 @@ const lat = "((value->'lat')::float8)";
 /** Fills all, compares their answers, and loads them in turns. */
 export async function runLookupsPart(settings: RunSettings, samples: Samples): Promise<void> {
   // Other parts do without them.
-  const { places } = await import("../real/places.ts");
+  const { places } = await import("../datasets/places.ts");
   const all = places(1).map(({ key, value }): Entry => ({
     key,
     value: { ...value, lat: Number(value.lat), lng: Number(value.lng) },

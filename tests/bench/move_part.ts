@@ -9,7 +9,7 @@
  */
 import { administer, until } from "../cluster/cluster_life.ts";
 import { ClusterProcesses } from "../cluster/cluster_processes.ts";
-import { Api } from "../real/api.ts";
+import { Api } from "../datasets/api.ts";
 import { loadedOf, measure } from "./cluster_part.ts";
 import { AnkyloCluster } from "./cluster_peers.ts";
 import type { LoadResult } from "./load_generator.ts";

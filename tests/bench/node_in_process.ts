@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type Database, Node } from "../../sharding/mod.ts";
-import { nodeOptionsDefault } from "../../sharding/node/options.ts";
+import { type Database, Node } from "../../server/node/mod.ts";
+import { nodeOptionsDefault } from "../../server/node/options.ts";
 import { DenoDisk, SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { WorkerCompactionExecutor } from "../../storage/mod.ts";
 import { treeKey, treeValue } from "./tree_workload.ts";

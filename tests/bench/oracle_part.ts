@@ -5,7 +5,7 @@
  * @module
  */
 import { until } from "../cluster/cluster_life.ts";
-import { Api } from "../real/api.ts";
+import { Api } from "../datasets/api.ts";
 import { measure } from "./cluster_part.ts";
 import { type ClusterPeer, startCluster } from "./cluster_peers.ts";
 import { failover } from "./failover_part.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import { inPieces, setOperation } from "../real/api.ts";
+import { inPieces, setOperation } from "../datasets/api.ts";
 import { AnkyloNode } from "./ankylo_node.ts";
 import type { RunSettings, Samples } from "./samples.ts";
 
@@ -30,7 +30,7 @@ const warmUpCount = 2;
 export async function runQueriesPart(settings: RunSettings, samples: Samples): Promise<void> {
   // Other parts do without them.
   const { DatabaseSync } = await import("node:sqlite");
-  const { places } = await import("../real/places.ts");
+  const { places } = await import("../datasets/places.ts");
   const all = places(1).map((place) => {
     const { lat, lng } = place.value;
     return { ...place, value: { ...place.value, lat: Number(lat), lng: Number(lng) } };

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { folderBytes } from "../real/folder.ts";
+import { folderBytes } from "../datasets/folder.ts";
 import { AnkyloNode } from "./ankylo_node.ts";
 import { keyText } from "./protocols.ts";
 import type { RunSettings, Samples } from "./samples.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { Api } from "../real/api.ts";
+import { Api } from "../datasets/api.ts";
 import { fillByBatches } from "./ankylo_node.ts";
 import { loadedOf } from "./cluster_part.ts";
 import { type ClusterPeer, startCluster } from "./cluster_peers.ts";

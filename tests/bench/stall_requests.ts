@@ -4,7 +4,7 @@
  * @module
  */
 import { packMessage } from "../../server/wire/message_pack.ts";
-import { contentTypeV8 } from "../../sharding/shard/commands/kv_number.ts";
+import { contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
 
 /** A request. One without a name only prepares data. */
 export interface StallRequest {

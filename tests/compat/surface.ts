@@ -13,11 +13,11 @@ import manifest from "../../deno.json" with { type: "json" };
 import { buildProgram } from "../../server/cli/program.ts";
 import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
-import { problemKinds } from "../../server/errors.ts";
+import { problemKinds } from "../../server/wire/errors.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
 import { fakeIo } from "../server/cli/harness.ts";
 import { harness } from "../server/harness.ts";
-import { readTree } from "../tidy/tree.ts";
+import { readTree } from "../lint/tree.ts";
 
 const root = new URL("../../", import.meta.url);
 const listUrl = new URL("surface.txt", import.meta.url);

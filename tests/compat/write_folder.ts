@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { encodeHead } from "../../sharding/shard/value.ts";
+import { encodeHead } from "../../sharding/shard/model/value.ts";
 import { ByteWriter, type Disk, KeyRing, SeededRandom } from "../../storage/env/mod.ts";
 import { identity, putText, transaction } from "../sharding/entry_building.ts";
 import { dataDirectory, TestNode } from "../sharding/test_node.ts";

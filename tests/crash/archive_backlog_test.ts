@@ -12,7 +12,7 @@ import { crc32 } from "node:zlib";
 import { DenoDisk } from "../../storage/env/mod.ts";
 import { RunningProcess } from "../running_process.ts";
 import { ServerProcess } from "../server_process.ts";
-import { HandArchive, write } from "../sharding/backup/hand_archive.ts";
+import { HandArchive, write } from "../server/backup/hand_archive.ts";
 import { isLongRun, isWholeRun } from "../share.ts";
 
 const mebibyte = 1_048_576;

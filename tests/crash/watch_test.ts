@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { Watcher } from "../real/watcher.ts";
+import { Watcher } from "../datasets/watcher.ts";
 import { type ServerProcess, withServers } from "../server_process.ts";
 import { numbersTo, withShare } from "../share.ts";
 import { get, put, smallTree, Writers } from "./writers.ts";

@@ -13,8 +13,8 @@ import { environmentNameOf } from "../../server/config/field.ts";
 import { configFields } from "../../server/config/fields.ts";
 import { metricCatalog } from "../../server/telemetry/metric_catalog.ts";
 import { findProgram } from "../programs.ts";
-import { printed, secrets } from "../server/config/printed_command.ts";
-import { brokenLinks } from "../tidy/document_rules.ts";
+import { printed, secrets } from "../server/cli/printed_command.ts";
+import { brokenLinks } from "../lint/document_rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
 const files = new Map(

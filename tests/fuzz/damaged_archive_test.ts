@@ -8,8 +8,8 @@ import {
   type StoredObject,
   verifyArchive,
 } from "../../storage/mod.ts";
-import { parsePieceName, piecesIn } from "../../storage/backup/piece.ts";
-import { folder, HandArchive, write } from "../sharding/backup/hand_archive.ts";
+import { parsePieceName, piecesIn } from "../../storage/archive/piece.ts";
+import { folder, HandArchive, write } from "../server/backup/hand_archive.ts";
 import { restoredState } from "../restored_state.ts";
 import { withShare } from "../share.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";

@@ -14,10 +14,10 @@ import type {
   RequestIdentity,
   SnapshotHold,
   StoredValue,
-} from "../../sharding/shard/database.ts";
+} from "../../sharding/shard/api/database.ts";
 import type { TableOptions } from "../../storage/options.ts";
-import { ShardError } from "../../sharding/errors.ts";
-import type { AppDatabase } from "../../server/context.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import type { AppDatabase } from "../../server/http/context.ts";
 import { type SimFront, simFront } from "../server/threads/sim_front.ts";
 import { crashed } from "../sim/disk_damage.ts";
 import { DiskImage } from "../sim/disk_image.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { BatchOperation, Command } from "../../sharding/shard/database.ts";
+import type { BatchOperation, Command } from "../../sharding/shard/api/database.ts";
 import type { TableOptions } from "../../storage/options.ts";
 import * as fc from "../fast_check.ts";
 

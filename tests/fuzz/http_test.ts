@@ -10,9 +10,9 @@
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { appConfig } from "../../server/context.ts";
+import { appConfig } from "../../server/http/context.ts";
 import { packMessage } from "../../server/wire/message_pack.ts";
-import { openScratch } from "../../sharding/mod.ts";
+import { openScratch } from "../../server/node/mod.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { application } from "../server/application.ts";
 import { type Harness, harness, ways } from "../server/harness.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { appConfig } from "../../server/context.ts";
+import { appConfig } from "../../server/http/context.ts";
 import { type Random, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { application } from "../server/application.ts";
 import { message, textKey, withKv } from "../server/kv_connect/kv_client.ts";

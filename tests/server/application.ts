@@ -5,11 +5,11 @@
  */
 import type { Hono } from "hono";
 import { buildApp } from "../../server/app.ts";
-import type { AppContext } from "../../server/context.ts";
+import type { AppContext } from "../../server/http/context.ts";
 import type { Handler } from "../../server/middleware/page_access.ts";
 import { RequestServer } from "../../server/middleware/serve.ts";
 import { shortWay } from "../../server/short_way.ts";
-import { commonMemory, Commons } from "../../server/threads/commons.ts";
+import { commonMemory, Commons } from "../../server/http/commons.ts";
 import { MemoryFronts } from "./threads/memory_fronts.ts";
 
 /** The ways that requests take: all of them through the router where `isShort` is not set. */

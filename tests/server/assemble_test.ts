@@ -9,7 +9,7 @@ import {
 } from "../../storage/env/mod.ts";
 import { raftGroupOptionsDefault } from "../../consensus/group/options.ts";
 import { nodeLogOptionsDefault } from "../../consensus/log/options.ts";
-import { nodeOptionsDefault } from "../../sharding/node/options.ts";
+import { nodeOptionsDefault } from "../../server/node/options.ts";
 import { treeOptionsDefault } from "../../storage/mod.ts";
 import { nodeOptions } from "../../server/assemble.ts";
 import { formatValue } from "../../server/config/config.ts";

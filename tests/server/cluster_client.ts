@@ -4,9 +4,9 @@
  * @module
  */
 import { ConsensusError } from "../../consensus/mod.ts";
-import type { AppContext } from "../../server/context.ts";
-import { GroupCalls } from "../../sharding/shard/group_calls.ts";
-import type { ArchivedCluster } from "../sharding/backup/archive_fixture.ts";
+import type { AppContext } from "../../server/http/context.ts";
+import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
+import type { ArchivedCluster } from "./backup/archive_fixture.ts";
 import { placedCluster, unplacedCluster } from "../sharding/router/placed_cluster.ts";
 import { application } from "./application.ts";
 import { harness } from "./harness.ts";

@@ -4,7 +4,12 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import { type AppConfig, appConfig, type AppContext, type NodeView } from "../../server/context.ts";
+import {
+  type AppConfig,
+  appConfig,
+  type AppContext,
+  type NodeView,
+} from "../../server/http/context.ts";
 import {
   type ArchiveAdmin,
   type LinkAdmin,
@@ -12,7 +17,7 @@ import {
   openScratch,
   type PeerChannel,
   type VacuumReport,
-} from "../../sharding/mod.ts";
+} from "../../server/node/mod.ts";
 import type { Clock, LogFields, Logger, LogLevel } from "../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../consensus/memory_transport.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { LinkAdmin, LinkView } from "../../sharding/mod.ts";
+import type { LinkAdmin, LinkView } from "../../server/node/mod.ts";
 
 /** A link that runs. */
 export const west: LinkView = {

@@ -12,9 +12,9 @@ import type {
   ClusterView,
   MemberView,
   ShardView,
-} from "../../sharding/mod.ts";
-import type { LeaderView } from "../../sharding/shard/group_calls.ts";
-import { ShardMap } from "../../sharding/shard/shard_map.ts";
+} from "../../server/node/mod.ts";
+import type { LeaderView } from "../../sharding/shard/rpc/group_calls.ts";
+import { ShardMap } from "../../sharding/shard/model/shard_map.ts";
 
 /** Returns a healthy member, with some properties replaced. */
 export function memberView(name: string, given: Partial<MemberView> = {}): MemberView {

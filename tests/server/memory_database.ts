@@ -26,7 +26,7 @@ import {
   type SnapshotHold,
   type StoredValue,
   type Watch,
-} from "../../sharding/mod.ts";
+} from "../../server/node/mod.ts";
 import type {
   BatchOptions,
   GetResult,
@@ -38,8 +38,8 @@ import type {
   StoredEntry,
   WatchRequest,
   WriteOptions,
-} from "../../sharding/shard/database.ts";
-import { documentOf, valueForm } from "../../sharding/shard/query/fields.ts";
+} from "../../sharding/shard/api/database.ts";
+import { documentOf, valueForm } from "../../sharding/shard/documents/fields.ts";
 import { rankOf } from "../../sharding/shard/query/ranking.ts";
 import { runQuery } from "../../sharding/shard/query/run.ts";
 import type { Clock } from "../../storage/env/mod.ts";

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Holder, KeyRange, SnapshotHold } from "../../sharding/mod.ts";
-import type { SnapshotHolder } from "../../sharding/shard/database.ts";
+import type { Holder, KeyRange, SnapshotHold } from "../../server/node/mod.ts";
+import type { SnapshotHolder } from "../../sharding/shard/api/database.ts";
 import type { MemoryVersions } from "./memory_versions.ts";
 import type { MemoryWatch } from "./memory_watch.ts";
 

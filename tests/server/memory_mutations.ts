@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Condition, Mutation, NewValue, StoredValue } from "../../sharding/mod.ts";
+import type { Condition, Mutation, NewValue, StoredValue } from "../../server/node/mod.ts";
 import type { Draft } from "./memory_versions.ts";
 
 const encoder = new TextEncoder();

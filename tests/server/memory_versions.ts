@@ -11,8 +11,8 @@ import type {
   RetentionTerm,
   StoredValue,
   WatchEvent,
-} from "../../sharding/mod.ts";
-import { ShardError } from "../../sharding/mod.ts";
+} from "../../server/node/mod.ts";
+import { ShardError } from "../../server/node/mod.ts";
 
 /** A value without its version. */
 export interface Draft {

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { KeyRange, Watch, WatchBatch, WatchEvent } from "../../sharding/mod.ts";
-import type { WatchRequest } from "../../sharding/shard/database.ts";
+import type { KeyRange, Watch, WatchBatch, WatchEvent } from "../../server/node/mod.ts";
+import type { WatchRequest } from "../../sharding/shard/api/database.ts";
 import type { MemoryVersions } from "./memory_versions.ts";
 
 type Reset = Extract<WatchBatch, { kind: "reset" }>;

@@ -4,8 +4,8 @@
  * @module
  */
 import type { Hono } from "hono";
-import { appConfig } from "../../server/context.ts";
-import { Node, openScratch } from "../../sharding/mod.ts";
+import { appConfig } from "../../server/http/context.ts";
+import { Node, openScratch } from "../../server/node/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";

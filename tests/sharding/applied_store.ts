@@ -4,18 +4,18 @@
  *
  * @module
  */
-import { asClientResult } from "../../sharding/shard/command_result.ts";
-import { type AppliedEntry, Applier } from "../../sharding/shard/apply.ts";
-import type { UpkeepCommand } from "../../sharding/shard/command.ts";
-import type { AppliedChange } from "../../sharding/shard/commit.ts";
+import { asClientResult } from "../../sharding/shard/model/command_result.ts";
+import { type AppliedEntry, Applier } from "../../sharding/shard/commands/apply.ts";
+import type { UpkeepCommand } from "../../sharding/shard/commands/command.ts";
+import type { AppliedChange } from "../../sharding/shard/commands/commit.ts";
 import type {
   Command,
   CommandResult,
   RetentionTerm,
   StoredValue,
-} from "../../sharding/shard/database.ts";
-import { readEntryHeader } from "../../sharding/shard/entry_header.ts";
-import { decodeValue } from "../../sharding/shard/value.ts";
+} from "../../sharding/shard/api/database.ts";
+import { readEntryHeader } from "../../sharding/shard/commands/entry_header.ts";
+import { decodeValue } from "../../sharding/shard/model/value.ts";
 import { EntryKind, type Horizons, versionMax } from "../../storage/mod.ts";
 import { noHorizons } from "../../storage/mvcc/retention.ts";
 import { withCounts } from "../../storage/mvcc/retention.ts";

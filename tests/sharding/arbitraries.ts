@@ -13,8 +13,8 @@ import type {
   RequestIdentity,
   RetentionTerm,
   StoredValue,
-} from "../../sharding/shard/database.ts";
-import type { UpkeepCommand } from "../../sharding/shard/command.ts";
+} from "../../sharding/shard/api/database.ts";
+import type { UpkeepCommand } from "../../sharding/shard/commands/command.ts";
 import * as fc from "../fast_check.ts";
 
 /** Few keys, so that commands meet; a high byte and a prefix of another among them. */

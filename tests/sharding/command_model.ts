@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { UpkeepCommand } from "../../sharding/shard/command.ts";
+import type { UpkeepCommand } from "../../sharding/shard/commands/command.ts";
 import type {
   Command,
   CommandResult,
@@ -14,7 +14,7 @@ import type {
   NewValue,
   RequestIdentity,
   StoredValue,
-} from "../../sharding/shard/database.ts";
+} from "../../sharding/shard/api/database.ts";
 import { draftValueSizeBytesMax } from "./entry_building.ts";
 
 const tenMinutesMicros = 600_000_000;

@@ -10,11 +10,11 @@ import {
   type ConflictPolicy,
   type Database,
   linksOf,
-} from "../../sharding/mod.ts";
-import { deleteBy } from "../../sharding/shard/link/rule.ts";
-import { keepMicrosDefault, type LinkSettings } from "../../sharding/shard/link/settings.ts";
-import type { Write } from "../../sharding/shard/link/write.ts";
-import { encodeValue } from "../../sharding/shard/value.ts";
+} from "../../server/node/mod.ts";
+import { deleteBy } from "../../sharding/shard/conflicts/rule.ts";
+import { keepMicrosDefault, type LinkSettings } from "../../sharding/shard/conflicts/settings.ts";
+import type { Write } from "../../sharding/shard/conflicts/write.ts";
+import { encodeValue } from "../../sharding/shard/model/value.ts";
 import { ByteWriter } from "../../storage/env/mod.ts";
 
 /** The time of a write of `west` that beats all of `east`. The others lose. */

@@ -3,12 +3,16 @@
  *
  * @module
  */
-import { asClientResult } from "../../sharding/shard/command_result.ts";
-import type { ImportCommand, StepCommand, UpkeepCommand } from "../../sharding/shard/command.ts";
-import type { Command, CommandResult } from "../../sharding/shard/database.ts";
-import { GivenVersions, type VersionGiver } from "../../sharding/shard/given_versions.ts";
-import type { ArchivedLog } from "../../sharding/shard/horizon_drawing.ts";
-import { Replica } from "../../sharding/shard/replica.ts";
+import { asClientResult } from "../../sharding/shard/model/command_result.ts";
+import type {
+  ImportCommand,
+  StepCommand,
+  UpkeepCommand,
+} from "../../sharding/shard/commands/command.ts";
+import type { Command, CommandResult } from "../../sharding/shard/api/database.ts";
+import { GivenVersions, type VersionGiver } from "../../sharding/shard/replica/given_versions.ts";
+import type { ArchivedLog } from "../../sharding/shard/replica/horizon_drawing.ts";
+import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { VersionClock } from "../../storage/mod.ts";
 import { buildEntry } from "./entry_building.ts";

@@ -11,14 +11,14 @@ import {
   type ImportCommand,
   type StepCommand,
   type UpkeepCommand,
-} from "../../sharding/shard/command.ts";
+} from "../../sharding/shard/commands/command.ts";
 import type { CommandContext } from "../../sharding/shard/commands/kind.ts";
-import type { Command } from "../../sharding/shard/database.ts";
+import type { Command } from "../../sharding/shard/api/database.ts";
 import {
   type EntryHeader,
   entryHeaderSizeBytes,
   writeEntryHeader,
-} from "../../sharding/shard/entry_header.ts";
+} from "../../sharding/shard/commands/entry_header.ts";
 import { ByteWriter } from "../../storage/env/mod.ts";
 
 /** A command with what goes into the log beside it. */

@@ -4,15 +4,15 @@
  * @module
  */
 import { deepEqual, ok } from "node:assert/strict";
-import { encodeCommand } from "../../sharding/shard/command.ts";
-import type { AppliedResult } from "../../sharding/shard/command_result.ts";
+import { encodeCommand } from "../../sharding/shard/commands/command.ts";
+import type { AppliedResult } from "../../sharding/shard/model/command_result.ts";
 import type { Build } from "../../sharding/shard/commands/build.ts";
 import { rangeDeletion } from "../../sharding/shard/commands/delete.ts";
 import { cutTransaction, declarationPart } from "../../sharding/shard/commands/part.ts";
-import type { Command } from "../../sharding/shard/database.ts";
-import { documentIn, entriesOf, entryValue } from "../../sharding/shard/index/entries.ts";
-import { userKeyOf } from "../../sharding/shard/key_codec.ts";
-import { valueExpiry } from "../../sharding/shard/value.ts";
+import type { Command } from "../../sharding/shard/api/database.ts";
+import { documentIn, entriesOf, entryValue } from "../../sharding/shard/indexes/entries.ts";
+import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
+import { valueExpiry } from "../../sharding/shard/model/value.ts";
 import { ByteReader, ByteWriter } from "../../storage/env/mod.ts";
 import { type DeclaredIndex, endOfPrefix, indexPrefix } from "../../storage/mod.ts";
 import { DrivenReplica, SetClock } from "./driven_replica.ts";

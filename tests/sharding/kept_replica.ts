@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { asClientResult } from "../../sharding/shard/command_result.ts";
-import { decodeCommand, type DecodedCommand } from "../../sharding/shard/command.ts";
-import type { Command, CommandResult } from "../../sharding/shard/database.ts";
-import { entryHeaderSizeBytes } from "../../sharding/shard/entry_header.ts";
-import { ShardError } from "../../sharding/errors.ts";
-import { Replica } from "../../sharding/shard/replica.ts";
-import { Upkeep } from "../../sharding/shard/upkeep.ts";
+import { asClientResult } from "../../sharding/shard/model/command_result.ts";
+import { decodeCommand, type DecodedCommand } from "../../sharding/shard/commands/command.ts";
+import type { Command, CommandResult } from "../../sharding/shard/api/database.ts";
+import { entryHeaderSizeBytes } from "../../sharding/shard/commands/entry_header.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import { Replica } from "../../sharding/shard/replica/replica.ts";
+import { Upkeep } from "../../sharding/shard/maintenance/upkeep.ts";
 import { ByteWriter } from "../../storage/env/mod.ts";
 import { VersionClock } from "../../storage/mod.ts";
 import { ManualClock } from "../server/manual_clock.ts";

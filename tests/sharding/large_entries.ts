@@ -4,10 +4,10 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { encodeCommand } from "../../sharding/shard/command.ts";
+import { encodeCommand } from "../../sharding/shard/commands/command.ts";
 import { cutTransaction } from "../../sharding/shard/commands/part.ts";
-import type { Command } from "../../sharding/shard/database.ts";
-import { Replica } from "../../sharding/shard/replica.ts";
+import type { Command } from "../../sharding/shard/api/database.ts";
+import { Replica } from "../../sharding/shard/replica/replica.ts";
 import { ByteReader, ByteWriter, latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
 import { type Engine, treeOptions, VersionClock, versionMax } from "../../storage/mod.ts";
 import { memoryDisk, openEngine } from "../storage/engine_fixture.ts";

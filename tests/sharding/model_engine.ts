@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ReplicaEngine } from "../../sharding/shard/replica.ts";
+import type { ReplicaEngine } from "../../sharding/shard/replica/replica.ts";
 import {
   type AppliedState,
   dropsOf,

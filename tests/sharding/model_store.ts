@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { valueExpiry } from "../../sharding/shard/value.ts";
+import { valueExpiry } from "../../sharding/shard/model/value.ts";
 import { EntryKind, versionMax } from "../../storage/cursor.ts";
 import {
   type Drop,
@@ -27,7 +27,7 @@ import type {
   StoreEntry,
   StoreRange,
   StoreValue,
-} from "../../sharding/shard/replica_store.ts";
+} from "../../sharding/shard/model/replica_store.ts";
 
 /** One version of a tree key. */
 export interface ModelVersion {

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import type { Command } from "../../sharding/mod.ts";
+import type { Command } from "../../server/node/mod.ts";
 import { withShare } from "../share.ts";
-import { ArchivedCluster } from "./backup/archive_fixture.ts";
-import { text } from "./node/resharded_cluster.ts";
+import { ArchivedCluster } from "../server/backup/archive_fixture.ts";
+import { text } from "./resharding/resharded_cluster.ts";
 import { commit, placedCluster, unplacedCluster } from "./router/placed_cluster.ts";
 
 /** Opens one node, without an archive. */

@@ -5,8 +5,8 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import { type Database, Node } from "../../sharding/mod.ts";
-import type { NodeOptions } from "../../sharding/node/options.ts";
+import { type Database, Node } from "../../server/node/mod.ts";
+import type { NodeOptions } from "../../server/node/options.ts";
 import { SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { MemoryHub } from "../consensus/memory_transport.ts";
 import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";

@@ -10,10 +10,10 @@ import {
   type Database,
   Node,
   type RequestIdentity,
-} from "../../sharding/mod.ts";
-import type { ShardLayout } from "../../sharding/mod.ts";
-import type { NodeOptions } from "../../sharding/node/options.ts";
-import type { StoredEntry } from "../../sharding/shard/database.ts";
+} from "../../server/node/mod.ts";
+import type { ShardLayout } from "../../server/node/mod.ts";
+import type { NodeOptions } from "../../server/node/options.ts";
+import type { StoredEntry } from "../../sharding/shard/api/database.ts";
 import { type Clock, type Disk, SeededRandom, SystemClock } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";
 import { MemoryDisk } from "../storage/memory_disk.ts";

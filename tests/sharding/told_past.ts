@@ -5,8 +5,8 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { Command, SnapshotHold } from "../../sharding/mod.ts";
-import { ShardError } from "../../sharding/mod.ts";
+import type { Command, SnapshotHold } from "../../server/node/mod.ts";
+import { ShardError } from "../../server/node/mod.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import { putLiving } from "./applied_store.ts";
 import { putText } from "./entry_building.ts";

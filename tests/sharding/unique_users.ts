@@ -4,16 +4,16 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { Command, CommandResult } from "../../sharding/mod.ts";
+import type { Command, CommandResult } from "../../server/node/mod.ts";
 import type { Mutation } from "../../sharding/shard/commands/mutation.ts";
-import { isBeingBuilt } from "../../sharding/shard/declarations.ts";
-import { claimantOf, type ClaimNote } from "../../sharding/shard/index/claim_plan.ts";
-import { claimsOf, ownerIn } from "../../sharding/shard/index/claims.ts";
+import { isBeingBuilt } from "../../sharding/shard/model/declarations.ts";
+import { claimantOf, type ClaimNote } from "../../sharding/shard/model/claim_plan.ts";
+import { claimsOf, ownerIn } from "../../sharding/shard/indexes/claims.ts";
 import { claimSpace, type DeclaredIndex, endOfPrefix } from "../../storage/mod.ts";
-import type { ArchivedCluster } from "./backup/archive_fixture.ts";
+import type { ArchivedCluster } from "../server/backup/archive_fixture.ts";
 import { createIndex, transaction } from "./entry_building.ts";
 import { IndexedShard } from "./indexed_shard.ts";
-import { run } from "./node/resharded_cluster.ts";
+import { run } from "./resharding/resharded_cluster.ts";
 
 export const createUnique = createIndex("u/", "v", true);
 

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { ShardError } from "../../sharding/errors.ts";
-import { ChangeKind, ChangeRecordBuilder } from "../../sharding/shard/change_record.ts";
-import type { AppliedChange } from "../../sharding/shard/commit.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import { ChangeKind, ChangeRecordBuilder } from "../../sharding/shard/model/change_record.ts";
+import type { AppliedChange } from "../../sharding/shard/commands/commit.ts";
 import type {
   HoldOptions,
   KeyRange,
@@ -15,15 +15,15 @@ import type {
   WatchBatch,
   WatchEvent,
   WatchRequest,
-} from "../../sharding/shard/database.ts";
+} from "../../sharding/shard/api/database.ts";
 import type {
   StoreCursor,
   StoreEntry,
   StoreRange,
   StoreValue,
-} from "../../sharding/shard/replica_store.ts";
-import { expiryTreeKey, parseExpiryKey } from "../../sharding/shard/expiry_index.ts";
-import { encodeHead, TombstoneCause, valueExpiry } from "../../sharding/shard/value.ts";
+} from "../../sharding/shard/model/replica_store.ts";
+import { expiryTreeKey, parseExpiryKey } from "../../sharding/shard/model/expiry_index.ts";
+import { encodeHead, TombstoneCause, valueExpiry } from "../../sharding/shard/model/value.ts";
 import { WatchHub } from "../../sharding/shard/watch/hub.ts";
 import type { WatchOptions } from "../../sharding/shard/watch/queue.ts";
 import { ByteWriter } from "../../storage/env/mod.ts";

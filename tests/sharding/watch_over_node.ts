@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { Watch, WatchEvent } from "../../sharding/mod.ts";
+import type { Watch, WatchEvent } from "../../server/node/mod.ts";
 import { TestNode, tinyOptions } from "./test_node.ts";
 import { eventText } from "./watch_fixture.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { KeyRange, Watch, WatchBatch } from "../../sharding/shard/database.ts";
-import { prefixRange } from "../../sharding/shard/key_codec.ts";
+import type { KeyRange, Watch, WatchBatch } from "../../sharding/shard/api/database.ts";
+import { prefixRange } from "../../sharding/shard/model/key_codec.ts";
 import { eventText, settle, WatchFixture } from "./watch_fixture.ts";
 import * as fc from "../fast_check.ts";
 

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { Command } from "../../sharding/mod.ts";
+import type { Command } from "../../server/node/mod.ts";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../share.ts";
 import { createIndex, putJson } from "../sharding/entry_building.ts";

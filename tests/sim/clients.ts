@@ -7,8 +7,8 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import { ShardError } from "../../sharding/errors.ts";
-import type { SnapshotHold } from "../../sharding/shard/database.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import type { SnapshotHold } from "../../sharding/shard/api/database.ts";
 import { timeErrorMicros } from "./history.ts";
 import { lineOf, modelValue } from "./model.ts";
 import { pastVersion, readHistory, readPast } from "./past_reads.ts";

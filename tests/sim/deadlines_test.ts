@@ -7,7 +7,7 @@
 import { ok } from "node:assert/strict";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import type { Random } from "../../storage/env/mod.ts";
-import { ShardError } from "../../sharding/errors.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { crashed } from "./disk_damage.ts";
 import { DiskImage } from "./disk_image.ts";
 import { bytesOf, textOf } from "./model.ts";

@@ -9,7 +9,7 @@
 import { AssertionError, equal, ok } from "node:assert/strict";
 import { SeededRandom } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../../consensus/mod.ts";
-import { ShardError } from "../../sharding/errors.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { DiskImage } from "./disk_image.ts";
 import { History } from "./history.ts";

@@ -8,7 +8,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { Command, CommandResult, RequestIdentity } from "../../sharding/shard/database.ts";
+import type { Command, CommandResult, RequestIdentity } from "../../sharding/shard/api/database.ts";
 import { Model, resultLine, textOf } from "./model.ts";
 import type { ModelChange } from "./model.ts";
 

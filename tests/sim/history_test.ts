@@ -1,5 +1,5 @@
 import { deepEqual, doesNotThrow, equal, throws } from "node:assert/strict";
-import type { Command, CommandResult } from "../../sharding/shard/database.ts";
+import type { Command, CommandResult } from "../../sharding/shard/api/database.ts";
 import { History } from "./history.ts";
 import { bytesOf } from "./model.ts";
 import { checkReads } from "./reads.ts";

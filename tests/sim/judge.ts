@@ -4,7 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { RetentionTerm } from "../../sharding/shard/database.ts";
+import type { RetentionTerm } from "../../sharding/shard/api/database.ts";
 import type { Notes } from "./stage.ts";
 import type { Commit, History } from "./history.ts";
 import { checkHistories, checkRefusals } from "./past_reads.ts";

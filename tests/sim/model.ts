@@ -8,8 +8,17 @@
  * @module
  */
 import { latin1Decode } from "../../storage/env/mod.ts";
-import type { Command, CommandResult, Condition, Mutation } from "../../sharding/shard/database.ts";
-import type { RequestIdentity, RetentionTerm, StoredValue } from "../../sharding/shard/database.ts";
+import type {
+  Command,
+  CommandResult,
+  Condition,
+  Mutation,
+} from "../../sharding/shard/api/database.ts";
+import type {
+  RequestIdentity,
+  RetentionTerm,
+  StoredValue,
+} from "../../sharding/shard/api/database.ts";
 
 /** A value in the model: its bytes one character each, so that comparing is plain. */
 export interface ModelValue {

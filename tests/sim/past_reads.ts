@@ -5,8 +5,8 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { ShardError } from "../../sharding/errors.ts";
-import type { KeyVersion } from "../../sharding/shard/database.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import type { KeyVersion } from "../../sharding/shard/api/database.ts";
 import { lineOf, modelValue } from "./model.ts";
 import type { ModelEntry } from "./model.ts";
 import type { BoundKeys, RetentionBounds } from "./retention_bounds.ts";

@@ -4,7 +4,7 @@ import type {
   KeyHistory,
   KeyVersion,
   RetentionTerm,
-} from "../../sharding/shard/database.ts";
+} from "../../sharding/shard/api/database.ts";
 import { History } from "./history.ts";
 import { bytesOf } from "./model.ts";
 import { checkHistories, checkRefusals } from "./past_reads.ts";

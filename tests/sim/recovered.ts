@@ -11,7 +11,7 @@
 import { AssertionError, ok } from "node:assert/strict";
 import { InvariantError } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../../consensus/errors.ts";
-import { ShardError } from "../../sharding/errors.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { Commit, History, HistoryEntry } from "./history.ts";
 import { Model } from "./model.ts";
 import type { ModelChange } from "./model.ts";

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import type { Command, RetentionTerm } from "../../sharding/shard/database.ts";
+import type { Command, RetentionTerm } from "../../sharding/shard/api/database.ts";
 
 interface Rule {
   readonly term: RetentionTerm;

@@ -5,7 +5,7 @@
  * @module
  */
 import { SeededRandom } from "../../storage/env/mod.ts";
-import type { Command, RequestIdentity } from "../../sharding/shard/database.ts";
+import type { Command, RequestIdentity } from "../../sharding/shard/api/database.ts";
 import type { History, HistoryEntry } from "./history.ts";
 import { Model } from "./model.ts";
 import { worldsFailure } from "./recovered.ts";

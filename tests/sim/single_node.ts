@@ -8,16 +8,16 @@ import { silentLogger } from "../../storage/env/mod.ts";
 import type { Logger, Random } from "../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";
 import type { TreeOptions } from "../../storage/mod.ts";
-import { Node } from "../../sharding/node/node.ts";
-import { nodeOptionsDefault } from "../../sharding/node/options.ts";
-import type { NodeOptions } from "../../sharding/node/options.ts";
+import { Node } from "../../server/node/node.ts";
+import { nodeOptionsDefault } from "../../server/node/options.ts";
+import type { NodeOptions } from "../../server/node/options.ts";
 import type {
   Command,
   CommandResult,
   Database,
   RequestIdentity,
-} from "../../sharding/shard/database.ts";
-import type { SnapshotHold } from "../../sharding/shard/database.ts";
+} from "../../sharding/shard/api/database.ts";
+import type { SnapshotHold } from "../../sharding/shard/api/database.ts";
 import { lineOf, modelValue, ruleLine } from "./model.ts";
 import type { ModelChange } from "./model.ts";
 import type { FoundState } from "./recovered.ts";

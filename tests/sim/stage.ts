@@ -4,8 +4,8 @@
  * @module
  */
 import type { Random } from "../../storage/env/mod.ts";
-import type { HistoryOptions, KeyHistory, KeyRange } from "../../sharding/shard/database.ts";
-import type { Watch, WatchBatch } from "../../sharding/shard/database.ts";
+import type { HistoryOptions, KeyHistory, KeyRange } from "../../sharding/shard/api/database.ts";
+import type { Watch, WatchBatch } from "../../sharding/shard/api/database.ts";
 import type { Model } from "./model.ts";
 import type { ReadEntry } from "./reads.ts";
 import type { BoundKeys } from "./retention_bounds.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { WatchBatch, WatchEvent } from "../../sharding/shard/database.ts";
+import type { WatchBatch, WatchEvent } from "../../sharding/shard/api/database.ts";
 import { lineOf, modelValue } from "./model.ts";
 import type { RetentionBounds } from "./retention_bounds.ts";
 import type { Timeline } from "./timeline.ts";

@@ -1,6 +1,6 @@
 import { equal, throws } from "node:assert/strict";
-import type { StoredValue, WatchBatch, WatchEvent } from "../../sharding/shard/database.ts";
-import type { Command } from "../../sharding/shard/database.ts";
+import type { StoredValue, WatchBatch, WatchEvent } from "../../sharding/shard/api/database.ts";
+import type { Command } from "../../sharding/shard/api/database.ts";
 import { History } from "./history.ts";
 import { bytesOf } from "./model.ts";
 import { RetentionBounds } from "./retention_bounds.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { KeyRange } from "../../sharding/shard/database.ts";
-import { ShardError } from "../../sharding/errors.ts";
+import type { KeyRange } from "../../sharding/shard/api/database.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { ClientStage, OpenWatch, WatchStream } from "./stage.ts";
 import type { Workload } from "./workload.ts";
 import { worldsFailure } from "./recovered.ts";

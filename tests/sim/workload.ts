@@ -12,8 +12,8 @@ import type {
   Condition,
   Mutation,
   NewValue,
-} from "../../sharding/shard/database.ts";
-import type { RequestIdentity, RetentionTerm } from "../../sharding/shard/database.ts";
+} from "../../sharding/shard/api/database.ts";
+import type { RequestIdentity, RetentionTerm } from "../../sharding/shard/api/database.ts";
 import type { Model } from "./model.ts";
 
 /** Rules that overlap, and one that no key is under. */

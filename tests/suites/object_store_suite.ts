@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { ObjectStore } from "../../storage/backup/object_store.ts";
+import type { ObjectStore } from "../../storage/archive/object_store.ts";
 
 /** A store made for one test. */
 export interface StoreUnderTest {

@@ -29,13 +29,13 @@ import {
   latin1Bytes,
   type Steps,
 } from "../../../storage/env/mod.ts";
-import type { AppliedResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { type Footprint, noKeys } from "../footprint.ts";
-import { encodeVersion, treeKeyOf } from "../key_codec.ts";
-import { type LockedKey, LockKind } from "../locks.ts";
-import { identitySizeBytes } from "../request_memory.ts";
-import { valueExpiry } from "../value.ts";
+import type { AppliedResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { type Footprint, noKeys } from "./footprint.ts";
+import { encodeVersion, treeKeyOf } from "../model/key_codec.ts";
+import { type LockedKey, LockKind } from "./locks.ts";
+import { identitySizeBytes } from "../model/request_memory.ts";
+import { valueExpiry } from "../model/value.ts";
 import { unclaimed } from "./claim.ts";
 import type { CommandKind } from "./kind.ts";
 import {

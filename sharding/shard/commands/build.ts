@@ -1,5 +1,5 @@
 /**
- * The command `build`: gives the next keys their entries in an index. The leader proposes it (`index/builder.ts`).
+ * The command `build`: gives the next keys their entries in an index. The leader proposes it (`maintenance/builder.ts`).
  *
  * ```
  * varint version of the index | varint most keys | varint most bytes
@@ -16,10 +16,10 @@
  * @module
  */
 import { endOfPrefix } from "../../../storage/mod.ts";
-import { indexOfVersion, isBeingBuilt } from "../declarations.ts";
-import { noKeys } from "../footprint.ts";
-import { indexValue, withIndex } from "../index/maintenance.ts";
-import { userKeyOf } from "../key_codec.ts";
+import { indexOfVersion, isBeingBuilt } from "../model/declarations.ts";
+import { noKeys } from "./footprint.ts";
+import { indexValue, withIndex } from "../indexes/maintenance.ts";
+import { userKeyOf } from "../model/key_codec.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** A step of a build. */

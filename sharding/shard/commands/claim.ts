@@ -1,15 +1,15 @@
 /**
- * The command `claim`: takes claims for keys as they are, or removes stale ones (`index/claims.ts`). Builds and sweeps
- * propose it. Its body is notes (`index/claim_plan.ts`): of takers, or of owners. Those that are out of date do nothing.
+ * The command `claim`: takes claims for keys as they are, or removes stale ones (`indexes/claims.ts`). Builds and sweeps
+ * propose it. Its body is notes (`model/claim_plan.ts`): of takers, or of owners. Those that are out of date do nothing.
  *
  * Commands that write values take their claims in the same way, by `takeClaims`.
  *
  * @module
  */
 import { type Steps } from "../../../storage/env/mod.ts";
-import type { AppliedResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { noKeys } from "../footprint.ts";
+import type { AppliedResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { noKeys } from "./footprint.ts";
 import {
   type ClaimNote,
   ClaimPlan,
@@ -17,10 +17,10 @@ import {
   encodeClaimNotes,
   firstTooLarge,
   lockedKeyOf,
-} from "../index/claim_plan.ts";
-import { ClaimJudge } from "../index/claims.ts";
-import { lockCountMax } from "../locks.ts";
+} from "../model/claim_plan.ts";
+import { ClaimJudge } from "../indexes/claims.ts";
 import type { CommandKind, Effects } from "./kind.ts";
+import { lockCountMax } from "../model/lock_limit.ts";
 
 /** Takes or removes claims. */
 export interface Claim {

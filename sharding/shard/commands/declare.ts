@@ -8,8 +8,8 @@
  */
 import { latin1Bytes, latin1Decode, type Random } from "../../../storage/env/mod.ts";
 import { type Catalog, keySizeBytesMax, standingDrops } from "../../../storage/mod.ts";
-import type { CommandResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
 import {
   countDrops,
   type Declaration,
@@ -19,13 +19,18 @@ import {
   encodeDeclaration,
   isDropDue,
   withDeclaration,
-} from "../declarations.ts";
-import { noKeys } from "../footprint.ts";
-import { prefixRange, treeKeyOf, userKeyOf } from "../key_codec.ts";
-import { type LinkSettings, overlaps } from "../link/settings.ts";
-import { parseIndexFields, QuerySyntaxError } from "../query/language.ts";
-import { identitySizeBytes, type RequestIdentity } from "../request_memory.ts";
-import { ruleCountMax, rulePrefixSizeBytesMax, withoutRule, withRule } from "../retention_rules.ts";
+} from "../model/declarations.ts";
+import { noKeys } from "./footprint.ts";
+import { prefixRange, treeKeyOf, userKeyOf } from "../model/key_codec.ts";
+import { type LinkSettings, overlaps } from "../conflicts/settings.ts";
+import { parseIndexFields, QuerySyntaxError } from "../documents/language.ts";
+import { identitySizeBytes, type RequestIdentity } from "../model/request_memory.ts";
+import {
+  ruleCountMax,
+  rulePrefixSizeBytesMax,
+  withoutRule,
+  withRule,
+} from "../model/retention_rules.ts";
 import {
   type CommandKind,
   durationMicrosMax,

@@ -10,11 +10,17 @@
  */
 import { MalformedBytesError, type Steps } from "../../../storage/env/mod.ts";
 import { userSpace } from "../../../storage/mod.ts";
-import type { CommandResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { liveKeysOf, noKeys } from "../footprint.ts";
-import { overloadOf } from "../index/load.ts";
-import { decodeUserKey, type KeyRange, treeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { liveKeysOf, noKeys } from "./footprint.ts";
+import { overloadOf } from "./load.ts";
+import {
+  decodeUserKey,
+  type KeyRange,
+  treeRange,
+  userKeyOf,
+  userSpaceEnd,
+} from "../model/key_codec.ts";
 import {
   type CommandKind,
   decodeCondition,

@@ -30,13 +30,13 @@ import {
   userSpace,
   versionMax,
 } from "../../../storage/mod.ts";
-import type { AppliedResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { expiryTreeKey } from "../expiry_index.ts";
-import type { Following } from "../following.ts";
-import { noKeys } from "../footprint.ts";
-import { carriedKeyOf, encodeUserKey, encodeVersion, treeKeyOf } from "../key_codec.ts";
-import { valueBodyStart, valueExpiry } from "../value.ts";
+import type { AppliedResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { expiryTreeKey } from "../model/expiry_index.ts";
+import type { Following } from "./following.ts";
+import { noKeys } from "./footprint.ts";
+import { carriedKeyOf, encodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
+import { valueBodyStart, valueExpiry } from "../model/value.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** A write of an archive. */

@@ -17,12 +17,12 @@ import {
   type Steps,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
-import type { AppliedResult, CommandResult } from "../command_result.ts";
-import type { Commit, Effects } from "../commit.ts";
-import type { Footprint } from "../footprint.ts";
-import { encodeUserKey, encodeVersion } from "../key_codec.ts";
-import type { RequestIdentity } from "../request_memory.ts";
-import { contentTypeLengthMax, type NewValue } from "../value.ts";
+import type { AppliedResult, CommandResult } from "../model/command_result.ts";
+import type { Commit, Effects } from "./commit.ts";
+import type { Footprint } from "./footprint.ts";
+import { encodeUserKey, encodeVersion } from "../model/key_codec.ts";
+import type { RequestIdentity } from "../model/request_memory.ts";
+import { contentTypeLengthMax, type NewValue } from "../model/value.ts";
 
 /** Everything that goes into the log beside a command. */
 export interface CommandContext {

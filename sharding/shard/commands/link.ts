@@ -15,10 +15,10 @@
  */
 import { type ByteReader, ByteWriter } from "../../../storage/env/mod.ts";
 import { linkSpaces } from "../../../storage/mod.ts";
-import { noKeys } from "../footprint.ts";
-import { decodeUserKey, encodeUserKey } from "../key_codec.ts";
-import { encodeChange, type LinkChange } from "../link/change.ts";
-import { decodeList } from "../link/write.ts";
+import { noKeys } from "./footprint.ts";
+import { decodeUserKey, encodeUserKey } from "../model/key_codec.ts";
+import { encodeChange, type LinkChange } from "../conflicts/change.ts";
+import { decodeList } from "../conflicts/write.ts";
 import type { CommandKind, Effects, Evaluating } from "./kind.ts";
 
 /** A change of a state of links. */

@@ -27,9 +27,9 @@ import {
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
 import { keySizeBytesMax } from "../../../storage/mod.ts";
-import type { CommandResult } from "../command_result.ts";
-import { decodeUserKey, encodeUserKey, stampedKey } from "../key_codec.ts";
-import { isJson, numberEnvelope, numberOf } from "../numbers.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import { decodeUserKey, encodeUserKey, stampedKey } from "../model/key_codec.ts";
+import { isJson, numberEnvelope, numberOf } from "../model/numbers.ts";
 import {
   contentTypeJson,
   decodeValue,
@@ -42,9 +42,9 @@ import {
   settledEnvelope,
   valueBodyStart,
   valueContentType,
-} from "../value.ts";
+} from "../model/value.ts";
 import { ttlRefusal, valueRefusal } from "./kind.ts";
-import { changedNumber, type SumBounds } from "./kv_number.ts";
+import { changedNumber, type SumBounds } from "../model/kv_number.ts";
 
 /**
  * One change of a transaction. `add`, `min`, `max` take a JSON number. They and `append` keep the

@@ -6,7 +6,7 @@
  * together again. A declaration and a deletion of a range go to all shards as they are. The deletion has a second
  * code, with which it may commit after some of its keys have expired (`across.ts`).
  *
- * A put or a revert is a part if it takes claims. Any part with keys may have checks of claims (`index/claim_plan.ts`).
+ * A put or a revert is a part if it takes claims. Any part with keys may have checks of claims (`model/claim_plan.ts`).
  *
  * ```
  * part:    [u8 0x84 | checks of claims] | u8 code of the kind, bit 6 if it has a condition | body of the kind, to the end
@@ -23,19 +23,19 @@ import {
   type Steps,
   stepsOf,
 } from "../../../storage/env/mod.ts";
-import { type CommandResult, decodeClientResult, encodeResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { type Footprint, hasKeys } from "../footprint.ts";
+import { type CommandResult, decodeClientResult, encodeResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { type Footprint, hasKeys } from "./footprint.ts";
 import {
   type Claimant,
   type ClaimNote,
   decodeClaimNotes,
   encodeClaimNotes,
   lockedKeyOf,
-} from "../index/claim_plan.ts";
-import { ClaimJudge } from "../index/claims.ts";
-import { decodeUserKey } from "../key_codec.ts";
-import type { StoredValue } from "../value.ts";
+} from "../model/claim_plan.ts";
+import { ClaimJudge } from "../indexes/claims.ts";
+import { decodeUserKey } from "../model/key_codec.ts";
+import type { StoredValue } from "../model/value.ts";
 import { type Declare, declare } from "./declare.ts";
 import { type LoggedRangeDeletion, rangeDeletion } from "./delete.ts";
 import type { Effects } from "./kind.ts";

@@ -10,10 +10,10 @@
  * @module
  */
 import { type Steps } from "../../../storage/env/mod.ts";
-import type { AppliedResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { noKeys } from "../footprint.ts";
-import { decodeUserKey } from "../key_codec.ts";
+import type { AppliedResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { noKeys } from "./footprint.ts";
+import { decodeUserKey } from "../model/key_codec.ts";
 import {
   encodeValue,
   type NewValue,
@@ -21,7 +21,7 @@ import {
   valueBodyStart,
   valueExpiry,
   valueWriter,
-} from "../value.ts";
+} from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
 import {
   type CommandKind,

@@ -32,11 +32,11 @@ import {
   joinedChanges,
   noHorizons,
 } from "../../../storage/mod.ts";
-import type { AbandonedSpan } from "../abandoned_span.ts";
-import type { AppliedResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { type Footprint, noKeys } from "../footprint.ts";
-import { type CopyPlace, decodePlace, encodePlace, placeAt } from "../tenure.ts";
+import type { AbandonedSpan } from "../model/abandoned_span.ts";
+import type { AppliedResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { type Footprint, noKeys } from "./footprint.ts";
+import { type CopyPlace, decodePlace, encodePlace, placeAt } from "./tenure.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** Has a target take the pieces that follow a number, and no others. */

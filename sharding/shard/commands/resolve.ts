@@ -11,15 +11,15 @@
  * @module
  */
 import { ByteWriter, type Steps } from "../../../storage/env/mod.ts";
-import type { CommandResult } from "../command_result.ts";
-import { decodeUserKey, treeKeyOf } from "../key_codec.ts";
-import { refusalOfKeys, treeWrites, without, writesOver } from "../link/change.ts";
-import { lostEnvelope } from "../link/conflicts.ts";
-import { takenEnvelope } from "../link/merge.ts";
-import { readRecord } from "../link/record.ts";
-import { byRank, viewOf } from "../link/view.ts";
-import { nameText } from "../link/write.ts";
-import { decodeValue, encodeHead } from "../value.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import { decodeUserKey, treeKeyOf } from "../model/key_codec.ts";
+import { refusalOfKeys, treeWrites, without, writesOver } from "../conflicts/change.ts";
+import { lostEnvelope } from "../conflicts/conflicts.ts";
+import { takenEnvelope } from "../conflicts/merge.ts";
+import { readRecord } from "../conflicts/record.ts";
+import { byRank, viewOf } from "../conflicts/view.ts";
+import { nameText } from "../conflicts/write.ts";
+import { decodeValue, encodeHead } from "../model/value.ts";
 import {
   type CommandKind,
   decodeCondition,

@@ -9,8 +9,8 @@
  *
  * @module
  */
-import { noKeys } from "../footprint.ts";
-import { decodeTreePrefix, treeKeyOf, userKeyOf } from "../key_codec.ts";
+import { noKeys } from "./footprint.ts";
+import { decodeTreePrefix, treeKeyOf, userKeyOf } from "../model/key_codec.ts";
 import {
   decodeTerm,
   encodeTerm,
@@ -19,7 +19,7 @@ import {
   rulePrefixSizeBytesMax,
   withoutRule,
   withRule,
-} from "../retention_rules.ts";
+} from "../model/retention_rules.ts";
 import { type CommandKind, durationMicrosMax, isAmount } from "./kind.ts";
 
 /** Keeps the versions of the keys under a prefix by a rule of their own. */

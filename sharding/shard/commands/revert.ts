@@ -9,10 +9,10 @@
  */
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import { horizonOf, StorageError } from "../../../storage/mod.ts";
-import type { Commit } from "../commit.ts";
-import { noKeys } from "../footprint.ts";
-import { decodeUserKey, encodeVersion, treeKeyOf } from "../key_codec.ts";
-import { encodeHead, expiryOf, valueBodyStart, valueContentType } from "../value.ts";
+import type { Commit } from "./commit.ts";
+import { noKeys } from "./footprint.ts";
+import { decodeUserKey, encodeVersion, treeKeyOf } from "../model/key_codec.ts";
+import { encodeHead, expiryOf, valueBodyStart, valueContentType } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
 import {
   type CommandKind,

@@ -22,20 +22,20 @@ import {
   type Steps,
   UnknownFormatError,
 } from "../../../storage/env/mod.ts";
-import type { CommandResult } from "../command_result.ts";
-import type { Commit } from "../commit.ts";
-import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "../index/load.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import type { Commit } from "./commit.ts";
+import { loadBytesMax, mergedBytesMax, mergeOverloadOf, overloadOf } from "./load.ts";
 import {
   decodeUserKey,
   encodeUserKey,
   encodeVersion,
   stampedKey,
   treeKeyOf,
-} from "../key_codec.ts";
-import { countOf, plus } from "../link/count.ts";
-import type { Intent } from "../link/rule.ts";
-import type { ReadStore } from "../replica_store.ts";
-import { decodeValue, type NewValue, type StoredValue } from "../value.ts";
+} from "../model/key_codec.ts";
+import { countOf, plus } from "../conflicts/count.ts";
+import type { Intent } from "../conflicts/rule.ts";
+import type { ReadStore } from "../model/replica_store.ts";
+import { decodeValue, type NewValue, type StoredValue } from "../model/value.ts";
 import { takeClaims } from "./claim.ts";
 import type { CommandKind, Effects, Evaluating } from "./kind.ts";
 import {

@@ -7,9 +7,9 @@
  *
  * @module
  */
-import { noKeys } from "../footprint.ts";
-import { decodeTreePrefix, encodeVersion } from "../key_codec.ts";
-import { type RuleHorizon, withAdvancedRules } from "../retention_rules.ts";
+import { noKeys } from "./footprint.ts";
+import { decodeTreePrefix, encodeVersion } from "../model/key_codec.ts";
+import { type RuleHorizon, withAdvancedRules } from "../model/retention_rules.ts";
 import type { CommandKind } from "./kind.ts";
 
 /** Moves versions on without a change, and with them the watermark and the horizons of rules. */

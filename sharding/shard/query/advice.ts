@@ -4,8 +4,8 @@
  * @module
  */
 import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
-import { type KeyRange, treeRange } from "../key_codec.ts";
-import { rulePrefixSizeBytesMax } from "../retention_rules.ts";
+import { type KeyRange, treeRange } from "../model/key_codec.ts";
+import { rulePrefixSizeBytesMax } from "../model/retention_rules.ts";
 import { keySpansOf } from "./key_spans.ts";
 import {
   type FieldCondition,
@@ -14,7 +14,7 @@ import {
   indexFieldsSizeBytesMax,
   indexFieldsText,
   type Query,
-} from "./language.ts";
+} from "../documents/language.ts";
 import { canNarrow, indexPath, isUnder } from "./path.ts";
 
 /** Returns the best index: one of the catalog, or else a new one of version 0. Undefined if none helps. */

@@ -19,8 +19,8 @@ import {
   finite,
   valuesInSteps,
   valuesOf,
-} from "./fields.ts";
-import type { FieldCondition } from "./language.ts";
+} from "../documents/fields.ts";
+import type { FieldCondition } from "../documents/language.ts";
 
 type Test = (value: FieldValue) => boolean;
 

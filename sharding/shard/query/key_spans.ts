@@ -10,8 +10,8 @@
  * @module
  */
 import { endOfPrefix, userSpace } from "../../../storage/mod.ts";
-import { type KeyRange, type TreeRange, treeRange } from "../key_codec.ts";
-import type { FieldCondition } from "./language.ts";
+import { type KeyRange, type TreeRange, treeRange } from "../model/key_codec.ts";
+import type { FieldCondition } from "../documents/language.ts";
 
 /** Lists of values multiply. A condition that would make more spans is only tried on the entries. */
 export const spanCountMax = 4_096;

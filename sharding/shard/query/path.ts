@@ -17,10 +17,10 @@
  * @module
  */
 import { type DeclaredIndex, endOfPrefix, indexPrefix, userSpace } from "../../../storage/mod.ts";
-import { encodeFieldValue, fieldsOf } from "../index/entries.ts";
-import { type TreeRange, userKeyOf } from "../key_codec.ts";
+import { encodeFieldValue, fieldsOf } from "../indexes/entries.ts";
+import { type TreeRange, userKeyOf } from "../model/key_codec.ts";
 import { commonSpans, spanCountMax } from "./key_spans.ts";
-import { type FieldCondition, fieldText, type Query } from "./language.ts";
+import { type FieldCondition, fieldText, type Query } from "../documents/language.ts";
 
 /** A query on spans of keys. */
 export interface PathQuery {

@@ -7,9 +7,9 @@
  *
  * @module
  */
-import { oddValues, partsOf } from "../index/entries.ts";
-import type { TreeRange } from "../key_codec.ts";
-import type { ReadStore, StoreCursor, StoreRange } from "../replica_store.ts";
+import { oddValues, partsOf } from "../indexes/entries.ts";
+import type { TreeRange } from "../model/key_codec.ts";
+import type { ReadStore, StoreCursor, StoreRange } from "../model/replica_store.ts";
 import { overlap } from "./key_spans.ts";
 import { behindValue, compareParts, noValue, type Path, tailOfKeys } from "./path.ts";
 

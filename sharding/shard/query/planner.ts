@@ -13,28 +13,23 @@
  *
  * @module
  */
-import { type Catalog, type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
-import { isWholeAt } from "../declarations.ts";
-import { type KeyRange, type TreeRange, treeRange, userKeyOf, userSpaceEnd } from "../key_codec.ts";
-import type { ReadStore } from "../replica_store.ts";
+import { type Catalog, endOfPrefix } from "../../../storage/mod.ts";
+import { isWholeAt } from "../model/declarations.ts";
+import {
+  type KeyRange,
+  type TreeRange,
+  treeRange,
+  userKeyOf,
+  userSpaceEnd,
+} from "../model/key_codec.ts";
+import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "./filter.ts";
-import type { FieldCondition } from "./language.ts";
+import type { FieldCondition } from "../documents/language.ts";
 import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
 import { oddSpanOf } from "./path_cursor.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
-
-/** The wishes of a query for its plan. */
-export interface PlanWishes {
-  /** The fields of the index to take, as the catalog has them; empty for none. The planner chooses if it cannot. */
-  readonly index?: string;
-  /** Asks for the estimates of all paths. */
-  readonly isExplained?: boolean;
-  /** A plan that stays below this bound is better than any other. */
-  readonly examinedCountMax?: number;
-  /** The keys that the client may read. No path has an entry of another: figures and bounds would tell of it. */
-  readonly within?: KeyRange;
-}
+import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
 
 /** A query that needs a plan. */
 export interface PlanRequest extends PathQuery, PlanWishes {
@@ -49,27 +44,6 @@ export interface PlanSource {
   readonly store: Pick<ReadStore, "sizeOf">;
   readonly catalog: Catalog;
   samplesOf(range: KeyRange): readonly Sample[] | undefined;
-}
-
-/** The work that a path is expected to take. */
-export interface Estimate {
-  readonly index: DeclaredIndex | undefined;
-  /** Set if it reads all of its entries, to find the first results. */
-  readonly isSorting: boolean;
-  readonly examinedCount: number;
-  readonly cost: number;
-}
-
-/** The plan of a lane. */
-export interface Plan {
-  /** As it was when the plan was made; undefined for a scan. */
-  readonly index: DeclaredIndex | undefined;
-  /** Set if an index that might have been chosen gives the order. */
-  readonly isOrderGiven: boolean;
-  /** For `explain`: the estimate of the plan, then those of its rivals, the best first. */
-  readonly estimates?: readonly Estimate[];
-  /** For `explain`: the largest age and the largest change among the samples, if there are any. */
-  readonly statistics?: Pick<Sample, "ageMs" | "changed">;
 }
 
 /** A path with the numbers of its entries. */

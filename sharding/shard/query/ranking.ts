@@ -4,15 +4,15 @@
  * @module
  */
 import { type Steps } from "../../../storage/env/mod.ts";
-import type { StoredValue } from "../value.ts";
+import type { StoredValue } from "../model/value.ts";
 import {
   compareValues,
   type Document,
   type FieldValue,
   valuesInSteps,
   valuesOf,
-} from "./fields.ts";
-import type { OrderField } from "./language.ts";
+} from "../documents/fields.ts";
+import type { OrderField } from "../documents/language.ts";
 
 /** The place of an entry in an order. */
 export interface Rank {

@@ -14,14 +14,14 @@
  * @module
  */
 import type { Clock } from "../../../storage/env/mod.ts";
-import { ShardError } from "../../errors.ts";
-import type { QueryOptions, QueryResult } from "../database.ts";
-import { checkDeadline } from "../failures.ts";
-import { commonRange, type KeyRange } from "../key_codec.ts";
-import { compareValues, type FieldValue } from "./fields.ts";
-import type { Plan } from "./planner.ts";
+import { ShardError } from "../model/errors.ts";
+import type { QueryOptions, QueryResult } from "../api/database.ts";
+import { checkDeadline } from "../model/failures.ts";
+import { commonRange, type KeyRange } from "../model/key_codec.ts";
+import { compareValues, type FieldValue } from "../documents/fields.ts";
 import { type Frontier, hasPassed, itemSizeBytes, type Rank, Ranking } from "./ranking.ts";
 import { groupCountMax, type QueryStep, type StepResult } from "./step.ts";
+import type { Plan } from "../api/query_plan.ts";
 
 /** A query at its version. */
 export type VersionedQuery = QueryOptions & {

@@ -7,7 +7,7 @@
  * @module
  */
 import { StepMeter, type Steps } from "../../../storage/env/mod.ts";
-import { jsonDepthMax } from "./v8_values.ts";
+import { jsonDepthMax } from "../documents/v8_values.ts";
 
 /** Wanted names; true for a field that is wanted whole. */
 type Wanted = Map<string, Wanted | true>;

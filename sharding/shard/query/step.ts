@@ -11,7 +11,7 @@
  */
 import { finishSteps, latin1Decode, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, emptyCatalog, indexedKeyOf } from "../../../storage/mod.ts";
-import { isWholeAt } from "../declarations.ts";
+import { isWholeAt } from "../model/declarations.ts";
 import {
   decodeFieldValue,
   documentIn,
@@ -20,12 +20,18 @@ import {
   oddValues,
   partsOf,
   severalFlag,
-} from "../index/entries.ts";
-import { type KeyRange, treeKeyOf, type TreeRange, treeRange, userKeyOf } from "../key_codec.ts";
-import { type WalkOptions, walkRange } from "../range_walk.ts";
-import type { ReadStore, StoreRange } from "../replica_store.ts";
-import type { ReplicaView } from "../replica_view.ts";
-import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../value.ts";
+} from "../indexes/entries.ts";
+import {
+  type KeyRange,
+  treeKeyOf,
+  type TreeRange,
+  treeRange,
+  userKeyOf,
+} from "../model/key_codec.ts";
+import { type WalkOptions, walkRange } from "../model/range_walk.ts";
+import type { ReadStore, StoreRange } from "../model/replica_store.ts";
+import type { ReplicaView } from "../replica/replica_view.ts";
+import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../model/value.ts";
 import {
   type Document,
   documentInSteps,
@@ -34,13 +40,13 @@ import {
   valueForm,
   valuesInSteps,
   valuesOf,
-} from "./fields.ts";
+} from "../documents/fields.ts";
 import { Filter } from "./filter.ts";
 import { isInSpans, keySpansOf } from "./key_spans.ts";
-import type { Query } from "./language.ts";
+import type { Query } from "../documents/language.ts";
 import { compareParts, indexPath, isInOrder, type Path, scanPath } from "./path.ts";
 import { oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
-import { isCovered, type Plan, planOf, type PlanWishes } from "./planner.ts";
+import { isCovered, planOf } from "./planner.ts";
 import {
   compareRanks,
   type Frontier,
@@ -52,6 +58,7 @@ import {
   rankOf,
 } from "./ranking.ts";
 import { selector } from "./selection.ts";
+import type { Plan, PlanWishes } from "../api/query_plan.ts";
 
 /** Most groups of a query. */
 export const groupCountMax = 10_000;

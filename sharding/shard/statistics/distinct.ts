@@ -11,8 +11,8 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import { type Engine, indexPrefix, type Slices } from "../../../storage/mod.ts";
-import { encodeFieldValue } from "../index/entries.ts";
-import type { ReadStore } from "../replica_store.ts";
+import { encodeFieldValue } from "../indexes/entries.ts";
+import type { ReadStore } from "../model/replica_store.ts";
 
 /** Entries of an index from one tree key up to before another. On the wire. */
 export type Stretch = readonly [start: string, end: string];
@@ -100,7 +100,7 @@ export async function valuesIn(
   return values;
 }
 
-/** Returns a key up to the end of its first value (`index/entries.ts`); all of it if it ends earlier. */
+/** Returns a key up to the end of its first value (`indexes/entries.ts`); all of it if it ends earlier. */
 function upToValue(key: string): string {
   const tag = key[prefixLength];
   if (tag !== "4") return key.slice(0, prefixLength + (tag === "3" ? numberLength : 1));

@@ -7,9 +7,9 @@
  * @module
  */
 import type { Cursor, SampleSink } from "../../../storage/mod.ts";
-import { documentIn, textSizeBytesMax } from "../index/entries.ts";
-import { userKeyOf } from "../key_codec.ts";
-import { valueBodyStart, valueExpiry } from "../value.ts";
+import { documentIn, textSizeBytesMax } from "../indexes/entries.ts";
+import { userKeyOf } from "../model/key_codec.ts";
+import { valueBodyStart, valueExpiry } from "../model/value.ts";
 import type { SampledEntry } from "./sample.ts";
 
 /** An entry with all that its reservoir knows of it. */

@@ -5,8 +5,8 @@
  *
  * @module
  */
-import { type KeyRange, prefixRange } from "../key_codec.ts";
-import type { Document } from "../query/fields.ts";
+import { type KeyRange, prefixRange } from "../model/key_codec.ts";
+import type { Document } from "../documents/fields.ts";
 
 /** An entry of a sample. */
 export interface SampledEntry {

@@ -10,8 +10,8 @@
  * @module
  */
 import type { Slices } from "../../../storage/mod.ts";
-import { bytesOfText, compareValues, finite, type Scalar } from "../query/fields.ts";
-import { fieldText } from "../query/language.ts";
+import { bytesOfText, compareValues, finite, type Scalar } from "../documents/fields.ts";
+import { fieldText } from "../documents/language.ts";
 import type { Sample, SampledEntry } from "./sample.ts";
 
 /** The types of values. The elements of an array count by their own types too. */

@@ -20,13 +20,18 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import { type Drop, dropsOf, type Horizons, linkSpaces, userSpace } from "../../../storage/mod.ts";
-import { ShardError } from "../../errors.ts";
-import { ChangeKind, changesOf, type ChangeSpan, type SweptCommit } from "../change_record.ts";
-import type { KeyRange } from "../database.ts";
-import { ExpiryWalk } from "../expiry_index.ts";
-import { toShardError } from "../failures.ts";
-import { userKeyOf } from "../key_codec.ts";
-import type { ReadStore } from "../replica_store.ts";
+import { ShardError } from "../model/errors.ts";
+import {
+  ChangeKind,
+  changesOf,
+  type ChangeSpan,
+  type SweptCommit,
+} from "../model/change_record.ts";
+import type { KeyRange } from "../api/database.ts";
+import { ExpiryWalk } from "../model/expiry_index.ts";
+import { toShardError } from "../model/failures.ts";
+import { userKeyOf } from "../model/key_codec.ts";
+import type { ReadStore } from "../model/replica_store.ts";
 import { ChangeEvents, type SharedEvent } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";
 import type { WatchOptions } from "./queue.ts";

@@ -6,13 +6,13 @@
  */
 import { invariant } from "../../../storage/env/mod.ts";
 import { type Drop, EntryKind, linkSpaces, userTreeKey } from "../../../storage/mod.ts";
-import { type Change, ChangeKind } from "../change_record.ts";
-import type { KeyRange, StoredValue, WatchEvent, WatchRequest } from "../database.ts";
-import { hasExpired } from "../expiry_index.ts";
-import { commonRange, prefixRange } from "../key_codec.ts";
-import { decodeMarker } from "../link/record.ts";
-import type { ReadStore } from "../replica_store.ts";
-import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../value.ts";
+import { type Change, ChangeKind } from "../model/change_record.ts";
+import type { KeyRange, StoredValue, WatchEvent, WatchRequest } from "../api/database.ts";
+import { hasExpired } from "../model/expiry_index.ts";
+import { commonRange, prefixRange } from "../model/key_codec.ts";
+import { decodeMarker } from "../conflicts/record.ts";
+import type { ReadStore } from "../model/replica_store.ts";
+import { decodeTombstone, decodeValue, valueWriter, writerNames } from "../model/value.ts";
 
 /** Memory of an event beside its key and values, roughly. */
 const eventSizeBytes = 128;

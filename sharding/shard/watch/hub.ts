@@ -32,9 +32,9 @@
  */
 import type { Clock, Timer } from "../../../storage/env/mod.ts";
 import { type Drop, dropsOf, horizonOver, type Horizons } from "../../../storage/mod.ts";
-import { ShardError } from "../../errors.ts";
-import type { AppliedChange } from "../commit.ts";
-import { treeRange } from "../key_codec.ts";
+import { ShardError } from "../model/errors.ts";
+import type { AppliedChange } from "../commands/commit.ts";
+import { treeRange } from "../model/key_codec.ts";
 import type {
   HoldOptions,
   KeyRange,
@@ -42,10 +42,10 @@ import type {
   SnapshotHolder,
   Watch,
   WatchRequest,
-} from "../database.ts";
-import { ExpiryWalk, nextDue } from "../expiry_index.ts";
-import { toShardError } from "../failures.ts";
-import type { ReadStore } from "../replica_store.ts";
+} from "../api/database.ts";
+import { ExpiryWalk, nextDue } from "../model/expiry_index.ts";
+import { toShardError } from "../model/failures.ts";
+import type { ReadStore } from "../model/replica_store.ts";
 import { CatchUp, type CatchUpPiece, type CatchUpRequest } from "./catch_up.ts";
 import { ChangeEvents } from "./event.ts";
 import { type Watchers, WatchIndex } from "./key_index.ts";

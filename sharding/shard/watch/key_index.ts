@@ -6,9 +6,9 @@
  *
  * @module
  */
-import { type Change, ChangeKind } from "../change_record.ts";
-import type { KeyRange } from "../database.ts";
-import { prefixRange } from "../key_codec.ts";
+import { type Change, ChangeKind } from "../model/change_record.ts";
+import type { KeyRange } from "../api/database.ts";
+import { prefixRange } from "../model/key_codec.ts";
 import { RangeTree } from "./range_tree.ts";
 
 /** Watches of the same keys. Never empty. */

@@ -16,7 +16,7 @@
  * @module
  */
 import { buggify, invariant } from "../../../storage/env/mod.ts";
-import type { SnapshotHold, Watch, WatchBatch, WatchRequest } from "../database.ts";
+import type { SnapshotHold, Watch, WatchBatch, WatchRequest } from "../api/database.ts";
 import type { SharedEvent } from "./event.ts";
 
 export type WatchReset = Extract<WatchBatch, { kind: "reset" }>;

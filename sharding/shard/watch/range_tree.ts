@@ -9,7 +9,7 @@
  * @module
  */
 import { invariant } from "../../../storage/env/mod.ts";
-import type { KeyRange } from "../key_codec.ts";
+import type { KeyRange } from "../model/key_codec.ts";
 
 /** A range with both ends. */
 interface Span {

@@ -14,8 +14,8 @@
  * @module
  */
 import { type Clock, InvariantError, type Timer } from "../../../storage/env/mod.ts";
-import type { WatchRequest } from "../database.ts";
-import type { ReadGate } from "../read_gate.ts";
+import type { WatchRequest } from "../api/database.ts";
+import type { ReadGate } from "../replica/read_gate.ts";
 
 /** A shard, on this node or on another. */
 export type ProbedShard = Pick<ReadGate, "version">;

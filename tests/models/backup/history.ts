@@ -4,7 +4,7 @@
  * @module
  */
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import type { Piece } from "../../../storage/backup/piece.ts";
+import type { Piece } from "../../../storage/archive/piece.ts";
 import { Cluster, type Member, type Write } from "./cluster.ts";
 import * as jobs from "./jobs.ts";
 import { type PendingLog, recover } from "./pending.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import type { Random } from "../../../storage/env/mod.ts";
-import { findRoute, isFull, type Piece, pieceName } from "../../../storage/backup/piece.ts";
+import { findRoute, isFull, type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import type { Archive, Cluster, Member, Write } from "./cluster.ts";
 import { has } from "./mistakes.ts";
 import type { PendingLog } from "./pending.ts";

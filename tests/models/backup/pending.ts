@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { findRoute, type Piece } from "../../../storage/backup/piece.ts";
+import { findRoute, type Piece } from "../../../storage/archive/piece.ts";
 import type { Write } from "./cluster.ts";
 import { has } from "./mistakes.ts";
 import { type Content, folderOf, listPieces, readPiece, restore, unite } from "./repository.ts";

@@ -1,9 +1,14 @@
 /**
- * Reads pieces of the archive, and unites them to a state. Names and routes are those of `storage/backup/piece.ts`.
+ * Reads pieces of the archive, and unites them to a state. Names and routes are those of `storage/archive/piece.ts`.
  *
  * @module
  */
-import { findRoute, parsePieceName, type Piece, pieceName } from "../../../storage/backup/piece.ts";
+import {
+  findRoute,
+  parsePieceName,
+  type Piece,
+  pieceName,
+} from "../../../storage/archive/piece.ts";
 import { invariant } from "../../../storage/env/mod.ts";
 import type { Write } from "./cluster.ts";
 import { has } from "./mistakes.ts";

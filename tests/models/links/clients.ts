@@ -12,14 +12,14 @@ import {
   treeWrites,
   without,
   writesOver,
-} from "../../../sharding/shard/link/change.ts";
-import { takenEnvelope } from "../../../sharding/shard/link/merge.ts";
-import { readRecord } from "../../../sharding/shard/link/record.ts";
-import { type Intent, lostCountMax } from "../../../sharding/shard/link/rule.ts";
-import { viewOf } from "../../../sharding/shard/link/view.ts";
-import { nameText, type Write } from "../../../sharding/shard/link/write.ts";
-import { decodeValue } from "../../../sharding/shard/value.ts";
-import { envelopeOf, textOf } from "../../sharding/shard/link/fixture.ts";
+} from "../../../sharding/shard/conflicts/change.ts";
+import { takenEnvelope } from "../../../sharding/shard/conflicts/merge.ts";
+import { readRecord } from "../../../sharding/shard/conflicts/record.ts";
+import { type Intent, lostCountMax } from "../../../sharding/shard/conflicts/rule.ts";
+import { viewOf } from "../../../sharding/shard/conflicts/view.ts";
+import { nameText, type Write } from "../../../sharding/shard/conflicts/write.ts";
+import { decodeValue } from "../../../sharding/shard/model/value.ts";
+import { envelopeOf, textOf } from "../../sharding/shard/conflicts/fixture.ts";
 import { allKeys, type Cluster } from "./cluster.ts";
 import { type Deed, Oracle, wordsIn } from "./oracle.ts";
 

@@ -10,19 +10,24 @@ import {
   seenOf,
   united,
   within,
-} from "../../../sharding/links/knowledge.ts";
-import type { KeyRange } from "../../../sharding/shard/key_codec.ts";
-import { changeWrites, type TreeWrite } from "../../../sharding/shard/link/change.ts";
-import { readRecord, type RecordReading } from "../../../sharding/shard/link/record.ts";
-import type { LinkSettings } from "../../../sharding/shard/link/settings.ts";
-import { covers, nameText, type Seen, type Write } from "../../../sharding/shard/link/write.ts";
+} from "../../../server/links/knowledge.ts";
+import type { KeyRange } from "../../../sharding/shard/model/key_codec.ts";
+import { changeWrites, type TreeWrite } from "../../../sharding/shard/conflicts/change.ts";
+import { readRecord, type RecordReading } from "../../../sharding/shard/conflicts/record.ts";
+import type { LinkSettings } from "../../../sharding/shard/conflicts/settings.ts";
+import {
+  covers,
+  nameText,
+  type Seen,
+  type Write,
+} from "../../../sharding/shard/conflicts/write.ts";
 import { linkSpaces } from "../../../storage/mod.ts";
-import { sent, settingsOf, Tree } from "../../sharding/shard/link/fixture.ts";
+import { sent, settingsOf, Tree } from "../../sharding/shard/conflicts/fixture.ts";
 
 /** All keys, in order. */
 export const allKeys = ["k0", "k1", "k2", "k3"];
 
-/** Mistakes in the protocol. Those in the rule are planted in its source, by `tests/bite/rule_bugs.ts`. */
+/** Mistakes in the protocol. Those in the rule are planted in its source, by `tests/mutation/rule_bugs.ts`. */
 export const mistakes = [
   "deletes go by age alone",
   "a copy skips what is gone",

@@ -4,9 +4,9 @@
  * @module
  */
 import { deepStrictEqual as same, ok } from "node:assert/strict";
-import { nameText } from "../../../sharding/shard/link/write.ts";
+import { nameText } from "../../../sharding/shard/conflicts/write.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { settingsOf, textOf } from "../../sharding/shard/link/fixture.ts";
+import { settingsOf, textOf } from "../../sharding/shard/conflicts/fixture.ts";
 import { Clients, look, tastes } from "./clients.ts";
 import { allKeys, Cluster, type Mistake, type Page } from "./cluster.ts";
 

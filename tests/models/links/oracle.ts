@@ -5,7 +5,7 @@
  * @module
  */
 import { deepStrictEqual as same, equal, ok } from "node:assert/strict";
-import { nameText, type Write } from "../../../sharding/shard/link/write.ts";
+import { nameText, type Write } from "../../../sharding/shard/conflicts/write.ts";
 
 /** A write of a client, a decision, or a tidy. */
 export interface Deed {

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepStrictEqual as same } from "node:assert/strict";
-import { settingsOf } from "../../sharding/shard/link/fixture.ts";
+import { settingsOf } from "../../sharding/shard/conflicts/fixture.ts";
 import { Clients, look } from "./clients.ts";
 import { Cluster, type Mistake } from "./cluster.ts";
 

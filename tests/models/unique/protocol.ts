@@ -1,5 +1,5 @@
 /**
- * Unique indexes as a machine of small steps (`sharding/shard/index/claims.ts`).
+ * Unique indexes as a machine of small steps (`sharding/shard/indexes/claims.ts`).
  *
  * Each key and each claim is in a shard of its own. Keys are capital letters, values and their claims small ones.
  *

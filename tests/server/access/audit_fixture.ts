@@ -9,7 +9,7 @@ import {
   type TrailPlace,
   verifyTrail,
 } from "../../../server/access/audit_seals.ts";
-import type { AppConfig } from "../../../server/context.ts";
+import type { AppConfig } from "../../../server/http/context.ts";
 import { DiskError, type DiskFile, type OpenMode } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { type Harness, harness, idleNode } from "../harness.ts";

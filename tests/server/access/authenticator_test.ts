@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, throws } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { checkReach } from "../../../server/access/authenticator.ts";
-import type { AccessChange } from "../../../sharding/mod.ts";
+import type { AccessChange } from "../../../server/node/mod.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import type { MemoryCluster } from "../memory_cluster.ts";

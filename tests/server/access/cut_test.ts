@@ -1,8 +1,8 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import type { AppConfig } from "../../../server/context.ts";
+import type { AppConfig } from "../../../server/http/context.ts";
 import { type CursorToken, decodeCursor, encodeCursor } from "../../../server/wire/cursor_token.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
-import type { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { ConflictingCluster } from "../../sharding/conflicting_cluster.ts";
 import { join, placedCluster } from "../../sharding/router/placed_cluster.ts";
 import { createIndexes, loneNode, putAll } from "../../sharding/shard/query/indexed_cluster.ts";

@@ -5,7 +5,7 @@
  */
 import { deepEqual } from "node:assert/strict";
 import { hash } from "node:crypto";
-import type { ClusterAdmin, MadeToken, RightLevel } from "../../../sharding/mod.ts";
+import type { ClusterAdmin, MadeToken, RightLevel } from "../../../server/node/mod.ts";
 
 /**
  * Makes a token whose id is its name, and returns the headers that show it.

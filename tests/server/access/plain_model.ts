@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { RightLevel } from "../../../sharding/mod.ts";
+import type { RightLevel } from "../../../server/node/mod.ts";
 
 /** Keys from `start` up to before `end`. */
 export interface Bounds {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { appConfig } from "../../../server/context.ts";
-import { hashCount, type ShardBytes } from "../../../sharding/mod.ts";
+import { appConfig } from "../../../server/http/context.ts";
+import { hashCount, type ShardBytes } from "../../../server/node/mod.ts";
 import { fewOf } from "../../share.ts";
 import { placedCluster, unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { clientOf } from "../cluster_client.ts";

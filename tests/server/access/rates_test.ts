@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { operationCountOf } from "../../../server/access/rates.ts";
 import { PassedRequest } from "../../../server/forwarding/passed_requests.ts";
-import type { MadeToken } from "../../../sharding/mod.ts";
+import type { MadeToken } from "../../../server/node/mod.ts";
 import { Forwarding } from "../forwarding/forwarding_fixture.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";

@@ -1,6 +1,6 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { Rights } from "../../../server/access/rights.ts";
-import { type Right, rightLevels } from "../../../sharding/mod.ts";
+import { type Right, rightLevels } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 

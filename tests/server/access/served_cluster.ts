@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { type AppConfig, appConfig } from "../../../server/context.ts";
-import type { RightLevel } from "../../../sharding/mod.ts";
+import { type AppConfig, appConfig } from "../../../server/http/context.ts";
+import type { RightLevel } from "../../../server/node/mod.ts";
 import { latin1Decode, silentLogger } from "../../../storage/env/mod.ts";
-import type { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { type Application, application } from "../application.ts";
 import { idleNode } from "../harness.ts";
 import { grant } from "./made_tokens.ts";

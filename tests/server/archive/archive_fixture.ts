@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { FolderStore } from "../../../storage/backup/folder_store.ts";
-import { type Backup, encodeManifest } from "../../../storage/backup/manifest.ts";
-import type { ObjectStore } from "../../../storage/backup/object_store.ts";
-import { putPast } from "../../../storage/backup/past.ts";
-import { type Piece, pieceName } from "../../../storage/backup/piece.ts";
+import { FolderStore } from "../../../storage/archive/folder_store.ts";
+import { type Backup, encodeManifest } from "../../../storage/archive/manifest.ts";
+import type { ObjectStore } from "../../../storage/archive/object_store.ts";
+import { putPast } from "../../../storage/archive/past.ts";
+import { type Piece, pieceName } from "../../../storage/archive/piece.ts";
 import type { Disk } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 

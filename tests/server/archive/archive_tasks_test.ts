@@ -4,10 +4,10 @@ import {
   runArchiveTask,
   type TaskTools,
 } from "../../../server/archive/archive_tasks.ts";
-import { openScratch } from "../../../sharding/mod.ts";
+import { openScratch } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { pieceName, putPast, SealedStore, versionName } from "../../../storage/mod.ts";
-import { folder, HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { folder, HandArchive, write } from "../backup/hand_archive.ts";
 import { ringOf } from "../../storage/key_fixture.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { ManualClock } from "../manual_clock.ts";

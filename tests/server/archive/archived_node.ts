@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ArchiveAdmin, ArchiveState, ArchiveStatus } from "../../../sharding/mod.ts";
+import type { ArchiveAdmin, ArchiveState, ArchiveStatus } from "../../../server/node/mod.ts";
 import { noArchives } from "../harness.ts";
 import { december, past, smallArchive } from "./archive_fixture.ts";
 

@@ -2,7 +2,7 @@ import { deepEqual, equal, match } from "node:assert/strict";
 import { chainPermissions } from "../../../server/archive/credential_chain.ts";
 import { fewOf } from "../../share.ts";
 import { withFolder } from "../cli/serve_process.ts";
-import { printed } from "../config/printed_command.ts";
+import { printed } from "../cli/printed_command.ts";
 
 type Variables = Record<string, string>;
 

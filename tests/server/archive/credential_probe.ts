@@ -4,7 +4,7 @@
  * @module
  */
 import { openStore } from "../../../server/archive/open_store.ts";
-import { ArchiveError } from "../../../sharding/mod.ts";
+import { ArchiveError } from "../../../server/node/mod.ts";
 
 const [url, home] = Deno.args;
 if (Deno.permissions.querySync({ name: "env", variable: "HOME" }).state === "granted") {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
 import { resolve } from "node:path";
 import { openStore } from "../../../server/archive/open_store.ts";
-import { ArchiveError } from "../../../sharding/mod.ts";
+import { ArchiveError } from "../../../server/node/mod.ts";
 
 const secrets: Record<string, string> = {
   AWS_ACCESS_KEY_ID: "key-id",

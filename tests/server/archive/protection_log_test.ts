@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { ProtectionLog } from "../../../server/archive/protection_log.ts";
-import type { ArchiveStatus } from "../../../sharding/mod.ts";
+import type { ArchiveStatus } from "../../../server/node/mod.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { archiveState, archiveStatus } from "./archived_node.ts";
 

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { FolderStore } from "../../../storage/backup/folder_store.ts";
+import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
-import { PairArchive } from "../../sharding/backup/pair_archive.ts";
+import { PairArchive } from "../backup/pair_archive.ts";
 
 /** Writes an archive into a folder. Returns what stood in the cluster at its end, as `key=text`. */
 export async function writeArchive(folder: string): Promise<PairArchive> {

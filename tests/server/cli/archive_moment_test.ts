@@ -5,7 +5,7 @@ import { versionstampText } from "../../../server/wire/times.ts";
 import { FolderStore, pieceName, putPoint } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import { manifestOf } from "../archive/archive_fixture.ts";
-import { folder, HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { folder, HandArchive, write } from "../backup/hand_archive.ts";
 
 const start = (Date.now() - 3_600_000) * 1_000;
 const target = "file:///backup";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { DenoDisk } from "../../../storage/env/mod.ts";
 import { pieceName } from "../../../storage/mod.ts";
-import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { HandArchive, write } from "../backup/hand_archive.ts";
 import { smallArchive } from "../archive/archive_fixture.ts";
 import { cli, withStub } from "./harness.ts";
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { indexCheckObject } from "../../../server/routes/indexes.ts";
-import type { DeclaredIndex } from "../../../sharding/mod.ts";
+import type { DeclaredIndex } from "../../../server/node/mod.ts";
 import { cli, withNode, withStub } from "./harness.ts";
 import { spawnServe, withFolder } from "./serve_process.ts";
 

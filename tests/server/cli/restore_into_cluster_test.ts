@@ -3,7 +3,7 @@ import { restoreIntoCluster } from "../../../server/cli/restore_into_cluster.ts"
 import { timeText } from "../../../server/wire/times.ts";
 import { versionMax } from "../../../storage/mod.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
-import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { HandArchive, write } from "../backup/hand_archive.ts";
 import { writeArchive } from "./archive_folder.ts";
 import { fakeIo, withNode } from "./harness.ts";
 

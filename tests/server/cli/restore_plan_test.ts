@@ -1,6 +1,6 @@
 import { deepEqual, match } from "node:assert/strict";
 import { DenoDisk } from "../../../storage/env/mod.ts";
-import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { HandArchive, write } from "../backup/hand_archive.ts";
 import { cli } from "./harness.ts";
 
 const start = (Date.now() - 7_200_000) * 1_000;

@@ -2,7 +2,7 @@ import { deepEqual, equal, match } from "node:assert/strict";
 import { parseVersionstamp, timeText } from "../../../server/wire/times.ts";
 import { DenoDisk } from "../../../storage/env/mod.ts";
 import { keySizeBytesMax } from "../../../storage/mod.ts";
-import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { HandArchive, write } from "../backup/hand_archive.ts";
 import { type RunVerb, withNode, withStub } from "./harness.ts";
 
 const start = (Date.now() - 3_600_000) * 1_000;

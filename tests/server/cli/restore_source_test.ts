@@ -3,7 +3,7 @@ import { findRestoreSource } from "../../../server/cli/restore_source.ts";
 import { createServer, readConfig, type Server } from "../../../server/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { cli, smallNode } from "./harness.ts";
-import { ArchivedCluster, target } from "../../sharding/backup/archive_fixture.ts";
+import { ArchivedCluster, target } from "../backup/archive_fixture.ts";
 
 Deno.test("findRestoreSource() includes a pending log, and asks if it conflicts with the timeline", async () => {
   await using cluster = await ArchivedCluster.open(["a"]);

@@ -1,9 +1,9 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { localTimeText } from "../../../server/cli/moment_argument.ts";
 import { createServer, readConfig } from "../../../server/mod.ts";
-import { declaredAt } from "../../../sharding/shard/catalog_journal.ts";
+import { declaredAt } from "../../../sharding/shard/model/catalog_journal.ts";
 import { DenoDisk, silentLogger } from "../../../storage/env/mod.ts";
-import { HandArchive, write } from "../../sharding/backup/hand_archive.ts";
+import { HandArchive, write } from "../backup/hand_archive.ts";
 import { cli, type CliOutcome, smallNode, withNode } from "./harness.ts";
 
 /** Two hours ago, to the second. */

@@ -1,8 +1,8 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { type AppConfig, appConfig } from "../../../server/context.ts";
+import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import { DataNodes } from "../../../server/forwarding/data_nodes.ts";
-import { type PeerChannel, ShardError } from "../../../sharding/mod.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import { type PeerChannel, ShardError } from "../../../server/node/mod.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { memberView, MemoryCluster } from "../memory_cluster.ts";
 

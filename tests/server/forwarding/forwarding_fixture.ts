@@ -5,10 +5,10 @@
  * @module
  */
 import type { Hono } from "hono";
-import { type AppConfig, appConfig } from "../../../server/context.ts";
+import { type AppConfig, appConfig } from "../../../server/http/context.ts";
 import { PassedRequests } from "../../../server/forwarding/passed_requests.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";
-import type { ArchiveAdmin, PeerChannel } from "../../../sharding/mod.ts";
+import type { ArchiveAdmin, PeerChannel } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";

@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { NodeQuestion } from "../../../server/forwarding/node_question.ts";
-import type { AppContext } from "../../../server/context.ts";
+import type { AppContext } from "../../../server/http/context.ts";
 
 /** Returns the part of a context whose other nodes answer as `answers` says. */
 function contextWith(answers: readonly (string | undefined)[]) {

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
-import { appConfig } from "../../../server/context.ts";
-import type { PeerChannel } from "../../../sharding/mod.ts";
+import { appConfig } from "../../../server/http/context.ts";
+import type { PeerChannel } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { channelOver, MemoryHub } from "../../consensus/memory_transport.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";

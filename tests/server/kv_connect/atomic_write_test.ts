@@ -1,8 +1,8 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { serialize } from "node:v8";
-import { type RequestIdentity, ShardError, type ShardErrorCode } from "../../../sharding/mod.ts";
-import { parseItemName } from "../../../server/routes/queue_item.ts";
+import { type RequestIdentity, ShardError, type ShardErrorCode } from "../../../server/node/mod.ts";
+import { parseItemName } from "../../../server/wire/queue_item.ts";
 import { harness, idleNode } from "../harness.ts";
 import { accessToken, call, entriesOf, message, textKey, withKv } from "./kv_client.ts";
 

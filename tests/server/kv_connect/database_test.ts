@@ -1,6 +1,6 @@
 import { deepEqual, equal, notEqual, throws } from "node:assert/strict";
 import { isKvKey, KvDatabase, storedValue } from "../../../server/kv_connect/database.ts";
-import { ValueEncoding } from "../../../server/kv_connect/messages.ts";
+import { ValueEncoding } from "../../../server/wire/kv_messages.ts";
 
 Deno.test("KvDatabase has keys and an id of its own for each name", () => {
   const [plain, shop] = ["/v2/watch", "/db/shop/v2/watch"].map((path) => new KvDatabase(path));

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { setImmediate } from "node:timers";
 import { connect } from "../../../client/mod.ts";
-import { ShardError } from "../../../sharding/mod.ts";
+import { ShardError } from "../../../server/node/mod.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import { grant } from "../access/made_tokens.ts";
 import { type Harness, harness, put } from "../harness.ts";

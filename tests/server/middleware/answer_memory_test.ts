@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
-import { appConfig } from "../../../server/context.ts";
+import { appConfig } from "../../../server/http/context.ts";
 import { AnswerMemory, answerSizeBytesSmall } from "../../../server/middleware/answer_memory.ts";
 import { Shares } from "../../../server/middleware/shares.ts";
 import { Timeouts } from "../../../server/middleware/timeouts.ts";

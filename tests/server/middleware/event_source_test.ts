@@ -1,5 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import { problemBody, type ProblemCode } from "../../../server/errors.ts";
+import { problemBody, type ProblemCode } from "../../../server/wire/errors.ts";
 import { keepEventSources } from "../../../server/middleware/event_source.ts";
 import { createServer, readConfig } from "../../../server/mod.ts";
 

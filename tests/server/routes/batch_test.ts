@@ -4,7 +4,7 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import { ShardError } from "../../../sharding/mod.ts";
+import { ShardError } from "../../../server/node/mod.ts";
 import { packMessage, unpackMessage } from "../../../server/wire/message_pack.ts";
 import { harness, problem, put } from "../harness.ts";
 

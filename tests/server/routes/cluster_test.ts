@@ -4,8 +4,8 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { ShardError } from "../../../sharding/mod.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import { ShardError } from "../../../server/node/mod.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { harness, problem, put } from "../harness.ts";
 import { memberView } from "../memory_cluster.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import { ShardError } from "../../../sharding/mod.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import { ShardError } from "../../../server/node/mod.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { harness, idleNode, problem } from "../harness.ts";
 
 Deno.test("a healthy single node is live, ready, leader and replica", async () => {

@@ -6,7 +6,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { keyVersionJson, keyVersionObject } from "../../../server/routes/history.ts";
 import { packMessage, unpackMessage } from "../../../server/wire/message_pack.ts";
-import type { KeyVersion } from "../../../sharding/mod.ts";
+import type { KeyVersion } from "../../../server/node/mod.ts";
 import { type Harness, harness, problem, put } from "../harness.ts";
 
 interface Shown {

@@ -1,8 +1,8 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { appConfig } from "../../../server/context.ts";
-import { packBody } from "../../../sharding/shard/group_calls.ts";
-import { IndexBuilder } from "../../../sharding/shard/index/builder.ts";
-import { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import { appConfig } from "../../../server/http/context.ts";
+import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
+import { IndexBuilder } from "../../../sharding/shard/maintenance/builder.ts";
+import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { withRoomForTwoKeys } from "../../sharding/indexed_shard.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";
 import { createIndexes, loneNode, putAll } from "../../sharding/shard/query/indexed_cluster.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { NodeView } from "../../../server/context.ts";
+import type { NodeView } from "../../../server/http/context.ts";
 import { InvariantError } from "../../../storage/env/mod.ts";
 import { harness, idleNode, problem } from "../harness.ts";
 

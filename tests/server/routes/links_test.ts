@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { type LinkAdmin, LinkError } from "../../../sharding/mod.ts";
-import type { AppConfig } from "../../../server/context.ts";
+import { type LinkAdmin, LinkError } from "../../../server/node/mod.ts";
+import type { AppConfig } from "../../../server/http/context.ts";
 import { harness, idleNode, noLinks, problem, put } from "../harness.ts";
 import { listOf, west } from "../link_view.ts";
 

@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import type { ArchiveFigures, NodeFigures } from "../../../server/routes/overview_figures.ts";
 import { type ClusterFacts, findProblems } from "../../../server/routes/overview_problems.ts";
-import type { ShardView } from "../../../sharding/mod.ts";
+import type { ShardView } from "../../../server/node/mod.ts";
 
 const shard: ShardView = {
   id: 1,

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { inEachLayout, keysAt, loneCluster, putAll } from "../../sharding/partitioned_cluster.ts";
 import { clientOf, fetchOf } from "../cluster_client.ts";
 

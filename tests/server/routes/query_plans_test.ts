@@ -5,14 +5,14 @@
  */
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { PeerCallError } from "../../../consensus/mod.ts";
-import type { AppConfig } from "../../../server/context.ts";
+import type { AppConfig } from "../../../server/http/context.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
-import { parseCondition, prefixRange, type QueryOptions } from "../../../sharding/mod.ts";
+import { parseCondition, prefixRange, type QueryOptions } from "../../../server/node/mod.ts";
 import { PlacedShard } from "../../../sharding/router/placed_shard.ts";
-import { decodeCommand } from "../../../sharding/shard/command.ts";
-import { Leader } from "../../../sharding/shard/leader.ts";
+import { decodeCommand } from "../../../sharding/shard/commands/command.ts";
+import { Leader } from "../../../sharding/shard/replica/leader.ts";
 import { ByteWriter } from "../../../storage/env/mod.ts";
-import type { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { commit, keysIn, placedCluster, settle } from "../../sharding/router/placed_cluster.ts";
 import { createIndexes, loneNode, putAll } from "../../sharding/shard/query/indexed_cluster.ts";
 import { clientOf, fetchOf } from "../cluster_client.ts";

@@ -7,9 +7,9 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { versionstampText } from "../../../server/wire/times.ts";
-import { bytesOfText, type Database, type Mutation } from "../../../sharding/mod.ts";
+import { bytesOfText, type Database, type Mutation } from "../../../server/node/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { ArchivedCluster } from "../../sharding/backup/archive_fixture.ts";
+import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { transaction } from "../../sharding/entry_building.ts";
 import { commit, placedCluster } from "../../sharding/router/placed_cluster.ts";
 import { built } from "../../sharding/shard/query/indexed_cluster.ts";

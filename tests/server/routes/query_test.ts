@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import type { AppConfig } from "../../../server/context.ts";
+import type { AppConfig } from "../../../server/http/context.ts";
 import { unpackMessage } from "../../../server/wire/message_pack.ts";
 import { PeerCallError } from "../../../consensus/mod.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";

@@ -10,7 +10,7 @@ import { clientOf, withLostShard } from "../cluster_client.ts";
 import { application } from "../application.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { ManualClock } from "../manual_clock.ts";
-import { itemName, newSerial, withTerms } from "../../../server/routes/queue_item.ts";
+import { itemName, newSerial, withTerms } from "../../../server/wire/queue_item.ts";
 import { add, end, settled, take } from "../queue_client.ts";
 
 Deno.test("an item that nobody ends goes to another worker, and no more to the first", async () => {

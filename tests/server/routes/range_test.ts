@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { appConfig } from "../../../server/context.ts";
+import { appConfig } from "../../../server/http/context.ts";
 import { unpackMessage } from "../../../server/wire/message_pack.ts";
 import { versionstampText } from "../../../server/wire/times.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";

@@ -6,7 +6,7 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { readTerm, retentionObject } from "../../../server/routes/retention.ts";
 import { unpackMessage } from "../../../server/wire/message_pack.ts";
-import type { RetentionView } from "../../../sharding/mod.ts";
+import type { RetentionView } from "../../../server/node/mod.ts";
 import { type Harness, harness, problem, put } from "../harness.ts";
 
 const path = "/v1/admin/retention";

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { harness, problem, put } from "../harness.ts";
 
 function withShards(shardCount: number) {

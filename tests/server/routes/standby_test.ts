@@ -4,8 +4,8 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import type { NodeView } from "../../../server/context.ts";
-import type { StandbyView } from "../../../sharding/mod.ts";
+import type { NodeView } from "../../../server/http/context.ts";
+import type { StandbyView } from "../../../server/node/mod.ts";
 import { versionMax } from "../../../storage/mod.ts";
 import { harness, idleNode, problem } from "../harness.ts";
 

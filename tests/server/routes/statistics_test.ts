@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { appConfig } from "../../../server/context.ts";
+import { appConfig } from "../../../server/http/context.ts";
 import { unplacedCluster } from "../../sharding/router/placed_cluster.ts";
 import { jsonEntry } from "../../sharding/shard/query/lanes.ts";
 import { clientOf } from "../cluster_client.ts";

@@ -3,7 +3,7 @@
  */
 import { deepEqual, equal, match, notEqual, ok } from "node:assert/strict";
 import { hash } from "node:crypto";
-import { ShardError } from "../../../sharding/mod.ts";
+import { ShardError } from "../../../server/node/mod.ts";
 import { grant } from "../access/made_tokens.ts";
 import { harness, problem } from "../harness.ts";
 

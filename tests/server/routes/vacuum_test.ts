@@ -10,7 +10,7 @@ import {
   type RetentionView,
   ShardError,
   type VacuumRequest,
-} from "../../../sharding/mod.ts";
+} from "../../../server/node/mod.ts";
 import { emptyReport, type Harness, harness, idleNode, problem, put } from "../harness.ts";
 import { ManualClock } from "../manual_clock.ts";
 import { MemoryDatabase } from "../memory_database.ts";

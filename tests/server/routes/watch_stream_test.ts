@@ -6,7 +6,7 @@
 import { deepEqual, equal, match, notEqual } from "node:assert/strict";
 import { restMsMin, turnCountMax } from "../../../server/middleware/stream_pacer.ts";
 import { eventBytes, progressText, resetText } from "../../../server/routes/watch_stream.ts";
-import type { WatchEvent } from "../../../sharding/mod.ts";
+import type { WatchEvent } from "../../../server/node/mod.ts";
 import { servingCount } from "../application.ts";
 import { Listener, pace, watching } from "../event_listener.ts";
 import { harness, put } from "../harness.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal, match } from "node:assert/strict";
-import { ShardError } from "../../../sharding/mod.ts";
+import { ShardError } from "../../../server/node/mod.ts";
 import { harness, problem, put } from "../harness.ts";
 import { Listener, watching } from "../event_listener.ts";
 

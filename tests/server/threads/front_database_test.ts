@@ -1,9 +1,9 @@
 import { deepStrictEqual, equal, ok, rejects } from "node:assert/strict";
-import { RequestError } from "../../../server/errors.ts";
-import type { Command, Database, QueryOptions } from "../../../sharding/mod.ts";
-import { commandOfOperation, footprint, ShardError } from "../../../sharding/mod.ts";
+import { RequestError } from "../../../server/wire/errors.ts";
+import type { Command, Database, QueryOptions } from "../../../server/node/mod.ts";
+import { commandOfOperation, footprint, ShardError } from "../../../server/node/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
-import { text } from "../../sharding/node/resharded_cluster.ts";
+import { text } from "../../sharding/resharding/resharded_cluster.ts";
 import { keysIn, moveTo, placedCluster } from "../../sharding/router/placed_cluster.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";

@@ -176,7 +176,7 @@ for (const count of [1, 3]) {
 Deno.test(
   "the tests of the process and its listener pass with fronts",
   withShare(isLongRun ? 2 : 0, async (share) => {
-    const paths = ["tests/server/main_test.ts", "tests/server/api_listener_test.ts"];
+    const paths = ["tests/server/main_test.ts", "tests/server/http/api_listener_test.ts"];
     for (const count of share.of([1, 3])) await passWithFronts(count, paths);
   }),
 );

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { FrontWatches, type QueueOptions } from "../../../server/threads/front_watches.ts";
-import { Port, portEnds } from "../../../server/threads/port.ts";
-import { Ring } from "../../../server/threads/ring.ts";
+import { Port, portEnds } from "../../../server/wire/port.ts";
+import { Ring } from "../../../server/wire/ring.ts";
 import { serveWatches } from "../../../server/threads/served_watches.ts";
 import {
   prefixRange,
@@ -11,7 +11,7 @@ import {
   type WatchOptions,
   watchOptionsDefault,
   type WatchRequest,
-} from "../../../sharding/mod.ts";
+} from "../../../server/node/mod.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { isInRange } from "../../sharding/shard/watch/in_range.ts";
 import { eventText, settle, WatchFixture } from "../../sharding/watch_fixture.ts";

@@ -6,12 +6,12 @@
 import type { Hono } from "hono";
 import type { Handler } from "../../../server/middleware/page_access.ts";
 import type { RequestServer } from "../../../server/middleware/serve.ts";
-import type { Commons } from "../../../server/threads/commons.ts";
+import type { Commons } from "../../../server/http/commons.ts";
 import { Front } from "../../../server/threads/front.ts";
 import { FrontHost } from "../../../server/threads/front_host.ts";
-import { Port, portEnds } from "../../../server/threads/port.ts";
+import { Port, portEnds } from "../../../server/wire/port.ts";
 import { serveDatabase } from "../../../server/threads/served_database.ts";
-import type { Database } from "../../../sharding/mod.ts";
+import type { Database } from "../../../server/node/mod.ts";
 import type { Clock } from "../../../storage/env/mod.ts";
 
 const openFronts: MemoryFronts[] = [];

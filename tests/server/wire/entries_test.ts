@@ -2,7 +2,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import { valueForm } from "../../../sharding/mod.ts";
+import { valueForm } from "../../../server/node/mod.ts";
 import {
   contentJson,
   contentObject,

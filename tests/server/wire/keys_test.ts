@@ -2,7 +2,7 @@
  * @module
  */
 import { deepEqual, equal, throws } from "node:assert/strict";
-import { bytesOfText } from "../../../sharding/mod.ts";
+import { bytesOfText } from "../../../server/node/mod.ts";
 import {
   checkKey,
   keyDetails,

@@ -1,7 +1,7 @@
 import { equal } from "node:assert/strict";
 import { entryJson, type EntryShape } from "../../../server/wire/entries.ts";
 import { pageJson } from "../../../server/wire/page_json.ts";
-import type { StoredEntry } from "../../../sharding/mod.ts";
+import type { StoredEntry } from "../../../server/node/mod.ts";
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import * as fc from "../../fast_check.ts";
 

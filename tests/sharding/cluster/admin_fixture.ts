@@ -18,7 +18,7 @@ import type { AdminOutcome, Member } from "../../../sharding/cluster/member.ts";
 import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";
 import type { MetaCommand } from "../../../sharding/cluster/meta_state.ts";
 import type { AdminGroup, ClusterParts } from "../../../sharding/cluster/parts.ts";
-import { GroupCalls, packBody, unpackBody } from "../../../sharding/shard/group_calls.ts";
+import { GroupCalls, packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter, silentLogger } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { checkFolderKeys, openFolderKeys } from "../../../sharding/cluster/folder_keys.ts";
 import { writeText } from "../../../sharding/cluster/identity.ts";
-import { checkDataFolder } from "../../../sharding/mod.ts";
+import { checkDataFolder } from "../../../server/node/mod.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { filesOf } from "../../compat/write_folder.ts";
 import { forgedRing, ringOf } from "../../storage/key_fixture.ts";

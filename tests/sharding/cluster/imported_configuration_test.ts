@@ -5,7 +5,7 @@ import {
   nothingImported,
   withImport,
 } from "../../../sharding/cluster/imported_configuration.ts";
-import { configurationOf, digestsOf, tokenOf } from "../backup/configuration_fixture.ts";
+import { configurationOf, digestsOf, tokenOf } from "../../server/backup/configuration_fixture.ts";
 
 const empty = {
   settings: nothingImported.settings,

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { recoverQuorum } from "../../../sharding/cluster/recover_quorum.ts";
 import { tidyThread } from "../../../sharding/cluster/thread_folders.ts";
-import type { AdminCommand } from "../../../sharding/mod.ts";
+import type { AdminCommand } from "../../../server/node/mod.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { isLongRun } from "../../share.ts";
 import { crashed, damages, processKill } from "../../sim/disk_damage.ts";
@@ -9,9 +9,17 @@ import { DiskImage } from "../../sim/disk_image.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
-import { type ArchivedCluster, target, TestStore } from "../backup/archive_fixture.ts";
-import { done, ended, follows, has, PairArchive, standbyOf, url } from "../backup/pair_archive.ts";
-import { all, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
+import { type ArchivedCluster, target, TestStore } from "../../server/backup/archive_fixture.ts";
+import {
+  done,
+  ended,
+  follows,
+  has,
+  PairArchive,
+  standbyOf,
+  url,
+} from "../../server/backup/pair_archive.ts";
+import { all, servingAt, setAll, textsAt } from "../resharding/resharded_cluster.ts";
 import { eventsThrough, settle, settled, watchAt } from "../router/placed_cluster.ts";
 import { SimMember } from "./sim_members.ts";
 import { copiesIn, kill, oneDisk, spread, start, threadedCluster } from "./threaded_cluster.ts";

@@ -9,7 +9,7 @@ import {
 } from "../../../sharding/cluster/meta_state.ts";
 import { memberRoles } from "../../../sharding/cluster/member.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
-import { membersTo, nodesIn, placedCluster } from "./placement_fixture.ts";
+import { membersTo, nodesIn, placedCluster } from "../placement/placement_fixture.ts";
 import * as fc from "../../fast_check.ts";
 
 const made: MetaState = applyMeta(emptyMetaState, {

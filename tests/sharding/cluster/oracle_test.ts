@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { Oracle } from "../../../sharding/cluster/oracle.ts";
-import { givenWindowMicros } from "../../../sharding/shard/given_versions.ts";
-import { CallFixture, type CallingNode } from "../shard/call_fixture.ts";
+import { givenWindowMicros } from "../../../sharding/shard/replica/given_versions.ts";
+import { CallFixture, type CallingNode } from "../shard/rpc/call_fixture.ts";
 
 /** The windows that the meta group has committed, and the oracles of three nodes over it. */
 class Members {

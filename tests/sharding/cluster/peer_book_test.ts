@@ -3,7 +3,7 @@ import { ConsensusError } from "../../../consensus/mod.ts";
 import type { Member } from "../../../sharding/cluster/member.ts";
 import { type MembersAnswer, removedError } from "../../../sharding/cluster/members_question.ts";
 import { goneFrom, MovedMembers, PeerBook } from "../../../sharding/cluster/peer_book.ts";
-import { packBody, unpackBody } from "../../../sharding/shard/group_calls.ts";
+import { packBody, unpackBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { FakeCluster } from "./admin_fixture.ts";
 import { introduction, member, nonceOf } from "./member_fixture.ts";
 import { foundersOf, openMembers, SimMember, simWorld } from "./sim_members.ts";

@@ -11,7 +11,7 @@ import {
 import { plainLayout } from "../../../sharding/cluster/shard_layout.ts";
 import { firstShards, type ShardsState, stepOf } from "../../../sharding/cluster/shards_state.ts";
 import { member } from "./member_fixture.ts";
-import { membersTo } from "./placement_fixture.ts";
+import { membersTo } from "../placement/placement_fixture.ts";
 import * as fc from "../../fast_check.ts";
 
 type Move = Extract<PlacementChange, { step: "move" }>;

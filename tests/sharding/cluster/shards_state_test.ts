@@ -13,7 +13,7 @@ import {
   stepOf,
   withShardsChange,
 } from "../../../sharding/cluster/shards_state.ts";
-import { hashOfKey } from "../../../sharding/shard/shard_map.ts";
+import { hashOfKey } from "../../../sharding/shard/model/shard_map.ts";
 import * as fc from "../../fast_check.ts";
 
 const founders = { voters: [1], votersOutgoing: [], learners: [], witnesses: [] };

@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
+import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
 import type { Founder } from "../../../sharding/cluster/founding.ts";
 import { readIdentity } from "../../../sharding/cluster/identity.ts";
 import type { AdminCommand, AdminOutcome, MemberRole } from "../../../sharding/cluster/member.ts";
-import { Node, type NodeClusterConfig, type NodeConfig } from "../../../sharding/node/node.ts";
+import { Node, type NodeClusterConfig, type NodeConfig } from "../../../server/node/node.ts";
 import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
 import { MemoryHub } from "../../consensus/memory_transport.ts";

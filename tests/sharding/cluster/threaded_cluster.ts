@@ -6,8 +6,8 @@
 import type { DiskImage } from "../../sim/disk_image.ts";
 import { SimDisk } from "../../sim/sim_disk.ts";
 import { dataDirectory } from "../../sim/single_node.ts";
-import { ArchivedCluster } from "../backup/archive_fixture.ts";
-import { servingAt, setAll } from "../node/resharded_cluster.ts";
+import { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
+import { servingAt, setAll } from "../resharding/resharded_cluster.ts";
 import { settled } from "../router/placed_cluster.ts";
 import { foundersOf, SimMember } from "./sim_members.ts";
 

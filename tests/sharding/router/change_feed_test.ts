@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { ChangeFeed } from "../../../sharding/router/change_feed.ts";
-import { ChangeKind } from "../../../sharding/shard/change_record.ts";
-import type { AppliedChange } from "../../../sharding/shard/commit.ts";
+import { ChangeKind } from "../../../sharding/shard/model/change_record.ts";
+import type { AppliedChange } from "../../../sharding/shard/commands/commit.ts";
 import type { HubEntry } from "../../../sharding/shard/watch/hub.ts";
 import { FlowingClock } from "../../sim/flowing_clock.ts";
 import { eventsThrough, keysIn, unplacedCluster } from "./placed_cluster.ts";

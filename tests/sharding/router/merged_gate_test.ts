@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { MergedGate } from "../../../sharding/router/merged_gate.ts";
-import { prefixRange } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { noHorizons } from "../../../storage/mod.ts";
 import { ManualClock } from "../../server/manual_clock.ts";
 

@@ -1,10 +1,10 @@
 import { deepEqual, rejects } from "node:assert/strict";
-import { ShardError } from "../../../sharding/errors.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { MergedLeader } from "../../../sharding/router/merged_leader.ts";
-import { footprint } from "../../../sharding/shard/command.ts";
-import type { Command, CommandResult } from "../../../sharding/shard/database.ts";
-import { prefixRange } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import { footprint } from "../../../sharding/shard/commands/command.ts";
+import type { Command, CommandResult } from "../../../sharding/shard/api/database.ts";
+import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { putText, transaction } from "../entry_building.ts";
 
 const map = new ShardMap(3, { kind: "tag" });

@@ -1,7 +1,7 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { MergedReplica } from "../../../sharding/router/merged_replica.ts";
-import { prefixRange } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
 import { putText } from "../entry_building.ts";
 import { drop } from "../partitioned_cluster.ts";

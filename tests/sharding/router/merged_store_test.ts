@@ -1,8 +1,8 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import { MergedStore } from "../../../sharding/router/merged_store.ts";
-import { treeKeyOf, treeRange, userKeyOf } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
-import type { StoreCursor } from "../../../sharding/shard/replica_store.ts";
+import { treeKeyOf, treeRange, userKeyOf } from "../../../sharding/shard/model/key_codec.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
+import type { StoreCursor } from "../../../sharding/shard/model/replica_store.ts";
 import { EntryKind } from "../../../storage/mod.ts";
 import { ModelStore } from "../model_store.ts";
 import * as fc from "../../fast_check.ts";

@@ -4,12 +4,12 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import type { AdminCommand, Command } from "../../../sharding/mod.ts";
+import type { AdminCommand, Command } from "../../../server/node/mod.ts";
 import type { MemberRole } from "../../../sharding/cluster/member.ts";
-import type { Watch, WatchEvent, WatchRequest } from "../../../sharding/shard/database.ts";
-import { ArchivedCluster, type ArchivedOptions } from "../backup/archive_fixture.ts";
+import type { Watch, WatchEvent, WatchRequest } from "../../../sharding/shard/api/database.ts";
+import { ArchivedCluster, type ArchivedOptions } from "../../server/backup/archive_fixture.ts";
 import { SimMember } from "../cluster/sim_members.ts";
-import { keys, run, servingAt } from "../node/resharded_cluster.ts";
+import { keys, run, servingAt } from "../resharding/resharded_cluster.ts";
 
 /** Opens `a`, `b` and `c`, which all hold two shards. Without a store they have no archive. */
 export async function unplacedCluster(options: ArchivedOptions = {}): Promise<ArchivedCluster> {

@@ -3,8 +3,8 @@ import { PlacedHolds } from "../../../sharding/router/placed_holds.ts";
 import { noHorizons } from "../../../storage/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
-import type { ArchivedCluster } from "../backup/archive_fixture.ts";
-import { all, keys, setAll, textsAt } from "../node/resharded_cluster.ts";
+import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
+import { all, keys, setAll, textsAt } from "../resharding/resharded_cluster.ts";
 import { moveTo, place, restart, textOf, unplacedCluster } from "./placed_cluster.ts";
 
 const holder = { kind: "export", owner: "test" } as const;

@@ -4,12 +4,12 @@ import type {
   QueryOptions,
   QueryResult,
   ScanOptions,
-} from "../../../sharding/shard/database.ts";
+} from "../../../sharding/shard/api/database.ts";
 import { LocalDatabase } from "../../../sharding/shard/database_local.ts";
-import { prefixRange } from "../../../sharding/shard/key_codec.ts";
-import { parseCondition } from "../../../sharding/shard/query/language.ts";
+import { prefixRange } from "../../../sharding/shard/model/key_codec.ts";
+import { parseCondition } from "../../../sharding/shard/documents/language.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import type { ArchivedCluster } from "../backup/archive_fixture.ts";
+import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { putText, transaction } from "../entry_building.ts";
 import {
   all,
@@ -20,7 +20,7 @@ import {
   setAll,
   text,
   textsAt,
-} from "../node/resharded_cluster.ts";
+} from "../resharding/resharded_cluster.ts";
 import { createIndexes, putAll } from "../shard/query/indexed_cluster.ts";
 import {
   commit,

@@ -2,7 +2,15 @@ import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import type { ShardReport } from "../../../sharding/router/neighbours.ts";
 import { PlacedShard, type PlacedShardConfig } from "../../../sharding/router/placed_shard.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
-import { all, keys, run, servingAt, setAll, text, textsAt } from "../node/resharded_cluster.ts";
+import {
+  all,
+  keys,
+  run,
+  servingAt,
+  setAll,
+  text,
+  textsAt,
+} from "../resharding/resharded_cluster.ts";
 import {
   commit,
   holdersOf,

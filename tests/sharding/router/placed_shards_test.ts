@@ -1,9 +1,9 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import { catalogSince } from "../../../sharding/shard/declarations.ts";
-import { linksSince } from "../../../sharding/shard/link/settings.ts";
-import { setLinks } from "../backup/linked_history.ts";
-import { packBody } from "../../../sharding/shard/group_calls.ts";
-import { all, keys, servingAt, setAll, textsAt } from "../node/resharded_cluster.ts";
+import { catalogSince } from "../../../sharding/shard/model/declarations.ts";
+import { linksSince } from "../../../sharding/shard/conflicts/settings.ts";
+import { setLinks } from "../../server/backup/linked_history.ts";
+import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
+import { all, keys, servingAt, setAll, textsAt } from "../resharding/resharded_cluster.ts";
 import { drop } from "../partitioned_cluster.ts";
 import {
   commit,

@@ -1,7 +1,7 @@
 import { deepEqual, ok } from "node:assert/strict";
-import type { ArchivedCluster } from "../backup/archive_fixture.ts";
+import type { ArchivedCluster } from "../../server/backup/archive_fixture.ts";
 import { createIndex } from "../entry_building.ts";
-import { reshard } from "../node/resharded_cluster.ts";
+import { reshard } from "../resharding/resharded_cluster.ts";
 import { jsonEntry } from "../shard/query/lanes.ts";
 import { commit, place, unplacedCluster } from "./placed_cluster.ts";
 

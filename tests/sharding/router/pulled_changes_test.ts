@@ -1,12 +1,12 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { ShardError } from "../../../sharding/errors.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { PulledChanges } from "../../../sharding/router/pulled_changes.ts";
-import type { Watch, WatchEvent } from "../../../sharding/shard/database.ts";
+import type { Watch, WatchEvent } from "../../../sharding/shard/api/database.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
 import { putText } from "../entry_building.ts";
-import { keys, setAll, text } from "../node/resharded_cluster.ts";
+import { keys, setAll, text } from "../resharding/resharded_cluster.ts";
 import {
   commit,
   eventsThrough,

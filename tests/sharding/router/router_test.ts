@@ -5,9 +5,9 @@ import type {
   Mutation,
   Watch,
   WatchEvent,
-} from "../../../sharding/shard/database.ts";
-import { stampedKey } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
+} from "../../../sharding/shard/api/database.ts";
+import { stampedKey } from "../../../sharding/shard/model/key_codec.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { TestCluster } from "../test_cluster.ts";
 import { TestNode } from "../test_node.ts";

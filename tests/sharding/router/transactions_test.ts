@@ -1,19 +1,23 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { Transactions } from "../../../sharding/router/transactions.ts";
-import { decodeCommand, encodeCommand, type StepCommand } from "../../../sharding/shard/command.ts";
+import {
+  decodeCommand,
+  encodeCommand,
+  type StepCommand,
+} from "../../../sharding/shard/commands/command.ts";
 import { rangeDeletionPart } from "../../../sharding/shard/commands/part.ts";
 import type { Reshard } from "../../../sharding/shard/commands/reshard.ts";
-import type { AppliedResult } from "../../../sharding/shard/command_result.ts";
-import type { Offer } from "../../../sharding/shard/leader.ts";
-import { stampedKey, treeKeyOf } from "../../../sharding/shard/key_codec.ts";
-import { ShardMap } from "../../../sharding/shard/shard_map.ts";
-import { decodeValue } from "../../../sharding/shard/value.ts";
+import type { AppliedResult } from "../../../sharding/shard/model/command_result.ts";
+import type { Offer } from "../../../sharding/shard/replica/leader.ts";
+import { stampedKey, treeKeyOf } from "../../../sharding/shard/model/key_codec.ts";
+import { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
+import { decodeValue } from "../../../sharding/shard/model/value.ts";
 import { ByteWriter, SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
 import { DrivenReplica, SetClock } from "../driven_replica.ts";
 import { buildEntry, identity, transaction } from "../entry_building.ts";
-import { text } from "../node/resharded_cluster.ts";
-import { CallFixture } from "../shard/call_fixture.ts";
+import { text } from "../resharding/resharded_cluster.ts";
+import { CallFixture } from "../shard/rpc/call_fixture.ts";
 import { commit, eventsThrough, unplacedCluster, watchAt } from "./placed_cluster.ts";
 
 const map = new ShardMap(2, { kind: "whole" });

@@ -4,9 +4,9 @@ import type {
   BatchOperationResult,
   Command,
   WriteOptions,
-} from "../../../sharding/shard/database.ts";
+} from "../../../sharding/shard/api/database.ts";
 import { runBatch } from "../../../sharding/shard/database_batch.ts";
-import { ShardError } from "../../../sharding/errors.ts";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { keysIn, placedCluster } from "../router/placed_cluster.ts";

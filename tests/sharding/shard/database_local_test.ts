@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
-import type { Command } from "../../../sharding/mod.ts";
+import type { Command } from "../../../server/node/mod.ts";
 import { putLiving } from "../applied_store.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { hourMicros, TestNode, tinyOptions } from "../test_node.ts";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import type { Command, HistoryOptions, KeyHistory } from "../../../sharding/shard/database.ts";
+import type { Command, HistoryOptions, KeyHistory } from "../../../sharding/shard/api/database.ts";
 import { readHistory } from "../../../sharding/shard/history.ts";
-import { WriterTexts } from "../../../sharding/shard/value.ts";
+import { WriterTexts } from "../../../sharding/shard/model/value.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { EntryKind } from "../../../storage/mod.ts";
 import { AppliedStore, putLiving } from "../applied_store.ts";

@@ -19,8 +19,8 @@ import {
   parseCondition,
   parseOrder,
   prefixRange,
-} from "../../../sharding/mod.ts";
-import { type Declaration, findIndex } from "../../../sharding/shard/declarations.ts";
+} from "../../../server/node/mod.ts";
+import { type Declaration, findIndex } from "../../../sharding/shard/model/declarations.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { Catalog } from "../../../storage/mod.ts";
 import { transaction } from "../../sharding/entry_building.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { CommandResult, Freshness, RequestIdentity } from "../../../sharding/mod.ts";
-import { ShardError } from "../../../sharding/mod.ts";
+import type { CommandResult, Freshness, RequestIdentity } from "../../../server/node/mod.ts";
+import { ShardError } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { RegisterEvent } from "../../cluster/chaos_clients.ts";
 import type { Scheduler } from "../scheduler.ts";

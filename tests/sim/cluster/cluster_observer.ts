@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { ShardProgress } from "../../../sharding/node/statistics.ts";
+import type { ShardProgress } from "../../../server/node/statistics.ts";
 import type { Scheduler } from "../scheduler.ts";
 import { wallStartMicros } from "../sim_clock.ts";
 import type { ClusterNotes } from "./cluster_clients.ts";

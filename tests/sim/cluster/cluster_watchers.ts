@@ -5,9 +5,9 @@
  *
  * @module
  */
-import type { Watch } from "../../../sharding/mod.ts";
-import { prefixRange, ShardError } from "../../../sharding/mod.ts";
-import type { WatchRequest } from "../../../sharding/shard/database.ts";
+import type { Watch } from "../../../server/node/mod.ts";
+import { prefixRange, ShardError } from "../../../server/node/mod.ts";
+import type { WatchRequest } from "../../../sharding/shard/api/database.ts";
 import type { WatchedStretch } from "../shards/watch_order.ts";
 import { type ClusterStage, memberOf } from "./cluster_clients.ts";
 import type { SimMember } from "./sim_member.ts";

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { NodeOptions } from "../../../sharding/node/options.ts";
+import type { NodeOptions } from "../../../server/node/options.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import { tinyTree } from "../single_node.ts";
 

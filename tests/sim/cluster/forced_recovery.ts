@@ -18,11 +18,15 @@ import {
   prefixRange,
   recoverQuorum,
   ShardError,
-} from "../../../sharding/mod.ts";
-import { openFolderShards } from "../../../sharding/node/index_check.ts";
-import { type Declaration, findIndex, isBeingBuilt } from "../../../sharding/shard/declarations.ts";
-import { linksOf, unnamedLinks } from "../../../sharding/shard/link/settings.ts";
-import type { Replica } from "../../../sharding/shard/replica.ts";
+} from "../../../server/node/mod.ts";
+import { openFolderShards } from "../../../server/node/index_check.ts";
+import {
+  type Declaration,
+  findIndex,
+  isBeingBuilt,
+} from "../../../sharding/shard/model/declarations.ts";
+import { linksOf, unnamedLinks } from "../../../sharding/shard/conflicts/settings.ts";
+import type { Replica } from "../../../sharding/shard/replica/replica.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { createIndex, transaction } from "../../sharding/entry_building.ts";
 import { user } from "../../sharding/unique_users.ts";

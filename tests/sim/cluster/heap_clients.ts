@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { prefixRange } from "../../../sharding/mod.ts";
+import { prefixRange } from "../../../server/node/mod.ts";
 import {
   ask,
   type ClusterStage,

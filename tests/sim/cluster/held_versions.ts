@@ -6,8 +6,8 @@
  * @module
  */
 import { deepEqual } from "node:assert/strict";
-import { ShardError, type SnapshotHold } from "../../../sharding/mod.ts";
-import type { ReadOptions } from "../../../sharding/shard/database.ts";
+import { ShardError, type SnapshotHold } from "../../../server/node/mod.ts";
+import type { ReadOptions } from "../../../sharding/shard/api/database.ts";
 import {
   ask,
   type ClusterStage,

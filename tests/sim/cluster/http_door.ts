@@ -7,12 +7,13 @@
  * @module
  */
 import { buildApp } from "../../../server/app.ts";
-import { type AccessToken, appConfig, type ReadPolicy } from "../../../server/context.ts";
-import type { Node } from "../../../sharding/mod.ts";
+import { appConfig, type ReadPolicy } from "../../../server/http/context.ts";
+import type { Node } from "../../../server/node/mod.ts";
 import type { Clock, Logger, Random } from "../../../storage/env/mod.ts";
 import { openScratch } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
 import type { Scheduler } from "../scheduler.ts";
+import type { AccessToken } from "../../../server/config/credentials.ts";
 
 /** Dependencies of an application. */
 export interface DoorParts {

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { Check, CommandResult, StoredValue } from "../../../sharding/mod.ts";
-import { prefixRange } from "../../../sharding/mod.ts";
+import type { Check, CommandResult, StoredValue } from "../../../server/node/mod.ts";
+import { prefixRange } from "../../../server/node/mod.ts";
 import type { AppendEvent, Lists } from "../shards/list_append.ts";
 import {
   ask,

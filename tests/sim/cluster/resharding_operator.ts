@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { AdminCommand, ClusterAdmin } from "../../../sharding/mod.ts";
-import type { ShardMap } from "../../../sharding/shard/shard_map.ts";
+import type { AdminCommand, ClusterAdmin } from "../../../server/node/mod.ts";
+import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { ClusterStage } from "./cluster_clients.ts";
 import type { SimMember } from "./sim_member.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { prefixRange } from "../../../sharding/mod.ts";
+import { prefixRange } from "../../../server/node/mod.ts";
 import {
   firstRing,
   type RingChange,

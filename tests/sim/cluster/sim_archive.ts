@@ -5,12 +5,12 @@
  * @module
  */
 import { crc32 } from "node:zlib";
-import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
-import { expireArchive } from "../../../storage/backup/expire.ts";
-import { Gatherer } from "../../../storage/backup/gatherer.ts";
-import { ArchiveError } from "../../../storage/backup/object_store.ts";
-import { openScratch } from "../../../storage/backup/scratch.ts";
-import { FolderStore } from "../../../storage/backup/folder_store.ts";
+import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
+import { expireArchive } from "../../../storage/archive/expire.ts";
+import { Gatherer } from "../../../storage/archive/gatherer.ts";
+import { ArchiveError } from "../../../storage/archive/object_store.ts";
+import { openScratch } from "../../../storage/archive/scratch.ts";
+import { FolderStore } from "../../../storage/archive/folder_store.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import { FaultyStore } from "../../faulty_store.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";

@@ -5,9 +5,8 @@
  */
 import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/message_codec.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
-import type { AccessToken } from "../../../server/context.ts";
-import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
-import { type LinksConfig, type MemberRole, Node } from "../../../sharding/mod.ts";
+import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
+import { type LinksConfig, type MemberRole, Node } from "../../../server/node/mod.ts";
 import type { Logger, Random } from "../../../storage/env/mod.ts";
 import { InlineCompactionExecutor } from "../../../storage/compaction/executor.ts";
 import { crashed, type Damage, processKill } from "../disk_damage.ts";
@@ -20,6 +19,7 @@ import { type CommonOptions, drawOptions } from "./drawn_options.ts";
 import { MemberClock } from "./member_clock.ts";
 import { type HttpDoor, openDoor } from "./http_door.ts";
 import type { SimNetwork, SimTransport } from "./sim_network.ts";
+import type { AccessToken } from "../../../server/config/credentials.ts";
 
 /** State that all members share. */
 export interface MemberWorld {

@@ -15,7 +15,7 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { ConsensusError } from "../../../consensus/mod.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import type { MemberRole } from "../../../sharding/mod.ts";
+import type { MemberRole } from "../../../server/node/mod.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/mod.ts";
 import type { FaultTable } from "../nemesis.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { Mutation } from "../../../sharding/mod.ts";
+import type { Mutation } from "../../../server/node/mod.ts";
 import { isLongRun, numbersTo, withShare } from "../../share.ts";
 import { valueOf } from "./clients.ts";
 import { readSite } from "./judge.ts";

@@ -15,7 +15,7 @@
  *
  * @module
  */
-import type { Command, Mutation, StoredValue } from "../../../sharding/mod.ts";
+import type { Command, Mutation, StoredValue } from "../../../server/node/mod.ts";
 import type { Written } from "./oracle.ts";
 import { homedPrefix, mergedPrefix, oneOf, prefixes, unlinkedPrefix } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";

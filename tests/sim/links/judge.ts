@@ -5,7 +5,7 @@
  */
 import { equal, ok } from "node:assert/strict";
 import { groupDirectory } from "../../../sharding/cluster/data_folder.ts";
-import type { Conflict } from "../../../sharding/shard/link/conflicts.ts";
+import type { Conflict } from "../../../sharding/shard/conflicts/conflicts.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import {
   BlockCache,

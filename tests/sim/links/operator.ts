@@ -4,7 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { LinkView } from "../../../sharding/mod.ts";
+import type { LinkView } from "../../../server/node/mod.ts";
 import { homedPrefix, type LinkPlan, mergedPrefix, oneOf, prefixes, sourcesOf } from "./plan.ts";
 import { Failure, type Site } from "./site.ts";
 import { siteOf, type Stage } from "./stage.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { ArchiveTarget } from "../../../sharding/backup/archive_work.ts";
-import { LinkError, type Node, restoreFolder, ShardError } from "../../../sharding/mod.ts";
+import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
+import { LinkError, type Node, restoreFolder, ShardError } from "../../../server/node/mod.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
 import { FolderStore } from "../../../storage/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";

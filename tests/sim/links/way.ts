@@ -7,7 +7,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { type LinkCaller, LinkError, ShardError } from "../../../sharding/mod.ts";
+import { type LinkCaller, LinkError, ShardError } from "../../../server/node/mod.ts";
 import type { MemberClock } from "../cluster/member_clock.ts";
 import type { SimMember } from "../cluster/sim_member.ts";
 import { oneOf, unlinkedPrefix } from "./plan.ts";

@@ -1,16 +1,16 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { decodeChangeRecord } from "../../../../sharding/shard/change_record.ts";
-import { encodeCommand, type StepCommand } from "../../../../sharding/shard/command.ts";
-import type { AppliedResult } from "../../../../sharding/shard/command_result.ts";
+import { decodeChangeRecord } from "../../../../sharding/shard/model/change_record.ts";
+import { encodeCommand, type StepCommand } from "../../../../sharding/shard/commands/command.ts";
+import type { AppliedResult } from "../../../../sharding/shard/model/command_result.ts";
 import type { Attempt } from "../../../../sharding/shard/commands/across.ts";
 import {
   type CommandPart,
   cutTransaction,
   rangeDeletionPart,
 } from "../../../../sharding/shard/commands/part.ts";
-import type { Command, RequestIdentity } from "../../../../sharding/shard/database.ts";
-import { treeKeyOf } from "../../../../sharding/shard/key_codec.ts";
-import { decodeValue } from "../../../../sharding/shard/value.ts";
+import type { Command, RequestIdentity } from "../../../../sharding/shard/api/database.ts";
+import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
+import { decodeValue } from "../../../../sharding/shard/model/value.ts";
 import { ByteReader, ByteWriter, finishSteps } from "../../../../storage/env/mod.ts";
 import { changeSpace, lockSpace, versionMax } from "../../../../storage/mod.ts";
 import { DrivenReplica, SetClock } from "../../driven_replica.ts";

@@ -6,10 +6,10 @@ import {
   emptyPart,
   partFootprint,
 } from "../../../../sharding/shard/commands/part.ts";
-import { probe } from "../../../../sharding/shard/footprint.ts";
-import { claimsIn } from "../../../../sharding/shard/index/claims.ts";
-import { entryShareOf } from "../../../../sharding/shard/index/load.ts";
-import { catalogOf } from "../../../../sharding/shard/catalog_journal.ts";
+import { probe } from "../../../../sharding/shard/commands/footprint.ts";
+import { claimsIn } from "../../../../sharding/shard/indexes/claims.ts";
+import { entryShareOf } from "../../../../sharding/shard/commands/load.ts";
+import { catalogOf } from "../../../../sharding/shard/model/catalog_journal.ts";
 import { ByteReader } from "../../../../storage/env/mod.ts";
 import { claimSpace, emptyCatalog, joinedChanges } from "../../../../storage/mod.ts";
 import { numbersTo } from "../../../share.ts";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
-import { Applier } from "../../../../sharding/shard/apply.ts";
-import { refusalOf } from "../../../../sharding/shard/command.ts";
-import { declaredCountMax, dropCountMax } from "../../../../sharding/shard/declarations.ts";
+import { Applier } from "../../../../sharding/shard/commands/apply.ts";
+import { refusalOf } from "../../../../sharding/shard/commands/command.ts";
+import { declaredCountMax, dropCountMax } from "../../../../sharding/shard/model/declarations.ts";
 import { emptyCatalog, noHorizons } from "../../../../storage/mod.ts";
 import { buildEntry, createIndex, putJson, transaction } from "../../entry_building.ts";
 import { IndexedShard } from "../../indexed_shard.ts";

@@ -1,8 +1,12 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { ImportCommand } from "../../../../sharding/shard/command.ts";
-import { expiryTreeKey } from "../../../../sharding/shard/expiry_index.ts";
-import { type Following, nothingFollowed } from "../../../../sharding/shard/following.ts";
-import { encodeTombstone, encodeValue, TombstoneCause } from "../../../../sharding/shard/value.ts";
+import type { ImportCommand } from "../../../../sharding/shard/commands/command.ts";
+import { expiryTreeKey } from "../../../../sharding/shard/model/expiry_index.ts";
+import { type Following, nothingFollowed } from "../../../../sharding/shard/commands/following.ts";
+import {
+  encodeTombstone,
+  encodeValue,
+  TombstoneCause,
+} from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { EntryKind } from "../../../../storage/mod.ts";
 import { AppliedStore } from "../../applied_store.ts";

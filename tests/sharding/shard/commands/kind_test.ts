@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { refusalOf } from "../../../../sharding/shard/command.ts";
+import { refusalOf } from "../../../../sharding/shard/commands/command.ts";
 import { durationMicrosMax, isMet } from "../../../../sharding/shard/commands/kind.ts";
-import type { Command } from "../../../../sharding/shard/database.ts";
+import type { Command } from "../../../../sharding/shard/api/database.ts";
 import { putLiving } from "../../applied_store.ts";
 import { putText, transaction } from "../../entry_building.ts";
 

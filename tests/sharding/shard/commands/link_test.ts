@@ -1,17 +1,17 @@
 import { deepStrictEqual as same, equal } from "node:assert/strict";
 import type { Link } from "../../../../sharding/shard/commands/link.ts";
-import type { Command } from "../../../../sharding/shard/database.ts";
-import { isBeingBuilt } from "../../../../sharding/shard/declarations.ts";
-import { entryShareOf } from "../../../../sharding/shard/index/load.ts";
-import { readRecord } from "../../../../sharding/shard/link/record.ts";
-import type { ConflictPolicy } from "../../../../sharding/shard/link/settings.ts";
-import type { Write } from "../../../../sharding/shard/link/write.ts";
+import type { Command } from "../../../../sharding/shard/api/database.ts";
+import { isBeingBuilt } from "../../../../sharding/shard/model/declarations.ts";
+import { entryShareOf } from "../../../../sharding/shard/commands/load.ts";
+import { readRecord } from "../../../../sharding/shard/conflicts/record.ts";
+import type { ConflictPolicy } from "../../../../sharding/shard/conflicts/settings.ts";
+import type { Write } from "../../../../sharding/shard/conflicts/write.ts";
 import { emptyCatalog } from "../../../../storage/mod.ts";
 import { AppliedStore } from "../../applied_store.ts";
 import { buildEntry, createIndex, putJson, transaction } from "../../entry_building.ts";
 import { IndexedShard } from "../../indexed_shard.ts";
 import { TestNode } from "../../test_node.ts";
-import { setLinks, settingsOf, textOf, writeOf } from "../link/fixture.ts";
+import { setLinks, settingsOf, textOf, writeOf } from "../conflicts/fixture.ts";
 
 const keys = ["k1", "k2", "k3", "k4", "k5", "k6"];
 const eachKey = <Item>(item: Item) => keys.map(() => item);

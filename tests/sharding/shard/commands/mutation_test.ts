@@ -5,7 +5,7 @@ import {
   type Mutation,
   type MutationOutcome,
 } from "../../../../sharding/shard/commands/mutation.ts";
-import { decodeValue, encodeValue, valueWriter } from "../../../../sharding/shard/value.ts";
+import { decodeValue, encodeValue, valueWriter } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 
 function envelope(text: string, contentType = "application/json", ttlMicros?: number): Uint8Array {

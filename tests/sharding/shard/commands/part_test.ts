@@ -1,13 +1,19 @@
 import { deepEqual, throws } from "node:assert/strict";
-import { encodeCommand } from "../../../../sharding/shard/command.ts";
-import { asClientResult, type CommandResult } from "../../../../sharding/shard/command_result.ts";
+import { encodeCommand } from "../../../../sharding/shard/commands/command.ts";
+import {
+  asClientResult,
+  type CommandResult,
+} from "../../../../sharding/shard/model/command_result.ts";
 import {
   cutTransaction,
   decodePart,
   joinAnswers,
 } from "../../../../sharding/shard/commands/part.ts";
-import type { Command } from "../../../../sharding/shard/database.ts";
-import { entryHeaderSizeBytes, writeEntryHeader } from "../../../../sharding/shard/entry_header.ts";
+import type { Command } from "../../../../sharding/shard/api/database.ts";
+import {
+  entryHeaderSizeBytes,
+  writeEntryHeader,
+} from "../../../../sharding/shard/commands/entry_header.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { AppliedStore } from "../../applied_store.ts";
 import { command } from "../../arbitraries.ts";

@@ -1,11 +1,11 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { Command, StepCommand } from "../../../../sharding/shard/command.ts";
+import type { Command, StepCommand } from "../../../../sharding/shard/commands/command.ts";
 import type { Reshard } from "../../../../sharding/shard/commands/reshard.ts";
 import { rangeDeletionPart } from "../../../../sharding/shard/commands/part.ts";
-import { GivenVersions } from "../../../../sharding/shard/given_versions.ts";
-import { decodeMachineState } from "../../../../sharding/shard/machine_state.ts";
-import { Replica } from "../../../../sharding/shard/replica.ts";
-import { encodeCommand } from "../../../../sharding/shard/command.ts";
+import { GivenVersions } from "../../../../sharding/shard/replica/given_versions.ts";
+import { decodeMachineState } from "../../../../sharding/shard/replica/machine_state.ts";
+import { Replica } from "../../../../sharding/shard/replica/replica.ts";
+import { encodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { EntryKind, noHorizons } from "../../../../storage/mod.ts";
 import { oracleOver, SetClock } from "../../driven_replica.ts";

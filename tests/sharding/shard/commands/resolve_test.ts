@@ -1,9 +1,9 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { CommandResult } from "../../../../sharding/mod.ts";
-import { footprint, freesRoom } from "../../../../sharding/shard/command.ts";
+import type { CommandResult } from "../../../../server/node/mod.ts";
+import { footprint, freesRoom } from "../../../../sharding/shard/commands/command.ts";
 import type { Resolve } from "../../../../sharding/shard/commands/resolve.ts";
-import { readRecord } from "../../../../sharding/shard/link/record.ts";
-import { deleteBy } from "../../../../sharding/shard/link/rule.ts";
+import { readRecord } from "../../../../sharding/shard/conflicts/record.ts";
+import { deleteBy } from "../../../../sharding/shard/conflicts/rule.ts";
 import { withNode } from "../../../server/real_node.ts";
 import { AppliedStore } from "../../applied_store.ts";
 import { ConflictingCluster, eastSettings, lateRank } from "../../conflicting_cluster.ts";

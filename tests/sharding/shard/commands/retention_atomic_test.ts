@@ -1,9 +1,9 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { reconciliationSince } from "../../../../sharding/shard/declarations.ts";
-import { packBody } from "../../../../sharding/shard/group_calls.ts";
+import { reconciliationSince } from "../../../../sharding/shard/model/declarations.ts";
+import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { fewOf } from "../../../share.ts";
-import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
-import { run } from "../../node/resharded_cluster.ts";
+import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
+import { run } from "../../resharding/resharded_cluster.ts";
 import { placedCluster } from "../../router/placed_cluster.ts";
 
 const command = {

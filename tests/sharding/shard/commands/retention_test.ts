@@ -1,12 +1,12 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { refusalOf } from "../../../../sharding/shard/command.ts";
+import { refusalOf } from "../../../../sharding/shard/commands/command.ts";
 import { durationMicrosMax } from "../../../../sharding/shard/commands/kind.ts";
 import { versionCountMax } from "../../../../sharding/shard/commands/retention.ts";
-import type { Command } from "../../../../sharding/shard/database.ts";
+import type { Command } from "../../../../sharding/shard/api/database.ts";
 import {
   ruleCountMax,
   rulePrefixSizeBytesMax,
-} from "../../../../sharding/shard/retention_rules.ts";
+} from "../../../../sharding/shard/model/retention_rules.ts";
 import { AppliedStore } from "../../applied_store.ts";
 
 Deno.test("A retention begins at the horizon there was, and tells whether one was taken back", () => {

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { Command, CommandResult, Condition } from "../../../../sharding/shard/database.ts";
-import { valueWriter } from "../../../../sharding/shard/value.ts";
+import type { Command, CommandResult, Condition } from "../../../../sharding/shard/api/database.ts";
+import { valueWriter } from "../../../../sharding/shard/model/value.ts";
 import { AppliedStore, putLiving } from "../../applied_store.ts";
 import { buildEntry, putText } from "../../entry_building.ts";
 

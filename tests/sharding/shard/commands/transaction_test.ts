@@ -3,7 +3,7 @@ import {
   effectsSizeBytesMax,
   evaluateReads,
 } from "../../../../sharding/shard/commands/transaction.ts";
-import type { Command, CommandResult, Mutation } from "../../../../sharding/shard/database.ts";
+import type { Command, CommandResult, Mutation } from "../../../../sharding/shard/api/database.ts";
 import { AppliedStore, putLiving } from "../../applied_store.ts";
 import { buildEntry, identity, putText, transaction } from "../../entry_building.ts";
 import { ModelStore } from "../../model_store.ts";

@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
+import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { helpfulIndex } from "../../../../sharding/shard/query/advice.ts";
 import { emptyCatalog } from "../../../../storage/mod.ts";
 import { askedOf, indexOf } from "./indexed_tree.ts";

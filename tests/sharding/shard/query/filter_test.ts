@@ -1,6 +1,6 @@
 import { equal } from "node:assert/strict";
 import { Filter } from "../../../../sharding/shard/query/filter.ts";
-import { parseCondition } from "../../../../sharding/shard/query/language.ts";
+import { parseCondition } from "../../../../sharding/shard/documents/language.ts";
 
 Deno.test("Filter.mayTakeJson() rejects by the bytes only what cannot match", () => {
   const cases = [

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Mutation } from "../../../../sharding/mod.ts";
-import { ArchivedCluster, type ArchivedOptions } from "../../backup/archive_fixture.ts";
+import type { Mutation } from "../../../../server/node/mod.ts";
+import { ArchivedCluster, type ArchivedOptions } from "../../../server/backup/archive_fixture.ts";
 import { transaction } from "../../entry_building.ts";
 import { commit } from "../../router/placed_cluster.ts";
 import { jsonEntry } from "./lanes.ts";

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { entriesOf } from "../../../../sharding/shard/index/entries.ts";
-import { prefixRange, type TreeRange } from "../../../../sharding/shard/key_codec.ts";
+import { entriesOf } from "../../../../sharding/shard/indexes/entries.ts";
+import { prefixRange, type TreeRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { keySpansOf } from "../../../../sharding/shard/query/key_spans.ts";
-import { parseCondition, parseOrder } from "../../../../sharding/shard/query/language.ts";
+import { parseCondition, parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import type { PathQuery } from "../../../../sharding/shard/query/path.ts";
-import type { StoreRange } from "../../../../sharding/shard/replica_store.ts";
+import type { StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
 import { Memtable } from "../../../../storage/lsm/memtable.ts";
 import { type DeclaredIndex, EntryKind } from "../../../../storage/mod.ts";
 import { VisibleCursor } from "../../../../storage/mvcc/visible_cursor.ts";

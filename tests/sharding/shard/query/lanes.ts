@@ -3,13 +3,13 @@
  *
  * @module
  */
-import type { StoredEntry } from "../../../../sharding/mod.ts";
-import { treeKeyOf } from "../../../../sharding/shard/key_codec.ts";
+import type { StoredEntry } from "../../../../server/node/mod.ts";
+import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
 import type { Lane } from "../../../../sharding/shard/query/run.ts";
 import { walkStep } from "../../../../sharding/shard/query/step.ts";
-import type { WalkOptions } from "../../../../sharding/shard/range_walk.ts";
-import type { ReadStore, StoreRange } from "../../../../sharding/shard/replica_store.ts";
-import { encodeHead } from "../../../../sharding/shard/value.ts";
+import type { WalkOptions } from "../../../../sharding/shard/model/range_walk.ts";
+import type { ReadStore, StoreRange } from "../../../../sharding/shard/model/replica_store.ts";
+import { encodeHead } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
 

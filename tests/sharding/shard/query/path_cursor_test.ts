@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { decodeFieldValue, partsOf } from "../../../../sharding/shard/index/entries.ts";
+import { decodeFieldValue, partsOf } from "../../../../sharding/shard/indexes/entries.ts";
 import { Filter } from "../../../../sharding/shard/query/filter.ts";
 import { indexPath } from "../../../../sharding/shard/query/path.ts";
 import { PathCursor } from "../../../../sharding/shard/query/path_cursor.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { type KeyRange, prefixRange } from "../../../../sharding/shard/key_codec.ts";
+import { type KeyRange, prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { planOf, type PlanRequest } from "../../../../sharding/shard/query/planner.ts";
 import { emptyCatalog } from "../../../../storage/mod.ts";
 import { askedOf, IndexedTree, indexOf } from "./indexed_tree.ts";

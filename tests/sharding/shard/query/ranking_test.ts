@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { parseOrder } from "../../../../sharding/shard/query/language.ts";
+import { parseOrder } from "../../../../sharding/shard/documents/language.ts";
 import { Ranking } from "../../../../sharding/shard/query/ranking.ts";
 import { jsonEntry } from "./lanes.ts";
 

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { parseCondition } from "../../../../sharding/shard/query/language.ts";
+import { parseCondition } from "../../../../sharding/shard/documents/language.ts";
 import { type Lane, restOf, runQuery, StepQueue } from "../../../../sharding/shard/query/run.ts";
 import type { StepResult } from "../../../../sharding/shard/query/step.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";

@@ -1,5 +1,5 @@
 import { equal } from "node:assert/strict";
-import { parseSelection } from "../../../../sharding/shard/query/language.ts";
+import { parseSelection } from "../../../../sharding/shard/documents/language.ts";
 import { selector } from "../../../../sharding/shard/query/selection.ts";
 import { finishSteps } from "../../../../storage/env/mod.ts";
 

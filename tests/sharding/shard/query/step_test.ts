@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { parseCondition, prefixRange } from "../../../../sharding/mod.ts";
+import { parseCondition, prefixRange } from "../../../../server/node/mod.ts";
 import { type QueryStep, walkStep } from "../../../../sharding/shard/query/step.ts";
 import { createIndex, putJson } from "../../entry_building.ts";
 import { IndexedShard } from "../../indexed_shard.ts";

@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { valuesOf } from "../../../../sharding/shard/query/fields.ts";
+import { valuesOf } from "../../../../sharding/shard/documents/fields.ts";
 import { Reservoir } from "../../../../sharding/shard/statistics/reservoir.ts";
 import type { Cursor } from "../../../../storage/mod.ts";
 import { envelopeOf } from "./sampled_tree.ts";

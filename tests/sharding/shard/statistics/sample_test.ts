@@ -1,5 +1,5 @@
 import { deepEqual, equal } from "node:assert/strict";
-import { type KeyRange, prefixRange } from "../../../../sharding/shard/key_codec.ts";
+import { type KeyRange, prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { type Sample, Samples } from "../../../../sharding/shard/statistics/sample.ts";
 
 function sampleOf(keys: string[], weight: number): Sample {

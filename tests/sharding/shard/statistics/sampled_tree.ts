@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { entriesOf, entryValue } from "../../../../sharding/shard/index/entries.ts";
+import { entriesOf, entryValue } from "../../../../sharding/shard/indexes/entries.ts";
 import { Samples } from "../../../../sharding/shard/statistics/sample.ts";
-import { emptyTenure } from "../../../../sharding/shard/tenure.ts";
-import { encodeHead, expiryFlag } from "../../../../sharding/shard/value.ts";
+import { emptyTenure } from "../../../../sharding/shard/commands/tenure.ts";
+import { encodeHead, expiryFlag } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter, type Clock, latin1Decode } from "../../../../storage/env/mod.ts";
 import {
   type Catalog,

@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { KeyRange } from "../../../../sharding/shard/database.ts";
-import { ShardError } from "../../../../sharding/errors.ts";
-import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
+import type { KeyRange } from "../../../../sharding/shard/api/database.ts";
+import { ShardError } from "../../../../sharding/shard/model/errors.ts";
+import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { CatchUp, type CatchUpPiece } from "../../../../sharding/shard/watch/catch_up.ts";
 import { DiskError } from "../../../../storage/env/mod.ts";
 import { type Draft, eventText, settle, WatchFixture } from "../../watch_fixture.ts";

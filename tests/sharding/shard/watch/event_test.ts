@@ -1,5 +1,5 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
-import { ChangeKind } from "../../../../sharding/shard/change_record.ts";
+import { ChangeKind } from "../../../../sharding/shard/model/change_record.ts";
 import { ChangeEvents } from "../../../../sharding/shard/watch/event.ts";
 import { InvariantError } from "../../../../storage/env/mod.ts";
 import { WatchFixture } from "../../watch_fixture.ts";

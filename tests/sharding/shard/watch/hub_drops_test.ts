@@ -1,9 +1,9 @@
 import { deepEqual } from "node:assert/strict";
-import type { KeyRange, Watch } from "../../../../sharding/mod.ts";
-import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
-import type { ArchivedCluster } from "../../backup/archive_fixture.ts";
+import type { KeyRange, Watch } from "../../../../server/node/mod.ts";
+import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
+import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
 import { createIndex } from "../../entry_building.ts";
-import { reshard } from "../../node/resharded_cluster.ts";
+import { reshard } from "../../resharding/resharded_cluster.ts";
 import { drop, inEachLayout, loneCluster, putAll } from "../../partitioned_cluster.ts";
 import { commit, eventsThrough, keysIn, watchAt } from "../../router/placed_cluster.ts";
 

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects, throws } from "node:assert/strict";
-import { ShardError } from "../../../../sharding/errors.ts";
-import type { Watch, WatchBatch, WatchEvent } from "../../../../sharding/shard/database.ts";
-import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
+import { ShardError } from "../../../../sharding/shard/model/errors.ts";
+import type { Watch, WatchBatch, WatchEvent } from "../../../../sharding/shard/api/database.ts";
+import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { WatchHub } from "../../../../sharding/shard/watch/hub.ts";
 import { watchOptions, watchOptionsDefault } from "../../../../sharding/shard/watch/queue.ts";
 import { DiskError, InvariantError } from "../../../../storage/env/mod.ts";

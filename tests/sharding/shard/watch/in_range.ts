@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { KeyRange } from "../../../../sharding/shard/key_codec.ts";
+import type { KeyRange } from "../../../../sharding/shard/model/key_codec.ts";
 
 /** Tells whether a key lies in a range. */
 export function isInRange(key: string, { start, end }: KeyRange): boolean {

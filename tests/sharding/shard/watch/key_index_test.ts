@@ -1,6 +1,6 @@
 import { deepEqual, equal } from "node:assert/strict";
-import type { KeyRange } from "../../../../sharding/shard/database.ts";
-import { prefixRange } from "../../../../sharding/shard/key_codec.ts";
+import type { KeyRange } from "../../../../sharding/shard/api/database.ts";
+import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { type Watchers, WatchIndex } from "../../../../sharding/shard/watch/key_index.ts";
 import { isInRange } from "./in_range.ts";
 import * as fc from "../../../fast_check.ts";

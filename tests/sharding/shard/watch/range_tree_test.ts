@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import type { KeyRange } from "../../../../sharding/shard/key_codec.ts";
+import type { KeyRange } from "../../../../sharding/shard/model/key_codec.ts";
 import { RangeTree } from "../../../../sharding/shard/watch/range_tree.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { isInRange } from "./in_range.ts";

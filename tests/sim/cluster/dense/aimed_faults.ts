@@ -5,7 +5,7 @@
  */
 import type { NodeId } from "../../../../consensus/mod.ts";
 import { metaGroupId } from "../../../../sharding/cluster/data_folder.ts";
-import { packBody } from "../../../../sharding/shard/group_calls.ts";
+import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { ByteWriter } from "../../../../storage/env/mod.ts";
 import { drawJob } from "../resharding_operator.ts";
 import type { SimMember } from "../sim_member.ts";

@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { type Check, type Database, prefixRange, ShardError } from "../../../../sharding/mod.ts";
+import { type Check, type Database, prefixRange, ShardError } from "../../../../server/node/mod.ts";
 import type { AppendEvent, Lists } from "../../shards/list_append.ts";
 import { identityOf, text } from "../cluster_clients.ts";
 import { listPrefix, textsOf } from "../list_clients.ts";

@@ -8,7 +8,7 @@ import type { NodeId } from "../../../../consensus/mod.ts";
 import { type FrameItem, itemKinds, readFrame } from "../../../../consensus/peers/frames.ts";
 import { decodeMany, encodeMany } from "../../../../consensus/peers/many.ts";
 import { decodeMessage } from "../../../../consensus/peers/message_codec.ts";
-import { decodeCommand } from "../../../../sharding/shard/command.ts";
+import { decodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { ByteReader, ByteWriter } from "../../../../storage/env/mod.ts";
 import type { Tap } from "../sim_network.ts";
 

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { recoverQuorum } from "../../../../sharding/mod.ts";
+import { recoverQuorum } from "../../../../server/node/mod.ts";
 import { silentLogger } from "../../../../storage/env/mod.ts";
 import { SimClock } from "../../sim_clock.ts";
 import { SimDisk } from "../../sim_disk.ts";

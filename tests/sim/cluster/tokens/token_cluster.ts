@@ -4,7 +4,7 @@
  * @module
  */
 import { ok } from "node:assert/strict";
-import type { MemberRole } from "../../../../sharding/mod.ts";
+import type { MemberRole } from "../../../../server/node/mod.ts";
 import { SeededRandom } from "../../../../storage/env/mod.ts";
 import { PowerLossError, Scheduler } from "../../scheduler.ts";
 import { type MemberWorld, SimMember } from "../sim_member.ts";

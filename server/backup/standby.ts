@@ -1,0 +1,583 @@
+/**
+ * A node's part in a cluster that takes its data from an archive.
+ *
+ * The node that leads the first shard is the worker (`archive_follower.ts`): there is one in a term, so nobody has to
+ * claim the place. All nodes refuse the writes of clients meanwhile, and show the data that all shards have.
+ *
+ * @module
+ */
+import type { PeerChannel } from "../../consensus/mod.ts";
+import { type Clock, type Disk, InvariantError, type Logger } from "../../storage/env/mod.ts";
+import {
+  ArchiveError,
+  type ObjectStore,
+  openScratch,
+  pasts,
+  planRoute,
+  removeFolder,
+  removeFolderSync,
+  selectPendingLogs,
+  surveyArchive,
+  unrelatedTimelines,
+  versionMax,
+  versionName,
+  withPendingLog,
+} from "../../storage/mod.ts";
+import type { AdminOutcome } from "../../sharding/cluster/member.ts";
+import type { NodeIdentity } from "../../sharding/cluster/identity.ts";
+import { importSince } from "../../sharding/cluster/imported_configuration.ts";
+import type { MetaCommand } from "../../sharding/cluster/meta_state.ts";
+import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
+import {
+  type FollowRequest,
+  isStandby,
+  type StandbyChange,
+} from "../../sharding/cluster/standby_state.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import type { VersionGiver } from "../../sharding/shard/replica/given_versions.ts";
+import { type GroupCalls, type GroupView, jsonKind } from "../../sharding/shard/rpc/group_calls.ts";
+import type { ShardMap } from "../../sharding/shard/model/shard_map.ts";
+import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
+import {
+  ArchiveFollower,
+  catchUp,
+  type FollowerProgress,
+  type FollowingShard,
+} from "./archive_follower.ts";
+import { neverArchived } from "./archived_configuration.ts";
+import { olderMember } from "./archiver.ts";
+import { endingStore, unlessAborted } from "./ending_store.ts";
+import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
+import { firstVersionAfter, newestVersion } from "./restored_folder.ts";
+import { noRootToken, StandbyMetadata } from "./standby_metadata.ts";
+import type { MetaProposer } from "../../sharding/cluster/parts.ts";
+
+/** Opens the store of an archive by its URL. `past` is set if the URL names one. @throws {ArchiveError} */
+export type OpenArchive = (
+  url: string,
+) => Promise<{ readonly store: ObjectStore; readonly past?: string }>;
+
+/** The archive that a new cluster is to follow. */
+export interface FollowedArchive {
+  readonly url: string;
+  /** Time by which the cluster stays behind on purpose. */
+  readonly delayMs: number;
+}
+
+/** Dependencies of a {@linkcode Standby}. */
+export interface StandbyConfig {
+  readonly machine: Pick<MetaMachine, "state" | "observe">;
+  readonly control: MetaProposer & {
+    refreshAccess(options: { readonly deadlineMs: number }): Promise<void>;
+  };
+  /** Those of this node, in order. */
+  readonly shards:
+    readonly (FollowingShard & { readonly group: GroupView & { readonly term: number } })[];
+  readonly map: ShardMap;
+  /** The data of all shards on this node. */
+  readonly replica: ReplicaView;
+  readonly oracle: VersionGiver | undefined;
+  readonly calls: GroupCalls;
+  readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
+  readonly identity: Pick<NodeIdentity, "nodeId" | "clusterId">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly disk: Disk;
+  /** A folder for tables on their way. */
+  readonly directory: string;
+  readonly open: OpenArchive | undefined;
+  readonly follow: FollowedArchive | undefined;
+  readonly hasRootToken?: boolean;
+  onFatal(error: unknown): void;
+}
+
+/** The operators' view of a cluster that takes its data from an archive, or has done so. */
+export interface StandbyView {
+  readonly from: string;
+  readonly past: string;
+  readonly delayMs: number;
+  /** The version at which a restore ends; undefined for a standby. */
+  readonly until: number | undefined;
+  /** The reason why the cluster is on its own; undefined while it follows. */
+  readonly end: string | undefined;
+  /** Set with `end`: the things that did not come back, each with its reason. */
+  readonly notRestored?: readonly string[];
+  /** Clients see the data as of this version, or the cluster has begun with it; 0 for none. */
+  readonly position: number;
+  /** Time since then. */
+  readonly lagMs: number;
+  /** The reason why nothing goes on, if it does not. */
+  readonly waiting: string | undefined;
+  readonly progress: Readonly<FollowerProgress>;
+}
+
+type WorkerReport = Pick<StandbyView, "waiting" | "progress">;
+
+const reportKind = jsonKind<null, WorkerReport>("standby");
+const retryMsMin = 1_000;
+const retryMsMax = 30_000;
+/** A running cluster archives at least once a minute. */
+const idleMicrosMax = 120_000_000;
+const lookMs = 100;
+const proposalMsMax = 5_000;
+/** Version of the peers' protocol from which on a worker renews times to live. */
+const renewsSince = 8;
+const notImported: readonly string[] = [
+  "quotas, cluster settings and API tokens: a member ran an older version",
+  neverArchived,
+];
+/** Attempts in a term. */
+const attemptCountMax = 2 ** 24;
+
+/** Follows an archive, or shows that the cluster does. */
+export class Standby {
+  readonly #config: StandbyConfig;
+  readonly #progress: FollowerProgress = { doneBytes: 0, totalBytes: 0 };
+  #waiting: string | undefined;
+  /** The reason why the last import has to be repeated: a disk may be full. */
+  #importFailure: string | undefined;
+  #running: Promise<void> | undefined;
+  #aborter = new AbortController();
+  #isStopped = false;
+  /** Attempts of this node to work, in all terms. */
+  #attemptCount = 0;
+  #stopObserving = () => {};
+
+  constructor(config: StandbyConfig) {
+    this.#config = config;
+  }
+
+  /** Starts, and works whenever this node leads the first shard of a cluster that follows. */
+  start(): void {
+    const { calls, shards, machine, follow, logger } = this.#config;
+    // The shards are placed, and none is here: the cluster is on its own for good.
+    if (shards.length === 0) return;
+    const [{ group }] = shards;
+    if (follow !== undefined && machine.state.standby === undefined && !this.#isToFollow) {
+      logger.log("warn", "follow_ignored", { url: follow.url, reason: "the cluster has keys" });
+    }
+    calls.handle(
+      reportKind,
+      group,
+      () =>
+        Promise.resolve({
+          waiting: this.#importFailure ?? this.#waiting,
+          progress: this.#progress,
+        }),
+    );
+    machine.observe(() => this.#look());
+    this.#stopObserving = group.observe({
+      roleChanged: () => {
+        this.#aborter.abort();
+        this.#look();
+      },
+    });
+    this.#run(this.#tidy());
+  }
+
+  /** Stops. Resolves once nothing is running. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#stopObserving();
+    this.#aborter.abort();
+    await this.#running;
+  }
+
+  /** True from the decision to follow an archive until the cluster is on its own. */
+  get isActive(): boolean {
+    return isStandby(this.#config.machine.state.standby) || this.#isToFollow;
+  }
+
+  /** The reason why the cluster takes no writes of clients; undefined if it does. */
+  get reason(): string | undefined {
+    const { machine: { state: { standby } }, follow } = this.#config;
+    if (isStandby(standby)) {
+      return standby.until === undefined
+        ? `the cluster follows ${standby.from}, until somebody runs: ankylo promote-standby`
+        : `the cluster is being restored from ${standby.from}`;
+    }
+    return this.#isToFollow
+      ? `the cluster is to follow ${follow?.url}, and has not begun yet`
+      : undefined;
+  }
+
+  /** The state as this node knows it; undefined if the cluster has never followed an archive. */
+  get here(): Omit<StandbyView, keyof WorkerReport> | undefined {
+    const { machine: { state: { standby } }, replica } = this.#config;
+    if (standby === undefined) return undefined;
+    const { from, past, delayMs, until, end } = standby;
+    const position = replica.abandoned?.after ?? replica.closedVersion;
+    const lagMs = Math.max(0, replica.versionNow - position) / 1_000;
+    const notRestored = end === undefined ? undefined : standby.notRestored ?? notImported;
+    return { from, past, delayMs, until, end, notRestored, position, lagMs };
+  }
+
+  /** Returns the state, with what the worker tells of it; undefined as above. @throws {ShardError} */
+  async view({ deadlineMs }: { readonly deadlineMs: number }): Promise<StandbyView | undefined> {
+    const { here } = this;
+    if (here === undefined) return undefined;
+    if (here.end !== undefined) return { ...here, waiting: undefined, progress: this.#progress };
+    const { shards: [{ group }], calls } = this.#config;
+    const call = { kind: reportKind, group, question: null };
+    return { ...here, ...await calls.atLeader(call, { deadlineMs, effect: "read" }) };
+  }
+
+  /**
+   * Has an empty cluster take its data from an archive.
+   *
+   * @param request.past Folder of the past; by default the newest one that has the moment.
+   * @param request.until The moment at which a restore ends; `versionMax` for the newest. Absent for a standby.
+   * @param request.pendingLog The name of a pending log, or `none`; by default the one that continues the timeline.
+   * @param request.renewsTtl Keys that were alive at `until` have as much time left from now on as they had then.
+   * @throws {ShardError} `no_leader`, `outcome_unknown`.
+   */
+  async follow(
+    request: {
+      readonly from: string;
+      readonly past?: string;
+      readonly until?: number;
+      readonly delayMs?: number;
+      readonly renewsTtl?: boolean;
+      readonly pendingLog?: string;
+      readonly withTokens?: boolean;
+    },
+    options: { readonly deadlineMs: number },
+  ): Promise<AdminOutcome> {
+    const { open, shards } = this.#config;
+    if (open === undefined) return refused("unsupported", "This node cannot open archives");
+    if (this.#config.machine.state.shards !== undefined) {
+      return refused(
+        "not_empty",
+        "Shards were split, merged or moved: only a new cluster can follow",
+      );
+    }
+    if (shards.length === 0) return refused("unsupported", "A further thread has no shard yet");
+    // It may lack the newest writes.
+    await catchUp(this.#config, options);
+    if (shards.some(({ replica: { following } }) => following === undefined)) {
+      return refused(
+        "not_empty",
+        "The cluster has keys, or had some: only a new one can take its data from an archive",
+      );
+    }
+    const { renewsTtl = false, withTokens = false } = request;
+    if (withTokens && this.#config.hasRootToken !== true) {
+      return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
+    }
+    const older = olderMember(this.#config, renewsTtl ? renewsSince : undefined);
+    if (older !== undefined) {
+      const lack = renewsTtl ? "cannot renew times to live" : "knows no archives";
+      return refused("older_version", `${older.name} runs an older version, which ${lack}`);
+    }
+    try {
+      const archive = await open(request.from);
+      const found = await this.#findSource(archive, request);
+      if ("reason" in found) return refused(found.code, found.reason);
+      const { from, delayMs = 0 } = request;
+      const outdated = olderMember(this.#config, importSince);
+      if (outdated !== undefined && (withTokens || found.pendingLog !== undefined)) {
+        const lack = withTokens ? "restore API tokens" : "read a pending log";
+        return refused(
+          "older_version",
+          `${outdated.name} runs an older version, which cannot ${lack}`,
+        );
+      }
+      let followed: FollowRequest = { from, delayMs, ...found, ...withTokens && { withTokens } };
+      if (renewsTtl && found.until !== undefined) {
+        // The versions of this cluster will lie above those of the archive, which may be ahead of the clock.
+        const newest = await newestVersion(archive.store);
+        const renewedAt = firstVersionAfter(newest, shards[0].replica.versionNow);
+        followed = { ...followed, renewMicros: renewedAt - found.until };
+      }
+      return await this.#propose({ step: "follow", request: followed }, options);
+    } catch (error) {
+      if (error instanceof ArchiveError) return refused(error.code, error.message);
+      throw error;
+    }
+  }
+
+  /**
+   * Has the cluster go on by itself, with the data that it has. Asked for twice it is done once.
+   *
+   * @throws {ShardError} `no_leader`, `outcome_unknown`.
+   */
+  promote(options: { readonly deadlineMs: number }): Promise<AdminOutcome> {
+    return this.#propose({ step: "promote" }, options);
+  }
+
+  /** Resolves with the last state once this node sees that the cluster is on its own. */
+  async ended(onProgress: (progress: FollowerProgress) => void): Promise<StandbyView> {
+    const { clock, replica } = this.#config;
+    for (;;) {
+      if (this.#isStopped) throw new ShardError("stopped", "Cannot wait: the node is closing");
+      // This node may not have applied the request yet, and the work outlasts a change of leader.
+      const view = await this.view({ deadlineMs: clock.monotonicMs() + proposalMsMax }).catch(
+        (error) => {
+          if (!(error instanceof ShardError)) throw error;
+          return undefined;
+        },
+      );
+      if (view?.end !== undefined && !replica.isFollowing) return view;
+      if (view !== undefined) onProgress(view.progress);
+      await clock.sleep(lookMs);
+    }
+  }
+
+  /** A new cluster that was started to follow, and has not begun. */
+  get #isToFollow(): boolean {
+    const { machine, follow, shards } = this.#config;
+    return follow !== undefined && machine.state.standby === undefined &&
+      machine.state.shards?.replicaCount === undefined &&
+      shards.every(({ replica: { following } }) => following !== undefined);
+  }
+
+  /** True while this node is to work. */
+  get #isWanted(): boolean {
+    const { machine, shards } = this.#config;
+    return !this.#isStopped && shards.at(0)?.group.isLeader === true &&
+      (isStandby(machine.state.standby) || this.#isToFollow);
+  }
+
+  #look(): void {
+    if (this.#running !== undefined || !this.#isWanted) return;
+    this.#aborter = new AbortController();
+    this.#run(this.#work(this.#aborter.signal));
+  }
+
+  /** Begins nothing else until some work is over. */
+  #run(work: Promise<void>): void {
+    this.#running = work.catch(this.#config.onFatal).finally(() => {
+      this.#running = undefined;
+      this.#look();
+    });
+  }
+
+  /** Removes the pieces that this node had fetched when it lost its power. Another one may go on. */
+  async #tidy(): Promise<void> {
+    const { disk, clock, directory, logger } = this.#config;
+    try {
+      await removeFolder({ disk, clock, directory });
+    } catch (error) {
+      logger.log("warn", "standby_folder_left", { directory, reason: messageOf(error) });
+    }
+  }
+
+  /** Works until this node is not wanted any more. Failures are told, and tried again. */
+  async #work(signal: AbortSignal): Promise<void> {
+    const { clock, logger } = this.#config;
+    // The caller may be inside the apply loop.
+    await clock.yield();
+    for (let retryMs = retryMsMin; this.#isWanted && !signal.aborted;) {
+      const startMs = clock.monotonicMs();
+      try {
+        await this.#attempt(signal);
+        this.#waiting = undefined;
+      } catch (error) {
+        if (error instanceof InvariantError) throw error;
+        if (signal.aborted) return;
+        this.#importFailure = undefined;
+        const reason = messageOf(error);
+        if (reason !== this.#waiting) logger.log("warn", "standby_waits", { reason });
+        this.#waiting = reason;
+        // It has worked for a while.
+        if (clock.monotonicMs() - startMs > retryMsMax) retryMs = retryMsMin;
+        await pause(retryMs, { clock, signal });
+        retryMs = Math.min(retryMs * 2, retryMsMax);
+      }
+    }
+  }
+
+  async #attempt(signal: AbortSignal): Promise<void> {
+    const { open, follow, machine, disk, directory, clock, shards: [{ group }] } = this.#config;
+    const deadlineMs = clock.monotonicMs() + retryMsMax;
+    if (this.#isToFollow && follow !== undefined) {
+      const { url: from, delayMs } = follow;
+      const outcome = await this.follow({ from, delayMs }, { deadlineMs });
+      if (!outcome.isDone) throw new ArchiveError("not_covered", outcome.reason);
+    }
+    // The previous worker may have selected a pending log.
+    await untilStopped(this.#config.control.refreshAccess({ deadlineMs }), signal);
+    signal.throwIfAborted();
+    const { standby } = machine.state;
+    if (!isStandby(standby)) return;
+    if (open === undefined) {
+      throw new ArchiveError("store_refused", "This node cannot open archives");
+    }
+    const { store } = await open(standby.from);
+    const ending = endingStore(store, signal);
+    const { past, pendingLog } = standby;
+    const metadata = new StandbyMetadata({
+      ...this.#config,
+      standby,
+      store: ending,
+      hasRootToken: this.#config.hasRootToken === true,
+      position: () => this.here?.position ?? 0,
+      commit: (command) =>
+        unlessAborted(signal, async () => {
+          const options = { deadlineMs: clock.monotonicMs() + retryMsMax };
+          await this.#commit(command, options);
+          await this.#config.control.refreshAccess(options);
+        }),
+    });
+    const polling = new AbortController();
+    const follower = new ArchiveFollower({
+      ...this.#config,
+      store: pendingLog === undefined ? ending : withPendingLog(ending, { past, name: pendingLog }),
+      selectPendingLog: (position) => metadata.selectPendingLog(position),
+      signal,
+      scratch: openScratch({ disk, directory }),
+      worker: group.term * attemptCountMax + this.#attemptCount++ % attemptCountMax,
+      progress: this.#progress,
+      standby: () => machine.state.standby,
+      clusterId: this.#config.identity.clusterId,
+      olderMember: (protocol) => olderMember(this.#config, protocol)?.name,
+      onStep: () => this.#waiting = undefined,
+      onAttempt: (failure) => this.#importFailure = failure,
+      end: async (reason, position) => {
+        polling.abort();
+        await polled;
+        const notRestored = position === undefined ? undefined : await metadata.finish(position);
+        const outcome = await this.#propose({ step: "end", reason, notRestored }, {
+          deadlineMs: clock.monotonicMs() + retryMsMax,
+        });
+        if (!outcome.isDone) throw new ArchiveError("invalid_archive", outcome.reason);
+      },
+    });
+    const polled = metadata.poll(polling.signal).catch((error) => {
+      if (!signal.aborted) this.#config.onFatal(error);
+    });
+    try {
+      await follower.run();
+    } finally {
+      polling.abort();
+      await polled;
+    }
+    removeFolderSync({ disk, directory });
+  }
+
+  /** Finds the timeline, the recovery target, and the pending log that it lies in. @throws {ArchiveError} */
+  async #findSource(
+    archive: Awaited<ReturnType<OpenArchive>>,
+    { past = archive.past, until, pendingLog: choice }: Partial<
+      Pick<FollowRequest, "past" | "until" | "pendingLog">
+    >,
+  ): Promise<
+    Pick<FollowRequest, "past" | "until" | "pendingLog"> | { code: string; reason: string }
+  > {
+    if (until === undefined) return await this.#findPast(archive, { past });
+    const { selected, ambiguous } = await selectPendingLogs(archive.store, { past, choice });
+    const store = selected.reduce(withPendingLog, archive.store);
+    const only = choice === undefined ? past : selected.at(0)?.past ?? past;
+    const found = await this.#findPast({ store }, { past: only, until });
+    if ("reason" in found) return found;
+    const { until: reached = 0 } = found;
+    if (until === versionMax && ambiguous.some(({ end }) => end > reached)) {
+      return notCovered(
+        'Pending logs of several clusters could be meant: set "pendingLog" to "none", ' +
+          "or to a name that ankylo restore --dry-run lists",
+      );
+    }
+    const log = selected.find(({ past, base }) => past === found.past && base < reached);
+    return { ...found, ...log && { pendingLog: log.name } };
+  }
+
+  /** Finds the past to follow, and the moment at which a restore ends. @throws {ArchiveError} */
+  async #findPast(
+    { store, past: named }: Awaited<ReturnType<OpenArchive>>,
+    { past = named, until }: { readonly past?: string; readonly until?: number },
+  ): Promise<Pick<FollowRequest, "past" | "until"> | { code: string; reason: string }> {
+    const names = past === undefined ? (await pasts(store)).map(({ name }) => name) : [past];
+    if (names.length === 0) return notCovered("There is no archive of a cluster yet");
+    if (until === undefined) {
+      const [name] = names;
+      if (names.length === 1) return { past: name };
+      const rivals = await rivalTimelines(store, { name, names, until: versionMax });
+      return rivals.length === 0 ? { past: name } : severalTimelines([...rivals, name]);
+    }
+    let newest = 0;
+    for (const name of names) {
+      const plan = await planRoute({ store, folder: `${name}/`, from: 0, to: until });
+      const { reached, totalBytes } = plan;
+      newest = Math.max(newest, reached);
+      if (reached !== until && (until !== versionMax || reached === 0)) continue;
+      const rivals = past === undefined ? await rivalTimelines(store, { name, names, until }) : [];
+      if (rivals.length > 0) return severalTimelines([...rivals, name]);
+      const { disk, directory } = this.#config;
+      const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
+      // The pieces and the data lie side by side for a while.
+      if (freeBytes >= 2 * totalBytes) return { past: name, until: reached };
+      const reason = `The disk has ${freeBytes} bytes free, and ${2 * totalBytes} are needed`;
+      return { code: "disk_full", reason };
+    }
+    return notCovered(
+      newest === 0
+        ? "The archive has no full backup to begin with"
+        : `The archive does not lead to that moment: the last one before it is ${
+          versionName(newest)
+        }`,
+    );
+  }
+
+  /** Proposes a change. The same change twice is one. */
+  #propose(change: StandbyChange, options: { readonly deadlineMs: number }): Promise<AdminOutcome> {
+    return this.#commit({ kind: "standby", change }, options);
+  }
+
+  #commit(
+    command: MetaCommand,
+    { deadlineMs }: { readonly deadlineMs: number },
+  ): Promise<AdminOutcome> {
+    const { calls, control, clock } = this.#config;
+    const propose = () => {
+      // A leader that was lost does not answer, and the next one does.
+      const attemptEndMs = Math.min(deadlineMs, clock.monotonicMs() + proposalMsMax);
+      return control.propose(command, { deadlineMs: attemptEndMs });
+    };
+    return calls.retry(propose, { deadlineMs, effect: "idempotent" });
+  }
+}
+
+function notCovered(reason: string): { code: string; reason: string } {
+  return { code: "not_covered", reason };
+}
+
+function severalTimelines(names: readonly string[]): { code: string; reason: string } {
+  return notCovered(
+    "Several timelines could be meant: append one to the path of the archive's URL, " +
+      `or set "past" to ${names.join(" or ")}`,
+  );
+}
+
+function refused(code: string, reason: string): AdminOutcome {
+  return { isDone: false, code, reason };
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** Returns the timelines that a restore target could mean as well as the one of a name. */
+async function rivalTimelines(
+  store: ObjectStore,
+  { name, names, until }: {
+    readonly name: string;
+    readonly names: readonly string[];
+    readonly until: number;
+  },
+): Promise<readonly string[]> {
+  const isLatest = until === versionMax;
+  const reachedIn = async (past: string) =>
+    (await planRoute({ store, folder: `${past}/`, from: 0, to: until })).reached;
+  const unrelated = isLatest ? await unrelatedTimelines(store, `${name}/`) : [];
+  const rivals = new Set(unrelated.map(({ folder }) => folder.slice(0, -1)));
+  const end = isLatest ? await concurrentFrom(store, `${name}/`) : until;
+  for (const other of names) if (other !== name && await reachedIn(other) >= end) rivals.add(other);
+  return [...rivals];
+}
+
+/** Returns the version that another timeline must reach to count as running beside this one. */
+async function concurrentFrom(store: ObjectStore, folder: string): Promise<number> {
+  const surveyed = await surveyArchive(store, { prefix: folder });
+  const reach = surveyed.find((one) => one.folder === folder)?.reach ?? [];
+  return Math.max(reach.at(0)?.from ?? 1, (reach.at(-1)?.to ?? 0) - idleMicrosMax);
+}

@@ -1,0 +1,177 @@
+/**
+ * The listener of the API, which comes back when file descriptors run out.
+ *
+ * Each connection takes a descriptor of the process. If none is left, the runtime's server cannot accept
+ * and gives up. Its connections are then dropped, which frees their descriptors, and another server
+ * listens on the same port. Clients connect again. Files and the connections between nodes stay.
+ *
+ * Connections that leave exactly none make no server fail, but files and other nodes need some. So the
+ * listener looks ten times a second if the reserve can be held, and drops its connections if not.
+ *
+ * Over TLS the runtime keeps a connection whose client never says hello, until the client closes it. So
+ * the port stays closed until enough descriptors are free, and leaves these to files and other nodes.
+ *
+ * It also drops its connections when the process is about to run out of memory (`admission/memory_guard.ts`).
+ *
+ * New certificates need another server as well. The old one accepts nothing more and finishes its
+ * requests. For some milliseconds nobody can connect.
+ *
+ * @module
+ */
+import type { DescriptorReserve, Logger } from "../../storage/env/mod.ts";
+
+/** Certificate and key, as PEM; neither for plain HTTP. */
+export interface ListenerTls {
+  readonly cert?: string;
+  readonly key?: string;
+}
+
+/** Options of an {@linkcode ApiListener}. */
+export interface ApiListenerOptions {
+  readonly hostname: string;
+  /** 0 lets the system choose. */
+  readonly port: number;
+  readonly tls: ListenerTls;
+  /** Set if other threads listen on the same port. */
+  readonly isShared?: boolean;
+  readonly reserve: Pick<DescriptorReserve, "fill" | "release">;
+  /** Folder that the reserve opens. It may not exist yet. */
+  readonly directory: string;
+  handle(request: Request, info: Deno.ServeHandlerInfo<Deno.NetAddr>): Response | Promise<Response>;
+  /** Asked ten times a second. If it returns true, all connections are dropped. */
+  isOutOfMemory?(): boolean;
+  /** Returns the log, once there is one. */
+  logger(): Logger | undefined;
+}
+
+const lookMs = 100;
+const againMs = 20;
+/** Time between two log lines. */
+const tellMsMin = 10_000;
+
+/** Listens until it is shut down. */
+export class ApiListener {
+  readonly #options: ApiListenerOptions;
+  readonly #look: ReturnType<typeof setInterval>;
+  #server: Deno.HttpServer<Deno.NetAddr>;
+  /** Aborted to drop all connections, also those of retired servers. */
+  #connections = new AbortController();
+  #isStopping = false;
+  #isRenewing = false;
+  #tls: ListenerTls;
+  /** Earlier servers that still answer requests. */
+  readonly #retired = new Set<Promise<void>>();
+  #toldMs = -Infinity;
+
+  /** @throws if it cannot listen. */
+  constructor(options: ApiListenerOptions) {
+    this.#options = options;
+    this.#tls = options.tls;
+    this.#server = this.#serve(options.port);
+    this.#look = setInterval(() => {
+      if (!options.reserve.fill(options.directory)) this.#drop();
+      else if (options.isOutOfMemory?.() === true) {
+        this.#tell("the process is near its memory limit");
+        this.#drop();
+      }
+    }, lookMs);
+  }
+
+  get address(): Deno.NetAddr {
+    return this.#server.addr;
+  }
+
+  /** Accepts no more connections. Resolves once the requests in work are answered. */
+  async shutdown(): Promise<void> {
+    this.#isStopping = true;
+    clearInterval(this.#look);
+    this.#options.reserve.release();
+    await Promise.all([this.#server.shutdown(), ...this.#retired]);
+  }
+
+  /**
+   * Uses another certificate for new connections. Resolves once it listens again.
+   *
+   * @throws if the runtime does not take the certificate. The old one is used again then.
+   */
+  async renew(tls: ListenerTls): Promise<void> {
+    const [old, before] = [this.#server, this.#tls];
+    const { port } = old.addr;
+    this.#isRenewing = true;
+    const ended: Promise<void> = old.shutdown().finally(() => this.#retired.delete(ended));
+    this.#retired.add(ended);
+    this.#tls = tls;
+    let failure: unknown;
+    while (this.#server === old && !this.#isStopping) {
+      try {
+        this.#server = this.#serve(port, this.#connections);
+      } catch (error) {
+        if (!(error instanceof Deno.errors.AddrInUse)) {
+          failure = error;
+          this.#tls = before;
+        }
+        // The port is free in a moment.
+        await new Promise((resolve) => setTimeout(resolve, 1));
+      }
+    }
+    this.#isRenewing = false;
+    if (failure !== undefined) throw failure;
+  }
+
+  #serve(port: number, connections = new AbortController()): Deno.HttpServer<Deno.NetAddr> {
+    const { hostname, handle, logger } = this.#options;
+    const server = Deno.serve({
+      hostname,
+      port,
+      reusePort: this.#options.isShared === true,
+      ...this.#tls,
+      signal: connections.signal,
+      // The command line prints the one line on stdout.
+      onListen: () => {},
+      onError: (error) => {
+        logger()?.log("error", "handler_failed", { error: String(error) });
+        return new Response(null, { status: 500 });
+      },
+    }, (request, info) => handle(request, info));
+    this.#connections = connections;
+    const again = () => {
+      if (this.#server !== server || this.#isRenewing || this.#isStopping) return;
+      this.#drop();
+      this.#tell("they had taken all file descriptors");
+      this.#replace(server);
+    };
+    server.finished.then(again, again);
+    return server;
+  }
+
+  /** Drops all connections. The server ends by that. */
+  #drop(): void {
+    this.#options.reserve.release();
+    this.#connections.abort();
+  }
+
+  /** Logs the loss, unless that was just done: a crowd that comes back is dropped again and again. */
+  #tell(reason: string): void {
+    const nowMs = performance.now();
+    if (nowMs - this.#toldMs < tellMsMin) return;
+    this.#toldMs = nowMs;
+    this.#options.logger()?.log("warn", "connections_dropped", { reason });
+  }
+
+  /** Takes the place of a server that has ended, once enough descriptors are free. */
+  #replace(lost: Deno.HttpServer<Deno.NetAddr>): void {
+    // New certificates may have replaced it already.
+    if (this.#server !== lost || this.#isStopping) return;
+    const { reserve, directory } = this.#options;
+    try {
+      if (reserve.fill(directory)) {
+        this.#server = this.#serve(lost.addr.port);
+        return;
+      }
+    } catch {
+      // The port of the old server is free in a moment.
+    }
+    reserve.release();
+    setTimeout(() => this.#replace(lost), againMs);
+  }
+}

@@ -1,0 +1,204 @@
+/**
+ * Parts and settings of the HTTP application.
+ *
+ * @module
+ */
+import type {
+  ArchiveAdmin,
+  ClusterAdmin,
+  Database,
+  LinkAdmin,
+  Node,
+  PeerChannel,
+  Scratch,
+  SnapshotHold,
+  Standby,
+  VacuumReport,
+  VacuumRequest,
+  Watch,
+  WatchRequest,
+} from "../node/mod.ts";
+import { type Clock, invariant, type Logger } from "../../storage/env/mod.ts";
+import type { TrailPlace } from "../access/audit_seals.ts";
+import type { ThreadMeter } from "../telemetry/thread_meter.ts";
+import type { Commons } from "./commons.ts";
+import type { Port } from "../wire/port.ts";
+import type { AccessToken } from "../config/credentials.ts";
+import type { KeepTerms } from "../config/archive_settings.ts";
+
+/** A further data thread, as the first one knows it. */
+export interface DataThread {
+  readonly name: string;
+  readonly number: number;
+  readonly port: Port;
+  /** The reason while it is not open. */
+  waiting: string | undefined;
+}
+
+/** Levels of the audit. Each includes those before it. */
+export const auditLevels = ["off", "admin", "writes", "all"] as const;
+
+/** Used part of a {@linkcode Node}. All results are plain data. */
+export interface NodeView {
+  /** Says what the disk has no room for; undefined while it has some. */
+  readonly shortage: string | undefined;
+  /** The node's part in a cluster that takes its data from an archive; undefined without data. */
+  readonly standby?: Pick<Standby, "view" | "follow" | "promote" | "ended" | "here">;
+  /** The archives of the cluster. */
+  readonly archives: ArchiveAdmin;
+  /** The links of the cluster to others. */
+  readonly links: LinkAdmin;
+  /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
+  agreedMicros(): number | undefined;
+  /** Returns a place for pieces of an archive that are looked at. */
+  scratch(): Scratch;
+  /** Returns numbers in nested objects, for `/metrics` and `/v1/status`. */
+  statistics(): object;
+  /** Reads every byte on disk. */
+  check(...args: Parameters<Node["check"]>): Promise<object>;
+  /** Compares indexes and keys in the shards of the node. */
+  readonly checkIndexes: Node["checkIndexes"];
+  /** Returns sizes and last uses of indexes in the shards of the node. */
+  readonly indexFigures: Node["indexFigures"];
+  /** Returns the bytes of prefixes in the shards that the node leads. */
+  readonly prefixBytes: Node["prefixBytes"];
+  /** Checks that the node has something to vacuum. @throws {ShardError} `no_shard`. */
+  checkVacuum(): void;
+  /** Drops versions that nobody can read any more. */
+  vacuum(request: VacuumRequest): Promise<object>;
+  /** Returns the key that encrypts, and bytes by their key. */
+  readonly encryption: Node["encryption"];
+  /** Writes anew what is under another key. */
+  readonly reencrypt: Node["reencrypt"];
+  /** Reports what a vacuum would drop. */
+  vacuumReport(request: VacuumRequest): Promise<VacuumReport>;
+  /** Draws samples of a prefix in the shards on this node. */
+  readonly analyze: Node["analyze"];
+  /** Returns the statistics of a prefix over all shards. */
+  readonly prefixStatistics: Node["prefixStatistics"];
+}
+
+/** Nodes that answer bounded and eventual reads: this one, or data nodes chosen by a rule. */
+export type ReadPolicy =
+  | "local"
+  | "round-robin"
+  | "least-outstanding"
+  | "least-latency"
+  | "nearest-zone";
+
+/** A {@linkcode Database} that may be in another thread. Then holds and watches begin a little later. */
+export interface AppDatabase extends Omit<Database, "hold" | "watch"> {
+  hold(...asked: Parameters<Database["hold"]>): SnapshotHold | Promise<SnapshotHold>;
+  watch(request: WatchRequest): Watch | Promise<Watch>;
+}
+
+/** Parts of the application. */
+export interface AppContext {
+  readonly database: AppDatabase;
+  readonly cluster: ClusterAdmin;
+  /** Calls to and from the other nodes. */
+  readonly peers: PeerChannel;
+  readonly node: NodeView;
+  /** The further data threads of the process; absent without any. */
+  readonly threads?: readonly DataThread[];
+  /** Measures this thread. Absent where the application has no thread of its own. */
+  readonly meter?: ThreadMeter;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly config: AppConfig;
+  /** Without it there is no audit. */
+  readonly trailPlace?: TrailPlace;
+  /** Set in all threads of a node with fronts. */
+  readonly commons?: Commons;
+  /** Set in a front: the main thread writes the lines of the audit. */
+  readonly passAudit?: (ended: object) => void;
+  /** Aborted when the server begins to stop. Streams, watches and cursors end then. */
+  readonly closing: AbortSignal;
+  /** Called when an invariant does not hold. The process must end. */
+  onFatal(error: unknown): void;
+}
+
+const mebibyte = 1_048_576;
+
+const configDefault = {
+  /** Stands in the header `Ankylo-Node`, where a client asks for it. */
+  nodeName: "node1",
+  /** Without tokens the API is open. */
+  tokens: [] as readonly AccessToken[],
+  /** Host that clients without tokens may use beside loopback; empty for none. */
+  advertisedHost: "",
+  /** Origin whose web pages may use the API; empty for none but the node's own. */
+  pageOrigin: "",
+  /** True if `/metrics` needs no token. */
+  isMetricsOpen: true,
+  /** Largest value accepted. */
+  valueSizeBytesMax: mebibyte,
+  /** Requests in work at once: far more than two cores can serve, far fewer than fill the memory. */
+  requestCountMax: 4_096,
+  /** Resident memory that the process must stay below. */
+  memoryLimitBytes: Infinity,
+  /** Request bodies in memory at once: four of the largest batches. */
+  bodySizeBytesInFlightMax: 256 * mebibyte,
+  /** Large answers in memory at once: sixteen of the largest pages. */
+  answerSizeBytesInFlightMax: 256 * mebibyte,
+  /** Values that requests in work may read at once, where there are several tenants: four of the largest batches. */
+  readSizeBytesInFlightMax: 256 * mebibyte,
+  /** Results of queries under way in memory at once. */
+  querySizeBytesInFlightMax: 256 * mebibyte,
+  /** Entries that a page, a count or the groups of a query may examine. */
+  queryEntryCountMax: 1_000_000,
+  /** NDJSON streams open at once. */
+  streamCountMax: 256,
+  /** Watches open at once. */
+  watchCountMax: 10_000,
+  /** Time that a stream or a large answer waits for a client that does not read. */
+  streamIdleMs: 60_000,
+  /** Versions held by cursors at once. */
+  cursorCountMax: 1_024,
+  /** Duration from which a request is logged as slow. */
+  slowRequestMs: 1_000,
+  /** True if every request is logged, at level debug. */
+  isAccessLogged: false,
+  /** True if every response names its node, shards, consistency level and request ID. */
+  hasDiagnosticHeaders: false,
+  auditLevel: "admin" as typeof auditLevels[number],
+  /** Size of the audit's files, beyond which the oldest go. */
+  auditSizeBytesMax: 256 * mebibyte,
+  readPolicy: "local" as ReadPolicy,
+  /** Failure domain of the node; empty for none. */
+  zone: "",
+  /** The terms of each archive, by its URL. */
+  archiveTerms: {} as Readonly<Record<string, KeepTerms>>,
+  /** The complete URL of each archive, by its URL without parameters. */
+  archiveUrls: {} as Readonly<Record<string, string | undefined>>,
+};
+
+/** Settings of the application. */
+export type AppConfig = Readonly<typeof configDefault>;
+
+/**
+ * Returns the settings, with defaults for those not given.
+ *
+ * @throws {InvariantError} if a value is out of its bounds: callers check the input of users.
+ */
+export function appConfig(given: Partial<AppConfig> = {}): AppConfig {
+  const config = { ...configDefault, ...given };
+  invariant(
+    /^[A-Za-z0-9._-]{1,255}$/.test(config.nodeName),
+    () => `A node's name goes into a header: ${config.nodeName}`,
+  );
+  invariant(
+    config.valueSizeBytesMax >= 1 && config.valueSizeBytesMax <= 16 * mebibyte,
+    () => `A value's limit is 1 byte to 16 MiB: ${config.valueSizeBytesMax}`,
+  );
+  invariant(
+    config.bodySizeBytesInFlightMax >= 64 * mebibyte,
+    () => `One batch must fit: ${config.bodySizeBytesInFlightMax}`,
+  );
+  for (
+    const name of ["requestCountMax", "streamCountMax", "watchCountMax", "cursorCountMax"] as const
+  ) {
+    invariant(config[name] >= 1, () => `Cannot use ${name}=${config[name]}: it must be 1 or more`);
+  }
+  return config;
+}

@@ -1,0 +1,200 @@
+/**
+ * The way to other clusters: `POST /v1/link` over connections that are kept.
+ *
+ * A peer may have several URLs, with commas between them. A call begins at the one that has answered last, and
+ * tries each once while it has time. A message does no harm if it arrives twice.
+ *
+ * A peer is not trusted: its answers are bounded, its words are cut short, and no redirect takes the token elsewhere.
+ *
+ * @module
+ */
+import { type LinkCaller, LinkError, type LinkPeer, withoutToken } from "./node/mod.ts";
+import type { Clock } from "../storage/env/mod.ts";
+import { joinBytes } from "./middleware/body.ts";
+import { mediaTypes } from "./wire/forms.ts";
+import { linkMessageSizeBytesMax, orderSizeBytesMax, timeoutMsMax } from "./wire/limits.ts";
+import { type TrustingFetch, trustingFetch } from "./wire/trusting_fetch.ts";
+
+type CallOptions = Parameters<LinkCaller["call"]>[2];
+
+/** The connections to one peer. */
+interface Way {
+  client: TrustingFetch | undefined;
+  /** Place of the URL that is tried first. */
+  first: number;
+}
+
+/** Twice the peers that a cluster can have. The others are those of addresses that were changed. */
+const wayCountMax = 32;
+const wordsLengthMax = 300;
+
+/** Calls other clusters over HTTP. */
+export class HttpLinkCaller implements LinkCaller {
+  readonly #clock: Clock;
+  /** The one that was used last is the last. */
+  readonly #ways = new Map<string, Way>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  async call(peer: LinkPeer, message: Uint8Array, options: CallOptions): Promise<Uint8Array> {
+    const way = this.#wayTo(peer);
+    const urls = peer.url.split(",");
+    const { first } = way;
+    let failure: LinkError | undefined;
+    for (let step = 0; step < urls.length; step++) {
+      const place = (first + step) % urls.length;
+      try {
+        const answer = await this.#post(way, { ...peer, ...options, url: urls[place], message });
+        way.first = place;
+        return answer;
+      } catch (error) {
+        const isOfNode = error instanceof LinkError && /^(unreachable|denied)$/.test(error.code);
+        if (!isOfNode || options.signal.aborted) throw error;
+        // A node that has answered knows more than one that is away.
+        if (failure?.code !== "denied") failure = error;
+        if (way.first === place) way.first = (place + 1) % urls.length;
+        if (this.#clock.monotonicMs() >= options.deadlineMs || error.reason === "timeout") break;
+      }
+    }
+    throw failure;
+  }
+
+  /** Closes the connections that are kept. */
+  close(): void {
+    for (const { client } of this.#ways.values()) client?.close();
+    this.#ways.clear();
+  }
+
+  #wayTo({ url, ca = "" }: LinkPeer): Way {
+    const name = `${url} ${ca}`;
+    const way = this.#ways.get(name) ?? { client: undefined, first: 0 };
+    this.#ways.delete(name);
+    this.#ways.set(name, way);
+    if (this.#ways.size > wayCountMax) {
+      const [[oldest, { client }]] = this.#ways;
+      client?.close();
+      this.#ways.delete(oldest);
+    }
+    return way;
+  }
+
+  async #post(
+    way: Way,
+    call: LinkPeer & CallOptions & { readonly message: Uint8Array },
+  ): Promise<Uint8Array> {
+    const { url, token, ca, message, signal, deadlineMs } = call;
+    const leftMs = Math.ceil(deadlineMs - this.#clock.monotonicMs());
+    const timeoutMs = Math.min(Math.max(1, leftMs), timeoutMsMax);
+    const ending = new AbortController();
+    const end = () => ending.abort();
+    const timer = this.#clock.setTimer(timeoutMs, end);
+    if (signal.aborted) end();
+    signal.addEventListener("abort", end);
+    try {
+      // With HTTP/2, a call that ends by its time would leave the dead connection to the next one.
+      way.client ??= trustingFetch(ca || undefined, { isHttp1: true });
+      const response = await way.client.fetch(`${url}/v1/link`, {
+        method: "POST",
+        body: message as Uint8Array<ArrayBuffer>,
+        redirect: "manual",
+        signal: ending.signal,
+        headers: {
+          "content-type": mediaTypes.msgpack[0],
+          "accept-encoding": "identity",
+          "ankylo-timeout": `${timeoutMs}ms`,
+          ...token ? { authorization: `Bearer ${token}` } : {},
+        },
+      });
+      const isMessage = response.status === 200 &&
+        response.headers.get("content-type") === mediaTypes.msgpack[0];
+      const body = await bodyOf(response, isMessage ? linkMessageSizeBytesMax : orderSizeBytesMax);
+      if (!isMessage) throw refusalOf(call, response.status, body);
+      if (body !== undefined) return body;
+      const found = `it has more than ${linkMessageSizeBytesMax} bytes`;
+      throw new LinkError("invalid", `Cannot take the answer of ${url}: ${found}`, "message");
+    } catch (error) {
+      if (error instanceof LinkError) throw error;
+      if (!signal.aborted) {
+        // The connections that are kept may be as dead as this one.
+        way.client?.close();
+        way.client = undefined;
+      }
+      throw ending.signal.aborted
+        ? new LinkError("unreachable", `Cannot reach ${url}: no answer came in time`, "timeout")
+        : failureOf(call, error);
+    } finally {
+      timer.cancel();
+      signal.removeEventListener("abort", end);
+    }
+  }
+}
+
+/** Returns the body of an answer; undefined if it is too large. */
+async function bodyOf({ body }: Response, sizeBytesMax: number): Promise<Uint8Array | undefined> {
+  const chunks: Uint8Array[] = [];
+  let sizeBytes = 0;
+  for await (const chunk of body ?? []) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > sizeBytesMax) return undefined;
+    chunks.push(chunk);
+  }
+  return joinBytes(chunks, sizeBytes);
+}
+
+/** Returns the meaning of an answer that is no message. */
+function refusalOf(peer: LinkPeer, status: number, body: Uint8Array | undefined): LinkError {
+  let problem: Readonly<Record<string, unknown>> = {};
+  try {
+    problem = { ...JSON.parse(new TextDecoder().decode(body)) };
+  } catch {
+    // The answer of a proxy has nothing but its status.
+  }
+  const { code, detail, reason } = problem;
+  const said = typeof detail === "string" ? `${status} (${wordsOf(peer, detail)})` : status;
+  const failure = (kind: LinkError["code"], word: unknown, advice = "") =>
+    new LinkError(
+      kind,
+      `Cannot link with ${peer.url}: it answers ${said}${advice}`,
+      typeof word === "string" && /^[a-z_]{1,40}$/.test(word) ? withoutToken(word, peer) : kind,
+    );
+  if (status === 401 || status === 403) {
+    return failure("denied", "token", "; give a token by `ankylo link set --peer-token-file`");
+  }
+  if (status >= 300 && status < 400) {
+    return failure("denied", "redirect", "; a link follows no redirect");
+  }
+  if (code === "invalid_request" || status === 413) return failure("invalid", "message");
+  if (code === "refused") return failure("refused", reason);
+  const isPassing = status === 408 || status === 429 || (status >= 500 && status !== 501);
+  if (isPassing) return failure("unreachable", code);
+  return failure("denied", "no_links", "; it is no Ankylo, or one without links");
+}
+
+/** Returns the meaning of an error of the runtime, whose texts these are. */
+function failureOf(peer: LinkPeer, error: unknown): LinkError {
+  const lead = `Cannot reach ${peer.url}`;
+  if (error instanceof Deno.errors.NotCapable) {
+    const advice = "start its nodes by `deno task ankylo serve`, or add " +
+      `${new URL(peer.url).host} to --allow-net of deno`;
+    return new LinkError("denied", `${lead}: this process may not; ${advice}`, "not_permitted");
+  }
+  const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
+  const text = cause instanceof Error ? cause.message : String(cause);
+  const found = `${lead}: ${wordsOf(peer, text.replace(/^error sending .*?\): /, ""))}`;
+  if (/invalid peer certificate|InvalidContentType/.test(text)) {
+    const advice = text.includes("UnknownIssuer")
+      ? "; give the authority by `ankylo link set --ca`"
+      : text.includes("InvalidContentType")
+      ? "; it may speak no TLS"
+      : "";
+    return new LinkError("denied", found + advice, "certificate");
+  }
+  return new LinkError("unreachable", found, "unreachable");
+}
+
+/** Returns foreign text as it may stand in answers and log lines. */
+function wordsOf(peer: LinkPeer, text: string): string {
+  return withoutToken(text, peer).slice(0, wordsLengthMax).replace(/[^ -~]+/g, " ");
+}

@@ -1,0 +1,262 @@
+/**
+ * Links on one node. The leader of the first shard works for them (`work.ts`); the others pass each call on.
+ *
+ * A cluster that has never had a link has no work, and no timer but a few after an election.
+ *
+ * @module
+ */
+import type { NodeId } from "../../consensus/mod.ts";
+import type { Timer } from "../../storage/env/mod.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import { toShardError } from "../../sharding/shard/model/failures.ts";
+import {
+  type CallKind,
+  type GroupCalls,
+  type GroupView,
+  jsonKind,
+} from "../../sharding/shard/rpc/group_calls.ts";
+import { untilStopped } from "../../sharding/shard/model/pause.ts";
+import {
+  type LinkAdmin,
+  type LinkCaller,
+  type LinkCheck,
+  type LinkDeadline,
+  LinkError,
+  type LinksView,
+  type LinkView,
+  type LinkWish,
+} from "./link_admin.ts";
+import { encodeMessage } from "./message.ts";
+import { Orders } from "./orders.ts";
+import { Work, type WorkConfig } from "./work.ts";
+
+/** The needs of a node that works for links. */
+export interface LinksConfig {
+  readonly caller: LinkCaller;
+  /** Most bytes of change records that are held for a link. */
+  readonly logSizeBytesMax: number;
+  /** Time for which deletes wait for a cluster that is away. */
+  readonly awayMs: number;
+}
+
+/** Dependencies of {@linkcode Links}. */
+export interface NodeLinksConfig extends Omit<WorkConfig, "signal" | "track"> {
+  readonly calls: Pick<GroupCalls, "handle" | "atLeader">;
+  readonly holdsData: boolean;
+  /** False on a node without a way to other clusters: it begins no work by itself. */
+  readonly hasCaller: boolean;
+  /** Returns the group of the first shard. */
+  first(): GroupView | undefined;
+  /** Tells whether this node knows of a link, now or earlier. */
+  hasLinks(): boolean;
+  /** False if its data, or the reports of placed shards, tell of none. */
+  mayHaveLinks(): boolean;
+  /** On the leader of the first shard: resolves once it has applied all that was acknowledged. */
+  catchUp(options: LinkDeadline): Promise<unknown>;
+  /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
+  standbyReason(): string | undefined;
+}
+
+type Order =
+  | { readonly kind: "list" }
+  | { readonly kind: "put"; readonly name: string; readonly wish: LinkWish }
+  | { readonly kind: "pause" | "resume" | "remove" | "check"; readonly name: string };
+
+/** A value, or the parts of a `LinkError`. */
+type Outcome = { value?: unknown; error?: Pick<LinkError, "code" | "message" | "reason"> };
+
+/** The defaults, and a caller that reaches nobody. */
+export const linksConfigDefault: LinksConfig = {
+  caller: { call: () => Promise.reject(new LinkError("unreachable", "This node calls nobody")) },
+  logSizeBytesMax: 10 * 1_073_741_824,
+  awayMs: 7 * 86_400_000,
+};
+
+const orderKind = jsonKind<Order, Outcome>("link_order");
+const asTheyAre = { encode: (bytes: Uint8Array) => bytes, decode: (bytes: Uint8Array) => bytes };
+/** An answer that begins with 0 has the text of the refusal of a message that does not decode. */
+const messageKind: CallKind<Uint8Array, Uint8Array> = {
+  name: "link_message",
+  question: asTheyAre,
+  answer: asTheyAre,
+};
+const lookMs = 1_000;
+/** A new leader may apply the first link after its election. */
+const lateLookCount = 5;
+const answerMsMax = 30_000;
+const noLinks: LinksView = { name: undefined, links: [], clusters: [], droppedCount: 0 };
+
+/** See the module. */
+export class Links implements LinkAdmin {
+  readonly #config: NodeLinksConfig;
+  /** The first shard, whichever that is, under an id that no group has. */
+  readonly #group: GroupView;
+  readonly #observers = new Set<{ readonly roleChanged: () => void }>();
+  readonly #pending = new Set<Promise<unknown>>();
+  #observed: { readonly group: GroupView | undefined; readonly stop?: () => void } | undefined;
+  #working: { readonly orders: Orders; readonly ending: AbortController } | undefined;
+  #timer: Timer | undefined;
+  #lookCount = 0;
+  #isStopped = false;
+
+  constructor(config: NodeLinksConfig) {
+    this.#config = config;
+    const isLeading = () => this.#isLeading;
+    this.#group = {
+      groupId: 0,
+      get isLeader() {
+        return isLeading();
+      },
+      get leaderId(): NodeId | undefined {
+        return config.first()?.leaderId;
+      },
+      observe: (observer) => {
+        this.#observers.add(observer);
+        return () => this.#observers.delete(observer);
+      },
+    };
+    config.calls.handle(orderKind, this.#group, (order, options) => this.#obey(order, options));
+    config.calls.handle(messageKind, this.#group, (message) => this.#answer(message));
+    this.#lookCount = lateLookCount;
+    this.look();
+  }
+
+  /** Begins or ends the work, as this node leads the first shard or not. */
+  look(): void {
+    const { first, hasLinks, clock, standbyReason } = this.#config;
+    const group = this.#isStopped ? undefined : first();
+    if (this.#observed?.group !== group) {
+      this.#observed?.stop?.();
+      const roleChanged = () => {
+        for (const observer of this.#observers) observer.roleChanged();
+        this.#lookCount = lateLookCount;
+        this.look();
+      };
+      this.#observed = { group, stop: group?.observe({ roleChanged }) };
+    }
+    const isWanted = this.#isLeading && standbyReason() === undefined;
+    if (!isWanted) {
+      this.#working?.ending.abort();
+      this.#working = undefined;
+    } else if (this.#config.hasCaller && hasLinks()) this.#begin();
+    const isLooking = !this.#isStopped && (hasLinks() || (isWanted && this.#lookCount > 0));
+    if (!isLooking) return;
+    this.#timer ??= clock.setTimer(lookMs, () => {
+      this.#timer = undefined;
+      this.#lookCount--;
+      this.look();
+    });
+  }
+
+  /** Stops. Resolves once nothing is running, which may need the groups to close. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.look();
+    while (this.#pending.size > 0) await Promise.allSettled([...this.#pending]);
+  }
+
+  async list(options: Parameters<LinkAdmin["list"]>[0]): Promise<LinksView> {
+    if (options.mayBeLate && !this.#config.mayHaveLinks()) return noLinks;
+    return await this.#order({ kind: "list" }, options) as LinksView;
+  }
+
+  async put(name: string, wish: LinkWish, options: LinkDeadline): Promise<LinkView> {
+    return await this.#order({ kind: "put", name, wish }, options) as LinkView;
+  }
+
+  async order(name: string, kind: "pause" | "resume" | "remove", options: LinkDeadline) {
+    await this.#order({ kind, name }, options);
+  }
+
+  async check(name: string, options: LinkDeadline): Promise<LinkCheck> {
+    return await this.#order({ kind: "check", name }, options) as LinkCheck;
+  }
+
+  async answer(question: Uint8Array, { signal }: { signal: AbortSignal }): Promise<Uint8Array> {
+    const { calls, clock } = this.#config;
+    const options = { effect: "read", deadlineMs: clock.monotonicMs() + answerMsMax } as const;
+    const call = { kind: messageKind, group: this.#group, question };
+    const answer = this.#isLeading
+      ? await this.#answer(question, signal)
+      : await untilStopped(this.#track(calls.atLeader(call, options)), signal);
+    if (answer === undefined) throw new ShardError("stopped", "Cannot answer: the request is over");
+    if (answer[0] !== 0) return answer;
+    throw new LinkError("invalid", new TextDecoder().decode(answer.subarray(1)), "message");
+  }
+
+  get #isLeading(): boolean {
+    return !this.#isStopped && this.#config.holdsData && this.#config.first()?.isLeader === true;
+  }
+
+  async #order(question: Order, { deadlineMs }: LinkDeadline): Promise<unknown> {
+    const { kind } = question;
+    const isRead = kind === "list" || kind === "check";
+    const effect = isRead ? "read" : kind === "remove" ? "once" : "idempotent";
+    const call = { kind: orderKind, group: this.#group, question };
+    const { value, error } = await this.#config.calls.atLeader(call, { effect, deadlineMs });
+    if (error !== undefined) throw new LinkError(error.code, error.message, error.reason);
+    return value;
+  }
+
+  async #obey(order: Order, options: LinkDeadline): Promise<Outcome> {
+    const { hasLinks, catchUp, standbyReason } = this.#config;
+    if (order.kind === "list" && standbyReason() === undefined && !hasLinks()) {
+      await catchUp(options);
+    }
+    if (order.kind === "list" && (standbyReason() !== undefined || !hasLinks())) {
+      return { value: noLinks };
+    }
+    try {
+      const value = await this.#run((orders): Promise<unknown> => {
+        if (order.kind === "list") return orders.list(options);
+        if (order.kind === "put") return orders.put(order.name, order.wish, options);
+        if (order.kind === "check") return orders.check(order.name, options);
+        return orders.order(order.name, order.kind, options);
+      });
+      return { value };
+    } catch (error) {
+      if (!(error instanceof LinkError)) throw error;
+      return { error: { code: error.code, message: error.message, reason: error.reason } };
+    }
+  }
+
+  async #answer(message: Uint8Array, signal = new AbortController().signal): Promise<Uint8Array> {
+    if (this.#config.standbyReason() !== undefined) {
+      const detail = "Cannot link: the peer follows an archive";
+      return encodeMessage({ refusal: { reason: "standby", detail } });
+    }
+    try {
+      return await this.#run((orders) => orders.answer(message, { signal }));
+    } catch (error) {
+      if (!(error instanceof LinkError)) throw toShardError(error);
+      return new TextEncoder().encode(`\0${error.message}`);
+    }
+  }
+
+  async #run<Value>(call: (orders: Orders) => Promise<Value>): Promise<Value> {
+    const reason = this.#config.standbyReason();
+    if (reason !== undefined) throw new ShardError("standby", `Cannot use links: ${reason}`);
+    if (!this.#isLeading) throw new ShardError("no_leader", "Cannot use links: no node leads");
+    try {
+      return await this.#track(call(this.#begin()));
+    } finally {
+      this.look();
+    }
+  }
+
+  #begin(): Orders {
+    if (this.#working === undefined) {
+      const ending = new AbortController();
+      const track = (work: Promise<void>) => this.#track(work);
+      const work = new Work({ ...this.#config, signal: ending.signal, track });
+      this.#working = { orders: new Orders(work), ending };
+    }
+    return this.#working.orders;
+  }
+
+  #track<Value>(work: Promise<Value>): Promise<Value> {
+    this.#pending.add(work);
+    return work.finally(() => this.#pending.delete(work));
+  }
+}

@@ -1,0 +1,141 @@
+/**
+ * The way of links to the data: a read runs once on the merged trees of this node, or on a holder of each placed
+ * shard. Either way it gets a list of answers, and puts them together.
+ *
+ * @module
+ */
+import type { Clock } from "../../storage/env/mod.ts";
+import { Slices } from "../../storage/mod.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import type { HolderKind } from "../../sharding/router/holder_calls.ts";
+import { reachHere } from "../../sharding/router/placed_shard.ts";
+import type { Router } from "../../sharding/router/router.ts";
+import type { LocalDatabase } from "../../sharding/shard/database_local.ts";
+import { checkDeadline, resharding } from "../../sharding/shard/model/failures.ts";
+import type { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
+import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
+import type { LinkDeadline } from "./link_admin.ts";
+
+/** The versions that a read needs. */
+export interface Versions {
+  /** The newest. It is closed before the read begins. */
+  readonly at: number;
+  /** The oldest, if it is another. */
+  readonly after?: number;
+}
+
+/** One tree, or all as one. */
+export interface Tree {
+  readonly replica: ReplicaView;
+  /** The part of all keys that it has, about. */
+  readonly share: number;
+  /** Lets requests in, if it is time. Called after less than a millisecond of work. */
+  pause(): Promise<void>;
+}
+
+/** A kind of read. Questions and answers are plain data, with bytes. */
+export interface TreeRead<Question extends Versions, Answer> {
+  /** On the wire: never rename. */
+  readonly name: string;
+  /** Set if it never pauses, and looks after the horizons by itself. */
+  readonly needsNoHold?: boolean;
+  read(question: Question, tree: Tree): Answer | Promise<Answer>;
+}
+
+/** Dependencies of {@linkcode Trees}. */
+export interface TreesConfig {
+  readonly router: Pick<Router, "replica" | "placed" | "isPlaced">;
+  readonly database: Pick<LocalDatabase, "fresh" | "reach" | "mending">;
+  readonly calls: Pick<GroupCalls, "retry">;
+  readonly clock: Clock;
+  /** Aborted when the node closes. */
+  readonly signal: AbortSignal;
+}
+
+/** The holder of what links read, as operators see it. */
+const linkHolder = { kind: "link", owner: "read" } as const;
+
+interface Asked<Question> {
+  readonly question: Question;
+  readonly share: number;
+}
+
+/** Runs reads where the data is, and answers those of other nodes. */
+export class Trees {
+  readonly #config: TreesConfig;
+
+  constructor(config: TreesConfig, kinds: readonly TreeRead<never, unknown>[]) {
+    this.#config = config;
+    for (const kind of kinds) config.router.placed.holders.serve(this.#atHolder(kind));
+  }
+
+  /** Returns the answer of each tree. @throws {ShardError} `version_vacuumed` if VACUUM was there before. */
+  read<Question extends Versions, Answer>(
+    kind: TreeRead<Question, Answer>,
+    question: Question,
+    { deadlineMs }: LinkDeadline,
+  ): Promise<Answer[]> {
+    const { router, database, calls } = this.#config;
+    const attempt = async () => {
+      if (router.isPlaced) {
+        const { shards } = router.placed;
+        const asked = { question, share: 1 / shards.length };
+        const atHolder = this.#atHolder(kind);
+        return await Promise.all(shards.map((shard) => shard.ask(atHolder, asked, { deadlineMs })));
+      }
+      const { replica } = router;
+      if (question.at > replica.closedVersion) await database.reach(question.at, { deadlineMs });
+      const answer = await this.#held(kind, { question, share: 1 }, { replica, deadlineMs });
+      // From now on only the holders know their catalog.
+      if (router.isPlaced) throw resharding();
+      return [answer];
+    };
+    return database.mending(
+      { deadlineMs },
+      () => calls.retry(attempt, { deadlineMs, effect: "read" }),
+    );
+  }
+
+  #atHolder<Question extends Versions, Answer>(
+    kind: TreeRead<Question, Answer>,
+  ): HolderKind<Asked<Question>, Answer> {
+    return {
+      name: kind.name,
+      answer: (asked, { shard, deadlineMs }) =>
+        shard.reads.mending({ deadlineMs }, async () => {
+          const { replica } = shard;
+          await reachHere(shard, asked.question.at, { deadlineMs });
+          return await this.#held(kind, asked, { replica, deadlineMs }).finally(() => {
+            if (!replica.isServing) throw resharding();
+          });
+        }),
+    };
+  }
+
+  async #held<Question extends Versions, Answer>(
+    kind: TreeRead<Question, Answer>,
+    { question, share }: Asked<Question>,
+    { replica, deadlineMs }: LinkDeadline & { readonly replica: ReplicaView },
+  ): Promise<Answer> {
+    const { clock, signal } = this.#config;
+    const { at, after: version = at } = question;
+    const slices = new Slices(clock);
+    const pause = async () => {
+      await slices.next();
+      if (signal.aborted) throw new ShardError("stopped", "Cannot read: the node is closing");
+      checkDeadline(clock.monotonicMs(), deadlineMs);
+    };
+    const hold = () =>
+      kind.needsNoHold ? undefined : replica.hold(linkHolder, { version, readsChanges: true });
+    const held = hold();
+    try {
+      const answer = await kind.read(question, { replica, share, pause });
+      // A raft snapshot may have put another tree in place: an older one, or one that was vacuumed.
+      if (replica.closedVersion < at || held?.isEnded) throw resharding();
+      hold()?.release();
+      return answer;
+    } finally {
+      held?.release();
+    }
+  }
+}

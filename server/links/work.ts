@@ -1,0 +1,244 @@
+/**
+ * All work for links, on the node that leads the first shard: a peer and a dialer for each link, the sweep, and an
+ * upkeep each second. It ends with that leadership. Only its counters are lost then.
+ *
+ * @module
+ */
+import type { Logger, Random } from "../../storage/env/mod.ts";
+import { eventOf } from "../backup/archive_event.ts";
+import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
+import type { Database } from "../../sharding/shard/api/database.ts";
+import { pause } from "../../sharding/shard/model/pause.ts";
+import { Dialer, type DialerConfig } from "./dialer.ts";
+import { metByAll, middleClock } from "./directory.ts";
+import type { HoldLimits, LinkHolds } from "./holds.ts";
+import { type Knowledge, seenOf } from "./knowledge.ts";
+import { type LinkCaller, LinkError } from "./link_admin.ts";
+import { Peer } from "./peer.ts";
+import { Setbacks } from "./setbacks.ts";
+import { jsonOf } from "./shape.ts";
+import { type Definition, States, type StatesConfig } from "./states.ts";
+import { Sweep } from "./sweep.ts";
+
+/** Dependencies of {@linkcode Work}. */
+export interface WorkConfig extends StatesConfig, HoldLimits {
+  readonly database: Pick<Database, "run" | "catalog">;
+  readonly holds: LinkHolds;
+  readonly caller: LinkCaller;
+  readonly random: Random;
+  readonly clusterId: string;
+  readonly logger: Logger;
+  /** The size of the largest command. */
+  readonly commandSizeBytesMax: number;
+  /** The monotonic time at which this node was opened. */
+  readonly startedMs: number;
+  /** Returns names for the recoveries of this cluster. */
+  recoveries(): readonly string[];
+  /** Writes an event for operators, if the meta group takes it. */
+  tell(event: EventText): void;
+  /** Has the node wait for some work when it closes. Never rejects. */
+  track(work: Promise<void>): Promise<void>;
+}
+
+interface Running {
+  readonly peer: Peer;
+  readonly dialer: Dialer;
+  readonly ending: AbortController;
+}
+
+const upkeepMs = 1_000;
+/** Two clusters whose corrections are off in opposite ways still differ by less than a second. */
+const skewMicros = 400_000;
+const driftMicros = 100_000;
+const removedCountMax = 128;
+
+/** See the module. */
+export class Work {
+  readonly config: WorkConfig;
+  readonly states: States;
+  readonly setbacks: Setbacks;
+  readonly sweep: Sweep;
+  readonly #shared: DialerConfig;
+  readonly #running = new Map<string, Running>();
+  #met: { readonly from: readonly unknown[]; readonly knowledge: Knowledge } | undefined;
+  #letGo: ReadonlyMap<string, string> = new Map();
+
+  constructor(config: WorkConfig) {
+    this.config = config;
+    const states = this.states = new States(config);
+    const setbacks = this.setbacks = new Setbacks({
+      ...{ ...config, states },
+      tell: (reason) => config.tell(eventOf("link", reason)),
+    });
+    this.sweep = new Sweep({ ...config, met: (key) => seenOf(this.#metByAll, key) });
+    this.#shared = {
+      ...{ ...config, states, setbacks },
+      keepHolds: () => this.#keepHolds(),
+      settle: () => this.settle(),
+      tell: (kind, reason) => config.tell(eventOf(kind, reason)),
+      forget: (link) => this.forget(link, link.peer.name),
+      background: (work) => this.#background(work),
+    };
+    config.signal.addEventListener("abort", () => {
+      for (const { ending } of this.#running.values()) ending.abort();
+    });
+    this.#background(this.#run());
+  }
+
+  /** Returns the work for a link. @throws {LinkError} `not_found` */
+  of(name: string): Running {
+    if (this.states.find(name) === undefined) {
+      throw new LinkError("not_found", `No link is named ${name}`);
+    }
+    let running = this.#running.get(name);
+    if (running === undefined) {
+      const peer = new Peer(name, this.#shared);
+      const ending = new AbortController();
+      if (this.config.signal.aborted) ending.abort();
+      running = { peer, ending, dialer: new Dialer(peer, this.#shared, ending.signal) };
+      this.#running.set(name, running);
+      this.#background(running.dialer.run());
+    }
+    return running;
+  }
+
+  /** Removes a link, unless it was added again. Its knowledge and the records of its keys stay. */
+  async forget({ id, peer }: Definition, by: string): Promise<void> {
+    const { states } = this;
+    await states.change(async () => {
+      const link = states.find(peer.name);
+      if (link?.id !== id || (link.peer.id !== peer.id && by === peer.name)) return;
+      const { book } = states;
+      const ids = [id, link.peer.id].filter(Boolean);
+      const removedIds = [...book.removedIds, ...ids].slice(-removedCountMax);
+      const links = book.links.filter((one) => one !== link);
+      await states.commit({ book: { ...book, links, removedIds } });
+      this.#shared.tell("link", `the link to ${peer.name} was removed on ${by}`);
+    });
+    await this.#background(this.settle().then(() => this.#keepHolds()));
+  }
+
+  /** Brings the book, the directory and the settings up to date. @throws {ShardError} */
+  settle(): Promise<void> {
+    const { states } = this;
+    return states.change(async () => {
+      for (const [name, { ending }] of this.#running) {
+        if (states.find(name) === undefined && this.#running.delete(name)) ending.abort();
+      }
+      if (states.links === undefined) return;
+      await this.setbacks.noteRecoveries();
+      await this.setbacks.noteStart();
+      for (const link of states.book.links) await this.#note(link);
+      await states.copyBook();
+      const { rows, directory } = states;
+      if (rows !== directory.rows) await states.commit({ directory: { ...directory, rows } });
+      const { correctionMicros: before, prefixes } = states.settings;
+      // 35 years: whatever a peer says, a rank stays a safe integer.
+      const middle = Math.max(-(2 ** 50), Math.min(middleClock(rows) ?? before, 2 ** 50));
+      const isOff = Math.abs(middle - before) > skewMicros;
+      // Writes are cheaper without a correction.
+      const correctionMicros = !isOff ? before : Math.abs(middle) > driftMicros ? middle : 0;
+      const scope = this.scopeOf(states.book.links);
+      if (!isOff && jsonOf(scope.prefixes) === jsonOf(prefixes)) return;
+      await states.declare({ ...scope, correctionMicros });
+      if (!isOff) return;
+      const reason = `writes now rank by this cluster's clock and ${secondsOf(correctionMicros)}`;
+      this.#shared.tell("clock_skew", reason);
+    });
+  }
+
+  /** Returns the prefixes of the settings, for some links. */
+  scopeOf(links: readonly Definition[]): { prefixes: string[]; formerPrefixes: string[] } {
+    const prefixes = [...new Set(links.flatMap((link) => link.prefixes))].sort();
+    const { prefixes: before = [], formerPrefixes = [] } = this.states.links ?? {};
+    const former = [...before, ...formerPrefixes].filter((one) => !prefixes.includes(one));
+    return { prefixes, formerPrefixes: former.sort() };
+  }
+
+  async #run(): Promise<void> {
+    const { clock, signal, reads } = this.config;
+    const { states } = this;
+    // A request has begun this work. It may make the first link, or none.
+    await this.#background(states.ready(states.soon));
+    while (states.isReady && states.links === undefined && !signal.aborted) {
+      await states.nap(Infinity);
+    }
+    this.#background(this.sweep.run(signal));
+    const upkeep = async () => {
+      // Any node may declare policies.
+      const newest = await reads.settings(await reads.closed(states.soon), states.soon);
+      if ((newest?.version ?? 0) > (states.links?.version ?? 0)) {
+        await states.change(() => states.load());
+      }
+      await this.settle();
+      await this.#keepHolds();
+    };
+    for (; !signal.aborted; await pause(upkeepMs, { clock, signal })) {
+      await this.#background(upkeep());
+    }
+  }
+
+  /** In a change: commits the state of a link and the clock of its peer, if they are new. */
+  async #note(link: Definition): Promise<void> {
+    const { states } = this;
+    const { name } = link.peer;
+    const { peer } = this.of(name);
+    const { state, reason, detail } = peer.status;
+    const isNew = state !== link.status.state || reason !== link.status.reason;
+    const { aheadMicros } = peer.clock ?? link;
+    const movedMicros = Math.abs((aheadMicros ?? 0) - (link.aheadMicros ?? 0));
+    const isFirst = link.aheadMicros === undefined && aheadMicros !== undefined;
+    if (!isNew && !isFirst && movedMicros <= driftMicros) return;
+    const sinceMicros = this.config.reads.versionNow;
+    const status = isNew ? { state, reason, detail, sinceMicros } : link.status;
+    await states.commit({ book: states.with({ ...link, status, aheadMicros }) });
+    const why = reason === undefined ? "" : ` (${reason}). ${detail}`;
+    if (isNew) this.#shared.tell("link", `the link to ${name} is ${state}${why}`);
+    if (movedMicros <= skewMicros) return;
+    const ahead = secondsOf(aheadMicros ?? 0);
+    this.#shared.tell("clock_skew", `the clock of ${name} shows this cluster's time and ${ahead}`);
+  }
+
+  async #keepHolds(): Promise<void> {
+    const { states } = this;
+    const wanted = states.book.links
+      .filter(({ heldAt, identity }) => heldAt > 0 && identity === states.identity)
+      .map(({ peer: { name }, heldAt, status: { state } }) => (
+        { name, position: heldAt, isCopy: state === "copying", isRunning: state === "running" }
+      ));
+    const before = this.#letGo;
+    this.#letGo = await this.config.holds.keep(wanted, { ...this.config, ...states.soon });
+    for (const [name, why] of this.#letGo) {
+      if (before.has(name)) continue;
+      this.#shared.tell("link", `the log is no longer held for ${name}, which may copy: ${why}`);
+    }
+  }
+
+  /** Nothing while a copy comes in: it may bring what has lost to a delete. */
+  get #metByAll(): Knowledge {
+    const { states } = this;
+    const from = [states.book, states.taken, states.directory];
+    if (this.#met?.from.every((one, at) => one === from[at])) return this.#met.knowledge;
+    const isCopying = states.book.links.some((link) =>
+      link.direction !== "out" && states.placeOf(link).position === 0
+    );
+    const isKnown = states.links !== undefined && !isCopying;
+    this.#met = { from, knowledge: isKnown ? metByAll(states.rows, states.directory.mets) : [] };
+    return this.#met.knowledge;
+  }
+
+  #background(work: Promise<unknown>): Promise<void> {
+    const { logger, signal, track } = this.config;
+    return track(work.then(() => {}, (error) => {
+      if (signal.aborted) return;
+      const isUsual = error instanceof ShardError || error instanceof LinkError;
+      const reason = isUsual ? error.message : String(error?.stack ?? error);
+      logger.log(isUsual ? "debug" : "error", "link_step_failed", { reason });
+    }));
+  }
+}
+
+function secondsOf(micros: number): string {
+  return `${(Math.abs(micros) / 1_000_000).toFixed(1)} s ${micros < 0 ? "less" : "more"}`;
+}

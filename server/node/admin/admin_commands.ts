@@ -1,0 +1,311 @@
+/**
+ * Runs the orders of operators on the leader of the meta group.
+ *
+ * An order that would take the majority away is refused, unless it is forced. The last voter with data stays,
+ * forced or not: nothing would be left to come back to.
+ *
+ * @module
+ */
+import type { NodeId } from "../../../consensus/mod.ts";
+import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+import { changeAccess } from "../../../sharding/cluster/access_calls.ts";
+import { goneFrom } from "../../../sharding/cluster/peer_book.ts";
+import { onlyHeldBy } from "../../../sharding/cluster/placement_state.ts";
+import { dataGroupId, shardIdOf } from "../../../sharding/cluster/shards_state.ts";
+import type { ClusterKeeper } from "./keeper.ts";
+import { idsCalled, machineOf } from "../../../sharding/cluster/machines.ts";
+import {
+  type AdminCommand,
+  type AdminOutcome,
+  type Member,
+  refused,
+} from "../../../sharding/cluster/member.ts";
+import {
+  type EventText,
+  lastRemovedId,
+  memberOfId,
+  memberOfName,
+} from "../../../sharding/cluster/meta_state.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  groupsOf,
+  type KnownGroup,
+  knownGroupsOf,
+  proposeMeta,
+  shardGroupsOf,
+  shardsOf,
+} from "../../../sharding/cluster/parts.ts";
+import { cancelMoves, orderMoves } from "../../../sharding/placement/placement_orders.ts";
+import { giveUp } from "../../../sharding/placement/shard_recovery.ts";
+import { reshard } from "../../../sharding/placement/reshard_order.ts";
+
+/** Asks the leader of a group to hand over to a node. */
+const transferKind = jsonKind<NodeId, void>("transfer");
+/** Asks a voter to take a leadership over by force. */
+const campaignKind = jsonKind<null, void>("campaign", { isForMembers: true });
+
+/** Dependencies of admin commands. */
+export interface AdminContext {
+  readonly parts: ClusterParts;
+  readonly keeper: Pick<ClusterKeeper, "bestVoter">;
+}
+
+/** Runs a command on the node that leads the meta group. @throws {ConsensusError} @throws {PeerCallError} */
+export async function runAdminCommand(
+  context: AdminContext,
+  command: AdminCommand,
+  options: { readonly deadlineMs: number },
+): Promise<AdminOutcome> {
+  const { parts } = context;
+  const { state } = parts.machine;
+  switch (command.kind) {
+    case "add": {
+      const { name, peerAddress, role, zone } = command;
+      const who = { name, role, zone, peerAddress, apiUrl: "", nonce: "" };
+      const goneIds = await goneFrom(parts, who);
+      return await proposeMeta(parts, { kind: "expect", who, goneIds }, options);
+    }
+    case "set": {
+      for (const [name, value] of Object.entries(command.settings)) {
+        if (Number.isSafeInteger(value) && value >= 0) continue;
+        return refused("invalid", `${name} is a whole number from 0 on`);
+      }
+      return await proposeMeta(parts, command, options);
+    }
+    case "access":
+      return await changeAccess(parts, command.change, options);
+    case "split":
+    case "merge":
+      return await reshard(parts, command, options);
+    case "move":
+    case "rebalance":
+      return await orderMoves(parts, command, options);
+    case "cancel": {
+      const only = command.only ?? (state.shards?.job === undefined ? "moves" : "split");
+      if (only === "moves") return await cancelMoves(parts, options);
+      const change = { step: "cancel", reason: "an operator has cancelled it" } as const;
+      return await proposeMeta(parts, { kind: "shards", change }, options);
+    }
+    case "give_up":
+      return await giveUp(parts, command, options);
+    case "transfer":
+      return await transfer(context, command.to, options);
+    case "remove":
+    case "promote":
+    case "failover":
+    case "drain":
+    case "undrain": {
+      const name = command.kind === "failover" ? command.to : command.name;
+      const member = memberOfName(state, name);
+      if (member === undefined) return refused("unknown_member", `${name} is no member`);
+      return await onMember(context, { command, member }, options);
+    }
+  }
+}
+
+async function onMember(
+  context: AdminContext,
+  { command, member }: {
+    command: Extract<
+      AdminCommand,
+      { kind: "remove" | "promote" | "failover" | "drain" | "undrain" }
+    >;
+    member: Member;
+  },
+  options: { readonly deadlineMs: number },
+): Promise<AdminOutcome> {
+  const { parts } = context;
+  const { nodeId } = member;
+  switch (command.kind) {
+    case "remove": {
+      // Looked up before the first wait: the command counts only for this state.
+      const behindId = lastRemovedId(parts.machine.state);
+      // In each group that goes on without it, a machine has one vote.
+      const why = idsCalled(parts.machine.state.members, member.name)
+        .map((id) => command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id))
+        .find(Boolean);
+      if (why !== undefined) return why;
+      const reason = command.isForced ? "forced by an operator" : "asked by an operator";
+      return await proposeMeta(parts, { kind: "remove", nodeId, reason, behindId }, options);
+    }
+    case "promote":
+      return await proposeMeta(
+        parts,
+        { kind: "promote", nodeId, reason: "asked by an operator" },
+        options,
+      );
+    case "drain":
+    case "undrain": {
+      const isDraining = command.kind === "drain";
+      const { isEmptying } = command;
+      return await proposeMeta(
+        parts,
+        { kind: "drain", nodeId, isDraining, ...isDraining && isEmptying && { isEmptying } },
+        options,
+      );
+    }
+    case "failover":
+      return await failover(parts, member, options);
+  }
+}
+
+/** Has all leaders hand over to one node. */
+async function transfer(
+  { parts, keeper }: AdminContext,
+  to: string | undefined,
+  options: { readonly deadlineMs: number },
+): Promise<AdminOutcome> {
+  const { machine, metaGroup, dataGroups } = parts;
+  const named = to === undefined ? undefined : memberOfName(machine.state, to);
+  if (to !== undefined && named === undefined) {
+    return refused("unknown_member", `${to} is no member`);
+  }
+  if (named?.isDraining === true) {
+    return refused("draining", `${to} is draining, and would hand the leadership on at once`);
+  }
+  if (named !== undefined && !parts.time.isSound(named.nodeId)) {
+    return refused("clock_off", `The clock of ${to} is wrong, and it would hand the leadership on`);
+  }
+  const best = named?.nodeId ?? keeper.bestVoter(dataGroups.at(0) ?? metaGroup) ??
+    keeper.bestVoter(metaGroup);
+  if (best === undefined) return refused("no_target", "No other voter could lead");
+  const found = memberOfId(machine.state, best);
+  const target = (named ?? (found && memberOfName(machine.state, machineOf(found))))?.nodeId ??
+    best;
+  // The data first: the meta group follows it anyway.
+  const groups = groupsFor(parts, target);
+  if (groups.length === 0) return refused("no_voter", `${to} has no shard`);
+  if (groups.every(({ group, heir }) => group.leaderId === heir)) {
+    return refused("already_there", `${to ?? `Node ${target}`} leads already`);
+  }
+  const moving = groups.filter(({ group: { leaderId }, heir }) =>
+    leaderId !== heir && leaderId !== undefined
+  );
+  const refusing = moving.find(({ group, heir }) => !group.membership.voters.includes(heir));
+  if (refusing !== undefined) {
+    const { groupId } = refusing.group;
+    return refused("no_voter", `${to ?? `Node ${target}`} does not vote in group ${groupId}`);
+  }
+  // Several shards would go back to their places.
+  if (shardGroupsOf(parts).length > 1) {
+    await noteOrder(parts, { kind: "transfer", nodeId: target }, options);
+  }
+  for (const { group, heir } of moving) {
+    const call = { kind: transferKind, group, question: heir };
+    await parts.calls.atLeader(call, { ...options, effect: "idempotent" });
+  }
+  return { isDone: true, nodeId: target };
+}
+
+/** Lets a node campaign although there is a leader. */
+async function failover(
+  parts: ClusterParts,
+  { nodeId, name }: Member,
+  options: { readonly deadlineMs: number },
+): Promise<AdminOutcome> {
+  const { identity, calls, channel } = parts;
+  const groups = groupsFor(parts, nodeId);
+  if (groups.length === 0) return refused("no_voter", `${name} has no shard`);
+  const refusing = groups.find(({ group, heir }) => !group.membership.voters.includes(heir));
+  if (refusing !== undefined) {
+    return refused("no_voter", `${name} does not vote in group ${refusing.group.groupId}`);
+  }
+  if (nodeId !== identity.nodeId && !channel.isConnected(nodeId)) {
+    return refused("no_target", `${name} is not connected`);
+  }
+  await noteOrder(parts, { kind: "failover", nodeId }, options);
+  for (const { group, heir } of groups) {
+    const own = groupsOf(parts).find(({ groupId }) => groupId === group.groupId);
+    if (heir === identity.nodeId) own?.campaign({ isForced: true });
+    else await calls.atNode(heir, { kind: campaignKind, group, question: null }, options);
+  }
+  return { isDone: true, nodeId };
+}
+
+/**
+ * Returns the groups that a node is to lead by an order, that of the members last: of placed shards those it has.
+ * Each comes with the thread that is to lead it.
+ */
+function groupsFor(parts: ClusterParts, nodeId: NodeId): { group: KnownGroup; heir: NodeId }[] {
+  const { state } = parts.machine;
+  const { name = "", machine } = memberOfId(state, nodeId) ?? {};
+  const ids = [nodeId, ...idsCalled(state.members, name)];
+  return knownGroupsOf(parts).flatMap((group) => {
+    const isForAll = state.shards?.replicaCount === undefined || group === parts.metaGroup;
+    const heir = isForAll && machine === undefined
+      ? nodeId
+      : ids.find((id) => group.membership.voters.includes(id));
+    return heir === undefined ? [] : [{ group, heir }];
+  }).reverse();
+}
+
+/** Writes into the events that an operator moves all leaders. The keepers leave them there for a while. */
+async function noteOrder(
+  parts: ClusterParts,
+  { kind, nodeId }: { readonly kind: "transfer" | "failover"; readonly nodeId: NodeId },
+  options: { readonly deadlineMs: number },
+): Promise<void> {
+  const node = memberOfId(parts.machine.state, nodeId)?.name ?? "";
+  const reason = `an operator has ${node} take the leadership`;
+  const event: EventText = { kind, node, groupId: 0, term: 0, reason };
+  await proposeMeta(parts, { kind: "event", event }, options);
+}
+
+/** Answers other nodes that have this one hand a leadership over, or take one. */
+export function serveLeadership({ calls }: ClusterParts, group: AdminGroup): void {
+  calls.handle(transferKind, group, (to, options) => group.transfer(to, options));
+  calls.handle(campaignKind, group, () => {
+    group.campaign({ isForced: true });
+    return Promise.resolve();
+  });
+}
+
+/** Returns the refusal if a member is the last one that votes and holds data, or `undefined`. */
+function whyLast(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
+  const needy = onlyHeldBy(parts.machine.state, nodeId) ??
+    knownGroupsOf(parts).find(({ membership: { voters, witnesses } }) =>
+      voters.includes(nodeId) &&
+      !voters.some((voter) =>
+        voter !== nodeId && !witnesses.includes(voter) &&
+        memberOfId(parts.machine.state, voter) !== undefined
+      )
+    );
+  return needy &&
+    refused("last_voter", `It is the last one that votes and holds data${inShard(parts, needy)}`);
+}
+
+/** Returns the words that name a placed shard; none for another group. */
+function inShard(parts: ClusterParts, { groupId }: { readonly groupId: number }): string {
+  const isPlaced = shardsOf(parts).replicaCount !== undefined && groupId >= dataGroupId;
+  return isPlaced ? ` in shard ${shardIdOf(groupId)}` : "";
+}
+
+/** Returns the refusal if the cluster needs a member, or `undefined`. */
+export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined {
+  const { identity, channel, machine } = parts;
+  const isAlive = (voter: NodeId) => voter === identity.nodeId || channel.isConnected(voter);
+  if (onlyHeldBy(machine.state, nodeId) !== undefined) return whyLast(parts, nodeId);
+  for (const group of knownGroupsOf(parts)) {
+    const { membership, isChanging } = group;
+    const { voters } = membership;
+    if (!voters.includes(nodeId)) continue;
+    const leaving = voters.filter((voter) => memberOfId(machine.state, voter) === undefined);
+    if (isChanging || leaving.length > 0) {
+      const who = leaving.length > 0 ? `node ${leaving.join(", ")} is leaving` : "voters change";
+      return refused("changing", `Another change is under way (${who}): try again in a moment`);
+    }
+    const why = whyLast(parts, nodeId);
+    if (why !== undefined) return why;
+    const others = voters.filter((voter) => voter !== nodeId);
+    for (const [ids, who] of [[voters, "there are"], [others, "would be left"]] as const) {
+      const aliveCount = ids.filter(isAlive).length;
+      if (aliveCount * 2 > ids.length) continue;
+      const found = `Of the ${ids.length} voters that ${who} ${aliveCount} are alive`;
+      const where = inShard(parts, group);
+      const advice = where !== "" && ids === voters ? "; see `give-up` for lost nodes" : "";
+      return refused("unsafe", `${found}: no majority${where}${advice}`);
+    }
+  }
+  return undefined;
+}

@@ -1,0 +1,471 @@
+/**
+ * Brings the groups in line with the members table.
+ *
+ * Each node does so for the groups that it leads:
+ *
+ * ```
+ * every group   changes its membership to that of the table, one step at a time
+ *               hands the leadership over if its leader is draining, or has a wrong clock
+ * meta group    replaces a dead voter by a learner, if the settings say so
+ *               one shard: moves its leader to the node that leads the data, so that one node answers
+ *               `GET /leader`
+ * each shard    several shards: moves its leader to its own place among the voters with data
+ *               hands it over if the shard is new, and serves on others before it does here
+ *               placed: adds the nodes that are to have it, removes the others, and tells the meta group
+ * ```
+ *
+ * Shard n leads at place n among the voters with data, counted round. So all of them lead as many, and a node
+ * that comes back gets its shards again. For a minute after an operator has moved the leaders they stay where
+ * they are. Placed shards, and those that were too much for a node, have other places (`placement.ts`).
+ *
+ * A shard that moves between two threads of a machine swaps them in one change: with two votes of four, the loss of
+ * that machine would stop it.
+ *
+ * Invariant: nothing here throws. The next look repeats a failed step.
+ *
+ * @module
+ */
+import {
+  type FollowerStatus,
+  type Membership,
+  type MembershipTarget,
+  type NodeId,
+  slowSyncMs,
+} from "../../../consensus/mod.ts";
+import { buggify, type Timer } from "../../../storage/env/mod.ts";
+import { admit, isNewest, tellMoved } from "../../../sharding/placement/admission.ts";
+import { idsCalled, siblingsAmong } from "../../../sharding/cluster/machines.ts";
+import type { Member } from "../../../sharding/cluster/member.ts";
+import { isLeaderOrder, memberOfId, type MetaState } from "../../../sharding/cluster/meta_state.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  groupsOf,
+  placedGroupsOf,
+  proposeMeta,
+  shardGroupsOf,
+  shardInNeedOf,
+} from "../../../sharding/cluster/parts.ts";
+import { leadersOf } from "../../../sharding/placement/placement.ts";
+import { keepRecoveries } from "../../../sharding/placement/shard_recovery.ts";
+import { idsOf, type Placement, recordsOf } from "../../../sharding/cluster/shards_state.ts";
+
+const lookMs = 200;
+const workMsMax = 10_000;
+/** Time before the meta group follows the leader of the data. */
+const settledMs = 1_000;
+/** Time between two moves of shards to their places. */
+const spreadMs = 2_000;
+/** Time for which the leaders stay where an operator has put them. */
+const orderedMicros = 60_000_000;
+
+/** More work of the meta group's leader (`balancer.ts`). */
+export interface Balancing {
+  /** @param lostSinceMs The time of the last connection to each lost member. */
+  look(lostSinceMs: ReadonlyMap<NodeId, number>): Promise<void>;
+}
+
+/** Looks after the groups that a node leads. */
+export class ClusterKeeper {
+  readonly #parts: ClusterParts;
+  readonly #balancer: Balancing | undefined;
+  #timer: Timer | undefined;
+  #working: Promise<void> | undefined;
+  #isStopped = false;
+  /** The time of the last connection to each lost member. */
+  readonly #lostSinceMs = new Map<NodeId, number>();
+  #apartSinceMs = Infinity;
+  #spreadAtMs = -Infinity;
+
+  constructor(parts: ClusterParts, balancer?: Balancing) {
+    this.#parts = parts;
+    this.#balancer = balancer;
+  }
+
+  start(): void {
+    this.#arm();
+  }
+
+  /** Stops. Resolves once no work is running. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    await this.#working;
+  }
+
+  #arm(): void {
+    if (this.#isStopped) return;
+    this.#timer = this.#parts.clock.setTimer(lookMs, () => {
+      this.#working = this.#look().finally(() => {
+        this.#working = undefined;
+        this.#arm();
+      });
+    });
+  }
+
+  async #look(): Promise<void> {
+    const { metaGroup, logger } = this.#parts;
+    this.#noteLost();
+    if (buggify("keeper_idle")) return;
+    for (const group of groupsOf(this.#parts)) {
+      if (!group.isLeader || this.#isStopped) continue;
+      try {
+        await this.#keep(group);
+      } catch (error) {
+        if (this.#isStopped) return;
+        logger.log("info", "keeper_failed", { groupId: group.groupId, reason: String(error) });
+      }
+    }
+    try {
+      const deadlineMs = this.#parts.clock.monotonicMs() + workMsMax;
+      if (!this.#isStopped) await keepRecoveries(this.#parts, { deadlineMs });
+      if (metaGroup.isLeader && !this.#isStopped) await this.#replaceDead();
+      if (metaGroup.isLeader && !this.#isStopped) await this.#balancer?.look(this.#lostSinceMs);
+    } catch (error) {
+      logger.log("info", "keeper_failed", { groupId: metaGroup.groupId, reason: String(error) });
+    }
+  }
+
+  async #keep(group: AdminGroup): Promise<void> {
+    const { machine, metaGroup, identity, clock, time } = this.#parts;
+    const { state } = machine;
+    const { members, removedIds, clusterId } = state;
+    // The table is empty until the cluster is created.
+    if (clusterId === "") return;
+    const isMeta = group === metaGroup;
+    const placement = isMeta ? undefined : this.#placementOf(group);
+    // It was split or merged, or this node has not heard of it again since its start.
+    if (placement === undefined && !isMeta && state.shards?.replicaCount !== undefined) return;
+    const deadlineMs = clock.monotonicMs() + workMsMax;
+    // The replicas that go may be the only ones without damage that nobody has met.
+    const isUnread = placement?.before !== undefined &&
+      !this.#parts.isScrubbed(group, `move ${placement.revision}`);
+    const inputOf = (admitted?: readonly NodeId[]): PlanInput => ({
+      members,
+      removedIds,
+      membership: group.membership,
+      followers: group.followers().filter(({ nodeId }) =>
+        placement === undefined || this.#parts.channel.isConnected(nodeId)
+      ),
+      lastIndex: group.statistics().lastIndex,
+      isMeta,
+      placed: placement && { nodes: placement.nodes, leaderId: identity.nodeId, isUnread },
+      admitted,
+      needed: isMeta ? this.#stillCounted() : [],
+    });
+    let target = planMembership(inputOf());
+    const { voters, learners } = group.membership;
+    const added = target?.learners.filter((id) => !voters.includes(id) && !learners.includes(id));
+    if (added !== undefined && added.length > 0 && !isMeta && !group.isChanging) {
+      target = planMembership(inputOf(await admit(this.#parts, { group, state, added })));
+    }
+    const isShrunk = voters.some((id) => !target?.voters.includes(id) && !removedIds.includes(id));
+    if (target !== undefined && !group.isChanging && placement !== undefined && isShrunk) {
+      // By an old list it would take back a move that is done, and leave too few replicas for a while.
+      const { term } = group;
+      if (!await isNewest(this.#parts, state) || group.term !== term) return;
+    }
+    if (target !== undefined && !group.isChanging) {
+      return await group.changeMembership(target, { deadlineMs });
+    }
+    if (placement?.before !== undefined && !isUnread && isInTheWay(inputOf())) {
+      const heir = this.bestVoter(group);
+      if (heir !== undefined) return await group.transfer(heir, { deadlineMs });
+    }
+    if (placement?.before !== undefined && await this.#endMove(group, placement, deadlineMs)) {
+      return;
+    }
+    const own = members.find(({ nodeId }) => nodeId === identity.nodeId);
+    if (own?.isDraining === true || time.isOff) {
+      const heir = this.bestVoter(group);
+      // Another one with a wrong clock would hand over again.
+      const isOfUse = heir !== undefined && (own?.isDraining === true || time.isSound(heir));
+      if (isOfUse) await group.transfer(heir, { deadlineMs });
+      return;
+    }
+    if (this.#parts.comingGroups?.includes(group)) return await this.#yield(group, deadlineMs);
+    const isOnly = shardGroupsOf(this.#parts).length === 1;
+    if (group === metaGroup && isOnly) await this.#follow(deadlineMs);
+    if (group !== metaGroup && !isOnly) await this.#spread(group, deadlineMs);
+  }
+
+  /** Returns the removed members that placed shards still count. Without news they might lead one for ever. */
+  #stillCounted(): readonly NodeId[] {
+    const { machine: { state }, identity } = this.#parts;
+    return state.leaving.map(({ nodeId }) => nodeId).filter((nodeId) =>
+      nodeId !== identity.nodeId &&
+      placedGroupsOf(this.#parts).some(({ membership: { voters, votersOutgoing } }) =>
+        voters.includes(nodeId) || votersOutgoing.includes(nodeId)
+      )
+    );
+  }
+
+  #placementOf({ groupId }: AdminGroup): Placement | undefined {
+    const { shards } = this.#parts.machine.state;
+    return shards && recordsOf(shards).find((record) => record.groupId === groupId)?.placement;
+  }
+
+  /** Takes the last steps of a move, once all new nodes vote. @returns `false` if there is none to take. */
+  async #endMove(group: AdminGroup, placement: Placement, deadlineMs: number): Promise<boolean> {
+    const { identity, machine: { state } } = this.#parts;
+    const nodes = placement.nodes.filter((nodeId) => !state.removedIds.includes(nodeId));
+    if (!nodes.every((nodeId) => group.membership.voters.includes(nodeId))) return false;
+    if (nodes.includes(identity.nodeId)) {
+      return await tellMoved(this.#parts, { group, placement, deadlineMs });
+    }
+    const heir = this.bestVoter(group);
+    if (heir === undefined || !nodes.includes(heir)) return false;
+    await group.transfer(heir, { deadlineMs });
+    return true;
+  }
+
+  /** Hands a new shard to a node on which it serves. This one lacks others, and would take no writes. */
+  async #yield(group: AdminGroup, deadlineMs: number): Promise<void> {
+    const { machine: { state }, channel } = this.#parts;
+    if (!idsOf(state.shards?.current ?? []).includes(group.groupId)) return;
+    const { voters, witnesses } = group.membership;
+    for (const { nodeId } of group.followers()) {
+      const mayLead = voters.includes(nodeId) && !witnesses.includes(nodeId);
+      if (!mayLead || !channel.isConnected(nodeId)) continue;
+      if (await this.#parts.isSoundAt(group, nodeId)) {
+        return await group.transfer(nodeId, { deadlineMs });
+      }
+    }
+  }
+
+  /** Returns the best next leader: connected, not draining, with a sound clock and the most entries. */
+  bestVoter(group: AdminGroup): NodeId | undefined {
+    const { machine, channel, identity, time } = this.#parts;
+    const soundness = (nodeId: NodeId) => time.isSound(nodeId) ? 1 : 0;
+    const nodes = this.#placementOf(group)?.nodes ?? [];
+    const staying = (nodeId: NodeId) => nodes.includes(nodeId) ? 1 : 0;
+    const { voters, witnesses } = group.membership;
+    const candidates = group.followers().filter(({ nodeId }) => {
+      const member = machine.state.members.find((other) => other.nodeId === nodeId);
+      return nodeId !== identity.nodeId && voters.includes(nodeId) && !witnesses.includes(nodeId) &&
+        channel.isConnected(nodeId) && member?.isDraining !== true &&
+        member?.role === "data";
+    });
+    candidates.sort((left, right) =>
+      soundness(right.nodeId) - soundness(left.nodeId) ||
+      staying(right.nodeId) - staying(left.nodeId) || right.matchIndex - left.matchIndex
+    );
+    return candidates.at(0)?.nodeId;
+  }
+
+  /** Moves the meta leadership to the node that leads the data. */
+  async #follow(deadlineMs: number): Promise<void> {
+    const { metaGroup, identity, machine, channel, clock } = this.#parts;
+    const leaderId = shardGroupsOf(this.#parts).at(0)?.leaderId;
+    const member = machine.state.members.find(({ nodeId }) => nodeId === leaderId);
+    const isApart = leaderId !== undefined && leaderId !== identity.nodeId &&
+      channel.isConnected(leaderId) && member?.role === "data" && !member.isDraining &&
+      metaGroup.membership.voters.includes(leaderId) && !hasSlowDisk(metaGroup, leaderId);
+    const nowMs = clock.monotonicMs();
+    if (!isApart) this.#apartSinceMs = Infinity;
+    else if (this.#apartSinceMs === Infinity) this.#apartSinceMs = nowMs;
+    if (!isApart || nowMs - this.#apartSinceMs < settledMs) return;
+    this.#apartSinceMs = Infinity;
+    await metaGroup.transfer(leaderId, { deadlineMs });
+  }
+
+  /** Moves the leadership of a shard to its place. */
+  async #spread(group: AdminGroup, deadlineMs: number): Promise<void> {
+    const { dataGroups, machine: { state }, identity, channel, clock, time } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    // A split or a merge would begin anew under another leader.
+    if (state.shards?.job !== undefined || nowMs - this.#spreadAtMs < spreadMs) return;
+    const { voters } = group.membership;
+    const leaders = voters.filter((nodeId) => memberOfId(state, nodeId)?.role === "data");
+    const chosen = leadersOf(state).get(group.groupId);
+    const target = chosen ?? leaders.at(dataGroups.indexOf(group) % leaders.length);
+    if (target === undefined || target === identity.nodeId || !voters.includes(target)) return;
+    const { lastIndex } = group.statistics();
+    const isReady = channel.isConnected(target) && time.isSound(target) &&
+      memberOfId(state, target)?.isDraining === false &&
+      group.followers().some((follower) =>
+        follower.nodeId === target && !follower.isFull && isAbreast(follower, lastIndex)
+      );
+    if (!isReady || wasOrdered(state, clock.wallMicros())) return;
+    if (hasSlowDisk(group, target)) return;
+    this.#spreadAtMs = nowMs;
+    if (await this.#parts.isSoundAt(group, target)) await group.transfer(target, { deadlineMs });
+  }
+
+  #noteLost(): void {
+    const { machine, channel, identity, clock } = this.#parts;
+    const nowMs = clock.monotonicMs();
+    for (const { nodeId } of machine.state.members) {
+      const isThere = nodeId === identity.nodeId || channel.isConnected(nodeId);
+      if (isThere) this.#lostSinceMs.delete(nodeId);
+      else if (!this.#lostSinceMs.has(nodeId)) this.#lostSinceMs.set(nodeId, nowMs);
+    }
+  }
+
+  /** Replaces a voter that was dead for too long by a learner. */
+  async #replaceDead(): Promise<void> {
+    const { machine, clock, channel } = this.#parts;
+    const { members, settings: { autoReplaceAfterMs } } = machine.state;
+    if (autoReplaceAfterMs === 0) return;
+    const nowMs = clock.monotonicMs();
+    const isDead = (nodeId: NodeId) =>
+      nowMs - (this.#lostSinceMs.get(nodeId) ?? Infinity) >= autoReplaceAfterMs &&
+      shardInNeedOf(this.#parts, nodeId) === undefined;
+    const dead = members.find((one) =>
+      one.role === "data" && !one.isExpected && one.machine === undefined &&
+      idsCalled(members, one.name).every(isDead)
+    );
+    const spare = members.find(({ nodeId, role, isExpected, isDraining }) =>
+      role === "learner" && !isExpected && !isDraining && channel.isConnected(nodeId)
+    );
+    if (dead === undefined || spare === undefined) return;
+    const seconds = Math.round(autoReplaceAfterMs / 1_000);
+    const reason = `${dead.name} was not heard for ${seconds} s; ${spare.name} takes its place`;
+    await proposeMeta(
+      this.#parts,
+      { kind: "replace", nodeId: dead.nodeId, spareId: spare.nodeId, reason },
+      { deadlineMs: nowMs + workMsMax },
+    );
+  }
+}
+
+/** The facts for the next step of a membership. */
+export interface PlanInput {
+  readonly members: readonly Member[];
+  /** Removed ids. An id in neither list is not known yet, and stays. */
+  readonly removedIds: readonly NodeId[];
+  readonly membership: Membership;
+  readonly followers: readonly FollowerStatus[];
+  readonly lastIndex: number;
+  /** True for the meta group: there a witness holds everything, and a router is a learner. */
+  readonly isMeta: boolean;
+  /** Set if only some nodes of the role `data` are to have the shard. */
+  readonly placed?: {
+    readonly nodes: readonly NodeId[];
+    readonly leaderId: NodeId;
+    /** Set until the leader knows that its replica is sound: no voter goes before. */
+    readonly isUnread?: boolean;
+  };
+  /** Nodes that may be added; all by default. */
+  readonly admitted?: readonly NodeId[];
+  /** Removed nodes that stay as learners. */
+  readonly needed?: readonly NodeId[];
+}
+
+/** Entries that a learner may lack when it becomes a voter, and a voter when it becomes the leader. */
+const catchUpEntryCount = 1_000;
+
+/** Returns the next membership, or `undefined` if nothing is to change or a change is running. */
+export function planMembership(input: PlanInput): MembershipTarget | undefined {
+  const { members, membership, removedIds, isMeta } = input;
+  if (membership.votersOutgoing.length > 0 || membership.voters.length === 0) return undefined;
+  const voters = new Set<NodeId>();
+  const learners = new Set<NodeId>();
+  const isKnown = (nodeId: NodeId) => members.some((member) => member.nodeId === nodeId);
+  for (const nodeId of [...membership.voters, ...membership.learners]) {
+    if (input.needed?.includes(nodeId)) learners.add(nodeId);
+    // A member that is not in this node's table yet.
+    if (isKnown(nodeId) || removedIds.includes(nodeId)) continue;
+    (membership.voters.includes(nodeId) ? voters : learners).add(nodeId);
+  }
+  const witnesses = new Set(membership.witnesses.filter((nodeId) => voters.has(nodeId)));
+  for (const { nodeId, role, isExpected, machine } of members) {
+    if (isExpected || (role === "router" && !isMeta)) continue;
+    const isMember = membership.voters.includes(nodeId) || membership.learners.includes(nodeId);
+    if (!isMember && input.admitted?.includes(nodeId) === false) continue;
+    if (machine !== undefined && input.placed === undefined) {
+      // If a shard has it all the same, the list here is old.
+      if (isMeta || isMember) (membership.voters.includes(nodeId) ? voters : learners).add(nodeId);
+      continue;
+    }
+    if (role === "data" && input.placed?.nodes.includes(nodeId) === false) {
+      if (membership.voters.includes(nodeId) && isStillNeeded(nodeId, input)) voters.add(nodeId);
+      continue;
+    }
+    const isVoter = role === "data" || role === "witness";
+    // A learner votes only in a shard that has gone on from its copy, until others have that.
+    const votes = membership.voters.includes(nodeId)
+      ? isVoter || (input.placed !== undefined && isStillNeeded(nodeId, input))
+      : isVoter && hasCaughtUp(nodeId, input);
+    (votes ? voters : learners).add(nodeId);
+    if (votes && role === "witness" && !isMeta) witnesses.add(nodeId);
+  }
+  swapSiblings({ voters, learners }, input);
+  if (![...voters].some((nodeId) => !witnesses.has(nodeId))) return undefined;
+  const target = {
+    voters: sorted(voters),
+    learners: sorted(learners),
+    witnesses: sorted(witnesses),
+  };
+  const isSame = equal(target.voters, membership.voters) &&
+    equal(target.learners, membership.learners) && equal(target.witnesses, membership.witnesses);
+  return isSame ? undefined : target;
+}
+
+/** Has each new voter take the place of the other threads of its machine, or wait as a learner. */
+function swapSiblings(
+  { voters, learners }: Record<"voters" | "learners", Set<NodeId>>,
+  { members, membership, placed, removedIds }: PlanInput,
+): void {
+  const nodes = placed?.nodes.filter((nodeId) => !removedIds.includes(nodeId)) ?? [];
+  // The shard is to be on this machine alone.
+  if (placed === undefined || nodes.length === 1) return;
+  for (const nodeId of nodes.filter((id) => voters.has(id) && !membership.voters.includes(id))) {
+    const siblings = siblingsAmong(members, { nodeId, among: [...voters] });
+    if (siblings.some((other) => other === placed.leaderId || placed.isUnread)) {
+      voters.delete(nodeId);
+      learners.add(nodeId);
+    } else for (const other of siblings) voters.delete(other);
+  }
+}
+
+/** Tells whether another thread of the leader's machine is ready to take its place. Another leader has to swap them. */
+function isInTheWay(input: PlanInput): boolean {
+  const { members, placed } = input;
+  return placed !== undefined &&
+    siblingsAmong(members, { nodeId: placed.leaderId, among: placed.nodes })
+      .some((nodeId) => hasCaughtUp(nodeId, input));
+}
+
+/** Tells whether a voter that is to give a shard up has to stay: until the others can do without it. */
+function isStillNeeded(nodeId: NodeId, input: PlanInput): boolean {
+  const { placed, membership: { voters }, removedIds, followers, lastIndex } = input;
+  if (placed === undefined || nodeId === placed.leaderId || placed.isUnread) return true;
+  const nodes = placed.nodes.filter((other) => !removedIds.includes(other));
+  const ready = nodes.filter((other) =>
+    other === placed.leaderId ||
+    followers.some((follower) => follower.nodeId === other && isAbreast(follower, lastIndex))
+  );
+  return !nodes.every((other) => voters.includes(other)) || ready.length * 2 <= nodes.length;
+}
+
+function hasCaughtUp(nodeId: NodeId, { followers, membership, lastIndex }: PlanInput): boolean {
+  if (!membership.learners.includes(nodeId)) return false;
+  const status = followers.find((follower) => follower.nodeId === nodeId);
+  return status !== undefined && isAbreast(status, lastIndex);
+}
+
+/** Tells whether a follower reports slow syncs. Moving a leader there would stop writes for seconds. */
+function hasSlowDisk(group: AdminGroup, target: NodeId): boolean {
+  return group.followers().some(({ nodeId, syncMs = 0 }) =>
+    nodeId === target && syncMs >= slowSyncMs
+  );
+}
+
+function isAbreast({ state, matchIndex }: FollowerStatus, lastIndex: number): boolean {
+  return state === "replicate" && matchIndex + catchUpEntryCount >= lastIndex;
+}
+
+/** Returns whether an operator has just moved all leaders. */
+function wasOrdered({ events }: MetaState, nowMicros: number): boolean {
+  const order = events.findLast(isLeaderOrder);
+  return order !== undefined && Math.abs(nowMicros - order.atMicros) < orderedMicros;
+}
+
+function sorted(ids: ReadonlySet<NodeId>): NodeId[] {
+  return [...ids].sort((left, right) => left - right);
+}
+
+function equal(left: readonly NodeId[], right: readonly NodeId[]): boolean {
+  return left.length === right.length && left.every((nodeId, place) => nodeId === right[place]);
+}

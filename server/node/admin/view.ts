@@ -1,0 +1,238 @@
+/**
+ * The operators' view of the cluster: the members table, and the lag of each member.
+ *
+ * Only the leader of a shard knows the lags. Without its answer they are left out.
+ *
+ * @module
+ */
+import {
+  ConsensusError,
+  type FollowerStatus,
+  type NodeId,
+  PeerCallError,
+} from "../../../consensus/mod.ts";
+import type { Clock } from "../../../storage/env/mod.ts";
+import { jsonKind } from "../../../sharding/shard/rpc/group_calls.ts";
+import { splitSizeBytesOf } from "../../../sharding/placement/balancer.ts";
+import type {
+  ClusterView,
+  Member,
+  MemberState,
+  MemberView,
+} from "../../../sharding/cluster/member.ts";
+import { memberOfId } from "../../../sharding/cluster/meta_state.ts";
+import {
+  type AdminGroup,
+  type ClusterParts,
+  type KnownGroup,
+  knownGroupsOf,
+  shardGroupsOf,
+  shardsOf,
+} from "../../../sharding/cluster/parts.ts";
+
+/** Progress of the members of a group. */
+interface Followers {
+  readonly lastIndex: number;
+  readonly followers: readonly Pick<FollowerStatus, "nodeId" | "matchIndex">[];
+}
+
+const followersKind = jsonKind<null, Followers>("followers");
+const followersMsMax = 1_000;
+
+/** Answers other nodes how far the members of a group are. */
+export function serveFollowers({ calls }: ClusterParts, group: AdminGroup): void {
+  calls.handle(followersKind, group, () =>
+    Promise.resolve({
+      lastIndex: group.statistics().lastIndex,
+      followers: group.followers(),
+    }));
+}
+
+/**
+ * Returns this node's view of the cluster, with the lags from the leaders of the shards.
+ *
+ * @param options.removal The reason if this node was removed.
+ */
+export async function clusterView(
+  parts: ClusterParts,
+  { deadlineMs, removal }: { readonly deadlineMs: number; readonly removal?: string },
+): Promise<ClusterView> {
+  const { identity, machine, metaGroup } = parts;
+  const { state } = machine;
+  const lags = await lagsOf(parts, deadlineMs);
+  const nameOf = (nodeId: NodeId | undefined) =>
+    nodeId === undefined ? undefined : memberOfId(state, nodeId)?.name;
+  const shards = shardGroupsOf(parts).map(({ leaderId, term }) => ({
+    leader: nameOf(leaderId),
+    term,
+  }));
+  const leaders = new Set(shards.map(({ leader }) => leader));
+  return {
+    clusterId: identity.clusterId,
+    nodeId: identity.nodeId,
+    nodeName: identity.nodeName,
+    role: memberOfId(state, identity.nodeId)?.role ?? identity.role,
+    removal,
+    metaLeader: nameOf(metaGroup.leaderId),
+    dataLeader: leaders.size === 1 ? shards[0].leader : undefined,
+    metaTerm: metaGroup.term,
+    dataTerm: Math.max(0, ...shards.map(({ term }) => term)),
+    shards,
+    isChanging: knownGroupsOf(parts).some(({ isChanging }) => isChanging),
+    settings: { ...state.settings, splitSizeBytes: splitSizeBytesOf(state) },
+    ...state.shards?.replicaCount !== undefined && { replicaCount: state.shards.replicaCount },
+    members: state.members.map((member) => {
+      const view = memberView(parts, member, lags);
+      const isGone = removal !== undefined && member.nodeId === identity.nodeId;
+      return isGone ? { ...view, state: "removed" } : view;
+    }),
+  };
+}
+
+/** Returns the lag of each member in the shard where it lacks most. */
+async function lagsOf(
+  parts: ClusterParts,
+  deadlineMs: number,
+): Promise<ReadonlyMap<NodeId, number>> {
+  const asking = shardGroupsOf(parts).map((group) => lagsIn(group, parts, deadlineMs));
+  const largest = new Map<NodeId, number>();
+  for (const lags of await Promise.all(asking)) {
+    for (const [nodeId, lag] of lags) {
+      largest.set(nodeId, Math.max(lag, largest.get(nodeId) ?? 0));
+    }
+  }
+  return largest;
+}
+
+async function lagsIn(
+  group: KnownGroup,
+  { calls, clock }: Pick<ClusterParts, "calls" | "clock">,
+  deadlineMs: number,
+): Promise<ReadonlyMap<NodeId, number>> {
+  const lags = new Map<NodeId, number>();
+  const { leaderId } = group;
+  if (leaderId === undefined) return lags;
+  const call = { kind: followersKind, group, question: null };
+  let answer: Followers;
+  try {
+    // Once: a view without lags is better than a late one.
+    answer = await calls.atLeaderOnce(call, {
+      deadlineMs: Math.min(deadlineMs, clock.monotonicMs() + followersMsMax),
+      effect: "read",
+    });
+  } catch (error) {
+    if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
+    return lags;
+  }
+  lags.set(leaderId, 0);
+  for (const { nodeId, matchIndex } of answer.followers) {
+    lags.set(nodeId, Math.max(0, answer.lastIndex - matchIndex));
+  }
+  return lags;
+}
+
+function memberView(
+  parts: ClusterParts,
+  member: Member,
+  lags: ReadonlyMap<NodeId, number>,
+): MemberView {
+  const { identity, channel } = parts;
+  const { nodeId, name, role, zone, peerAddress, apiUrl, isDraining, machine } = member;
+  const isAlive = nodeId === identity.nodeId || channel.isConnected(nodeId);
+  const state = stateOf(parts, member);
+  const lagEntries = lags.get(nodeId);
+  return {
+    nodeId,
+    name,
+    role,
+    ...machine !== undefined && { machine },
+    zone,
+    peerAddress,
+    apiUrl,
+    isDraining,
+    isAlive,
+    state,
+    lagEntries,
+    ...countsOf(parts, member, state),
+  };
+}
+
+/** Counts the shards of a member. One that moves counts for its old nodes until the move is over. */
+function countsOf(
+  parts: ClusterParts,
+  { nodeId, role, isExpected, machine }: Member,
+  state: MemberState,
+): Pick<MemberView, "shardCount" | "comingCount"> {
+  const counts = { shardCount: 0, comingCount: 0 };
+  if (isExpected || (role !== "data" && role !== "learner")) return counts;
+  for (const { placement } of shardsOf(parts).current) {
+    if (placement === undefined || role === "learner") {
+      if (machine === undefined) counts[state === "joining" ? "comingCount" : "shardCount"]++;
+    } else if ((placement.before ?? placement.nodes).includes(nodeId)) counts.shardCount++;
+    else if (placement.nodes.includes(nodeId)) counts.comingCount++;
+  }
+  return counts;
+}
+
+function stateOf(
+  parts: ClusterParts,
+  { nodeId, role, isExpected, machine }: Member,
+): MemberState {
+  if (isExpected) return "expected";
+  if (role === "router") return "router";
+  // It votes in the shards that it has.
+  if (machine !== undefined) {
+    return parts.metaGroup.membership.learners.includes(nodeId) ? "voter" : "joining";
+  }
+  const isPlaced = parts.machine.state.shards?.replicaCount !== undefined;
+  const { membership } = isPlaced ? parts.metaGroup : parts.dataGroups.at(0) ?? parts.metaGroup;
+  if (membership.voters.includes(nodeId)) return role === "witness" ? "witness" : "voter";
+  return membership.learners.includes(nodeId) && role === "learner" ? "learner" : "joining";
+}
+
+/** Dependencies of `LagMeter`. */
+export interface LagMeterConfig {
+  readonly clock: Clock;
+  readonly replica: {
+    readonly closedVersion: number;
+    readonly versionNow: number;
+    readonly isBehind: boolean;
+  };
+  readonly group: {
+    readonly isLeader: boolean;
+    readonly isQuiet: boolean;
+    readonly leaderId: NodeId | undefined;
+  };
+}
+
+const microsPerMs = 1_000;
+
+/** Measures the lag of one replica. */
+export class LagMeter {
+  readonly #config: LagMeterConfig;
+  #hasLeader = false;
+  /** The last time when the replica had a leader and all its entries. */
+  #abreastAtMs = -Infinity;
+
+  constructor(config: LagMeterConfig) {
+    this.#config = config;
+    this.roleChanged();
+  }
+
+  /** The largest possible lag in milliseconds; undefined before the first entry. */
+  get lagMs(): number | undefined {
+    const { clock, replica, group: { isLeader, isQuiet, leaderId } } = this.#config;
+    if (isLeader || isQuiet || (leaderId !== undefined && !replica.isBehind)) return 0;
+    const { closedVersion, versionNow } = replica;
+    if (closedVersion === 0) return undefined;
+    const sinceMs = clock.monotonicMs() - this.#abreastAtMs;
+    return Math.max(0, Math.min(sinceMs, (versionNow - closedVersion) / microsPerMs));
+  }
+
+  /** Takes note of a found or lost leader. */
+  roleChanged(): void {
+    const { clock, replica, group: { leaderId } } = this.#config;
+    if (this.#hasLeader && !replica.isBehind) this.#abreastAtMs = clock.monotonicMs();
+    this.#hasLeader = leaderId !== undefined;
+  }
+}

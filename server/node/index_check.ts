@@ -1,0 +1,136 @@
+/**
+ * Compares indexes and keys (`maintenance/check.ts`) in all shards of a running node, or of a closed data folder.
+ *
+ * @module
+ */
+import { DiskError, silentLogger } from "../../storage/env/mod.ts";
+import {
+  BlockCache,
+  Engine,
+  InlineCompactionExecutor,
+  MemoryBudget,
+  treeOptions,
+  treeOptionsDefault,
+  VersionClock,
+} from "../../storage/mod.ts";
+import { groupDirectory } from "../../sharding/cluster/data_folder.ts";
+import { heldShards, readIdentity } from "../../sharding/cluster/identity.ts";
+import { threadDirectory, threadsIn } from "../../sharding/cluster/thread_folders.ts";
+import { reachHere } from "../../sharding/router/placed_shard.ts";
+import { toShardError } from "../../sharding/shard/model/failures.ts";
+import { checkIndexes, type IndexCheckReport } from "../../sharding/shard/maintenance/check.ts";
+import { spanOf, type SpanReader } from "../../sharding/shard/maintenance/claim_check.ts";
+import { hashOfKey } from "../../sharding/shard/model/shard_map.ts";
+import { Replica } from "../../sharding/shard/replica/replica.ts";
+import { expiryFlag } from "../../sharding/shard/model/value.ts";
+import { CheckDisk, type FolderCheckRequest, lockForCheck, openLog } from "./check.ts";
+import type { NodeParts } from "./opening.ts";
+import type { ShardParts } from "./shard.ts";
+
+const attemptCountMax = 8;
+const spanMsMax = 10_000;
+const folderCacheBytes = 67_108_864;
+
+/** Compares indexes and keys on a running node. @throws {ShardError} */
+export async function checkNodeIndexes(
+  parts: Pick<NodeParts, "shards" | "router" | "clock">,
+): Promise<IndexCheckReport> {
+  const { clock, router } = parts;
+  const readSpan: SpanReader = async (treeKey, at) => {
+    const options = { at, deadlineMs: clock.monotonicMs() + spanMsMax };
+    const shard = parts.shards.find(({ has }) => has(treeKey.slice(1)));
+    if (shard === undefined) return await router.placed.reads.span(treeKey, options);
+    await reachHere(shard, at, options);
+    return spanOf(shard.replica, treeKey);
+  };
+  for (let count = 1;; count++) {
+    const replicas = parts.shards.map(({ replica }) => replica);
+    try {
+      return await checkIndexes(replicas, clock, readSpan);
+    } catch (error) {
+      // A shard that was moved, split or merged meanwhile is closed here. Check those that serve now.
+      const hasChanged = replicas.some(({ isServing }) => !isServing);
+      if (!hasChanged || count === attemptCountMax) throw toShardError(error);
+    }
+  }
+}
+
+/**
+ * Compares indexes and keys in a closed data folder.
+ *
+ * @throws {StorageError} `io` if a process has it open; `corruption`. @throws {ConsensusError} `corruption`.
+ * @throws {DiskError} if there is no such folder.
+ */
+export async function checkFolderIndexes(
+  request: Omit<FolderCheckRequest, "onProgress">,
+): Promise<IndexCheckReport> {
+  await using opened = new AsyncDisposableStack();
+  const shards = await openFolderShards(request, opened);
+  return await checkIndexes(shards.map(({ replica }) => replica), request.clock, (treeKey) => {
+    const shard = shards.find(({ has }) => has(treeKey.slice(1)));
+    return Promise.resolve(shard && spanOf(shard.replica, treeKey));
+  });
+}
+
+/** Locks a closed data folder, and opens the shards of all its threads read-only. */
+export async function openFolderShards(
+  request: FolderCheckRequest,
+  opened: AsyncDisposableStack,
+): ReturnType<typeof shardsIn> {
+  const lock = lockForCheck(request.disk, request.dataDirectory);
+  opened.defer(() => lock.release());
+  const shards = await shardsIn(request, opened);
+  for (const number of threadsIn(request)) {
+    const dataDirectory = threadDirectory(request.dataDirectory, number);
+    shards.push(...await shardsIn({ ...request, dataDirectory }, opened));
+  }
+  return shards;
+}
+
+/** Opens the shards that serve. Each has applied its whole log, in memory. */
+async function shardsIn(
+  request: FolderCheckRequest,
+  opened: AsyncDisposableStack,
+): Promise<Pick<ShardParts, "groupId" | "replica" | "has">[]> {
+  const { clock, dataDirectory } = request;
+  const disk = new CheckDisk(request.disk);
+  const identity = readIdentity(disk, dataDirectory);
+  if (identity === undefined) {
+    throw new DiskError("not_found", `Cannot check ${dataDirectory}: it has no file NODE`);
+  }
+  if (identity.role === "router" || identity.role === "witness") return [];
+  const shards = [];
+  const blockCache = new BlockCache(folderCacheBytes);
+  const log = await openLog(request, identity.lastSegment ?? 0);
+  opened.defer(() => log.close());
+  for (const { groupId, founders, start, end } of heldShards(identity).serving) {
+    const engine = await Engine.open({
+      ...{ disk, clock, logger: silentLogger, isReadOnly: true, onFatal: () => {} },
+      directory: groupDirectory(dataDirectory, groupId),
+      options: treeOptions({ table: { ...treeOptionsDefault.table, expiryFlag } }),
+      memory: new MemoryBudget(Number.MAX_SAFE_INTEGER),
+      blockCache,
+      executor: new InlineCompactionExecutor({ disk, clock }),
+    });
+    opened.defer(() => engine.close());
+    const isTarget = founders !== undefined;
+    const isShared = isTarget || identity.shardCount > 1;
+    const versions = Object.assign(new VersionClock(clock), { isShared });
+    const replica = new Replica({ engine, versions, retentionMs: 0, isTarget });
+    const { index, term } = engine.applied;
+    log.adoptBase(groupId, { index, term });
+    // A raft snapshot may have left the log behind. An end that is not committed is sound too.
+    if (log.storedLog(groupId).termOf(index) === term) {
+      for (const entry of log.entriesOf(groupId, index + 1)) {
+        if (entry.kind === "command") replica.apply(entry);
+        else replica.skip(entry);
+      }
+    }
+    const has = (key: string) => {
+      const hash = hashOfKey(key, identity.partition);
+      return start <= hash && hash < end;
+    };
+    shards.push({ groupId, replica, has });
+  }
+  return shards;
+}

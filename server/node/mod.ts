@@ -1,0 +1,244 @@
+/**
+ * Entry point of the deterministic core: the node, and all that the HTTP API and the CLI use of the
+ * layers below it.
+ *
+ * @module
+ */
+export {
+  archivedKeys,
+  type ArchivedState,
+  type ArchiveReading,
+  planArchived,
+  type ReadingPlan,
+} from "../backup/archived_keys.ts";
+export {
+  type ArchivedWrite,
+  findWrites,
+  type FoundWrites,
+  type WriteSearch,
+} from "../backup/archived_writes.ts";
+export {
+  restoreFolder,
+  type RestoreReport,
+  type RestoreRequest,
+} from "../backup/restored_folder.ts";
+export { archivedJournal } from "../backup/archived_journal.ts";
+export { pausedText } from "../backup/restored_catalog.ts";
+export type { NodeId, PeerChannel } from "../../consensus/mod.ts";
+export { auditDirectory, groupTitle } from "../../sharding/cluster/data_folder.ts";
+export { readIdentity } from "../../sharding/cluster/identity.ts";
+export { readSeals } from "../../sharding/cluster/meta_machine.ts";
+export type {
+  ArchiveAdmin,
+  ArchiveGap,
+  ArchiveJobKind,
+  ArchivePhase,
+  ArchiveStatus,
+  JobProgress,
+} from "../backup/archive_admin.ts";
+export { type ArchivedConfiguration, readConfiguration } from "../backup/archived_configuration.ts";
+export type { ArchiveTarget } from "../backup/archive_work.ts";
+export type { BackupSchedule, NextTime } from "../backup/schedule.ts";
+export {
+  type AccessChange,
+  accessLimits,
+  type AccessState,
+  type AuditSeal,
+  type MadeToken,
+  type Quota,
+  ratesOf,
+  type Right,
+  type RightLevel,
+  rightLevels,
+} from "../../sharding/cluster/access_state.ts";
+export type { ArchiveState } from "../../sharding/cluster/archive_state.ts";
+export type { Founder } from "../../sharding/cluster/founding.ts";
+export {
+  type AdminCommand,
+  type ClusterAdmin,
+  type ClusterEvent,
+  type ClusterView,
+  type MemberRole,
+  memberRoles,
+  type MemberView,
+  type RecoveryView,
+  shardStates,
+  type ShardView,
+  type Standings,
+} from "../../sharding/cluster/member.ts";
+export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "../backup/standby.ts";
+export type { ShardLayout } from "../../sharding/cluster/shard_layout.ts";
+export { recoverQuorum, type RecoverReport } from "../../sharding/cluster/recover_quorum.ts";
+export {
+  checkThreadCount,
+  isLoneMachine,
+  type MachineFolder,
+  threadDirectory,
+  threadName,
+  threadsIn,
+  tidyThread,
+} from "../../sharding/cluster/thread_folders.ts";
+export { ShardError, type ShardErrorCode } from "../../sharding/shard/model/errors.ts";
+export { checkDataFolder, joinedChecks, type NodeCheckReport } from "./check.ts";
+export { sumOf } from "./figures.ts";
+export { joinedReports } from "./vacuum.ts";
+export { checkFolderIndexes } from "./index_check.ts";
+export { previewRecovery, type RecoveryPreview } from "./recovery_preview.ts";
+export {
+  type IndexFigures,
+  joinedIndexFigures,
+  type ReplicaIndexFigures,
+} from "./index_figures.ts";
+export { type EncryptionView, Node, type VacuumRequest } from "./node.ts";
+export type { NodeClusterConfig } from "./opening.ts";
+export { type AbandonedSpan, isAbandoned } from "../../sharding/shard/model/abandoned_span.ts";
+export { contentTypeU64, contentTypeV8 } from "../../sharding/shard/model/kv_number.ts";
+export { hasNumber, type Mutation } from "../../sharding/shard/commands/mutation.ts";
+export type { Check } from "../../sharding/shard/commands/transaction.ts";
+export { hashCount } from "../../sharding/shard/model/shard_map.ts";
+export type { ShardBytes } from "./prefix_bytes.ts";
+export { footprint } from "../../sharding/shard/commands/command.ts";
+export { commandOfOperation } from "../../sharding/shard/database_batch.ts";
+export type {
+  BatchOperation,
+  BatchOperationResult,
+  Command,
+  CommandResult,
+  Condition,
+  Database,
+  Freshness,
+  GetResult,
+  Holder,
+  HoldOptions,
+  KeyHistory,
+  KeyRange,
+  KeyVersion,
+  NewValue,
+  QueryOptions,
+  QueryResult,
+  RequestIdentity,
+  RetentionRuleView,
+  RetentionTerm,
+  RetentionView,
+  ScanResult,
+  SnapshotHold,
+  SnapshotHolder,
+  StoredEntry,
+  StoredValue,
+  Watch,
+  WatchBatch,
+  WatchEvent,
+  WatchRequest,
+} from "../../sharding/shard/api/database.ts";
+export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
+export { type Declaration, findIndex } from "../../sharding/shard/model/declarations.ts";
+export { isUncertain } from "../../sharding/shard/model/failures.ts";
+export { untilReplaced } from "../../sharding/shard/rpc/group_calls.ts";
+export {
+  type IndexCheckReport,
+  joinedIndexChecks,
+} from "../../sharding/shard/maintenance/check.ts";
+export { prefixRange, treeRange, userKeyOf } from "../../sharding/shard/model/key_codec.ts";
+export { partitionsOf } from "../../sharding/shard/maintenance/local_partitions.ts";
+export { pause } from "../../sharding/shard/model/pause.ts";
+export { helpfulIndex } from "../../sharding/shard/query/advice.ts";
+export {
+  bytesOfText,
+  type Scalar,
+  utf8Text,
+  type ValueForm,
+  valueForm,
+} from "../../sharding/shard/documents/fields.ts";
+export { commonSpans, keySpansOf } from "../../sharding/shard/query/key_spans.ts";
+export {
+  fieldText,
+  indexFieldsText,
+  parseCondition,
+  parseField,
+  parseIndexFields,
+  parseOrder,
+  parseSelection,
+  type Query,
+  QuerySyntaxError,
+} from "../../sharding/shard/documents/language.ts";
+export { isUnder } from "../../sharding/shard/query/path.ts";
+export type { Estimate } from "../../sharding/shard/api/query_plan.ts";
+export { restOf } from "../../sharding/shard/query/run.ts";
+export { groupCountMax } from "../../sharding/shard/query/step.ts";
+export { jsonDepthMax, jsonOfV8, v8OfJson } from "../../sharding/shard/documents/v8_values.ts";
+export type { Analysis } from "../../sharding/shard/maintenance/sampler.ts";
+export {
+  type FieldStatistics,
+  fieldTypes,
+  type PrefixStatistics,
+} from "../../sharding/shard/statistics/summary.ts";
+export { rulePrefixSizeBytesMax } from "../../sharding/shard/model/retention_rules.ts";
+export { type CallEffect, retry } from "../../sharding/shard/rpc/retry.ts";
+export { ShardMap } from "../../sharding/shard/model/shard_map.ts";
+export {
+  ArchiveError,
+  archiveKeyIdOf,
+  type Catalog,
+  checkStore,
+  type DeclaredIndex,
+  deletePoint,
+  dropPast,
+  expireArchive,
+  FolderStore,
+  getPoint,
+  isArchiveName,
+  keepMoment,
+  type KnownManifests,
+  type LocalPartition,
+  localPartitionEndMs,
+  localPartitionNamed,
+  type ObjectStore,
+  openScratch,
+  type Partitioning,
+  partitionUnits,
+  pasts,
+  points,
+  probeRestore,
+  putPoint,
+  type RestorePoint,
+  S3Store,
+  type Scratch,
+  SealedStore,
+  selectPendingLogs,
+  type Span,
+  surveyArchive,
+  type SurveyedBackup,
+  type SurveyedPast,
+  unrelatedTimelines,
+  type VacuumReport,
+  verifyArchive,
+  versionMax,
+  withoutForeignObjects,
+  withPendingLog,
+  withSelectedLogs,
+} from "../../storage/mod.ts";
+export {
+  type LinkAdmin,
+  type LinkCaller,
+  type LinkCheck,
+  type LinkDirection,
+  LinkError,
+  type LinkPeer,
+  type LinksView,
+  type LinkView,
+  type LinkWish,
+} from "../links/link_admin.ts";
+export type { LinksConfig } from "../links/links.ts";
+export { withoutToken } from "../links/message.ts";
+export { changedPolicies, policyLimits, type PolicyWish } from "../links/policies.ts";
+export {
+  type Conflict,
+  type ConflictName,
+  type ConflictSide,
+  joinedPages,
+} from "../../sharding/shard/conflicts/conflicts.ts";
+export {
+  type ConflictPolicy,
+  linksOf,
+  unnamedLinks,
+} from "../../sharding/shard/conflicts/settings.ts";

@@ -1,0 +1,311 @@
+/**
+ * A node: one data folder, opened and closed.
+ *
+ * `opening.ts` opens the parts in order, and they close in reverse. Closing hands leaderships over to other
+ * nodes. It flushes nothing, because a start must be able to replay the log anyway.
+ *
+ * Invariants:
+ *
+ *  1. A lone node answers nothing before it has applied its whole log. If that needs damaged data, the node
+ *     opens without a leader, and answers only reads that may be stale (`consistency=eventual`).
+ *  2. At most one process has a folder open.
+ *
+ * @module
+ */
+import {
+  archiveKeyIdOf,
+  type CheckProgress,
+  StorageError,
+  type VacuumReport,
+} from "../../storage/mod.ts";
+import { sumByKeyId } from "../../storage/env/mod.ts";
+import type { PeerChannel } from "../../consensus/mod.ts";
+import type { ArchiveAdmin } from "../backup/archive_admin.ts";
+import { olderMember } from "../backup/archiver.ts";
+import type { ClusterAdmin, Standings } from "../../sharding/cluster/member.ts";
+import type { LinkAdmin } from "../links/link_admin.ts";
+import type { Database } from "../../sharding/shard/api/database.ts";
+import type { Standby } from "../backup/standby.ts";
+import { LocalDatabase } from "../../sharding/shard/database_local.ts";
+import { reconciliationSince } from "../../sharding/shard/model/declarations.ts";
+import type { IndexCheckReport } from "../../sharding/shard/maintenance/check.ts";
+import { PartitionKeeper } from "../../sharding/shard/maintenance/partition_keeper.ts";
+import { StandbyGate } from "../../sharding/shard/replica/standby_gate.ts";
+import type { Analysis } from "../../sharding/shard/maintenance/sampler.ts";
+import type { PrefixStatistics } from "../../sharding/shard/statistics/summary.ts";
+import { checkNode, type NodeCheckReport } from "./check.ts";
+import { checkNodeIndexes } from "./index_check.ts";
+import { indexFigures, type ReplicaIndexFigures } from "./index_figures.ts";
+import { type LinkData, openLinkData, openLinks } from "./link_data.ts";
+import { type NodeConfig, type NodeParts, openParts } from "./opening.ts";
+import { nodeOptions } from "./options.ts";
+import { prefixBytes, type ShardBytes } from "./prefix_bytes.ts";
+import { Reconciler } from "./reconciler.ts";
+import {
+  type NodeStatistics,
+  nodeStatistics,
+  type ShardProgress,
+  shardProgress,
+} from "./statistics.ts";
+import type { Comparison } from "../../sharding/shard/maintenance/state_comparison.ts";
+import { checkAny, vacuum, vacuumReport, type VacuumRequest, type VacuumView } from "./vacuum.ts";
+import { sumOf } from "./figures.ts";
+import { whyUnknown } from "../../sharding/cluster/parts.ts";
+
+export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
+export type { VacuumRequest } from "./vacuum.ts";
+
+/** The encryption of a node's data. */
+export interface EncryptionView {
+  /** The key that encrypts; null without keys. */
+  readonly keyId: string | null;
+  /** The 8 hex digits that archives know it by. They tell two keys with one id apart. */
+  readonly fingerprint?: string;
+  /** Bytes that are not encrypted stand under `none`. */
+  readonly bytesByKeyId: Readonly<Record<string, number>>;
+}
+
+/** An open data folder. */
+export class Node {
+  /** Client operations. Must not be used if `cluster.holdsData` is false. */
+  readonly database: Database;
+  /** The node's cluster. A lone node is a cluster of one. */
+  readonly cluster: ClusterAdmin & { readonly created: Promise<void>; standings(): Standings };
+  /** The archives of the cluster, and the work of this node for them. */
+  readonly archives: ArchiveAdmin;
+  /** The links of the cluster to others. */
+  readonly links: LinkAdmin;
+  /** The data as links read and hold it. */
+  readonly linkData: LinkData;
+  /** The node's part in a cluster that takes its data from an archive; undefined without data. */
+  readonly standby: Standby | undefined;
+  /** Calls to and from the other nodes, for the rooms above. */
+  readonly peers: PeerChannel;
+  readonly #parts: NodeParts;
+  readonly #config: NodeConfig;
+  readonly #opened: AsyncDisposableStack;
+
+  private constructor(
+    config: NodeConfig,
+    parts: NodeParts,
+    opened: AsyncDisposableStack,
+  ) {
+    this.#config = config;
+    this.#parts = parts;
+    this.#opened = opened;
+    const { shards, router } = parts;
+    const { replica, leader, gate, watches } = router;
+    const damaged = () =>
+      parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards.at(0);
+    const database = new LocalDatabase({
+      replica,
+      leader,
+      gate: new StandbyGate({
+        gate,
+        replica,
+        first: shards[0],
+        clock: config.clock,
+        isStandby: () => parts.standby?.isActive === true,
+      }),
+      clock: config.clock,
+      valueSizeBytesMax: nodeOptions(config.options).valueSizeBytesMax,
+      nodeName: config.nodeName,
+      watches,
+      identify: (touched) => router.identify(touched),
+      olderMember: (version) => olderMember(parts, version)?.name,
+      retentionMode: () => {
+        if (parts.control.shardMap.count === 1) return "one_shard";
+        return whyUnknown(parts, reconciliationSince) === undefined ? "atomic" : "shard_by_shard";
+      },
+      standbyReason: () => parts.standby?.reason,
+      distant: () => router.isPlaced ? router.placed.reads : undefined,
+      // The holders of placed shards mend their own reads.
+      mend: async (error, options) =>
+        (!router.isPlaced || error instanceof StorageError) &&
+        await damaged()?.repair.mend(error, options) === true,
+    });
+    this.database = database;
+    this.linkData = openLinkData({ ...config, parts, database }, opened);
+    const keeper = new PartitionKeeper({
+      database: this.database,
+      clock: config.clock,
+      logger: config.logger,
+      everyMs: nodeOptions(config.options).upkeepMs,
+      catalog: () => {
+        if (parts.standby?.isActive !== false) return undefined;
+        return parts.shards.find(({ group, has }) => group.isLeader && has(""))?.replica.catalog;
+      },
+    });
+    opened.defer(() => keeper.stop());
+    if (parts.holdsData) {
+      const random = config.random.fork("reconciler");
+      const reconciler = new Reconciler({ ...config, parts, database, random });
+      opened.defer(() => reconciler.stop());
+    }
+    this.cluster = parts.control;
+    this.archives = parts.archives;
+    this.links = openLinks({ ...config, ...this.linkData, parts, database }, opened);
+    this.standby = parts.standby;
+    this.peers = parts.channel;
+  }
+
+  /**
+   * Opens a new or existing data folder, and applies its log.
+   *
+   * @throws {StorageError} `corruption`, `unsupported_format`, `disk_full`, `io`, `sync_failed`.
+   * @throws {ConsensusError} `corruption`, `unsupported_format`, `disk_full`.
+   * @throws {DiskError}
+   */
+  static async open(config: NodeConfig): Promise<Node> {
+    await using opened = new AsyncDisposableStack();
+    const parts = await openParts(config, opened);
+    const appliedIndex = sumOf([0, ...parts.shards.map(({ replica }) => replica.appliedIndex)]);
+    const replayedCount = sumOf([
+      0,
+      ...parts.shards.map(({ group }) => group.statistics().replayedCount),
+    ]);
+    config.logger.log("info", "node_opened", { appliedIndex, replayedCount });
+    return new Node(config, parts, opened.move());
+  }
+
+  statistics(): NodeStatistics {
+    return nodeStatistics(this.#parts);
+  }
+
+  /** Returns the progress of each shard. `statistics` tells of all together. */
+  shardProgress(): readonly ShardProgress[] {
+    return this.#parts.shards.map(shardProgress);
+  }
+
+  /** A random number of the data folder. No client sees it. */
+  get nonce(): string {
+    return this.#parts.identity.nonce;
+  }
+
+  /** Returns the time that the clocks of most voters show; undefined if too few are heard. */
+  agreedMicros(): number | undefined {
+    return this.#parts.time.agreedMicros();
+  }
+
+  /** Says what the disk of this node has no room for; undefined while it has some. */
+  get shortage(): string | undefined {
+    const { log, shards } = this.#parts;
+    const full = shards.find(({ engine }) => engine.failure?.code === "disk_full");
+    return log.shortage?.message ?? full?.engine.failure?.message;
+  }
+
+  /** Reads every byte that the node relies on, and reports damage as data. */
+  check(onProgress?: (progress: CheckProgress) => void): Promise<NodeCheckReport> {
+    const { log, shards } = this.#parts;
+    return checkNode({ shards, log, clock: this.#config.clock, onProgress });
+  }
+
+  /** Returns the figures of the indexes of some versions, in each shard of this node. */
+  indexFigures(versions: readonly number[]): Promise<readonly ReplicaIndexFigures[]> {
+    return indexFigures(this.#parts.shards, { versions, clock: this.#config.clock });
+  }
+
+  /** Returns the bytes that prefixes take in each shard that this node leads. */
+  prefixBytes(prefixes: readonly string[]): Promise<readonly ShardBytes[]> {
+    const shards = this.cluster.holdsData ? this.#parts.shards : [];
+    return prefixBytes(shards, { prefixes, clock: this.#config.clock });
+  }
+
+  /** Compares indexes and keys in each shard of this node, and reports faults as data. @throws {ShardError} */
+  checkIndexes(): Promise<IndexCheckReport> {
+    return checkNodeIndexes(this.#parts);
+  }
+
+  /**
+   * Frees the space of all versions that may no longer be read. Raises the horizons as far as possible, then
+   * compacts the tree, while reads and writes go on.
+   *
+   * @throws {StorageError} `disk_full`, `io`, `corruption`, `closed`. @throws {ConsensusError}
+   */
+  vacuum(request: VacuumRequest = {}): Promise<VacuumView> {
+    return vacuum(this.#parts.shards, request);
+  }
+
+  /** Returns the key that encrypts, and the sizes of log and tables by their key. */
+  encryption(): EncryptionView {
+    const { log, trees } = this.#parts;
+    const sizes = [log, ...trees].flatMap((part) => Object.entries(part.statistics().bytesByKeyId));
+    const first = this.#config.disk.keys?.list()[0];
+    return {
+      keyId: first?.id ?? null,
+      ...first && { fingerprint: archiveKeyIdOf(first.bytes) },
+      bytesByKeyId: sumByKeyId(sizes),
+    };
+  }
+
+  /**
+   * Writes tables under another key than the first anew, on a node of any role. The log drops such segments by
+   * itself, but that of a witness only once all data nodes have flushed. @throws As `vacuum`.
+   */
+  async reencrypt(request: Pick<VacuumRequest, "ioBytesPerSecond">): Promise<void> {
+    const firstId = this.#config.disk.keys?.firstId;
+    if (firstId === undefined) return;
+    for (const tree of this.#parts.trees) {
+      await tree.flush();
+      const ids = Object.keys(tree.statistics().bytesByKeyId);
+      if (ids.some((id) => id !== firstId)) await tree.vacuum(request);
+    }
+    // A witness hears of flushes by heartbeats, and a group that sleeps has none.
+    for (const { group } of this.#parts.shards) if (group.isLeader) group.wake();
+  }
+
+  /** Checks that this node has something to vacuum. @throws {ShardError} `no_shard`. */
+  checkVacuum(): void {
+    checkAny(this.#parts.shards);
+  }
+
+  /** Counts live, held and dead versions exactly, by reading all of them. */
+  vacuumReport(
+    request: Pick<VacuumRequest, "prefix" | "onProgress"> = {},
+  ): Promise<VacuumReport> {
+    return vacuumReport(this.#parts.shards, request);
+  }
+
+  /** Draws samples of a prefix in the shards on this node, and keeps them fresh from now on. */
+  analyze(prefix: string): Promise<Analysis> {
+    return this.#parts.sampler.analyze(prefix);
+  }
+
+  /** Returns the statistics of a prefix, over all shards of the cluster. @throws {ShardError} */
+  prefixStatistics(
+    prefix: string,
+    options: { readonly deadlineMs: number },
+  ): Promise<PrefixStatistics> {
+    return this.#parts.router.placed.statistics(prefix, options);
+  }
+
+  /**
+   * Compares every member with data with this node, for each shard that it leads. There must be one; see
+   * `state_comparison.ts`.
+   *
+   * @throws {ShardError}
+   */
+  async compareReplicas(options: { readonly deadlineMs: number }): Promise<Comparison> {
+    const { shards } = this.#parts;
+    const led = shards.length === 1 && !this.#parts.router.isPlaced
+      ? shards
+      : shards.filter(({ group }) => group.isLeader);
+    const found: Comparison[] = [];
+    for (const { comparison } of led) found.push(await comparison.compare(options));
+    return {
+      version: Math.max(0, ...found.map(({ version }) => version)),
+      comparedCount: sumOf([0, ...found.map(({ comparedCount }) => comparedCount)]),
+      differences: found.flatMap(({ differences }) => differences),
+    };
+  }
+
+  /** Flushes all trees, so that the next start has nothing to replay. */
+  async flush(): Promise<void> {
+    await Promise.all(this.#parts.shards.map(({ engine }) => engine.flush()));
+  }
+
+  /** Finishes the running work and closes everything. Does nothing the second time. */
+  close(): Promise<void> {
+    return this.#opened.disposeAsync();
+  }
+}

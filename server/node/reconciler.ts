@@ -1,0 +1,160 @@
+/**
+ * Runs the reconciliation after a forced recovery (`cluster/reconciliation_state.ts`), on the leader of the first
+ * shard. Each attempt compares the shards again, so any node can continue after a crash at any step.
+ *
+ * Invariants:
+ *
+ *  1. A plan is applied only if the meta group has confirmed its phase after the shards were read. No declaration
+ *     of an operator commits in that phase, so a plan undoes none.
+ *  2. The declarations name their reconciliation, and the first shard refuses them once it is over.
+ *
+ * @module
+ */
+import { type Clock, InvariantError, type Logger, type Random } from "../../storage/env/mod.ts";
+import type {
+  Reconciliation,
+  ReconciliationChange,
+} from "../../sharding/cluster/reconciliation_state.ts";
+import type { HolderKind } from "../../sharding/router/holder_calls.ts";
+import { reachHere } from "../../sharding/router/placed_shard.ts";
+import { reconciliationRequest } from "../../sharding/shard/commands/declare.ts";
+import type { Database } from "../../sharding/shard/api/database.ts";
+import { isBeingBuilt } from "../../sharding/shard/model/declarations.ts";
+import { pause, untilStopped } from "../../sharding/shard/model/pause.ts";
+import type { NodeParts } from "./opening.ts";
+import {
+  planReconciliation,
+  referenceOf,
+  type ShardDefinitions,
+  validationResult,
+} from "./reconciliation_plan.ts";
+
+/** Dependencies of a {@linkcode Reconciler}. */
+export interface ReconcilerConfig {
+  readonly parts: Pick<NodeParts, "machine" | "control" | "router" | "shards" | "calls">;
+  readonly database: Pick<Database, "fresh" | "run" | "catalog">;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Logger;
+}
+
+const definitionsKind: HolderKind<number, ShardDefinitions> = {
+  name: "definitions",
+  async answer(version, { shard, deadlineMs }) {
+    await reachHere(shard, version, { deadlineMs });
+    const { catalog, horizons: { rules, userVersion } } = shard.replica;
+    return { groupId: shard.groupId, catalog, rules, userVersion };
+  },
+};
+
+const pollMs = 100;
+const retryMs = 500;
+const stepMsMax = 10_000;
+/** The report is a part of the meta state. The log has all lines. */
+const reportedCountMax = 100;
+
+/** Works while a reconciliation is in progress. It has no timer otherwise. */
+export class Reconciler {
+  readonly #config: ReconcilerConfig;
+  readonly #stop = new AbortController();
+  #running: Promise<void> | undefined;
+
+  constructor(config: ReconcilerConfig) {
+    this.#config = config;
+    config.parts.router.placed.holders.serve(definitionsKind);
+    config.parts.machine.observe(() => this.#wake());
+    this.#wake();
+  }
+
+  /** Stops. A request in flight ends with the node, as those of clients do. */
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  get #pending(): Reconciliation | undefined {
+    const { reconciliation } = this.#config.parts.machine.state;
+    return this.#stop.signal.aborted || reconciliation?.phase === "done"
+      ? undefined
+      : reconciliation;
+  }
+
+  get #deadline(): { readonly deadlineMs: number } {
+    return { deadlineMs: this.#config.clock.monotonicMs() + stepMsMax };
+  }
+
+  #wake(): void {
+    if (this.#pending !== undefined) this.#running ??= this.#run();
+  }
+
+  async #run(): Promise<void> {
+    const { parts, clock, logger } = this.#config;
+    const { signal } = this.#stop;
+    // The caller may be inside the apply loop.
+    await clock.yield();
+    for (let pending = this.#pending; pending !== undefined; pending = this.#pending) {
+      try {
+        if (parts.shards.some(({ group, has }) => group.isLeader && has(""))) {
+          const isFirst = pending.phase === "reconciling";
+          await untilStopped(isFirst ? this.#reconcile(pending) : this.#validate(pending), signal);
+        }
+        await pause(pollMs, { clock, signal });
+      } catch (error) {
+        if (error instanceof InvariantError) throw error;
+        logger.log("warn", "reconciliation_waits", { reason: String(error) });
+        await pause(retryMs, { clock, signal });
+      }
+    }
+    this.#running = undefined;
+  }
+
+  async #reconcile({ id, stale, basis: chosen }: Reconciliation): Promise<void> {
+    const { database, random, logger } = this.#config;
+    const version = await database.fresh(this.#deadline);
+    const shards = await this.#definitions(version);
+    const basis = chosen ?? { referenceId: referenceOf(shards, stale), version };
+    const steps = planReconciliation(shards, { ...basis, stale });
+    const report = steps.slice(0, reportedCountMax).map(({ description }) => description);
+    if (steps.length > report.length) report.push(`and ${steps.length - report.length} more`);
+    if (!await this.#record({ id, step: "plan", basis, report })) return;
+    for (const { declaration, description } of steps) {
+      const options = { ...this.#deadline, request: reconciliationRequest(id, random) };
+      const { outcome } = await database.run({ kind: "declare", declaration }, options);
+      if (outcome !== "committed") throw new Error(`Cannot repair (${description}): ${outcome}`);
+      logger.log("info", "shards_reconciled", { change: description });
+    }
+    // This read also waits until all shards have applied the declarations.
+    const { indexes } = await database.catalog(this.#deadline);
+    const indexVersions = indexes.filter((index) => index.isUnique && index.version > basis.version)
+      .map((index) => index.version);
+    await this.#record({ id, step: "validate", indexVersions, report: [] });
+  }
+
+  async #validate({ id, indexVersions = [] }: Reconciliation): Promise<void> {
+    const { indexes } = await this.#config.database.catalog(this.#deadline);
+    const rebuilt = indexes.filter(({ version }) => indexVersions.includes(version));
+    if (rebuilt.some(isBeingBuilt)) return;
+    await this.#record({ id, step: "finish", report: rebuilt.map(validationResult) });
+  }
+
+  /** Reads the definitions of all shards once they have closed a version, the home of declarations first. */
+  #definitions(version: number): Promise<ShardDefinitions[]> {
+    const { parts, parts: { router, calls, control }, clock } = this.#config;
+    const options = { ...this.#deadline, effect: "read" } as const;
+    return calls.retry(async () => {
+      const all = await Promise.all(
+        router.isPlaced
+          ? router.placed.shards.map((shard) => shard.ask(definitionsKind, version, options))
+          : parts.shards.map((shard) =>
+            definitionsKind.answer(version, { ...options, shard, clock })
+          ),
+      );
+      return [...all.splice(control.shardMap.shardOf(""), 1), ...all];
+    }, options);
+  }
+
+  async #record(change: ReconciliationChange): Promise<boolean> {
+    const { control } = this.#config.parts;
+    return (await control.propose({ kind: "reconcile", change }, this.#deadline)).isDone;
+  }
+}

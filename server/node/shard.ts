@@ -1,0 +1,303 @@
+/**
+ * One shard on this node: its tree, its group, and what works on both.
+ *
+ * Nothing here knows of other shards. They share the node log, the memory, and the watches.
+ *
+ * @module
+ */
+import type { NodeId, RaftGroup } from "../../consensus/mod.ts";
+import type { Clock, Logger } from "../../storage/env/mod.ts";
+import type { Engine } from "../../storage/mod.ts";
+import type { ShardRecord } from "../../sharding/cluster/shards_state.ts";
+import type { RoutedShard } from "../../sharding/router/routed_shard.ts";
+import type { Router } from "../../sharding/router/router.ts";
+import { encodeCommand, footprint } from "../../sharding/shard/commands/command.ts";
+import type { AppliedResult } from "../../sharding/shard/model/command_result.ts";
+import type { Database } from "../../sharding/shard/api/database.ts";
+import { LocalDatabase } from "../../sharding/shard/database_local.ts";
+import { resharding } from "../../sharding/shard/model/failures.ts";
+import type { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
+import type { VersionGiver } from "../../sharding/shard/replica/given_versions.ts";
+import { IndexBuilder } from "../../sharding/shard/maintenance/builder.ts";
+import type { ClaimNote } from "../../sharding/shard/model/claim_plan.ts";
+import { sweepClaims } from "../../sharding/shard/maintenance/sweeper.ts";
+import { type AcrossShards, Leader } from "../../sharding/shard/replica/leader.ts";
+import { hashOfKey, type PartitionKeyRule } from "../../sharding/shard/model/shard_map.ts";
+import { ReadGate } from "../../sharding/shard/replica/read_gate.ts";
+import type { FenceState } from "../../sharding/shard/commands/recovery_fence.ts";
+import type { Replica } from "../../sharding/shard/replica/replica.ts";
+import {
+  StateComparison,
+  type StateDifference,
+} from "../../sharding/shard/maintenance/state_comparison.ts";
+import type { Sampler } from "../../sharding/shard/maintenance/sampler.ts";
+import { Upkeep } from "../../sharding/shard/maintenance/upkeep.ts";
+import type { WatchHub } from "../../sharding/shard/watch/hub.ts";
+import { ContentExchange } from "./content_exchange.ts";
+import type { NodeOptions } from "./options.ts";
+import { Repair } from "./repair.ts";
+import { ExpiryMeter } from "../../sharding/shard/replica/expiry_meter.ts";
+
+/** The data of one shard. */
+export interface ShardTree {
+  /** The id of its group and its folder. */
+  readonly groupId: number;
+  readonly record: ShardRecord;
+  readonly engine: Engine;
+  readonly replica: Replica;
+}
+
+/** A shard whose group is open. */
+export interface ShardGroup extends ShardTree {
+  /** The shard's own; the meta group on a router. */
+  readonly group: RaftGroup<AppliedResult>;
+}
+
+/** One open shard. */
+export interface ShardParts extends ShardGroup, Pick<RoutedShard, "reads" | "has" | "sampleOf"> {
+  readonly leader: Leader;
+  readonly gate: ReadGate;
+  readonly upkeep: Upkeep;
+  readonly expiry: ExpiryMeter;
+  readonly comparison: StateComparison;
+  readonly repair: Repair;
+}
+
+/** Dependencies that all shards of a node share. */
+export interface ShardConfig {
+  readonly nodeId: NodeId;
+  readonly calls: GroupCalls;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly options: NodeOptions;
+  readonly partition: PartitionKeyRule;
+  /** Shards on this node. */
+  readonly shardCount: number;
+  /** The source of versions, and who runs what spans several shards; unless the shard has versions of its own. */
+  readonly oracle: VersionGiver | undefined;
+  readonly across: AcrossShards | undefined;
+  /** Returns the restrictions on the shard after a forced recovery. */
+  fence?(): FenceState | undefined;
+  /** All shards, for the work on unique indexes. */
+  readonly database: Pick<Database, "catalog" | "getMany" | "run">;
+  /** Returns the way to all shards once others have taken the place of this one; undefined until then. */
+  successor(): Pick<Router, "leader" | "gate"> | undefined;
+  /** Called when a shard that does not serve here may have become whole. */
+  onFilled(): void;
+  /** False on a witness and a router, whose groups do not use the replica. */
+  readonly holdsData: boolean;
+  readonly watches: Pick<WatchHub, "isWatched" | "applied" | "restored">;
+  readonly sampler: Sampler;
+  /** Reports to operators that the replica is damaged, or is whole again. */
+  onDamage(what: string): void;
+  /** Reports a replica with another state. */
+  onDifference(difference: StateDifference): void;
+  /** Closes the shard, in reverse order. */
+  readonly opened: AsyncDisposableStack;
+}
+
+const claimMsMax = 10_000;
+
+/** Starts the work on a shard. */
+export function openShard(shard: ShardGroup, config: ShardConfig): ShardParts {
+  const { engine, replica, group } = shard;
+  const { nodeId, calls, clock, logger, holdsData, across, oracle, opened } = config;
+  const met = (error: unknown) => repair.met(error);
+  const shared = { group, replica, calls, clock };
+  const leader = new Leader({
+    ...shared,
+    across,
+    met,
+    fence: config.fence,
+    successor: () => config.successor()?.leader,
+  });
+  const gate = new ReadGate({
+    ...shared,
+    leader,
+    oracle,
+    successor: () => config.successor()?.gate,
+  });
+  opened.defer(() => gate.stop());
+  const repair = new Repair({
+    nodeId,
+    clock,
+    logger,
+    group,
+    calls,
+    content: new ContentExchange({ engine, group, calls, clock }),
+    treeDamage: () => engine.damage,
+    scrub: (signal) => engine.scrub(signal),
+    isServing: () => replica.isServing,
+    onChange: (what) => config.onDamage(what),
+  });
+  const has = (key: string) => {
+    const hash = hashOfKey(key, config.partition);
+    return shard.record.start <= hash && hash < shard.record.end;
+  };
+  const builder = openIndexWork({ ...shard, leader, gate, repair, has }, config);
+  const expiry = new ExpiryMeter({ ...config, ...shard });
+  opened.defer(() => expiry.stop());
+  const upkeep = openUpkeep({ ...shard, gate, repair, expiry, builder }, config);
+  const comparison = openComparison(shard, config);
+  opened.defer(() => repair.stop());
+  if (holdsData) repair.start();
+  const reads = openReads({ ...shard, leader, gate, repair }, config);
+  if (holdsData) config.sampler.add(shard);
+  opened.defer(() => config.sampler.remove(shard));
+  const sampleOf = (prefix: string, deadlineMs: number) =>
+    config.sampler.sampleOf(shard, prefix, deadlineMs);
+  return { ...shard, leader, gate, upkeep, expiry, comparison, repair, reads, has, sampleOf };
+}
+
+/** Returns the reads of one shard alone. */
+function openReads(
+  { replica, leader, gate, repair }: ShardGroup & Pick<ShardParts, "leader" | "gate" | "repair">,
+  { clock }: ShardConfig,
+): ShardParts["reads"] {
+  // The gate goes on with other shards, or other nodes. This tree would lack what they have.
+  const served = <Answer>(answer: Answer) => {
+    if (!replica.isServing) throw resharding();
+    return answer;
+  };
+  return new LocalDatabase({
+    replica,
+    leader,
+    gate: {
+      version(options, key) {
+        const version = gate.version(options, key);
+        return typeof version === "number" ? version : version.then(served);
+      },
+      versionNow: (key) => gate.versionNow(key),
+      reach: (version, options) => gate.reach(version, options).then(served),
+    },
+    clock,
+    valueSizeBytesMax: 0,
+    nodeName: "",
+    watches: {
+      watch() {
+        throw resharding();
+      },
+    },
+    mend: (error, options) => repair.mend(error, options),
+  });
+}
+
+/** Starts the sweep of claims. Returns the builder of indexes. */
+function openIndexWork(
+  { replica, leader, gate, repair, has }:
+    & ShardGroup
+    & Pick<ShardParts, "leader" | "gate" | "repair" | "has">,
+  { database, clock, logger, options, opened, shardCount }: ShardConfig,
+): IndexBuilder {
+  const claim = async (notes: readonly ClaimNote[]) => {
+    const command = { kind: "claim", notes } as const;
+    const { outcome } = await leader.run({
+      encode: (out) => encodeCommand(out, command, { valueSizeBytesMax: 0 }),
+      touched: footprint(command),
+      probe: () => {},
+      isRemembered: false,
+    }, { deadlineMs: clock.monotonicMs() + claimMsMax });
+    if (outcome !== "committed") throw new Error(`Cannot claim: the shard answers ${outcome}`);
+  };
+  // All shards together take as much of the thread as one.
+  const shared = { replica, claim, clock, logger, pauseMs: options.buildPauseMs * shardCount };
+  const stop = new AbortController();
+  const sweeping = sweepClaims({
+    ...shared,
+    database,
+    everyMs: options.sweepEveryMs,
+    signal: stop.signal,
+  });
+  opened.defer(() => {
+    stop.abort();
+    return sweeping;
+  });
+  const builder = new IndexBuilder({
+    ...shared,
+    leader,
+    gate,
+    database: has("") ? database : undefined,
+    stepKeyCount: options.buildKeyCount,
+    met: (error) => repair.met(error),
+  });
+  opened.defer(() => builder.stop());
+  return builder;
+}
+
+function openUpkeep(
+  { engine, replica, group, gate, repair, expiry, builder }:
+    & ShardGroup
+    & Pick<ShardParts, "gate" | "repair" | "expiry">
+    & { readonly builder: IndexBuilder },
+  { watches, clock, logger, options, oracle, opened, onFilled, sampler }: ShardConfig,
+): Upkeep {
+  const upkeep = new Upkeep({
+    replica,
+    engine,
+    group,
+    clock,
+    logger,
+    upkeepMs: options.upkeepMs,
+    // The other shards wait for this one before they forget what all have settled.
+    isWatched: () =>
+      !replica.isFollowing && replica.isServing && replica.versionLimit === Infinity &&
+      (watches.isWatched || (oracle?.known ?? 0) > replica.closedVersion),
+    // What was given is enough for them. A new version would have all shards close another one, for ever.
+    reach: (version, reaching) =>
+      gate.reach(
+        watches.isWatched ? version : Math.min(version, oracle?.known ?? version),
+        reaching,
+      ),
+  });
+  opened.defer(() => upkeep.stop());
+  replica.observe({
+    get wantsChanges() {
+      return watches.isWatched;
+    },
+    applied: (entry) => {
+      if (entry.earliestDue < Infinity) upkeep.written(entry.earliestDue);
+      expiry.applied(entry.earliestDue);
+      builder.wake();
+      sampler.applied();
+      watches.applied(entry);
+      if (!replica.isServing && replica.tenure.isWhole) onFilled();
+    },
+    restored: () => {
+      gate.restored();
+      expiry.reset();
+      sampler.applied();
+      watches.restored();
+      if (!replica.isServing && replica.tenure.isWhole) onFilled();
+    },
+    damaged: (error) => repair.met(error),
+  });
+  upkeep.start();
+  builder.wake();
+  opened.defer(group.observe({
+    roleChanged: ({ isLeader }) => {
+      if (isLeader) upkeep.led();
+      builder.wake();
+    },
+  }));
+  return upkeep;
+}
+
+function openComparison({ replica, group }: ShardGroup, config: ShardConfig): StateComparison {
+  const { nodeId, calls, holdsData, clock, logger, options, shardCount, opened } = config;
+  const comparison = new StateComparison({
+    nodeId,
+    replica,
+    group,
+    calls,
+    clock,
+    logger,
+    everyMs: holdsData ? options.compareEveryMs : 0,
+    // All shards together take as much of the thread as one.
+    pauseMs: options.comparePauseMs * shardCount,
+    onDifference: (difference) => config.onDifference(difference),
+  });
+  if (!holdsData) return comparison;
+  comparison.start();
+  opened.defer(() => comparison.stop());
+  return comparison;
+}

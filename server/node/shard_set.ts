@@ -1,0 +1,281 @@
+/**
+ * The shards on this node. It follows the list of the meta group: opens new shards, routes to them once they are
+ * whole here, and removes those whose place they have taken.
+ *
+ * ```
+ * the meta group names it ─▶ coming ─▶ serving ─▶ leaving ─▶ closed, out of the log, its folder removed
+ *                               └───────────────────▲  its attempt was given up
+ * ```
+ *
+ * `NODE` lists the shards of the folder, with the epoch of the meta group's list. After a start that group may be
+ * at an older one for a while, which does not count.
+ *
+ * Placed shards serve as soon as they are open, because the router asks other nodes for what is not whole here. They
+ * also leave when the meta group no longer counts this node among their holders.
+ *
+ * Invariants:
+ *
+ *  1. Unless shards are placed, the serving ones cover all hashes once. They change in one step, with all holds and
+ *     watches.
+ *  2. A group is in `NODE` before it has a file or a vote, and is out of it before it loses one. It comes back only
+ *     once nothing of it is left, and with a floor: it would vote without its log.
+ *  3. Unless shards are placed, `NODE` calls a shard serving only once its tree and its log have all of it.
+ *
+ * @module
+ */
+import { ConsensusError } from "../../consensus/mod.ts";
+import { type Clock, DiskError, type Logger } from "../../storage/env/mod.ts";
+import { StorageError } from "../../storage/mod.ts";
+import { pause } from "../../sharding/shard/model/pause.ts";
+import type { HeldShards } from "../../sharding/cluster/identity.ts";
+import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
+import {
+  idsOf,
+  recordsOf,
+  type ShardRecord,
+  type ShardsState,
+  stepOf,
+} from "../../sharding/cluster/shards_state.ts";
+import type { ShardParts } from "./shard.ts";
+
+/** Dependencies of a {@linkcode ShardSet}. */
+export interface ShardSetConfig {
+  readonly machine: Pick<MetaMachine, "state" | "observe">;
+  /** As `NODE` has them. */
+  readonly held: HeldShards;
+  /** False on a witness: its shards have no data to wait for. */
+  readonly holdsData: boolean;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Stores the shards of the folder in `NODE`. @throws {DiskError} */
+  keep(held: HeldShards): Promise<void>;
+  /** Opens a new shard. */
+  open(record: ShardRecord): Promise<ShardParts>;
+  /** Has all requests go to other shards. */
+  route(serving: readonly ShardParts[]): void;
+  /** The means for placed shards. Without them this node holds all. */
+  readonly placing?: {
+    /** The cluster of the folder. A list of another one is that of before a recovery, and places nothing. */
+    readonly clusterId: string;
+    /** Set on a further thread: it reaches even shards that are not placed through their holders. */
+    readonly isAlways?: boolean;
+    /** Tells whether this node is to keep a replica of a shard. */
+    keeps(record: ShardRecord): boolean;
+    /** Has all requests go to placed shards, of which some are here. */
+    route(all: readonly ShardRecord[], serving: readonly ShardParts[]): void;
+  };
+  /** Called at the moment at which a shard serves no longer. */
+  onLeave?(shard: ShardParts): void;
+  /** Closes a shard, and removes its log and its files. May be called again after a failure. */
+  remove(shard: ShardParts): Promise<void>;
+  onFatal(error: unknown): void;
+}
+
+/** Time for which a shard stays: requests end on it, and slower members hear of its last entries. */
+const leavingMs = 5_000;
+const againMs = 500;
+
+/** The open shards of a node. */
+export class ShardSet {
+  readonly #config: ShardSetConfig;
+  readonly #stopping = new AbortController();
+  #serving: readonly ShardParts[] = [];
+  #coming: readonly ShardParts[] = [];
+  /** With the time from which each may be removed. */
+  readonly #leaving = new Map<ShardParts, number>();
+  #kept: HeldShards;
+  #seen: ShardsState | undefined;
+  #aligning: Promise<void> | undefined;
+  #nap = new AbortController();
+  #isStarted = false;
+
+  constructor(config: ShardSetConfig) {
+    this.#config = config;
+    this.#kept = config.held;
+  }
+
+  /** The shards that requests go to, in the order of their hashes. */
+  get serving(): readonly ShardParts[] {
+    return this.#serving;
+  }
+
+  /** The shards that may take the place of others. */
+  get coming(): readonly ShardParts[] {
+    return this.#coming;
+  }
+
+  /** Tells whether a replica is here, and no list before a step will have it removed. */
+  keeps(groupId: number, step: number): boolean {
+    const { epoch, serving, coming } = this.#kept;
+    return epoch >= step && idsOf([...serving, ...coming]).includes(groupId) &&
+      idsOf([...this.#serving, ...this.#coming]).includes(groupId);
+  }
+
+  /** Takes the shards that `NODE` lists. */
+  adopt(shards: readonly ShardParts[]): void {
+    this.#serving = shards.filter(({ replica }) => replica.isServing);
+    this.#coming = shards.filter(({ replica }) => !replica.isServing);
+  }
+
+  /** Follows the meta group from now on. */
+  start(): void {
+    this.#isStarted = true;
+    this.#config.machine.observe(() => {
+      if (this.#wanted !== this.#seen) this.look();
+    });
+    this.look();
+  }
+
+  /** Stops. Resolves once no shard is being opened or removed. */
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    this.#nap.abort();
+    await this.#aligning;
+  }
+
+  /** Routes to the current shards if all are whole here. To be called when a coming one may have become so. */
+  look(): void {
+    const state = this.#wanted;
+    if (state === undefined || !this.#isStarted || this.#stopping.signal.aborted) return;
+    this.#seen = state;
+    if (this.#isPlaced(state)) this.#routePlaced(state);
+    else this.#route(state);
+    this.#nap.abort();
+    this.#aligning ??= this.#alignUntilDone().catch(this.#config.onFatal);
+  }
+
+  /** The list of the meta group, unless it is older than that of the folder. */
+  get #wanted(): ShardsState | undefined {
+    const { machine: { state: { shards, clusterId } }, placing } = this.#config;
+    if (shards === undefined || stepOf(shards) < this.#kept.epoch) return undefined;
+    return this.#isPlaced(shards) && clusterId !== placing?.clusterId ? undefined : shards;
+  }
+
+  #isPlaced({ replicaCount }: ShardsState): boolean {
+    const { placing } = this.#config;
+    return placing !== undefined && (replicaCount !== undefined || placing.isAlways === true);
+  }
+
+  /** Returns the shards of a list that this node is to have. */
+  #named(state: ShardsState): readonly ShardRecord[] {
+    const { placing } = this.#config;
+    return recordsOf(state).filter((record) => !this.#isPlaced(state) || placing?.keeps(record));
+  }
+
+  #routePlaced(state: ShardsState): void {
+    const open = [...this.#serving, ...this.#coming];
+    this.#serve(
+      this.#named(state).filter((record) => state.current.includes(record))
+        .flatMap(({ groupId }) => open.filter((one) => one.groupId === groupId)),
+    );
+    this.#config.placing?.route(state.current, this.#serving);
+  }
+
+  #route({ current }: ShardsState): void {
+    const { holdsData, route } = this.#config;
+    const open = [...this.#serving, ...this.#coming];
+    const next = current.flatMap(({ groupId }) => open.filter((one) => one.groupId === groupId));
+    const added = next.filter((shard) => !this.#serving.includes(shard));
+    if (next.length < current.length || added.length === 0) return;
+    if (holdsData && !added.every(({ replica }) => replica.tenure.isWhole)) return;
+    this.#serve(next);
+    route(next);
+  }
+
+  #serve(next: readonly ShardParts[]): void {
+    const { clock } = this.#config;
+    const open = [...this.#serving, ...this.#coming];
+    for (const shard of this.#serving) {
+      if (next.includes(shard)) continue;
+      this.#leaving.set(shard, clock.monotonicMs() + leavingMs);
+      this.#config.onLeave?.(shard);
+    }
+    for (const shard of open) shard.replica.isServing = next.includes(shard);
+    this.#serving = next;
+    this.#coming = this.#coming.filter((shard) => !next.includes(shard));
+  }
+
+  async #alignUntilDone(): Promise<void> {
+    const { clock, logger } = this.#config;
+    // The caller may be inside the apply loop.
+    await clock.yield();
+    while (!this.#stopping.signal.aborted) {
+      this.#nap = new AbortController();
+      const { signal } = this.#nap;
+      try {
+        await this.#align();
+        if (this.#leaving.size === 0 && !signal.aborted) break;
+      } catch (error) {
+        if (!isPassing(error)) throw error;
+        logger.log("warn", "shards_wait", { reason: error.message });
+      }
+      await pause(againMs, { clock, signal });
+    }
+    this.#aligning = undefined;
+  }
+
+  async #align(): Promise<void> {
+    const { open, remove, clock } = this.#config;
+    const state = this.#wanted;
+    if (state === undefined) return;
+    const named = this.#named(state);
+    const isNamed = ({ groupId }: ShardParts) => idsOf(named).includes(groupId);
+    for (const shard of this.#coming) if (!isNamed(shard)) this.#leaving.set(shard, 0);
+    this.#coming = this.#coming.filter(isNamed);
+    const serving = this.#serving;
+    const leaving = [...this.#leaving];
+    // One that is wanted again begins empty, once the old one is gone.
+    const held = named.filter(({ groupId }) => !idsOf([...this.#leaving.keys()]).includes(groupId));
+    const coming = held.filter(({ groupId }) => !idsOf(serving).includes(groupId));
+    const epoch = stepOf(state);
+    await this.#keep(
+      serving,
+      this.#isPlaced(state)
+        ? {
+          epoch,
+          serving: held.filter((record) => state.current.includes(record)),
+          coming: held.filter((record) => !state.current.includes(record)),
+          placed: state.current,
+        }
+        : { epoch, serving: serving.map(({ record }) => record), coming },
+    );
+    for (const [shard, fromMs] of leaving) {
+      if (clock.monotonicMs() < fromMs || this.#stopping.signal.aborted) continue;
+      await remove(shard);
+      this.#leaving.delete(shard);
+      if (isNamed(shard)) this.#nap.abort();
+    }
+    for (const record of coming) {
+      const isOpen = idsOf([...this.#serving, ...this.#coming, ...this.#leaving.keys()]).includes(
+        record.groupId,
+      );
+      if (isOpen || this.#stopping.signal.aborted) continue;
+      const shard = await open(record);
+      this.#coming = [...this.#coming, shard];
+      this.look();
+    }
+  }
+
+  async #keep(shards: readonly ShardParts[], held: HeldShards): Promise<void> {
+    const namesOf = ({ serving, coming, placed, epoch }: HeldShards) =>
+      `${idsOf(serving)} ${idsOf(coming)} ${placed && epoch}`;
+    if (namesOf(held) === namesOf(this.#kept)) return;
+    const before = idsOf(this.#kept.serving);
+    for (const { groupId, engine } of shards) {
+      if (before.includes(groupId)) continue;
+      // Otherwise it has nothing after a start until its leader is found. But only its source may give a full disk room.
+      await engine.flush().catch((error) => {
+        if (!(error instanceof StorageError) || error.code !== "disk_full") throw error;
+      });
+    }
+    await this.#config.keep(held);
+    this.#kept = held;
+  }
+}
+
+/** Tells whether the disk has refused something, and may take it later. */
+function isPassing(error: unknown): error is Error {
+  const isOfDisk = error instanceof DiskError || error instanceof StorageError ||
+    error instanceof ConsensusError;
+  return isOfDisk && error.code !== "sync_failed";
+}

@@ -1,0 +1,71 @@
+/**
+ * The one line that tells an operator which thread is full, and what helps.
+ *
+ * @module
+ */
+import type { ThreadLoad } from "./thread_meter.ts";
+
+/** A thread of a node. */
+export interface ThreadView extends ThreadLoad {
+  /** `main`, the name of a further data thread, or `front1` and so on. */
+  readonly name: string;
+  readonly kind: "data" | "front";
+  /** Only of a data thread. */
+  readonly ledShardCount?: number;
+  /** Set on a data thread that has a shard. */
+  readonly sizeBytes?: number;
+  /** Only of a front. */
+  readonly restartCount?: number;
+}
+
+/** The load of a node. */
+export interface MachineLoad {
+  readonly threads: readonly Pick<ThreadView, "name" | "kind" | "busyRatio" | "ledShardCount">[];
+  /** Cores that the process may use, and those that it has used lately. */
+  readonly cores: { readonly count: number; readonly busy: number };
+  readonly holdsData: boolean;
+  /** Part of the requests that is about the key that is asked for most. */
+  readonly hotRatio: number;
+}
+
+/** From here on requests wait: a thread also pauses for the disk, and for its garbage collector. */
+export const fullRatio = 0.8;
+
+/** Returns the advice; undefined while nothing is full. */
+export function adviceOf({ threads, cores, holdsData, hotRatio }: MachineLoad): string | undefined {
+  const busiestFirst = threads.toSorted((left, right) => right.busyRatio - left.busyRatio);
+  const fronts = busiestFirst.filter(({ kind }) => kind === "front");
+  const data = busiestFirst.filter(({ kind }) => kind === "data");
+  const full = data.find(({ busyRatio }) => busyRatio >= fullRatio);
+  if (full !== undefined && fronts.length > 0 && hotRatio >= 0.5) {
+    return `${full.name} is full with one key, and no thread helps: see ankylo hot`;
+  }
+  if (cores.busy >= fullRatio * cores.count) return "all cores are full: add nodes, or cores";
+  const [{ name, busyRatio } = { name: "", busyRatio: 0 }] = busiestFirst;
+  if (busyRatio < fullRatio) return undefined;
+  // On two cores a further thread costs as much as it brings.
+  if (cores.count <= 2) return `${name} is full: add nodes, or cores`;
+  if (full === undefined) {
+    const mean = fronts.reduce((sum, { busyRatio }) => sum + busyRatio, 0) / fronts.length;
+    return mean < 0.75 * fullRatio
+      ? `${name} is full, and other fronts are not: give the clients more connections`
+      : `the fronts are full: start with --fronts ${fronts.length + 1} or more`;
+  }
+  if (!holdsData) return `${full.name} is full: add nodes, or send clients to those with data`;
+  if (fronts.length === 0) return `${full.name} is full, and cores are free: start with --fronts 2`;
+  const more = `start with --data-threads ${data.length + 1}`;
+  if (full.ledShardCount !== 1) return `${full.name} is full: ${more}`;
+  const hasRoom = data.some(({ busyRatio }) => busyRatio < fullRatio / 2);
+  return `${full.name} is full with one shard: run ankylo split${hasRoom ? "" : `, and ${more}`}`;
+}
+
+/** The part of a thread's statistics that tells the size of its data. */
+export interface TreeSize {
+  readonly levels: readonly { readonly sizeBytes: number }[];
+  readonly memtableBytes: number;
+}
+
+/** Returns the bytes in tables and memtables. */
+export function sizeOf({ levels, memtableBytes }: TreeSize): number {
+  return levels.reduce((sum, { sizeBytes }) => sum + sizeBytes, memtableBytes);
+}

@@ -1,0 +1,154 @@
+/**
+ * The questions of a shard's leader before it adds a node to its group, and before it lets nodes go.
+ *
+ * A node that gives a shard up removes its log, and forgets its votes. So no group may count a node that the meta
+ * group has let go, or will. The leader's copy of the meta state may be old, and so may that of the node.
+ *
+ * Invariants:
+ *
+ *  1. A node is added only by a list of shards that was the newest one during this leadership.
+ *  2. It is added only once it has stored that list, or a later one: then no older one has it remove the replica.
+ *  3. `moved` is proposed only if this node has led after it saw the placement. All later leaders see that too.
+ *
+ * @module
+ */
+import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import { jsonKind } from "../shard/rpc/group_calls.ts";
+import { memberOfId, type MetaState } from "../cluster/meta_state.ts";
+import type { AdminOutcome } from "../cluster/member.ts";
+import { type AdminGroup, type ClusterParts, groupsOf, proposeMeta } from "../cluster/parts.ts";
+import type { PlacementChange } from "../cluster/placement_state.ts";
+import { dataGroupId, type Placement, stepOf } from "../cluster/shards_state.ts";
+
+interface ReplicaQuestion {
+  readonly groupId: number;
+  readonly step: number;
+  readonly sizeBytes: number;
+}
+
+/** Asks the leader of the meta group for the step of its list of shards. */
+const stepKind = jsonKind<null, number>("shards_step");
+/** Asks a node if it takes a replica. It answers with the reason if it never will as things are. */
+const replicaKind = jsonKind<ReplicaQuestion, boolean | string>("takes_replica", {
+  isForMembers: true,
+});
+const movedKind = jsonKind<PlacementChange, AdminOutcome>("moved");
+const askMsMax = 1_000;
+
+/** Answers the leaders of shards. */
+export function serveAdmission(parts: ClusterParts): void {
+  const { calls, metaGroup, machine, identity } = parts;
+  calls.handle(stepKind, metaGroup, async (_, options) => {
+    await metaGroup.confirmByQuorum(options);
+    return stepOf(machine.state.shards);
+  });
+  calls.handle(
+    movedKind,
+    metaGroup,
+    (change, options) => proposeMeta(parts, { kind: "place", change }, options),
+  );
+  calls.handle(replicaKind, metaGroup, ({ groupId, step, sizeBytes }) => {
+    // The copy, and the merges of its tables.
+    const [neededBytes, freeBytes] = [2 * sizeBytes, parts.freeBytes() ?? Infinity];
+    return Promise.resolve(
+      freeBytes < neededBytes
+        ? `it takes up to ${neededBytes} bytes, and ${identity.nodeName} has ${freeBytes} free`
+        : parts.keepsReplica?.(groupId, step) === true,
+    );
+  });
+}
+
+/**
+ * Returns the nodes that the leader of a shard may add now. If it has lost the leadership meanwhile, none.
+ *
+ * @param state That of the meta group by which they are to be added.
+ */
+export async function admit(
+  parts: ClusterParts,
+  { group, state, added }: {
+    readonly group: AdminGroup;
+    readonly state: MetaState;
+    readonly added: readonly NodeId[];
+  },
+): Promise<readonly NodeId[]> {
+  const { calls, metaGroup, channel, clock, identity, logger } = parts;
+  const { groupId, term } = group;
+  // It draws versions of its own, and is never placed.
+  if (identity.shardCount === 1 && groupId === dataGroupId) return added;
+  const isPlaced = state.shards?.replicaCount !== undefined;
+  const isAsked = (nodeId: NodeId) => isPlaced && memberOfId(state, nodeId)?.role === "data";
+  const admitted = added.filter((nodeId) => !isAsked(nodeId));
+  const asked = isSending(parts, group)
+    ? []
+    : added.filter((nodeId) => isAsked(nodeId) && channel.isConnected(nodeId));
+  if (admitted.length + asked.length === 0) return [];
+  const step = stepOf(state.shards);
+  if (!await isNewest(parts, state)) return [];
+  const deadlineMs = clock.monotonicMs() + askMsMax;
+  for (const nodeId of asked) {
+    const question = { groupId, step, sizeBytes: parts.replicaFigures(groupId).sizeBytes };
+    const call = { kind: replicaKind, group: metaGroup, question };
+    const answer = await calls.atNode(nodeId, call, { deadlineMs }).catch(failureOf);
+    if (answer === true) admitted.push(nodeId);
+    if (typeof answer === "string") logger.log("debug", "move_waits", { groupId, reason: answer });
+  }
+  return group.isLeader && group.term === term ? admitted : [];
+}
+
+/** Asks the leader of the meta group whether a state has its list of shards. @returns `false` without an answer. */
+export async function isNewest(
+  { calls, metaGroup: group, clock }: ClusterParts,
+  { shards }: MetaState,
+): Promise<boolean> {
+  const options = { deadlineMs: clock.monotonicMs() + askMsMax, effect: "read" } as const;
+  try {
+    return await calls.atLeaderOnce({ kind: stepKind, group, question: null }, options) <=
+      stepOf(shards);
+  } catch (error) {
+    // An older program leads, and would have stopped at a placement.
+    return failureOf(error).code === "not_implemented" && shards?.replicaCount === undefined;
+  }
+}
+
+/** Tells the meta group that a shard has no nodes but those of its placement. @returns `false` if that is not so. */
+export async function tellMoved(
+  parts: ClusterParts,
+  { group, placement: { nodes, revision }, deadlineMs }: {
+    readonly group: AdminGroup;
+    readonly placement: Placement;
+    readonly deadlineMs: number;
+  },
+): Promise<boolean> {
+  const { calls, metaGroup, machine: { state } } = parts;
+  const { groupId, term, membership } = group;
+  const isWanted = (nodeId: NodeId) =>
+    nodes.includes(nodeId) || (memberOfId(state, nodeId)?.role ?? "data") !== "data";
+  if (group.isChanging || ![...membership.voters, ...membership.learners].every(isWanted)) {
+    return false;
+  }
+  await group.confirmByQuorum({ deadlineMs });
+  if (!group.isLeader || group.term !== term) return false;
+  const floor = { index: group.statistics().commitIndex, term };
+  const question = { step: "moved", groupId, revision, floor } as const;
+  const call = { kind: movedKind, group: metaGroup, question };
+  await calls.atLeaderOnce(call, { deadlineMs, effect: "idempotent" });
+  return true;
+}
+
+/** Tells whether this node sends another shard to a new holder. It sends one at a time. */
+function isSending(parts: ClusterParts, but: AdminGroup): boolean {
+  const { machine: { state }, channel } = parts;
+  return groupsOf(parts).slice(1).some((group) =>
+    group !== but && group.isLeader &&
+    group.followers().some(({ nodeId, isFull }) =>
+      group.membership.learners.includes(nodeId) && !isFull && channel.isConnected(nodeId) &&
+      memberOfId(state, nodeId)?.role === "data"
+    )
+  );
+}
+
+/** Returns the failure of a call. @throws Any other error. */
+function failureOf(error: unknown): ConsensusError | PeerCallError {
+  if (error instanceof ConsensusError || error instanceof PeerCallError) return error;
+  throw error;
+}

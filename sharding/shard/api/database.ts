@@ -1,0 +1,432 @@
+/**
+ * The interface between the server and the data: client operations on keys.
+ *
+ * Keys are latin1 strings, one character a byte, without the tree's tag. Versions are microseconds
+ * since the Unix epoch, strictly rising from commit to commit.
+ *
+ * A caller may keep every object that it gets, and must not modify it. It must not change an object
+ * that it has passed in before the call's promise settles: a command may be offered again.
+ *
+ * @module
+ */
+import type { Catalog } from "../../../storage/mod.ts";
+import type { AbandonedSpan } from "../model/abandoned_span.ts";
+import type { Command } from "../commands/command.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import type { Condition } from "../commands/kind.ts";
+import type { Mutation } from "../commands/mutation.ts";
+import type { KeyRange } from "../model/key_codec.ts";
+import type { ConflictPage, ConflictQuestion } from "../conflicts/conflicts.ts";
+import type { FieldValue } from "../documents/fields.ts";
+import type { Query } from "../documents/language.ts";
+import type { RequestIdentity } from "../model/request_memory.ts";
+import type { RetentionTerm } from "../model/retention_rules.ts";
+import type { NewValue, StoredValue } from "../model/value.ts";
+import type { Plan, PlanWishes } from "./query_plan.ts";
+
+export type {
+  Command,
+  CommandResult,
+  Condition,
+  KeyRange,
+  NewValue,
+  RequestIdentity,
+  RetentionTerm,
+  StoredValue,
+};
+export type { Mutation };
+export type { Check } from "../commands/transaction.ts";
+
+/** Client operations on keys. Every call may reject with a `ShardError`. */
+export interface Database {
+  /** The versions that a restore has given up, if there was one. All calls refuse them. */
+  readonly abandoned: AbandonedSpan | undefined;
+  /**
+   * The time as versions have it, by this node; on a standby, that of its data. The version of a read is no clock: it
+   * may stand still while nobody writes.
+   */
+  readonly versionNow: number;
+  /** True on a standby, where `versionNow` does not run by itself. */
+  readonly isStill?: boolean;
+  /** Reads one key. */
+  get(key: string, options: ReadOptions): Promise<GetResult>;
+  /**
+   * Reads one key, linearizably and without waiting. Undefined if a node has to be asked or the read fails:
+   * `get` does it then, or says why not.
+   */
+  getNow(key: string): GetResult | undefined;
+  /** Reads several keys at one version. */
+  getMany(
+    keys: readonly string[],
+    options: ReadOptions,
+  ): Promise<{ values: readonly (StoredValue | undefined)[]; version: number }>;
+  /** Reads a part of a range. A long read lets other requests run in between. */
+  scan(range: KeyRange, options: ScanOptions): Promise<ScanResult>;
+  /** Counts the keys of a range. */
+  count(range: KeyRange, options: ReadOptions): Promise<{ count: number; version: number }>;
+  /** Reads, counts or groups the entries of a range that meet conditions. It lets other requests run in between. */
+  query(range: KeyRange, options: QueryOptions): Promise<QueryResult>;
+  /** Returns the catalog of all shards as one. It has every declaration that such a read would see. */
+  catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog>;
+  /** Reads a page of the lost writes of linked keys. The command `resolve` decides about one. */
+  conflicts(
+    question: ConflictQuestion,
+    options: Pick<ReadOptions, "deadlineMs" | "freshness" | "at">,
+  ): Promise<ConflictPage>;
+  /** Runs one command. Resolves once it is durable and applied. */
+  run(command: Command, options: WriteOptions): Promise<CommandResult>;
+  /** Runs operations independently of each other, except that those on one key keep their order. */
+  batch(
+    operations: readonly BatchOperation[],
+    options: BatchOptions,
+  ): Promise<readonly BatchOperationResult[]>;
+  /**
+   * Holds a snapshot.
+   *
+   * @throws {ShardError} `version_vacuumed` if its version is not kept any more; `version_to_come`
+   * if it is above the newest.
+   */
+  hold(holder: SnapshotHolder, options?: HoldOptions): SnapshotHold;
+  /** Returns the version that such a read would see, to hold it. A number if no node is asked. */
+  fresh(
+    options: Pick<ReadOptions, "deadlineMs" | "freshness"> & ReadScope,
+  ): number | Promise<number>;
+  /** Waits until no commit can come at or below a version any more. */
+  reach(version: number, options: { readonly deadlineMs: number } & ReadScope): Promise<void>;
+  /** Returns the versions of a key that are still kept. */
+  history(key: string, options: HistoryOptions): Promise<KeyHistory>;
+  /**
+   * Opens a watch. Where its `from` is vacuumed, the first batch is a reset.
+   *
+   * @throws {ShardError} `overloaded`, `version_to_come`.
+   */
+  watch(request: WatchRequest): Watch;
+  /** Returns the times for which versions are kept. The command `retention` sets them. */
+  retention(): RetentionView;
+  /** Returns everything that keeps old versions, oldest version first. */
+  holders(): readonly Holder[];
+  /** Ends a hold. Returns false if there is none of that id, or it cannot be ended. */
+  releaseHolder(id: string): boolean;
+}
+
+/** Options of a write. */
+export interface WriteOptions {
+  /** Time on the monotonic clock until which the write may wait for its place in the log. */
+  readonly deadlineMs: number;
+  /** Set if the client wants the answer to be remembered. */
+  readonly request?: RequestIdentity;
+  /** Name of the client's token, for the change record; empty without tokens. */
+  readonly writer?: string;
+  /** One line that the history shows beside the writer. */
+  readonly label?: string;
+  /**
+   * Returns the error for a command that must not be applied now; the same one each time. It fails with that, unless
+   * it is the repeat of a request whose answer is remembered.
+   */
+  readonly refusalOf?: (command: Command) => Error | undefined;
+}
+
+/** Options of a batch. */
+export interface BatchOptions extends WriteOptions {
+  /** Freshness of the gets that no write of the batch comes before. */
+  readonly freshness?: Freshness;
+}
+
+/**
+ * Keys that will be read; all keys by default. Only their shards close the version of the read: to hold or watch
+ * other keys at it, `reach` it first.
+ */
+export interface ReadScope {
+  readonly range?: KeyRange;
+  /** In place of a range. */
+  readonly keys?: readonly string[];
+}
+
+/** Options of a read. */
+export interface ReadOptions {
+  /** Linearizable by default. Without effect beside `snapshot` or `at`. */
+  readonly freshness?: Freshness;
+  /** Time on the monotonic clock until which the read may wait. */
+  readonly deadlineMs: number;
+  /** Reads this snapshot instead of the newest state. */
+  readonly snapshot?: SnapshotHold;
+  /**
+   * Reads the state at this version: `version_vacuumed` below the kept versions, `version_to_come`
+   * ahead of the clock. Not together with `snapshot`.
+   */
+  readonly at?: number;
+  /** Called at the pauses of a long scan or count. An error that it throws ends the read. */
+  onStep?(sizeBytes: number): void;
+}
+
+/** Freshness of a read. */
+export interface Freshness {
+  /**
+   * `linearizable` sees everything that was acknowledged before; `bounded` at least everything up to
+   * `maxStalenessMicros` ago; `eventual` the state of this node.
+   */
+  readonly kind: "linearizable" | "bounded" | "eventual";
+  readonly maxStalenessMicros?: number;
+  /** Highest version that the client has seen: no read looks below it. */
+  readonly sessionVersion?: number;
+}
+
+/** Value of one key, and the version at which it was read. */
+export interface GetResult {
+  readonly value: StoredValue | undefined;
+  readonly version: number;
+  /** True if it has lost writes. Undefined if it was never linked, or at a version that only a rule keeps. */
+  readonly hasConflicts?: boolean;
+}
+
+/** Options of a read of a range. */
+export interface ScanOptions extends ReadOptions {
+  /** Most entries to return, from 1. */
+  readonly limit: number;
+  /** Most bytes of keys and values to return, though always one entry; default 16 MiB. */
+  readonly sizeBytesMax?: number;
+  /** Reads from the end of the range to its start. */
+  readonly reverse?: boolean;
+  /** Leaves `bytes` empty. */
+  readonly keysOnly?: boolean;
+}
+
+/** A part of a range. */
+export interface ScanResult {
+  readonly entries: readonly StoredEntry[];
+  /** Set if there are more entries after the last one. */
+  readonly hasMore: boolean;
+  readonly version: number;
+}
+
+/** Options of a query. */
+export interface QueryOptions extends ReadOptions, Pick<PlanWishes, "index" | "isExplained"> {
+  readonly query: Query;
+  /** Most entries to return; 0 only counts. */
+  readonly limit: number;
+  /** Most bytes of entries, though always one, or of the values of groups. */
+  readonly sizeBytesMax: number;
+  /** Reads from the end of the range to its start. Not with an order. */
+  readonly reverse?: boolean;
+  /** Leaves `bytes` empty. */
+  readonly keysOnly?: boolean;
+  /** With an order: only entries behind this one match. */
+  readonly afterKey?: string;
+  /** The keys that its client may read, as ranges that lie apart. It examines no entry of another key. */
+  readonly within?: readonly KeyRange[];
+  /** The query stops once it has examined more entries. */
+  readonly examinedCountMax: number;
+  /** Hears of the memory that the query needs now. It may throw to end the query. */
+  onStep?(sizeBytes: number): void;
+}
+
+/** The answer to a query. */
+export interface QueryResult extends ScanResult {
+  /** In the order of their values. */
+  readonly groups: readonly { readonly value: FieldValue; readonly count: number }[];
+  readonly examinedCount: number;
+  readonly matchedCount: number;
+  /** The bound that has stopped it; undefined if the answer is whole. */
+  readonly stoppedBy: "examined" | "groups" | undefined;
+  /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */
+  readonly reached: string | undefined;
+  /** One for each lane. */
+  readonly plans: readonly Plan[];
+}
+
+/** A value with its key. */
+export interface StoredEntry extends StoredValue {
+  readonly key: string;
+}
+
+/** One operation of a batch. */
+export type BatchOperation =
+  | { readonly op: "get"; readonly key: string }
+  | {
+    readonly op: "set";
+    readonly key: string;
+    readonly value: NewValue;
+    readonly condition?: Condition;
+  }
+  | { readonly op: "delete"; readonly key: string; readonly condition?: Condition }
+  /** The result has the new number, or 1 or 0 for a `touch`. */
+  | Extract<Mutation, { readonly op: "add" | "min" | "max" | "touch" }>;
+
+/** Result of one operation of a batch. */
+export type BatchOperationResult =
+  | { readonly kind: "read"; readonly result: GetResult }
+  /** Also the result of a get that went through the log and found no answer. */
+  | { readonly kind: "write"; readonly result: CommandResult }
+  /** This operation alone has failed, with a `ShardError`. */
+  | { readonly kind: "failed"; readonly error: unknown };
+
+/** A snapshot: the state at one version, which VACUUM keeps until the hold is released. */
+export interface SnapshotHold {
+  /** Names the hold for operators. */
+  readonly id: string;
+  /** All commits up to this version are seen. */
+  readonly version: number;
+  /** Set once an operator has ended the hold: reads are refused with `version_vacuumed`. */
+  readonly isEnded: boolean;
+  /** Releases the hold. A second call does nothing. */
+  release(): void;
+}
+
+/** Options of a hold. */
+export interface HoldOptions extends ReadScope {
+  /** The newest version by default. */
+  readonly version?: number;
+  /** Set if shards need not have closed the version yet. Then each reader has to reach it for its keys. */
+  readonly isEarly?: boolean;
+  /** Set if change records will be read too: the watermark decides how long those are kept. */
+  readonly readsChanges?: boolean;
+  /** Called once, if an operator ends the hold before it was released. */
+  onEnded?(): void;
+}
+
+/** Owner of a snapshot, as an operator sees it. */
+export interface SnapshotHolder {
+  readonly kind: "cursor" | "stream" | "read" | "export" | "backup" | "watch" | "copy" | "link";
+  /** Name of a token, or an address. */
+  readonly owner: string;
+}
+
+/** A reason for which VACUUM keeps old versions. */
+export interface Holder {
+  /** Names the holder. Retentions, archives and links cannot be released. */
+  readonly id: string;
+  /** A kind of snapshot, or the retention of the node or of a rule. */
+  readonly kind: SnapshotHolder["kind"] | "retention" | "rule";
+  readonly owner: string;
+  /** Oldest version that it keeps readable. */
+  readonly version: number;
+  /** Time since the hold began; undefined for retentions, archives and links. */
+  readonly ageMs: number | undefined;
+  /** Set if this holder alone keeps the watermark from moving on. */
+  readonly isHoldingBack: boolean;
+}
+
+/** Retention of versions. */
+export interface RetentionView {
+  /** Retention of keys without a rule, in microseconds of versions. */
+  readonly retentionMicros: number;
+  /** Oldest version at which keys without a rule can be read. */
+  readonly oldestVersion: number;
+  /** In order of their prefixes. */
+  readonly rules: readonly RetentionRuleView[];
+}
+
+/** A retention rule. */
+export interface RetentionRuleView {
+  /** Beginning of the keys that the rule is for. */
+  readonly prefix: string;
+  readonly term: RetentionTerm;
+  /** Oldest version at which those keys can be read. */
+  readonly oldestVersion: number;
+}
+
+/** Options of a read of a key's history. */
+export interface HistoryOptions {
+  readonly deadlineMs: number;
+  /** Linearizable by default. */
+  readonly freshness?: Freshness;
+  /** Most versions to return, from 1; fewer if their values come to more than 16 MiB. */
+  readonly limit: number;
+  /** Returns only versions older than this one. */
+  readonly before?: number;
+  /** Leaves the values' `bytes` empty. */
+  readonly withoutValues?: boolean;
+}
+
+/** Versions of a key that are still kept. */
+export interface KeyHistory {
+  /** Newest first. */
+  readonly versions: readonly KeyVersion[];
+  /** Set if there are older ones. */
+  readonly hasMore: boolean;
+  /** Versions older than this may be gone. */
+  readonly oldestVersion: number;
+  /** All commits up to this version were looked at. */
+  readonly version: number;
+}
+
+/** Change of a key at one version. */
+export interface KeyVersion {
+  readonly version: number;
+  readonly kind: "set" | "delete" | "expire" | "drop";
+  /** Value of a `set`. */
+  readonly value: StoredValue | undefined;
+  /** Node that took the request; empty for an expiry and a drop. */
+  readonly node: string;
+  /** Name of the client's token; empty without tokens. */
+  readonly token: string;
+  /** Label of the transaction, if it had one. */
+  readonly label?: string;
+  /** The cluster that took the write, if it came over a link. */
+  readonly cluster?: string;
+}
+
+/** Options of a watch. */
+export interface WatchRequest {
+  readonly range: KeyRange;
+  /** The keys that its client may read. It has no event of another key. */
+  readonly within?: readonly KeyRange[];
+  /** Begins after this version, which the shards of the range have closed; after the newest by default. */
+  readonly from?: number;
+  /** Ends the watch if it may have news that wait for another shard. Its consumer then reads the keys. */
+  readonly isImpatient?: boolean;
+  /** Adds the value before to each event; to an `expire` the value whose time has passed. */
+  readonly withPrevious: boolean;
+  /** Adds a `conflict` for each commit in which a write of a key has lost. */
+  readonly withConflicts?: boolean;
+  /** Time between reports of progress while nothing happens, from 1; 5,000 by default. */
+  readonly progressMs?: number;
+  /** Owner of the watch, for operators. */
+  readonly owner: string;
+}
+
+/** An open watch. Must be closed. */
+export interface Watch {
+  /** Everything up to this version has been reported. */
+  readonly version: number;
+  /**
+   * Resolves with the next batch, or with undefined once the watch is closed or has been reset. Must
+   * not be called again before it has resolved.
+   */
+  next(): Promise<WatchBatch | undefined>;
+  /** Closes the watch. A second call does nothing. */
+  close(): void;
+}
+
+/** Next report of a watch. */
+export type WatchBatch =
+  /** Whole commits in order of versions; the events of one commit stand together. */
+  | { readonly kind: "events"; readonly events: readonly WatchEvent[] }
+  /** Everything up to this version has been reported. */
+  | { readonly kind: "progress"; readonly version: number }
+  /**
+   * The end: the watch cannot go on without a gap. `oldestVersion` is the oldest version that a new
+   * watch may begin after, `resumeVersion` the last one that was reported.
+   */
+  | {
+    readonly kind: "reset";
+    readonly reason: "vacuumed" | "too_slow" | "released";
+    readonly oldestVersion: number;
+    readonly resumeVersion: number;
+  };
+
+/** One change of a key, or the drop of all keys under a prefix. */
+export interface WatchEvent {
+  readonly kind: "set" | "delete" | "expire" | "drop" | "conflict";
+  /** Of a `drop`: the whole prefix, of which the watch may have only some keys. */
+  readonly key: string;
+  readonly version: number;
+  /** New value, of a `set`. */
+  readonly value: StoredValue | undefined;
+  /** Value before, if the watch asked for it and there was one. A `drop` has none. */
+  readonly previous: StoredValue | undefined;
+  /** The cluster that took the write, if it came over a link. */
+  readonly cluster?: string;
+  /** Free for the server: all watches of a key share the event, and so what was made of it. */
+  shown?: (Uint8Array<ArrayBuffer> | undefined)[];
+}

@@ -1,0 +1,426 @@
+/**
+ * Locks: what transactions over several shards hold in this one, until they are decided.
+ *
+ * A transaction **prepares** its part here: the new values are written beside the keys, and nobody else may write
+ * these keys, or those that it has read. Later it **settles**: its values take their place at the version of the
+ * commit, or go. A shard that has no such transaction has no locks, and pays one comparison a command.
+ *
+ * ```
+ * tree key: "l" | attempt, 16 bytes                    the attempt: who, where and when
+ * value:    u64 version of the prepare | 16 bytes request id | varint length, first key
+ *           | varint length, writer | u8 0 no range, 1 a range, 2 one without an end | 1, 2: varint length, start | 1: varint length, end
+ *           | [declaration, to the end]
+ * tree key: "l" | attempt, 16 bytes | user key         a key that it holds
+ * value:    u8 0 only read, 1 set, 2 delete, 3 set with a time to live, 4 a claim of that name,
+ *           5 a change by a link; + 128 with an intent | [intent] | 1, 3: value envelope
+ *           | 4: the claim's new value, or nothing if it goes | 5: the change (`conflicts/change.ts`)
+ * ```
+ *
+ * All of it is replicated state: in the tree, and once more in memory without the values.
+ *
+ * Invariants:
+ *
+ *  1. A key that is locked for writing is neither read as of then nor written by anybody else.
+ *  2. The table in memory is that of the tree, after every entry.
+ *  3. While an entry is suspended, the table is the one from before that entry.
+ *
+ * @module
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  invariant,
+  MalformedBytesError,
+  StepMeter,
+  type Steps,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
+import { EntryKind, lockSpace, StorageError, versionMax } from "../../../storage/mod.ts";
+import { type Declaration, decodeDeclaration, encodeDeclaration } from "../model/declarations.ts";
+import type { Footprint } from "./footprint.ts";
+import { type KeyRange, withoutStamp } from "../model/key_codec.ts";
+import { decodeIntent, encodeIntent } from "../conflicts/change.ts";
+import type { Intent } from "../conflicts/rule.ts";
+import type { ReadStore, ReplicaStore } from "../model/replica_store.ts";
+import { identitySizeBytes } from "../model/request_memory.ts";
+import { lockCountMax } from "../model/lock_limit.ts";
+
+/** Kinds of holds on a key. On disk: never renumber. */
+export const LockKind = { read: 0, set: 1, delete: 2, setForTime: 3, claim: 4, link: 5 } as const;
+/** One of {@linkcode LockKind}. */
+export type LockKind = typeof LockKind[keyof typeof LockKind];
+
+/** An attempt of a transaction that holds keys here. */
+export interface LockingAttempt {
+  /** Its name: 16 characters, never used twice. */
+  readonly name: string;
+  /** Version of its prepare: what it writes gets a larger one. */
+  readonly version: number;
+  /** Its decision is remembered beside this key, in the home shard. */
+  readonly firstKey: string;
+  readonly requestId: Uint8Array;
+  readonly writer: string;
+  /** Keys that nobody may add meanwhile. */
+  readonly range?: KeyRange;
+  /** The change of the catalog that it commits. It counts as a write of all keys of its range. */
+  readonly declaration?: Declaration;
+}
+
+/** A key that an attempt holds. */
+export interface LockedKey {
+  readonly key: string;
+  readonly kind: LockKind;
+  /** The new value, of `set`, `setForTime` and `claim`; the change of `link`. */
+  readonly envelope?: Uint8Array;
+  readonly intent?: Intent;
+}
+
+interface Held extends LockingAttempt {
+  readonly keys: Map<string, LockKind>;
+  /** It holds a key to write it. */
+  hasWrites: boolean;
+}
+
+/** Most keys that all transactions together may hold in a shard. */
+const lockCountMaxOfAll = 100_000;
+
+const attemptStart = lockSpace.length;
+const attemptSizeBytes = 16;
+const intentFlag = 0x80;
+const spaceEnd = String.fromCharCode(lockSpace.charCodeAt(0) + 1);
+const noBytes = new Uint8Array(0);
+
+/** The locks of one replica. */
+export class Locks {
+  #attempts = new Map<string, Held>();
+  /** Attempts that hold each key. */
+  #holders = new Map<string, Held[]>();
+  /** Attempts that change the catalog. */
+  #declaring = new Set<Held>();
+  /** Callers that wait for an attempt to end. */
+  #waiting: (() => void)[] = [];
+  /** The tree could not be read. */
+  #isUnread = false;
+  /** The attempts before the current entry, once it has changed them. */
+  #before: readonly Held[] | undefined;
+  /** The table that is not in use: the old one while the entry runs, the new one while it is suspended. */
+  #other: Locks | undefined;
+
+  /** Number of attempts that hold something. */
+  get size(): number {
+    return this.#attempts.size;
+  }
+
+  /** Number of keys that are held. */
+  get keyCount(): number {
+    return this.#holders.size;
+  }
+
+  /** Returns whether an attempt holds something. */
+  has(name: string): boolean {
+    return this.#attempts.has(name);
+  }
+
+  get attempts(): readonly LockingAttempt[] {
+    return [...this.#attempts.values()];
+  }
+
+  /** The smallest version at which something may still change; `Infinity` if nothing is to be written. */
+  get oldestVersion(): number {
+    if (this.#isUnread) return 1;
+    let oldest = Infinity;
+    if (this.#attempts.size === 0) return oldest;
+    for (const { version, hasWrites } of this.#attempts.values()) {
+      if (hasWrites && version < oldest) oldest = version;
+    }
+    return oldest;
+  }
+
+  /** Shows the locks as they were before the current entry, until `resume`. */
+  suspend(): void {
+    if (this.#before !== undefined && this.#other === undefined) {
+      const other = this.#other = new Locks();
+      for (const attempt of this.#before) {
+        const held = other.#begin(attempt);
+        for (const [key, kind] of attempt.keys) other.#hold(held, key, kind);
+      }
+    }
+    this.#swap();
+  }
+
+  resume(): void {
+    this.#swap();
+  }
+
+  /** Makes the changes of the current entry final. */
+  endEntry(): void {
+    // Waiters that were woken during the entry have seen the old table.
+    if (this.#other !== undefined) this.tell();
+    this.#before = this.#other = undefined;
+  }
+
+  #swap(): void {
+    const other = this.#other;
+    if (other === undefined) return;
+    [this.#attempts, other.#attempts] = [other.#attempts, this.#attempts];
+    [this.#holders, other.#holders] = [other.#holders, this.#holders];
+    [this.#declaring, other.#declaring] = [other.#declaring, this.#declaring];
+  }
+
+  /** Reads the locks of a tree. If that fails, the next entry that is applied meets the damage. */
+  reload(store: Pick<ReadStore, "cursor">): void {
+    try {
+      this.#load(store);
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error;
+    }
+  }
+
+  /** Reads the locks, if that has failed before. @throws {StorageError} */
+  check(store: Pick<ReadStore, "cursor">): void {
+    if (this.#isUnread) this.#load(store);
+  }
+
+  #load(store: Pick<ReadStore, "cursor">): void {
+    this.#attempts.clear();
+    this.#declaring.clear();
+    this.#holders.clear();
+    this.#isUnread = true;
+    const cursor = store.cursor({ start: lockSpace, end: spaceEnd, version: versionMax });
+    try {
+      for (; cursor.isValid; cursor.next()) {
+        const name = cursor.key.slice(attemptStart, attemptStart + attemptSizeBytes);
+        const key = cursor.key.slice(attemptStart + attemptSizeBytes);
+        const { source, valueStart, valueEnd } = cursor;
+        const held = this.#attempts.get(name);
+        if (key === "") {
+          const attempt = decodeAttempt(name, new ByteReader(source, valueStart, valueEnd));
+          this.#begin(attempt);
+        } else if (held === undefined) {
+          throw new MalformedBytesError("A key is locked by an attempt that is not known");
+        } else {
+          this.#hold(held, key, checkedKind(source[valueStart] & ~intentFlag));
+        }
+      }
+    } finally {
+      cursor.close();
+    }
+    this.#isUnread = false;
+    this.tell();
+  }
+
+  /** Returns whether a command has to wait for an attempt, other than the named one. */
+  isBlocked({ reads, writes, range }: Footprint, name = ""): boolean {
+    if (this.#attempts.size === 0) return false;
+    const isOther = (held: Held) => held.name !== name;
+    for (const key of writes) {
+      if (this.#holders.get(key)?.some(isOther) || this.#isStamped(key, name)) return true;
+    }
+    for (const key of reads) if (this.#isWritten(key, name)) return true;
+    for (const held of this.#attempts.values()) {
+      if (!isOther(held)) continue;
+      if (held.range !== undefined && isTouched(held.range, { writes, range })) return true;
+      if (range === undefined) continue;
+      for (const key of held.keys.keys()) if (isInside(key, range)) return true;
+    }
+    return false;
+  }
+
+  /** Returns whether an attempt may write a key. */
+  isWritten(key: string): boolean {
+    // Any may be locked if the tree could not be read.
+    return this.#isUnread || (this.#attempts.size > 0 && this.#isWritten(key, ""));
+  }
+
+  /** Returns the version above which an attempt may write a key; `Infinity` if none is known to. */
+  writtenAbove(key: string): number {
+    const writer = this.#holders.get(key)?.find((held) => held.keys.get(key) !== LockKind.read);
+    return (writer ?? this.#declarerOf(key, ""))?.version ?? Infinity;
+  }
+
+  /** Resolves once an attempt has ended, or `tell` was called. */
+  whenChanged(): Promise<void> {
+    return new Promise((resolve) => this.#waiting.push(resolve));
+  }
+
+  /** Returns whether there is room for the locks of another attempt. */
+  hasRoom(count: number): boolean {
+    return count <= lockCountMax && this.#holders.size + count <= lockCountMaxOfAll;
+  }
+
+  /** Gives keys to an attempt, at the version of the commit. */
+  *add(
+    attempt: LockingAttempt,
+    keys: readonly LockedKey[],
+    { store, version }: { readonly store: ReplicaStore; readonly version: number },
+  ): Steps {
+    const meter = new StepMeter();
+    invariant(!this.#attempts.has(attempt.name), "An attempt prepares a shard once");
+    this.#before ??= [...this.#attempts.values()];
+    // The id may be a part of the entry, whose bytes are not to be kept.
+    const requestId = attempt.requestId.slice();
+    const held = this.#begin({ ...attempt, requestId });
+    const out = new ByteWriter(256);
+    encodeAttempt(out, attempt);
+    const write = (treeKey: string) =>
+      store.write(treeKey, version, EntryKind.value, out.buffer, 0, out.length);
+    write(lockSpace + attempt.name);
+    // In the order of the tree, as after a restart: they settle in it, and change records have to be equal.
+    const ordered = keys.toSorted((left, right) => left.key < right.key ? -1 : 1);
+    for (const { key, kind, envelope = noBytes, intent } of ordered) {
+      out.clear();
+      out.u8(intent === undefined ? kind : kind | intentFlag);
+      if (intent !== undefined) encodeIntent(out, intent);
+      out.bytes(envelope);
+      write(lockSpace + attempt.name + key);
+      this.#hold(held, key, kind);
+      if (meter.isDue(envelope.length)) yield;
+    }
+  }
+
+  /** Returns the attempt of a name and what it writes; undefined if it holds nothing here. */
+  *find(
+    name: string,
+    { store, version }: { readonly store: ReadStore; readonly version: number },
+  ): Steps<
+    { readonly attempt: LockingAttempt; readonly writes: readonly LockedKey[] } | undefined
+  > {
+    const meter = new StepMeter();
+    const held = this.#attempts.get(name);
+    if (held === undefined) return undefined;
+    const writes: LockedKey[] = [];
+    for (const [key, kind] of held.keys) {
+      if (kind === LockKind.read) continue;
+      const found = store.get(lockSpace + name + key, version);
+      invariant(found !== undefined, "A key that is locked has its new value beside it");
+      const reader = new ByteReader(found.bytes);
+      const intended = reader.u8() >= intentFlag && { intent: decodeIntent(reader) };
+      writes.push({ key, kind, ...intended, envelope: reader.bytes(reader.remaining) });
+      if (meter.isDue(found.bytes.length)) yield;
+    }
+    return { attempt: held, writes };
+  }
+
+  /** Lets an attempt go. Does nothing if it holds nothing here. */
+  *remove(
+    name: string,
+    { store, version }: { readonly store: ReplicaStore; readonly version: number },
+  ): Steps {
+    const meter = new StepMeter();
+    const held = this.#attempts.get(name);
+    if (held === undefined) return;
+    this.#before ??= [...this.#attempts.values()];
+    this.#attempts.delete(name);
+    this.#declaring.delete(held);
+    for (const key of ["", ...held.keys.keys()]) {
+      store.write(lockSpace + name + key, version, EntryKind.tombstone, noBytes, 0, 0);
+      if (meter.isDue()) yield;
+    }
+    for (const key of held.keys.keys()) {
+      const others = this.#holders.get(key)?.filter((other) => other !== held) ?? [];
+      if (others.length > 0) this.#holders.set(key, others);
+      else this.#holders.delete(key);
+    }
+    this.tell();
+  }
+
+  #isWritten(key: string, name: string): boolean {
+    const holders = this.#holders.get(key);
+    return holders?.some((held) => held.name !== name && held.keys.get(key) !== LockKind.read) ===
+        true || this.#isStamped(key, name) || this.#declarerOf(key, name) !== undefined;
+  }
+
+  /** Returns the attempt, other than the named one, that changes the catalog for a key. */
+  #declarerOf(key: string, name: string): Held | undefined {
+    for (const held of this.#declaring) {
+      if (held.name !== name && isInside(key, held.range ?? {})) return held;
+    }
+    return undefined;
+  }
+
+  #begin(attempt: LockingAttempt): Held {
+    const hasWrites = attempt.declaration !== undefined;
+    const held: Held = { ...attempt, keys: new Map(), hasWrites };
+    this.#attempts.set(attempt.name, held);
+    if (hasWrites) this.#declaring.add(held);
+    return held;
+  }
+
+  /**
+   * Returns whether a key may be the stamped key of an attempt. That one is locked under the version of the prepare,
+   * and the commit, which a client may know of already, has another.
+   */
+  #isStamped(key: string, name: string): boolean {
+    const start = withoutStamp(key);
+    return start !== key && this.#holders.get(start)?.some((held) => held.name !== name) === true;
+  }
+
+  #hold(held: Held, key: string, kind: LockKind): void {
+    held.keys.set(key, kind);
+    if (kind !== LockKind.read) held.hasWrites = true;
+    const holders = this.#holders.get(key);
+    if (holders === undefined) this.#holders.set(key, [held]);
+    else holders.push(held);
+  }
+
+  /** Has all look again who wait. */
+  tell(): void {
+    for (const resolve of this.#waiting.splice(0)) resolve();
+  }
+}
+
+function checkedKind(code: number): LockKind {
+  const kind = Object.values(LockKind).find((known) => known === code);
+  if (kind === undefined) {
+    throw new UnknownFormatError(`A lock has kind ${code}, which only a later version knows`);
+  }
+  return kind;
+}
+
+/** Tells whether a key is in a range, or may be once a commit has stamped it: a stamp begins with byte 2. */
+function isInside(key: string, { start = "", end }: KeyRange): boolean {
+  const mayPassStart = start.charCodeAt(key.length) <= 2 && start.startsWith(key);
+  return (key >= start || mayPassStart) && (end === undefined || key < end);
+}
+
+/** Tells whether a command writes into a range. */
+function isTouched(
+  held: KeyRange,
+  { writes, range }: Pick<Footprint, "writes" | "range">,
+): boolean {
+  if (writes.some((key) => isInside(key, held))) return true;
+  if (range === undefined) return false;
+  return (held.end === undefined || (range.start ?? "") < held.end) &&
+    (range.end === undefined || (held.start ?? "") < range.end);
+}
+
+function encodeAttempt(out: ByteWriter, attempt: LockingAttempt): void {
+  const { version, requestId, firstKey, writer, range } = attempt;
+  out.u64(version);
+  out.bytes(requestId);
+  out.latin1Prefixed(firstKey);
+  out.latin1Prefixed(writer);
+  out.u8(range === undefined ? 0 : range.end === undefined ? 2 : 1);
+  if (range === undefined) return;
+  out.latin1Prefixed(range.start ?? "");
+  if (range.end !== undefined) out.latin1Prefixed(range.end);
+  if (attempt.declaration !== undefined) encodeDeclaration(out, attempt.declaration);
+}
+
+function decodeAttempt(name: string, reader: ByteReader): LockingAttempt {
+  const version = reader.u64();
+  const requestId = reader.bytes(identitySizeBytes).slice();
+  const firstKey = reader.latin1Prefixed();
+  const writer = reader.latin1Prefixed();
+  const form = reader.u8();
+  if (form > 2) {
+    throw new UnknownFormatError(`A lock has range ${form}, which only a later version knows`);
+  }
+  const range = form === 0 ? undefined : {
+    start: reader.latin1Prefixed(),
+    end: form === 1 ? reader.latin1Prefixed() : undefined,
+  };
+  const declared = reader.remaining > 0 && { declaration: decodeDeclaration(reader) };
+  reader.expectEnd();
+  return { name, version, requestId, firstKey, writer, range, ...declared };
+}

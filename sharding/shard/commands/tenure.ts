@@ -1,0 +1,87 @@
+/**
+ * The life of a shard. Its range of hashes never changes: a split or a merge makes new shards, the **targets**, out
+ * of old ones, the **sources** (`resharding/resharder.ts`).
+ *
+ * ```
+ *          copy, copy …           complete            cede
+ * target ───────────────▶ filling ─────────▶ whole ──────────▶ ceded ─▶ removed
+ *                                              ▲─────────────────┘
+ * first shards ────────────────────────────────┘      reclaim
+ * ```
+ *
+ * Invariants:
+ *
+ *  1. A shard that is not whole closes no version. One that has ceded closes none above its `cede`.
+ *  2. A shard that has ceded applies no command of a client. No node sends one to a shard that is not whole.
+ *
+ * @module
+ */
+import type { ByteReader, ByteWriter } from "../../../storage/env/mod.ts";
+
+/** A target has all up to the version `after`, all up to `through` of the keys before `start`, and nothing else. */
+export interface CopyPlace {
+  readonly after: number;
+  readonly through: number;
+  /** A key in the trees of the sources. */
+  readonly start: string;
+}
+
+/** Returns the place of a target that has all up to a version. */
+export function placeAt(version: number): CopyPlace {
+  return { after: version, through: version, start: "" };
+}
+
+/** The place of a shard in its life. It is replicated. */
+export interface Tenure {
+  /** The number of the last piece of its sources that it has taken. */
+  readonly pieceCount: number;
+  /** The part that is filled, if another attempt can go on from there. */
+  readonly place?: CopyPlace;
+  /** Set once it has everything of its sources. */
+  readonly isWhole: boolean;
+  /** The version at which it has stopped taking commands; 0 while it takes them. */
+  readonly cededAt: number;
+  /** The attempt to reshard that it has heard of last. Earlier ones count no more. */
+  readonly epoch: number;
+}
+
+/** The tenure of a shard with which the cluster was made. */
+export const firstTenure: Tenure = { pieceCount: 0, isWhole: true, cededAt: 0, epoch: 0 };
+
+/** The tenure of a target before its first piece. */
+export const emptyTenure: Tenure = { ...firstTenure, isWhole: false };
+
+/** Returns the largest version of which a shard can tell. */
+export function versionLimitOf({ isWhole, cededAt }: Tenure): number {
+  return !isWhole ? 0 : cededAt === 0 ? Infinity : cededAt;
+}
+
+/** Appends a tenure without its place. */
+export function encodeTenure(out: ByteWriter, tenure: Tenure): void {
+  out.varint(tenure.pieceCount);
+  out.u8(tenure.isWhole ? 1 : 0);
+  out.varint(tenure.cededAt);
+  out.varint(tenure.epoch);
+}
+
+/** Reads a tenure. @throws {MalformedBytesError} */
+export function decodeTenure(reader: ByteReader): Tenure {
+  return {
+    pieceCount: reader.varint(),
+    isWhole: reader.u8() === 1,
+    cededAt: reader.varint(),
+    epoch: reader.varint(),
+  };
+}
+
+/** Appends a place. */
+export function encodePlace(out: ByteWriter, { after, through, start }: CopyPlace): void {
+  out.varint(after);
+  out.varint(through);
+  out.latin1Prefixed(start);
+}
+
+/** Reads a place. @throws {MalformedBytesError} */
+export function decodePlace(reader: ByteReader): CopyPlace {
+  return { after: reader.varint(), through: reader.varint(), start: reader.latin1Prefixed() };
+}

@@ -1,0 +1,152 @@
+/**
+ * The list of conflicts: one for each lost write, found by the markers of keys.
+ *
+ * Conflicts stand in the order of their keys, then of the names of their writes. Neither depends on the cluster.
+ *
+ * @module
+ */
+import { linkSpaces } from "../../../storage/mod.ts";
+import { type KeyRange, prefixRange } from "../model/key_codec.ts";
+import { type WalkOptions, walkRange } from "../model/range_walk.ts";
+import {
+  decodeValue,
+  type StoredValue,
+  valueWriter,
+  type WriterNames,
+  writerNames,
+} from "../model/value.ts";
+import { countEnvelope } from "./count.ts";
+import { readRecord, type RecordReading } from "./record.ts";
+import type { LinkSettings } from "./settings.ts";
+import { byRank, restOf, type View, viewOf } from "./view.ts";
+import { nameText, type Write } from "./write.ts";
+
+/** Names a conflict in all clusters. */
+export interface ConflictName {
+  readonly key: string;
+  /** That of the lost write. */
+  readonly name: string;
+}
+
+/** A write that has lost, and what is shown instead. */
+export interface Conflict extends ConflictName {
+  readonly shown: ConflictSide;
+  readonly lost: ConflictSide;
+}
+
+/** One side of a conflict. */
+export interface ConflictSide extends WriterNames {
+  /** The value of `add` is the total of additions that the other side has not met. */
+  readonly op: "set" | "delete" | "add";
+  readonly value: StoredValue | undefined;
+  readonly cluster: string;
+  /** Of a lost write its version in its cluster. Of what is shown that of the key here, if it has a value. */
+  readonly version: number | undefined;
+  /** The time as the clusters agree on it. */
+  readonly rank: number;
+}
+
+/** A wish for a page of conflicts. */
+export interface ConflictQuestion {
+  readonly range: KeyRange;
+  /** The last one of the page before. */
+  readonly after?: ConflictName;
+  /** Most conflicts, from 1. */
+  readonly limit: number;
+  /** Most bytes of keys and values, though there is always one conflict. */
+  readonly sizeBytesMax: number;
+}
+
+/** A page of conflicts. */
+export interface ConflictPage {
+  readonly conflicts: readonly Conflict[];
+  /** Set if there are more after the last one. */
+  readonly hasMore: boolean;
+  readonly version: number;
+}
+
+/** Reads a page. @throws {ShardError} `deadline_exceeded`. @throws {StorageError} */
+export async function readConflicts(
+  { range, after, limit, sizeBytesMax }: ConflictQuestion,
+  reading: Omit<WalkOptions, "range"> & Pick<RecordReading, "store"> & {
+    readonly links: LinkSettings;
+  },
+): Promise<ConflictPage> {
+  const { marker } = linkSpaces;
+  const { start: first = "", end } = range;
+  const start = marker + (after !== undefined && after.key > first ? after.key : first);
+  const markers = { start, end: end === undefined ? prefixRange(marker).end ?? "" : marker + end };
+  const conflicts: Conflict[] = [];
+  let sizeBytes = 0;
+  let hasMore = false;
+  await walkRange({ ...reading, range: markers }, (cursor) => {
+    for (const conflict of conflictsOf(cursor.key.slice(marker.length), reading)) {
+      if (after !== undefined && byName(conflict, after) <= 0) continue;
+      const { key, shown, lost } = conflict;
+      sizeBytes += key.length + (shown.value?.bytes.length ?? 0) + (lost.value?.bytes.length ?? 0);
+      hasMore = conflicts.length === limit || (sizeBytes > sizeBytesMax && conflicts.length > 0);
+      if (hasMore) return false;
+      conflicts.push(conflict);
+    }
+    return true;
+  });
+  return { conflicts, hasMore, version: reading.version };
+}
+
+/** Makes one page of those of several shards. It ends where the first of them has more. */
+export function joinedPages(
+  pages: readonly ConflictPage[],
+  limit: number,
+): Omit<ConflictPage, "version"> {
+  const all = pages.flatMap(({ conflicts }) => conflicts).sort(byName);
+  const ends = pages.filter(({ hasMore }) => hasMore)
+    .map(({ conflicts }) => all.indexOf(conflicts[conflicts.length - 1]) + 1);
+  return {
+    conflicts: all.slice(0, Math.min(limit, ...ends)),
+    hasMore: ends.length > 0 || all.length > limit,
+  };
+}
+
+/** Returns the value of a lost write; undefined if it is a delete. */
+export function lostEnvelope(write: Write, { ending }: View): Uint8Array | undefined {
+  if (!write.isAmount) return write.kind === "none" ? undefined : write.envelope;
+  const { contentType, expiresAt } = decodeValue(write.envelope, 0);
+  return countEnvelope(restOf(write, ending), { contentType, expiry: expiresAt });
+}
+
+function conflictsOf(key: string, reading: RecordReading): Conflict[] {
+  const record = readRecord(key, reading);
+  const view = viewOf(record.writes, reading.version);
+  if (view.lost.length === 0) return [];
+  const sideOf = (
+    write: Write,
+    envelope: Uint8Array | undefined,
+    version?: number,
+  ): ConflictSide => ({
+    op: envelope === undefined ? "delete" : "set",
+    value: envelope && decodeValue(envelope, version ?? 0),
+    // An own write does not name its cluster.
+    cluster: reading.links.name,
+    ...writerNames(valueWriter(write.envelope, 0, write.envelope.length)),
+    version,
+    rank: write.rank,
+  });
+  const ranked = [...view.top ? [view.top] : [], ...record.writes.toSorted(byRank)];
+  return view.lost.map((write): Conflict => {
+    // Under `merge` the top may have lost a field.
+    const winner = ranked.find((one) => one !== write) ?? write;
+    const shown = sideOf(winner, view.envelope, record.shown?.version);
+    const lost = sideOf(write, lostEnvelope(write, view), write.version);
+    return {
+      key,
+      name: nameText(write),
+      shown,
+      lost: write.isAmount ? { ...lost, op: "add" } : lost,
+    };
+  }).sort(byName);
+}
+
+function byName(left: ConflictName, right: ConflictName): number {
+  const [one, other] = left.key === right.key ? [left.name, right.name] : [left.key, right.key];
+  return Number(one > other) - Number(one < other);
+}

@@ -1,0 +1,204 @@
+/**
+ * The rule by which linked clusters agree. All functions are pure.
+ *
+ * A key holds the writes that no other has knowingly replaced: nearly always one. A local write replaces what its
+ * cluster shows, and leaves what had lost: who never saw a conflict cannot end it. A **join** of two states keeps a
+ * write if both hold it, or if the other side does not know it. So order and repeats do not matter.
+ *
+ * @module
+ */
+import { ByteWriter } from "../../../storage/env/mod.ts";
+import { encodeHead, expiresAtOf, valueContentType } from "../model/value.ts";
+import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
+import { fieldsOf } from "./merge.ts";
+import {
+  byRank,
+  hasValue,
+  isOutdone,
+  isOver,
+  isSameValue,
+  noteOf,
+  type View,
+  viewOf,
+} from "./view.ts";
+import { covers, isSameName, nameText, type Seen, type Write, type WriteName } from "./write.ts";
+
+/** Most lost writes that a local write leaves. */
+export const lostCountMax = 16;
+
+/** The way in which the mutations of a commit have come to a number. */
+export interface Intent {
+  /** `sum` if they have only added, or changed the expiry. */
+  readonly kind: "sum" | "max" | "min";
+  /** The total of the additions; undefined if there was none. */
+  readonly delta: Count | undefined;
+}
+
+/** A write by a client of this cluster. */
+export interface LocalWrite {
+  /** The value that it leaves; undefined for a delete. */
+  readonly envelope: Uint8Array | undefined;
+  readonly intent?: Intent;
+  /** Lost writes that it replaces too. */
+  readonly decided?: readonly Write[];
+  readonly identity: number;
+  readonly version: number;
+  readonly writer: string;
+  /** Makes ranks of versions. */
+  readonly correctionMicros: number;
+  /** Set under the policy `merge`. */
+  readonly isMerging?: boolean;
+}
+
+/** The state of a key in another cluster. */
+export interface Offer {
+  /** Its writes that this cluster knows. */
+  readonly known: readonly WriteName[];
+  /** Its other writes. */
+  readonly fresh: readonly Write[];
+  /** All that it knows of the key. */
+  readonly seen: Seen;
+  /** Set if a write has gone there, and no new one says so. */
+  readonly isTold: boolean;
+}
+
+/** The writes of a key after a change. */
+export interface Outcome {
+  readonly writes: readonly Write[];
+  /** Set if other clusters have to get the state though they know all its writes. */
+  readonly isTold?: boolean;
+  /** Number of lost writes that had to make room. */
+  readonly droppedCount?: number;
+}
+
+/** Joins the state of another cluster. Returns undefined if nothing has changed, and nothing is to be told. */
+export function joined(
+  mine: readonly Write[],
+  { known, fresh, seen, isTold }: Offer,
+): Outcome | undefined {
+  const kept = mine.filter((write) =>
+    !covers(seen, write) || has(known, write) || has(fresh, write)
+  );
+  const added = fresh.filter((write, place) =>
+    !has(mine, write) && !has(fresh.slice(0, place), write)
+  );
+  const writes = [...kept, ...added];
+  const hasGone = kept.length < mine.length;
+  // The other side holds what is gone here, and would get nothing that says so.
+  const isRefused = known.some((name) => !has(kept, name)) &&
+    writes.every((write) => covers(seen, write));
+  if (!hasGone && !isRefused && added.length === 0) return undefined;
+  return { writes, isTold: isRefused || added.length === 0 || (isTold && hasGone) };
+}
+
+/** Returns the writes of a key after a local one. */
+export function written(before: readonly Write[], local: LocalWrite): Outcome {
+  const { envelope, intent, version, decided = [] } = local;
+  const view = viewOf(before, version);
+  const surplus = view.lost.filter((one) => !one.isAmount && !decided.includes(one))
+    .sort(byRank).slice(lostCountMax);
+  const droppedCount = surplus.length;
+  const ended = before.filter((one) => one.isAmount && isOver(one, version));
+  // A running amount is never removed, only noted: its cluster may go on with it.
+  let writes = before.filter((one) =>
+    one.isAmount
+      ? !ended.includes(one) && !isOutdone(one, decided.includes(one) ? before : ended)
+      : !surplus.includes(one) && !decided.includes(one)
+  );
+  if (envelope !== undefined && intent?.delta !== undefined) {
+    const own = writes.find((one) => one.isAmount && one.identity === local.identity);
+    // One of another type is in no sum here. It ends, and a new one is born.
+    const continued = own && isSameType(own.envelope, envelope) ? own : undefined;
+    const amount = nextAmount(continued, { ...local, envelope, delta: intent.delta }, view);
+    // A delete or an expired value stays beneath: without it an older loser would stand there.
+    writes = [...writes.filter((one) => one !== own), amount];
+    // Its client must read what it was answered. The expiry may be another, or the last digit of a fraction.
+    const sum = intent.kind === "sum" ? viewOf(writes, version).envelope : undefined;
+    if (sum !== undefined && isSameValue(sum, envelope)) return { writes, droppedCount };
+  }
+  const top = nextTop(writes, local, view);
+  const left = writes.filter((one) =>
+    one.isAmount || !view.shown.includes(one) || nameText(one) === top.root
+  );
+  // Without a past, a `max` that had lost would merge with the next one.
+  const hasPast = local.isMerging || left.some(({ kind }) => kind === "max" || kind === "min");
+  if (!hasPast) return { writes: [...left, top], droppedCount };
+  const lost = left.filter(({ isAmount }) => !isAmount);
+  const base = { merge: view.merge, top: hasValue(view.top, version) ? view.top : undefined, lost };
+  const fields = local.isMerging && top.kind === "value" ? fieldsOf(top, base) : undefined;
+  const past = pastOf(before, local.identity);
+  const merging: Write = fields ? { ...top, past, kind: "fields", fields } : { ...top, past };
+  return { writes: [...left, merging], droppedCount };
+}
+
+/** Returns all that the writes of a key have met, and themselves. Deletes and other values pass it on too. */
+function pastOf(writes: readonly Write[], ownIdentity: number): Seen | undefined {
+  const met = writes.filter(({ isAmount }) => !isAmount)
+    .flatMap(({ identity, version, past }) => [[identity, version] as const, ...past ?? []]);
+  const past = new Map(met.sort((left, right) => left[0] - right[0] || left[1] - right[1]));
+  past.delete(ownIdentity);
+  return past.size === 0 ? undefined : past;
+}
+
+function nextAmount(
+  own: Write | undefined,
+  local: LocalWrite & { readonly envelope: Uint8Array; readonly delta: Count },
+  { top, ending }: View,
+): Write {
+  const { identity, version, envelope, writer } = local;
+  const name = { identity, version, isAmount: true };
+  const birth = own?.birth ?? nameText(name);
+  const amount = plus(own ? countOf(own.envelope) ?? 0 : 0, local.delta);
+  const deletes = hasValue(top, version) ? [] : ending;
+  return {
+    ...name,
+    kind: "add",
+    rank: Math.max(version + local.correctionMicros, (own?.rank ?? 0) + 1),
+    birth,
+    floor: own && noteOf(own, deletes),
+    envelope: countEnvelope(amount, {
+      contentType: valueContentType(envelope, 0, envelope.length),
+      expiry: expiresAtOf(envelope, 0, envelope.length),
+      writer,
+    }),
+  };
+}
+
+/** Returns a write that takes the place of all that is shown. @param held It notes the amounts among them. */
+function nextTop(held: readonly Write[], local: LocalWrite, { top }: View): Write {
+  const { identity, version, envelope, intent } = local;
+  const amounts = held.filter(({ isAmount }) => isAmount).sort(byRank).reverse();
+  const noted = amounts.length === 0 ? undefined : new Map(
+    amounts.map((
+      one,
+    ) => [one.birth ?? "", { amount: countOf(one.envelope) ?? 0, version: one.version }]),
+  );
+  // Whoever has seen a value can replace it.
+  const above = (top?.rank ?? 0) + 1;
+  const rank = Math.max(version + local.correctionMicros, above);
+  const write = { identity, version, isAmount: false, rank, noted };
+  if (envelope === undefined) return { ...write, kind: "none", envelope: deleteBy(local.writer) };
+  if (intent === undefined) return { ...write, kind: "value", envelope };
+  if (intent.kind !== "sum") return { ...write, kind: intent.kind, envelope };
+  const base = hasValue(top, version) ? top : undefined;
+  if (base?.kind === "max" || base?.kind === "min") return { ...write, kind: base.kind, envelope };
+  if (noted === undefined || countOf(envelope) === undefined) {
+    return { ...write, kind: "value", envelope };
+  }
+  // It sets nothing, so it must not beat what was set elsewhere meanwhile, but should beat an earlier renewal. So
+  // its rank goes by a time that runs a thousand times slower.
+  const slow = Math.floor(version / 1_024) - Math.floor((top?.version ?? 0) / 1_024);
+  const root = base && (base.kind === "sum" ? base.root : nameText(base));
+  return { ...write, kind: "sum", rank: above + Math.max(0, slow - 1), root, envelope };
+}
+
+/** Returns the envelope of a write of kind `none`. @param expiry That of the value for which it stands. */
+export function deleteBy(writer: string, expiry?: number): Uint8Array {
+  const out = new ByteWriter(16 + writer.length);
+  encodeHead(out, { contentType: "application/octet-stream", writer, expiry });
+  return out.view();
+}
+
+function has(names: readonly WriteName[], name: WriteName): boolean {
+  return names.some((one) => isSameName(one, name));
+}

@@ -1,0 +1,184 @@
+/**
+ * The view of a linked key: what readers see of its writes, and which of them have lost. It depends on the set of
+ * writes and on the time, never on their order or on a setting. So clusters that hold the same show the same.
+ *
+ * | writes           | shown                                                                        |
+ * | ---------------- | ---------------------------------------------------------------------------- |
+ * | values, deletes  | the **top**: that of the highest rank, then of the greater identity          |
+ * | amounts          | the number on top, plus all that it has not noted, in the order of identities |
+ * | `max`, `min`     | of those at the top, each with what it has not noted, the largest or smallest |
+ * | documents | if one is on top: all that have not lost before, field by field (`merge.ts`) |
+ *
+ * Deletes beside a delete on top, and sets of the value on top, are not listed. So their notes count as its own.
+ *
+ * Only counts of one type go together: that of the value on top, or else that of the last amount.
+ *
+ * A value that has expired counts as a delete of the same name and rank: it uncovers no older loser.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { valueBodyStart, valueContentType, valueExpiry, valueWriter } from "../model/value.ts";
+import { type Count, countEnvelope, countOf, isSameType, plus } from "./count.ts";
+import { type Merge, mergeOf } from "./merge.ts";
+import { byRank, hadLost, nameText, type Note, type Write } from "./write.ts";
+
+export { byRank };
+
+/** The sight of a key's writes at a time. Each is in one of `shown`, `lost` and `spent`. */
+export interface View {
+  /** The value; undefined if there is none. */
+  readonly envelope: Uint8Array | undefined;
+  /** Undefined if there are only amounts. */
+  readonly top: Write | undefined;
+  /** The writes whose notes count: the top, and the sets or deletes that leave the same. */
+  readonly ending: readonly Write[];
+  /** They are in the value, equal to it, or over. */
+  readonly shown: readonly Write[];
+  /** They stay until somebody decides, or they are too old. */
+  readonly lost: readonly Write[];
+  /** Amounts that `ending` has noted in whole. */
+  readonly spent: readonly Write[];
+  /** Set if the top is a document, and not alone. Then a lost write may have fields in the value, and be the top. */
+  readonly merge?: Merge;
+}
+
+const none: readonly Write[] = [];
+
+/** Returns the version at which a write expires; `Infinity` if it stays. */
+export function expiryOfWrite({ envelope }: Pick<Write, "envelope">): number {
+  return valueExpiry(envelope, 0, envelope.length);
+}
+
+/** Tells whether a write has expired: here, or in a cluster that has passed it on without its value. */
+export function isOver(write: Write, now: number): boolean {
+  const expiry = expiryOfWrite(write);
+  return expiry <= now || (write.kind === "none" && expiry !== Infinity);
+}
+
+/** Tells whether a write is there and gives its key a value. */
+export function hasValue(write: Write | undefined, now: number): write is Write {
+  return write !== undefined && write.kind !== "none" && !isOver(write, now);
+}
+
+/** Returns the view of some writes. */
+export function viewOf(writes: readonly Write[], now: number): View {
+  if (writes.length === 1 && !writes[0].isAmount) {
+    const envelope = hasValue(writes[0], now) ? writes[0].envelope : undefined;
+    return { envelope, top: writes[0], ending: writes, shown: writes, lost: none, spent: none };
+  }
+  const standing = writes.filter(({ isAmount }) => !isAmount).sort(byRank);
+  const top = standing.at(0);
+  const value = hasValue(top, now) ? top : undefined;
+  const isExtreme = value?.kind === "max" || value?.kind === "min";
+  const end = standing.findIndex((one, place) =>
+    place > 0 &&
+    !(isExtreme && one.kind === value.kind && !isOver(one, now) && !hadLost(one, standing) &&
+      isSameType(one.envelope, value.envelope))
+  );
+  const run = end < 0 ? standing : standing.slice(0, end);
+  const merge = value && mergeOf(standing, (write) => isOver(write, now));
+  const whole = value && merge ? { ...value, envelope: merge.envelope } : value;
+  const shown: Write[] = [];
+  const lost: Write[] = [];
+  for (const write of standing) {
+    const isShown = merge?.parts.includes(write)
+      ? !merge.beaten.has(write)
+      : run.includes(write) || isOver(write, now) || isSame(write, whole) ||
+        nameText(write) === top?.root;
+    (isShown ? shown : lost).push(write);
+  }
+  const equals = standing.filter((write) => leavesSame(write, whole, now));
+  const ending = top === undefined ? none : [top, ...equals];
+  const amounts = writes.filter(({ isAmount }) => isAmount)
+    .sort((left, right) => left.identity - right.identity || left.version - right.version);
+  const spent: Write[] = [];
+  const running: Write[] = [];
+  for (const amount of amounts) {
+    const isAlone = run.length <= 1 || !isSameType(amount.envelope, run[0].envelope);
+    if (isOver(amount, now)) shown.push(amount);
+    else if (isOutdone(amount, amounts)) lost.push(amount);
+    else if (isAlone && isSpent(amount, ending)) spent.push(amount);
+    else running.push(amount);
+  }
+  const lead = value ?? running.toSorted(byRank)[0];
+  const counted: Write[] = [];
+  for (const one of running) (isSameType(one.envelope, lead.envelope) ? counted : lost).push(one);
+  const isPlain = counted.length === 0 && run.length <= 1;
+  const envelope = isPlain ? whole?.envelope : sumOf({ run, equals, value, counted });
+  return { envelope, top, ending, shown: [...shown, ...counted], lost, spent, merge };
+}
+
+/** Returns the latest note of an amount among some writes and its floor. */
+export function noteOf(amount: Write, ending: readonly Write[]): Note | undefined {
+  const notes = [...ending.map(({ noted }) => noted?.get(amount.birth ?? "")), amount.floor]
+    .filter((note) => note !== undefined);
+  // After a setback, one may be of a later state that was outdone.
+  return notes.find(({ version }) => version === amount.version) ??
+    notes.sort((left, right) => right.version - left.version).at(0);
+}
+
+/** Returns the part of an amount that none of some writes has met. */
+export function restOf(amount: Write, ending: readonly Write[]): Count {
+  return plus(countOf(amount.envelope) ?? 0, -(noteOf(amount, ending)?.amount ?? 0));
+}
+
+/** Tells whether a cluster that was set back has gone on from an older state of an amount. */
+export function isOutdone(amount: Write, writes: readonly Write[]): boolean {
+  return amount.isAmount &&
+    writes.some((one) => one.birth === amount.birth && byRank(one, amount) < 0);
+}
+
+/** Tells whether an amount was met as it is. Later additions give a key a value, also if they come to 0. */
+function isSpent(amount: Write, ending: readonly Write[]): boolean {
+  return noteOf(amount, ending)?.version === amount.version;
+}
+
+function sumOf(
+  { run, equals, value, counted }: {
+    readonly run: readonly Write[];
+    readonly equals: readonly Write[];
+    readonly value: Write | undefined;
+    readonly counted: readonly Write[];
+  },
+): Uint8Array {
+  const totalOver = (write: Write | undefined) =>
+    counted.reduce(
+      (sum, amount) => plus(sum, restOf(amount, write ? [write, ...equals] : none)),
+      value && write ? countOf(write.envelope) ?? 0 : 0,
+    );
+  const totals = run.length === 0 ? [totalOver(undefined)] : run.map(totalOver);
+  const [{ envelope: last }] = [...value ? [value] : [], ...counted].sort(byRank);
+  const expiry = Math.max(...(value ? [value] : counted).map(expiryOfWrite));
+  const total = totals.reduce((best, one) =>
+    (value?.kind === "min" ? one < best : one > best) ? one : best
+  );
+  return countEnvelope(total, {
+    contentType: valueContentType(last, 0, last.length),
+    expiry: expiry === Infinity ? undefined : expiry,
+    writer: valueWriter(last, 0, last.length),
+  });
+}
+
+/** Tells whether a write has nothing that the top lacks. @param value The top, if it has a value. */
+function isSame(write: Write, value: Write | undefined): boolean {
+  // It sets nothing. Its root and its amounts speak for themselves.
+  if (write.kind === "sum") return true;
+  if (value === undefined) return write.kind === "none";
+  return write.kind !== "none" && isSameValue(write.envelope, value.envelope);
+}
+
+/** Tells whether a write has set the value on top, or has left none as the top has. */
+function leavesSame(write: Write, value: Write | undefined, now: number): boolean {
+  if (value === undefined) return write.kind === "none" || isOver(write, now);
+  // A `max`, a `min` or a `sum` has the additions in its number. It does not end them.
+  return (write.kind === "value" || write.kind === "fields") && isSame(write, value);
+}
+
+/** Tells whether two envelopes differ in their writers at most. */
+export function isSameValue(left: Uint8Array, right: Uint8Array): boolean {
+  const bodyOf = (bytes: Uint8Array) => bytes.subarray(valueBodyStart(bytes, 0, bytes.length));
+  return valueExpiry(left, 0, left.length) === valueExpiry(right, 0, right.length) &&
+    Buffer.compare(bodyOf(left), bodyOf(right)) === 0 &&
+    valueContentType(left, 0, left.length) === valueContentType(right, 0, right.length);
+}

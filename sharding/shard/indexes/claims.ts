@@ -1,0 +1,274 @@
+/**
+ * Claims keep the values of a unique index apart. Each value has one, which names its **owner**: the key that has
+ * taken it last. It counts only while that key holds the value. So deletes, expiry and drops leave it alone.
+ *
+ * ```
+ * tree key: "h" | name: byte 255, then 22 characters of the SHA-256 of the index's version and the value
+ * value:    the owner as a claimant (`claim_plan.ts`). A stamp is that of the claim's own version
+ * ```
+ *
+ * To shards and locks the name is a key like any other. A commit that gives a key a new value also writes the claim,
+ * and locks the owner for reading. It finds them by trying: a shard that meets something else than the plan says
+ * writes nothing, and answers `unclaimed`. A shard without others does all of that within the command.
+ *
+ * A commit that would leave two keys with one value is refused. While the index is being built, the commit first makes the build
+ * fail, and then succeeds.
+ *
+ * Invariants:
+ *
+ *  1. Unless the build has failed, a key that it has passed owns the claims of all its values.
+ *  2. A key that it has not passed takes them with each write, changed or not: the build may read between the end of
+ *     the old value and the settling of the new one.
+ *  3. An index becomes whole, or fails, by a declaration. So all keys of a commit are in the same state.
+ *
+ * `tests/models/unique/` has a model of this. On disk: never change the names.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { createHash } from "node:crypto";
+import {
+  finishSteps,
+  latin1Decode,
+  mapInSteps,
+  StepMeter,
+  type Steps,
+} from "../../../storage/env/mod.ts";
+import { type Catalog, claimSpace, type DeclaredIndex } from "../../../storage/mod.ts";
+import type { CommandResult } from "../model/command_result.ts";
+import { endOfBuild, isBuiltFor } from "../model/declarations.ts";
+import { treeKeyOf, withoutStamp } from "../model/key_codec.ts";
+import { type Document, valuesInSteps } from "../documents/fields.ts";
+import type { ReadStore, StoreValue } from "../model/replica_store.ts";
+import { type Claimant, claimantOf, type ClaimNote, keyOfClaimant } from "../model/claim_plan.ts";
+import { documentIn, fieldsOf } from "./entries.ts";
+import { lockCountMax } from "../model/lock_limit.ts";
+
+/** A shard as a commit finds it. */
+export interface ClaimState {
+  readonly store: Pick<ReadStore, "get">;
+  readonly catalog: Catalog;
+  readonly version: number;
+}
+
+/** Corrections of the plan; or a refusal; or the new owners of claims by name, empty for one that goes. */
+export type ClaimVerdict =
+  | { readonly outcome: "unclaimed"; readonly notes: readonly ClaimNote[] }
+  | Extract<CommandResult, { readonly outcome: "not_unique" | "invalid" }>
+  | { readonly outcome: "claimed"; readonly owners: ReadonlyMap<string, Claimant> };
+
+/** The indexes of the claims that a key needs, by name. */
+type Claims = ReadonlyMap<string, DeclaredIndex>;
+
+/** The same, by the texts from which the names are hashed. Comparing those is much faster than hashing them. */
+type Held = ReadonlyMap<string, DeclaredIndex>;
+
+const nothingHeld: Held = new Map();
+
+/** Most claims of one command of a build. A single key may have many more. */
+export const stepClaimCountMax = 1_024;
+
+/** The last value with more than that in each store. All commands of its build ask for its claims. */
+const lastLarge = new WeakMap<ClaimState["store"], {
+  readonly indexes: readonly DeclaredIndex[];
+  readonly key: string;
+  readonly envelope: Uint8Array;
+  readonly claims: Claims;
+}>();
+
+/** Tells whether a key takes claims in an index. */
+function isClaiming(index: DeclaredIndex, key: string): boolean {
+  return index.isUnique && index.clash === undefined && treeKeyOf(key).startsWith(index.prefix);
+}
+
+/** Tells whether one of some keys takes claims. */
+export function mayClaim({ indexes }: Catalog, keys: readonly string[]): boolean {
+  return indexes.some((index) => index.isUnique && keys.some((key) => isClaiming(index, key)));
+}
+
+/** Returns the claims that a key needs with a value: one for each value of each field that compares. */
+export function claimsOf(
+  indexes: readonly DeclaredIndex[],
+  key: string,
+  envelope: Uint8Array | undefined,
+): Claims {
+  return finishSteps(named(heldOf(indexes, key, envelope)));
+}
+
+/** The same for a value that is parsed. */
+export function claimsIn(
+  indexes: readonly DeclaredIndex[],
+  key: string,
+  document: Document | undefined,
+): Claims {
+  return finishSteps(named(heldIn(indexes, key, document)));
+}
+
+function* heldOf(
+  indexes: readonly DeclaredIndex[],
+  key: string,
+  envelope?: Uint8Array,
+): Steps<Held> {
+  if (envelope === undefined || !indexes.some((index) => isClaiming(index, key))) {
+    return nothingHeld;
+  }
+  yield;
+  return yield* heldIn(indexes, key, documentIn(envelope));
+}
+
+function* heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Document): Steps<Held> {
+  const meter = new StepMeter();
+  const held = new Map<string, DeclaredIndex>();
+  for (const index of indexes.filter((one) => isClaiming(one, key))) {
+    // The name must be known before the version of the commit.
+    for (const value of yield* valuesInSteps(fieldsOf(index)[0], withoutStamp(key), document)) {
+      if (value !== null) held.set(`${index.version} ${typeof value} ${value}`, index);
+      if (meter.isDue()) yield;
+    }
+  }
+  return held;
+}
+
+function* named(held: Steps<Held>): Steps<Claims> {
+  const claims = new Map<string, DeclaredIndex>();
+  const meter = new StepMeter();
+  for (const [text, index] of yield* held) {
+    claims.set(nameOf(text), index);
+    if (meter.isDue()) yield;
+  }
+  return claims;
+}
+
+function nameOf(text: string): string {
+  return `\xff${createHash("sha256").update(text).digest("base64url").slice(0, 22)}`;
+}
+
+/** Returns the key that a stored claim names. */
+export function ownerIn({ bytes, version }: StoreValue): string {
+  return keyOfClaimant(latin1Decode(bytes, 0, bytes.length), version);
+}
+
+/** Judges the writes of one command in one shard. It changes nothing. */
+export class ClaimJudge {
+  readonly #writes: ReadonlyMap<string, Uint8Array | undefined>;
+  readonly #state: ClaimState;
+  readonly #meter = new StepMeter();
+  readonly #after = new Map<string, Claims>();
+  /** The claims that the writes have to take. They end after the first that is too much for a commit. */
+  readonly needs: ClaimNote[] = [];
+
+  private constructor(writes: ReadonlyMap<string, Uint8Array | undefined>, state: ClaimState) {
+    this.#writes = writes;
+    this.#state = state;
+  }
+
+  /** Returns a judge that knows the claims that the writes need. */
+  static *of(
+    writes: ReadonlyMap<string, Uint8Array | undefined>,
+    state: ClaimState,
+  ): Steps<ClaimJudge> {
+    const judge = new ClaimJudge(writes, state);
+    yield* judge.#findNeeds();
+    return judge;
+  }
+
+  *#findNeeds(): Steps {
+    const state = this.#state;
+    const { indexes } = state.catalog;
+    for (const [key, envelope] of this.#writes) {
+      const after = yield* heldOf(indexes, key, envelope);
+      const before = after.size === 0
+        ? nothingHeld
+        : yield* heldOf(indexes, key, this.#before(key));
+      for (const [text, index] of after) {
+        if (this.#meter.isDue()) yield;
+        if (before.has(text) && isBuiltFor(index, key)) continue;
+        const claimant = claimantOf(key, state.version);
+        if (this.needs.push({ role: "taker", name: nameOf(text), claimant }) > lockCountMax) return;
+      }
+    }
+  }
+
+  /** Returns the verdict on the checks of this shard. */
+  *judge(checks: readonly ClaimNote[]): Steps<ClaimVerdict> {
+    const { store, version } = this.#state;
+    const listed = new Set<string>();
+    yield* mapInSteps(checks, (one) => one.role === "taker" && listed.add(one.name + one.claimant));
+    const notes: ClaimNote[] = [];
+    const needed = new Set<string>();
+    for (const need of this.needs) {
+      const text = need.name + need.claimant;
+      if (!listed.has(text)) notes.push(need);
+      needed.add(text);
+      if (this.#meter.isDue()) yield;
+    }
+    const owners = new Map<string, Claimant>();
+    let refusal: Extract<ClaimVerdict, { outcome: "not_unique" }> | undefined;
+    for (const { role, name, claimant, taker = "" } of checks) {
+      if (this.#meter.isDue()) yield;
+      if (role === "owner") {
+        if (this.#writes.has(name)) {
+          return {
+            outcome: "invalid",
+            key: name,
+            reason: "Cannot write the name of its own claim",
+          };
+        }
+        const found = store.get(claimSpace + name, version);
+        const owner = found === undefined ? "" : claimantOf(ownerIn(found));
+        if (owner !== claimant) notes.push({ role, name, claimant: owner });
+        owners.set(name, taker);
+        continue;
+      }
+      if (role === "taker" && needed.has(name + claimant)) continue;
+      const index = (yield* this.#claimsAfter(keyOfClaimant(claimant, version))).get(name);
+      if ((role === "taker") === (index !== undefined)) continue;
+      if (index === undefined || taker === "") notes.push({ role: "leaver", name, claimant });
+      // A refusal goes before the end of another index's build.
+      else if (refusal === undefined || refusal.failure) {
+        refusal = clashOf(index, [claimant, taker]);
+      }
+    }
+    if (notes.length > 0) return { outcome: "unclaimed", notes };
+    const excess = this.needs.at(lockCountMax);
+    if (excess !== undefined) {
+      const reason = `a commit takes up to ${lockCountMax} new values of unique indexes`;
+      return { outcome: "invalid", key: excess.claimant.slice(1), reason };
+    }
+    return refusal ?? { outcome: "claimed", owners };
+  }
+
+  #before(key: string): Uint8Array | undefined {
+    return this.#state.store.get(treeKeyOf(key), this.#state.version)?.bytes;
+  }
+
+  *#claimsAfter(key: string): Steps<Claims> {
+    const claims = this.#after.get(key) ??
+      (yield* this.#claimsOf(
+        key,
+        this.#writes.has(key) ? this.#writes.get(key) : this.#before(key),
+      ));
+    this.#after.set(key, claims);
+    return claims;
+  }
+
+  *#claimsOf(key: string, envelope: Uint8Array | undefined): Steps<Claims> {
+    const { store, catalog: { indexes } } = this.#state;
+    const last = lastLarge.get(store);
+    const isSame = envelope !== undefined && last?.key === key && last.indexes === indexes &&
+      Buffer.compare(last.envelope, envelope) === 0;
+    if (isSame) return last.claims;
+    const claims = yield* named(heldOf(indexes, key, envelope));
+    if (envelope !== undefined && claims.size > stepClaimCountMax) {
+      lastLarge.set(store, { indexes, key, envelope: new Uint8Array(envelope), claims });
+    }
+    return claims;
+  }
+}
+
+function clashOf(index: DeclaredIndex, claimants: readonly [Claimant, Claimant]) {
+  const clash = [claimants[0].slice(1), claimants[1].slice(1)] as const;
+  const refusal = { outcome: "not_unique", key: clash[0], field: index.fields } as const;
+  if (index.wholeVersion !== 0) return refusal;
+  return { ...refusal, failure: { ...endOfBuild(index), clash } };
+}

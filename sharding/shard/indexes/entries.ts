@@ -1,0 +1,240 @@
+/**
+ * The entries that a key has in an index.
+ *
+ * ```
+ * tree key: "i" | version of the index, 8 bytes big-endian | a value for each field | 0 | user key
+ * value:    u8 bit 0 the key has other entries too, bit 6 an expiry follows | [u64 expiry of the key's value]
+ *
+ * a value:  "1" false | "2" true | "3" number, 10 bytes of 7 bits | "4" text, 1 | "5" none
+ *           in text, the bytes 0, 1 and 2 stand as 2 and a byte from 1 to 3
+ * ```
+ *
+ * Values have no zero byte, and their bytes are in the order of `compareValues`. So entries are in the order of their
+ * values, then of their keys.
+ *
+ * Every key under the prefix has an entry. It has one for each combination of its values, if fields are arrays. A
+ * key with a long text, long arrays, or many or large combinations is **odd**: it has one entry with "0" in place of
+ * all values. Every use of the index reads those too.
+ *
+ * Invariant: the entries depend on the index, the key and its value only. On disk: never change them.
+ *
+ * @module
+ */
+import { setU64 } from "../../../storage/env/mod.ts";
+import { type DeclaredIndex, indexPrefix, keySizeBytesMax } from "../../../storage/mod.ts";
+import {
+  type Document,
+  documentOf,
+  type FieldPath,
+  type FieldValue,
+  valueForm,
+  valuesOf,
+} from "../documents/fields.ts";
+import { parseIndexFields } from "../documents/language.ts";
+import { expiryFlag, valueBodyStart, valueContentType } from "../model/value.ts";
+
+/** Longest text in an entry, in bytes. */
+export const textSizeBytesMax = 256;
+/** Most entries of one key in one index. */
+export const entryCountMax = 128;
+/** Most bytes of those entries together. */
+const entriesSizeBytesMax = 32_768;
+/** Most elements of the arrays of one field, equal ones included. */
+const elementCountMax = 1_024;
+/** Stands for all values of an odd key. It comes before all others. */
+export const oddValues = "0";
+/** The bit of an entry whose key has others too. */
+export const severalFlag = 0x01;
+
+/** The entries of one key in one index. */
+export interface KeyEntries {
+  /** Tree keys, each once. */
+  readonly keys: readonly string[];
+  /** Bit n is set if they differ in field n. */
+  readonly arrayFields: number;
+}
+
+/** An index as its entries are made. */
+interface Layout {
+  readonly text: string;
+  readonly start: string;
+  readonly fields: readonly FieldPath[];
+}
+
+const layoutCountMax = 1_024;
+const layouts = new Map<number, Layout>();
+const bits = new DataView(new ArrayBuffer(8));
+const lasting = [Uint8Array.of(0), Uint8Array.of(severalFlag)];
+
+/** Returns the fields of an index. */
+export function fieldsOf(index: DeclaredIndex): readonly FieldPath[] {
+  return layoutOf(index).fields;
+}
+
+function layoutOf({ version, fields: text }: DeclaredIndex): Layout {
+  let layout = layouts.get(version);
+  // Several clusters may run in one process.
+  if (layout?.text === text) return layout;
+  if (layouts.size >= layoutCountMax) layouts.clear();
+  layout = { text, start: indexPrefix(version), fields: parseIndexFields(text) };
+  layouts.set(version, layout);
+  return layout;
+}
+
+/** Returns the document of a value as it stands in the tree. */
+export function documentIn(
+  source: Uint8Array,
+  start = 0,
+  end = source.length,
+): Document | undefined {
+  const form = valueForm(valueContentType(source, start, end));
+  return documentOf(source.subarray(valueBodyStart(source, start, end), end), form);
+}
+
+/** Returns the entries of a key that has a value. */
+export function entriesOf(
+  index: DeclaredIndex,
+  key: string,
+  document: Document | undefined,
+): KeyEntries {
+  const { start, fields } = layoutOf(index);
+  let heads = [start];
+  let arrayFields = 0;
+  for (let place = 0; place < fields.length; place++) {
+    if (isLarge(fields[place], document)) return oddEntries(start, key);
+    const values = distinct(valuesOf(fields[place], key, document));
+    if (heads.length * values.length > entryCountMax || values.some(isLong)) {
+      return oddEntries(start, key);
+    }
+    if (values.length === 1) {
+      const encoded = encodeFieldValue(values[0]);
+      for (let slot = 0; slot < heads.length; slot++) heads[slot] += encoded;
+    } else {
+      arrayFields |= 1 << place;
+      const encoded = values.map(encodeFieldValue);
+      heads = heads.flatMap((head) => encoded.map((value) => head + value));
+    }
+  }
+  const sizeBytes = heads.reduce((sum, head) => sum + head.length + 1 + key.length, 0);
+  if (sizeBytes > entriesSizeBytesMax) return oddEntries(start, key);
+  // A join gives a flat string. The memtable compares it often.
+  return { keys: heads.map((head) => [head, key].join("\0")), arrayFields };
+}
+
+function oddEntries(start: string, key: string): KeyEntries {
+  return { keys: [`${start}${oddValues}\0${key}`], arrayFields: 0 };
+}
+
+/** Tells whether a field has a long text or long arrays, in a time that does not grow with them. */
+function isLarge(field: FieldPath, document: Document | undefined): boolean {
+  if (typeof field === "number" || document === undefined) return false;
+  if (document.json.length <= 2 * elementCountMax) return false;
+  let count = 0;
+  const look = (item: unknown, nameCount: number): boolean => {
+    if (Array.isArray(item)) {
+      return (count += item.length) > elementCountMax || item.some((one) => look(one, nameCount));
+    }
+    if (nameCount === field.length) return typeof item === "string" && isLong(item);
+    return typeof item === "object" && item !== null && Object.hasOwn(item, field[nameCount]) &&
+      look(Reflect.get(item, field[nameCount]), nameCount + 1);
+  };
+  return look(document.object, 0);
+}
+
+/** Returns the values that compare, each once; null if there is none. */
+function distinct(values: readonly FieldValue[]): readonly FieldValue[] {
+  if (values.length === 1) return values;
+  const all = new Set(values);
+  all.delete(null);
+  return all.size === 0 ? [null] : [...all];
+}
+
+function isLong(value: FieldValue): boolean {
+  return typeof value === "string" && value.length > textSizeBytesMax;
+}
+
+/** Returns the bytes of a value in an entry. Text may be longer than entries have it, to bound a range. */
+export function encodeFieldValue(value: FieldValue): string {
+  if (value === null) return "5";
+  if (typeof value === "boolean") return value ? "2" : "1";
+  if (typeof value === "number") return encodeNumber(value);
+  return `4${escaped(value.slice(0, keySizeBytesMax))}\x01`;
+}
+
+function escaped(text: string): string {
+  for (let at = 0; at < text.length; at++) {
+    if (text.charCodeAt(at) > 2) continue;
+    return [...text].map((one) => one > "\x02" ? one : `\x02${"\x01\x02\x03"[one.charCodeAt(0)]}`)
+      .join("");
+  }
+  return text;
+}
+
+function encodeNumber(number: number): string {
+  bits.setFloat64(0, number);
+  // With the sign turned, and all bits of a negative number, the bits rise with the number.
+  const high = number < 0 ? ~bits.getUint32(0) : bits.getUint32(0) | 0x8000_0000;
+  const low = number < 0 ? ~bits.getUint32(4) : bits.getUint32(4);
+  const digit = (word: number, shift: number) => 0x80 | ((word >>> shift) & 0x7f);
+  return String.fromCharCode(
+    0x33,
+    digit(high, 28),
+    digit(high, 21),
+    digit(high, 14),
+    digit(high, 7),
+    digit(high, 0),
+    digit(low, 28),
+    digit(low, 21),
+    digit(low, 14),
+    digit(low, 7),
+    digit(low, 0),
+  );
+}
+
+/** Returns the values of an entry that is not odd as it has them, then its 0 and key. @param head Of its index. */
+export function partsOf(entryKey: string, head: string): string[] {
+  const parts: string[] = [];
+  let start = head.length;
+  while (entryKey[start] > "\0") {
+    let end = start + (entryKey[start] === "3" ? 11 : 1);
+    if (entryKey[start] === "4") {
+      while (entryKey[end] > "\x01") end += entryKey[end] === "\x02" ? 2 : 1;
+      end++;
+    }
+    parts.push(entryKey.slice(start, end));
+    start = end;
+  }
+  parts.push(entryKey.slice(start));
+  return parts;
+}
+
+/** Reads a value of an entry. */
+export function decodeFieldValue(part: string): FieldValue {
+  if (part[0] === "4") {
+    let text = "";
+    for (let at = 1; at < part.length - 1; at++) {
+      text += part[at] === "\x02" ? String.fromCharCode(part.charCodeAt(++at) - 1) : part[at];
+    }
+    return text;
+  }
+  if (part[0] !== "3") return part === "5" ? null : part === "2";
+  let [high, low] = [0, 0];
+  for (let at = 1; at <= 5; at++) {
+    high = high << 7 | part.charCodeAt(at) & 0x7f;
+    low = low << 7 | part.charCodeAt(at + 5) & 0x7f;
+  }
+  const isNegative = high >= 0;
+  bits.setInt32(0, isNegative ? ~high : high & 0x7fff_ffff);
+  bits.setInt32(4, isNegative ? ~low : low);
+  return bits.getFloat64(0);
+}
+
+/** Returns the value of each entry of a key. @param due The expiry of the key's value; `Infinity` if it stays. */
+export function entryValue({ keys }: KeyEntries, due: number): Uint8Array {
+  const flags = keys.length > 1 ? severalFlag : 0;
+  if (due === Infinity) return lasting[flags];
+  const value = new Uint8Array(9);
+  value[0] = flags | expiryFlag;
+  setU64(new DataView(value.buffer), 1, due);
+  return value;
+}

@@ -1,0 +1,105 @@
+/**
+ * The one place at which entries of indexes are written: in the commit of their key, or by a step of a build.
+ *
+ * An entry expires with its value and is dropped with its key. So a value that nobody can read any more has left
+ * nothing to remove.
+ *
+ * Invariant: from the whole version of an index on, its live entries are those of the live keys. While it is being
+ * built, that holds for the keys before its position, and other keys have no wrong entry.
+ *
+ * @module
+ */
+import { type Catalog, type DeclaredIndex, EntryKind } from "../../../storage/mod.ts";
+import { treeKeyOf } from "../model/key_codec.ts";
+import type { Document } from "../documents/fields.ts";
+import type { ReplicaStore } from "../model/replica_store.ts";
+import { valueExpiry } from "../model/value.ts";
+import { documentIn, entriesOf, entryValue, type KeyEntries } from "./entries.ts";
+
+/** A write of a key. */
+export interface KeyWrite {
+  readonly key: string;
+  /** Undefined if the key is removed. */
+  readonly envelope: Uint8Array | undefined;
+  readonly version: number;
+}
+
+/** A value as indexes see it. */
+interface Indexed {
+  readonly document: Document | undefined;
+  readonly due: number;
+}
+
+const noBytes = new Uint8Array(0);
+const noEntries: KeyEntries = { keys: [], arrayFields: 0 };
+
+/** Tells whether an index has a tree key under its prefix. */
+export function isIndexed({ indexes }: Catalog, treeKey: string): boolean {
+  return indexes.some(({ prefix }) => treeKey.startsWith(prefix));
+}
+
+/**
+ * Changes the entries of a key in all its indexes. Called before the key itself is written.
+ *
+ * @returns The catalog from now on.
+ */
+export function indexWrite(store: ReplicaStore, catalog: Catalog, write: KeyWrite): Catalog {
+  const { key, envelope, version } = write;
+  const treeKey = treeKeyOf(key);
+  if (!isIndexed(catalog, treeKey)) return catalog;
+  const before = indexed(store.get(treeKey, version)?.bytes);
+  const after = indexed(envelope);
+  let changed = catalog;
+  for (const index of catalog.indexes) {
+    if (!treeKey.startsWith(index.prefix)) continue;
+    const old = before === undefined ? noEntries : entriesOf(index, key, before.document);
+    const entries = after === undefined ? noEntries : entriesOf(index, key, after.document);
+    for (const gone of old.keys) {
+      if (entries.keys.includes(gone)) continue;
+      store.writeLate(gone, version, EntryKind.tombstone, noBytes, 0, 0);
+    }
+    if (after === undefined) continue;
+    const value = entryValue(entries, after.due);
+    const isValueSame = before?.due === after.due && old.keys.length === entries.keys.length;
+    for (const entry of entries.keys) {
+      if (isValueSame && old.keys.includes(entry)) continue;
+      store.writeLate(entry, version, EntryKind.value, value, 0, value.length);
+    }
+    changed = withArrays(changed, index, entries.arrayFields);
+  }
+  return changed;
+}
+
+/** Writes all entries of a key in one index. @returns The bits of the fields in which they differ. */
+export function indexValue(
+  store: ReplicaStore,
+  index: DeclaredIndex,
+  { key, envelope, version }: KeyWrite & { readonly envelope: Uint8Array },
+): number {
+  const entries = entriesOf(index, key, documentIn(envelope));
+  const value = entryValue(entries, valueExpiry(envelope, 0, envelope.length));
+  for (const entry of entries.keys) {
+    store.write(entry, version, EntryKind.value, value, 0, value.length);
+  }
+  return entries.arrayFields;
+}
+
+/** Returns a catalog with a newer state of one of its indexes. */
+export function withIndex(catalog: Catalog, index: DeclaredIndex): Catalog {
+  const indexes = catalog.indexes.map((one) => one.version === index.version ? index : one);
+  return { ...catalog, indexes };
+}
+
+function withArrays(catalog: Catalog, index: DeclaredIndex, found: number): Catalog {
+  const arrayFields = index.arrayFields | found;
+  return arrayFields === index.arrayFields
+    ? catalog
+    : withIndex(catalog, { ...index, arrayFields });
+}
+
+function indexed(envelope: Uint8Array | undefined): Indexed | undefined {
+  return envelope && {
+    document: documentIn(envelope),
+    due: valueExpiry(envelope, 0, envelope.length),
+  };
+}

@@ -1,0 +1,210 @@
+/**
+ * Builds the indexes of a shard, on its leader: one step at a time through the log (`commands/build.ts`).
+ *
+ * The position is in the catalog. So a new leader, a restarted node and the target of a split go on from there.
+ * The leader reads each step ahead. So it meets damage before the step is in the log, and deleted keys do not
+ * hold up the log.
+ *
+ * For a unique index, the keys of a step take their claims first (`claims.ts`). The first shard ends that build,
+ * once it sees all shards at the end of the prefix.
+ *
+ * @module
+ */
+import type { Clock, Logger } from "../../../storage/env/mod.ts";
+import { type DeclaredIndex, endOfPrefix } from "../../../storage/mod.ts";
+import { encodeCommand } from "../commands/command.ts";
+import type { Build } from "../commands/build.ts";
+import type { Database } from "../api/database.ts";
+import { endOfBuild, indexOfVersion, isBeingBuilt } from "../model/declarations.ts";
+import { noKeys } from "../commands/footprint.ts";
+import { userKeyOf, withoutStamp } from "../model/key_codec.ts";
+import type { Leader } from "../replica/leader.ts";
+import { pause, untilStopped } from "../model/pause.ts";
+import type { ReadGate } from "../replica/read_gate.ts";
+import type { Replica } from "../replica/replica.ts";
+import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
+import { claimsOf, stepClaimCountMax } from "../indexes/claims.ts";
+
+/** Dependencies of an {@linkcode IndexBuilder}. */
+export interface IndexBuilderConfig {
+  readonly replica: Pick<
+    Replica,
+    | "catalog"
+    | "store"
+    | "lastVersion"
+    | "isLeading"
+    | "isServing"
+    | "versionLimit"
+    | "counts"
+    | "isFollowing"
+  >;
+  readonly leader: Pick<Leader, "proposeInTurn">;
+  readonly gate: Pick<ReadGate, "counts">;
+  /** All shards. Only for the first shard. */
+  readonly database?: Pick<Database, "catalog" | "run">;
+  /** Runs the command `claim`. */
+  claim(notes: readonly ClaimNote[]): Promise<void>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Most keys of a step. */
+  readonly stepKeyCount: number;
+  /** Time between two steps while clients read or write. */
+  readonly pauseMs: number;
+  /** Is told the error of a step that has failed. */
+  met(error: unknown): void;
+}
+
+const stepSizeBytesMax = 65_536;
+/** A step ends after this many deleted keys in a row. */
+const passedPerLook = 64;
+const looksPerTurn = 32;
+const proposalMsMax = 10_000;
+/** Time before the next attempt, after a lock and after a failure. */
+const lockedMs = 20;
+const failedMs = 1_000;
+/** Time between two looks at the builds of other shards. */
+const othersMs = 100;
+
+/** Builds what is not whole, while its replica leads. */
+export class IndexBuilder {
+  readonly #config: IndexBuilderConfig;
+  readonly #stop = new AbortController();
+  #running: Promise<void> | undefined;
+
+  constructor(config: IndexBuilderConfig) {
+    this.#config = config;
+  }
+
+  /** Begins to build, if there is work. Called after every entry, and for every new leadership. */
+  wake(): void {
+    if (this.#running === undefined && this.#unbuilt !== undefined) this.#running = this.#run();
+  }
+
+  /** Stops. Resolves once no work is running. Waits for no other nodes. */
+  async stop(): Promise<void> {
+    this.#stop.abort();
+    await this.#running;
+  }
+
+  get #unbuilt(): DeclaredIndex | undefined {
+    const { replica, database } = this.#config;
+    // Imports write no entries, and come below the version of a step.
+    if (replica.isFollowing) return undefined;
+    if (!replica.isLeading || this.#stop.signal.aborted) return undefined;
+    const { indexes } = replica.catalog;
+    return indexes.find((index) => isBeingBuilt(index) && !isAtEnd(index)) ??
+      (database && indexes.find(isBeingBuilt));
+  }
+
+  /** Reads and writes of clients so far. */
+  get #requestCount(): number {
+    const { put, delete: removal, transaction, prepare, decide } = this.#config.replica.counts;
+    const { localCount, confirmedCount } = this.#config.gate.counts;
+    return put + removal + transaction + prepare + decide + localCount + confirmedCount;
+  }
+
+  /** Never rejects. */
+  async #run(): Promise<void> {
+    const { clock, logger, met } = this.#config;
+    const { signal } = this.#stop;
+    // The caller may be inside the apply loop.
+    await clock.yield();
+    for (let index = this.#unbuilt; index !== undefined; index = this.#unbuilt) {
+      const pauseMs = await this.#step(index).catch((error) => {
+        met(error);
+        if (this.#unbuilt !== undefined) {
+          logger.log("warn", "index_build_failed", { error: String(error) });
+        }
+        return failedMs;
+      });
+      await (pauseMs > 0 ? pause(pauseMs, { clock, signal }) : clock.yield());
+    }
+    this.#running = undefined;
+  }
+
+  /** Takes a step. Returns the time until the next one. */
+  async #step(index: DeclaredIndex): Promise<number> {
+    const { replica, leader, clock, pauseMs } = this.#config;
+    if (!replica.isServing || replica.versionLimit < Infinity) return lockedMs;
+    if (isAtEnd(index)) return await this.#unlessStopped(this.#end(index)) ?? 0;
+    const requestCountBefore = this.#requestCount;
+    const takers: ClaimNote[] = [];
+    const step = await this.#readAhead(index, takers);
+    if (step === undefined) return 0;
+    while (takers.length > 0 && !this.#stop.signal.aborted) {
+      await this.#unlessStopped(this.#config.claim(takers.splice(0, stepClaimCountMax)));
+    }
+    if (this.#stop.signal.aborted) return 0;
+    // A step stops before a locked key. So it queues for its first one, which transactions may lock all the time.
+    const first = userKeyOf(step.start);
+    await this.#unlessStopped(leader.proposeInTurn({
+      encode: (out) => encodeCommand(out, step, { valueSizeBytesMax: 0 }),
+      touched: { reads: [first, withoutStamp(first)], writes: noKeys },
+    }, clock.monotonicMs() + proposalMsMax));
+    const now = indexOfVersion(replica.catalog, index.version);
+    if (now?.position === index.position) return lockedMs;
+    return this.#requestCount > requestCountBefore ? pauseMs : 0;
+  }
+
+  /** Makes a unique index whole if all shards have built it. Returns the time until the next look. */
+  async #end(index: DeclaredIndex): Promise<number> {
+    const { database, clock } = this.#config;
+    const options = { deadlineMs: clock.monotonicMs() + proposalMsMax };
+    const catalog = await database?.catalog(options);
+    const joined = catalog && indexOfVersion(catalog, index.version);
+    if (joined === undefined || !isAtEnd(joined)) return othersMs;
+    await database?.run({ kind: "declare", declaration: endOfBuild(index) }, options);
+    return 0;
+  }
+
+  #unlessStopped<Answer>(work: Promise<Answer>): Promise<Answer | undefined> {
+    return untilStopped(work, this.#stop.signal);
+  }
+
+  /**
+   * Returns the next step; undefined if the builder has stopped.
+   *
+   * @param takers Receives the claims that its keys need. @throws {StorageError}
+   */
+  async #readAhead(index: DeclaredIndex, takers: ClaimNote[]): Promise<Build | undefined> {
+    const { version, prefix, position } = index;
+    const { replica, clock, stepKeyCount: keyCountMax } = this.#config;
+    const limit = endOfPrefix(prefix);
+    const cursor = replica.store.cursor({
+      ...{ start: position, end: limit, pauseAfterCount: passedPerLook },
+      version: replica.lastVersion,
+    });
+    try {
+      for (let count = 1; cursor.isPaused; count++) {
+        if (count % looksPerTurn === 0) await clock.yield();
+        if (this.#stop.signal.aborted) return undefined;
+        cursor.resume();
+      }
+      const start = cursor.isValid ? cursor.key : limit;
+      let end = limit;
+      let sizeBytes = 0;
+      for (let count = 0; count < keyCountMax && sizeBytes < stepSizeBytesMax; count++) {
+        if (!cursor.isValid) break;
+        end = `${cursor.key}\0`;
+        sizeBytes += cursor.valueEnd - cursor.valueStart;
+        if (index.isUnique) {
+          const key = userKeyOf(cursor.key);
+          const envelope = cursor.source.subarray(cursor.valueStart, cursor.valueEnd);
+          for (const name of claimsOf([index], key, envelope).keys()) {
+            takers.push({ role: "taker", name, claimant: claimantOf(key) });
+          }
+        }
+        cursor.next();
+      }
+      if (!cursor.isValid && !cursor.isPaused) end = limit;
+      const bounds = { keyCountMax, sizeBytesMax: stepSizeBytesMax };
+      return { kind: "build", indexVersion: version, position, start, end, ...bounds };
+    } finally {
+      cursor.close();
+    }
+  }
+}
+
+function isAtEnd({ prefix, position }: DeclaredIndex): boolean {
+  return position >= endOfPrefix(prefix);
+}

@@ -1,0 +1,239 @@
+/**
+ * Compares the replicas of a group in the background. All of them must hold the same state.
+ *
+ * 1. The leader holds its closed version, so that no replica vacuums it.
+ * 2. It asks every member with data for a hash of the state at that version, and computes its own. A member
+ *    answers once it has applied the leader's entries.
+ * 3. A difference is logged, counted and reported: a replica is damaged, or applies differently.
+ *
+ * It reads what nobody else may read for years. The tree notes the damage that this meets, and
+ * `node/repair.ts` looks for such notes.
+ *
+ * Invariant: a member that does not answer is not a difference.
+ *
+ * @module
+ */
+import {
+  ConsensusError,
+  type Membership,
+  type NodeId,
+  PeerCallError,
+} from "../../../consensus/mod.ts";
+import type { Clock, Logger, Timer } from "../../../storage/env/mod.ts";
+import { ShardError } from "../model/errors.ts";
+import { toShardError } from "../model/failures.ts";
+import { type GroupCalls, type GroupView, jsonKind } from "../rpc/group_calls.ts";
+import type { Replica } from "../replica/replica.ts";
+import { hashState, type StateHash } from "./state_hash.ts";
+
+/** Dependencies of `StateComparison`. */
+export interface StateComparisonConfig {
+  readonly nodeId: NodeId;
+  readonly replica: Pick<
+    Replica,
+    "store" | "closedVersion" | "appliedIndex" | "marked" | "hold"
+  >;
+  readonly group: GroupView & {
+    readonly membership: Membership;
+    whenApplied(index: number, options: { readonly deadlineMs: number }): Promise<void>;
+  };
+  readonly calls: GroupCalls;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Time between two comparisons; 0 for never. */
+  readonly everyMs: number;
+  /** Pause between two slices of hashing. */
+  readonly pauseMs: number;
+  /** Reports a difference. */
+  onDifference(difference: StateDifference): void;
+}
+
+/** A member whose state differs from this node's. */
+export interface StateDifference {
+  readonly nodeId: NodeId;
+  readonly version: number;
+  readonly here: StateHash;
+  readonly there: StateHash;
+}
+
+/** The result of a comparison. */
+export interface Comparison {
+  readonly version: number;
+  /** Members that have answered. */
+  readonly comparedCount: number;
+  readonly differences: readonly StateDifference[];
+}
+
+/** Counters of comparisons. */
+export interface ComparisonCounts {
+  /** Members compared with this node. */
+  readonly comparedCount: number;
+  readonly differenceCount: number;
+  /** Members that did not answer. */
+  readonly missedCount: number;
+}
+
+/** Asks a member for the hash of its state at a version, once it has applied an entry. */
+const stateHashKind = jsonKind<{ readonly version: number; readonly index: number }, StateHash>(
+  "state_sum",
+  { isForMembers: true },
+);
+const comparisonMsMax = 3_600_000;
+
+/** Compares the replicas of one group. */
+export class StateComparison {
+  readonly #config: StateComparisonConfig;
+  readonly #stopping = Promise.withResolvers<never>();
+  /** Running reads of the tree. */
+  readonly #hashes = new Set<Promise<StateHash>>();
+  #timer: Timer | undefined;
+  #isServing = false;
+  #isStopped = false;
+  #counts = { comparedCount: 0, differenceCount: 0, missedCount: 0 };
+
+  constructor(config: StateComparisonConfig) {
+    this.#config = config;
+    this.#stopping.promise.catch(() => {});
+  }
+
+  get counts(): ComparisonCounts {
+    return this.#counts;
+  }
+
+  /** Starts to compare, and to answer other nodes. */
+  start(): void {
+    const { calls, group } = this.#config;
+    calls.handle(stateHashKind, group, (question, options) => this.#serve(question, options));
+    this.#arm();
+  }
+
+  /** Stops. Resolves once no read of the tree is running. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#stopping.reject(new ShardError("stopped", "Cannot compare: the node is closing"));
+    await Promise.allSettled(this.#hashes);
+  }
+
+  /**
+   * Compares every member with data with this node, which must lead.
+   *
+   * @throws {ShardError} if this node's state cannot be read.
+   */
+  async compare({ deadlineMs }: { readonly deadlineMs: number }): Promise<Comparison> {
+    const { replica, group, nodeId } = this.#config;
+    const index = replica.appliedIndex;
+    const held = replica.hold({ kind: "read", owner: "state comparison" });
+    const { version } = held;
+    try {
+      const { voters, votersOutgoing, learners, witnesses } = group.membership;
+      const others = new Set([...voters, ...votersOutgoing, ...learners]);
+      for (const other of [...witnesses, nodeId]) others.delete(other);
+      const asked = [...others].map((other) => this.#ask(other, { version, index }, deadlineMs));
+      const all = Promise.all([this.#hash(version, deadlineMs), ...asked]);
+      const [here, ...answers] = await Promise.race([all, this.#stopping.promise]);
+      const differences: StateDifference[] = [];
+      let comparedCount = 0;
+      for (const answer of answers) {
+        if (answer === undefined) continue;
+        comparedCount++;
+        const { nodeId, there } = answer;
+        const isSame = there.sum === here.sum && there.keyCount === here.keyCount;
+        if (!isSame) differences.push({ nodeId, version, here, there });
+      }
+      this.#counts.comparedCount += comparedCount;
+      for (const difference of differences) this.#tell(difference);
+      return { version, comparedCount, differences };
+    } catch (error) {
+      throw toShardError(error);
+    } finally {
+      held.release();
+    }
+  }
+
+  #tell(difference: StateDifference): void {
+    const { logger, onDifference } = this.#config;
+    const { nodeId, version, here, there } = difference;
+    this.#counts.differenceCount++;
+    logger.log("error", "replicas_differ", {
+      nodeId,
+      version,
+      sumHere: here.sum,
+      sumThere: there.sum,
+      keyCountHere: here.keyCount,
+      keyCountThere: there.keyCount,
+    });
+    onDifference(difference);
+  }
+
+  /** Undefined if the member does not answer. */
+  async #ask(
+    nodeId: NodeId,
+    question: { readonly version: number; readonly index: number },
+    deadlineMs: number,
+  ): Promise<{ nodeId: NodeId; there: StateHash } | undefined> {
+    const { calls, group } = this.#config;
+    try {
+      const call = { kind: stateHashKind, group, question };
+      return { nodeId, there: await calls.atNode(nodeId, call, { deadlineMs }) };
+    } catch (error) {
+      if (!(error instanceof ConsensusError || error instanceof PeerCallError)) throw error;
+      this.#counts.missedCount++;
+      return undefined;
+    }
+  }
+
+  async #serve(
+    { version, index }: { readonly version: number; readonly index: number },
+    options: { readonly deadlineMs: number },
+  ): Promise<StateHash> {
+    const { replica, group } = this.#config;
+    if (this.#isServing) throw new PeerCallError("overloaded", "Cannot hash: another is under way");
+    this.#isServing = true;
+    try {
+      await group.whenApplied(index, options);
+      replica.marked(version, index);
+      return await this.#hash(version, options.deadlineMs);
+    } finally {
+      this.#isServing = false;
+    }
+  }
+
+  async #hash(version: number, deadlineMs: number): Promise<StateHash> {
+    const { replica, clock, pauseMs } = this.#config;
+    const hashing = hashState({
+      store: replica.store,
+      clock,
+      version,
+      deadlineMs,
+      pauseMs,
+      isWanted: () => !this.#isStopped,
+      hold: () => replica.hold({ kind: "read", owner: "state comparison" }, { version }),
+    });
+    this.#hashes.add(hashing);
+    try {
+      return await hashing;
+    } finally {
+      this.#hashes.delete(hashing);
+    }
+  }
+
+  #arm(): void {
+    const { clock, everyMs } = this.#config;
+    if (this.#isStopped || everyMs === 0) return;
+    this.#timer = clock.setTimer(everyMs, () => void this.#compareInTurn());
+  }
+
+  /** Never rejects for what the world does. */
+  async #compareInTurn(): Promise<void> {
+    const { group, clock, logger } = this.#config;
+    try {
+      const deadlineMs = clock.monotonicMs() + comparisonMsMax;
+      if (group.isLeader) await this.compare({ deadlineMs });
+    } catch (error) {
+      if (!(error instanceof ShardError)) throw error;
+      logger.log("info", "comparison_failed", { reason: error.message });
+    }
+    this.#arm();
+  }
+}

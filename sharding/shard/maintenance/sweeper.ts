@@ -1,0 +1,91 @@
+/**
+ * Removes the stale claims of a shard (`claims.ts`), on its leader: those whose owner has given the value up, and
+ * those of indexes that were dropped or have failed. They do no harm but take room.
+ *
+ * From time to time it walks over all claims and reads their owners, without a lock. The command `claim` looks again
+ * at those that seemed stale. A new leader begins anew at its next turn.
+ *
+ * @module
+ */
+import { type Clock, InvariantError, type Logger } from "../../../storage/env/mod.ts";
+import { claimSpace, endOfPrefix } from "../../../storage/mod.ts";
+import type { Database } from "../api/database.ts";
+import { pause, untilStopped } from "../model/pause.ts";
+import { documentOf, valueForm } from "../documents/fields.ts";
+import type { Replica } from "../replica/replica.ts";
+import { claimantOf, type ClaimNote } from "../model/claim_plan.ts";
+import { claimsIn, ownerIn } from "../indexes/claims.ts";
+
+/** Dependencies of `sweepClaims`. */
+export interface SweepConfig {
+  readonly replica: Pick<Replica, "catalog" | "store" | "lastVersion" | "isLeading" | "isServing">;
+  readonly database: Pick<Database, "getMany">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Time between two sweeps, and between two steps. */
+  readonly everyMs: number;
+  readonly pauseMs: number;
+  readonly signal: AbortSignal;
+  /** Runs the command `claim`. */
+  claim(notes: readonly ClaimNote[]): Promise<void>;
+}
+
+/** Claims of a step. The values of all their owners are read at once. */
+const stepClaimCount = 64;
+const stepMsMax = 10_000;
+
+/** Sweeps until the signal ends it. A step that is under way then ends with the node. Rejects only if we are wrong. */
+export async function sweepClaims(config: SweepConfig): Promise<void> {
+  const { replica, logger, everyMs, pauseMs, signal } = config;
+  while (!signal.aborted) {
+    await pause(everyMs, config);
+    let start: string | undefined = claimSpace;
+    try {
+      while (start !== undefined && replica.isLeading && replica.isServing && !signal.aborted) {
+        start = await untilStopped(sweepStep(start, config), signal);
+        if (start !== undefined) await pause(pauseMs, config);
+      }
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+      if (!signal.aborted) logger.log("warn", "claim_sweep_failed", { error: String(error) });
+    }
+  }
+}
+
+/** Sweeps the claims from a tree key on. Returns the start of the next step, if there is one. */
+async function sweepStep(start: string, config: SweepConfig): Promise<string | undefined> {
+  const { replica, database, clock } = config;
+  const claims: { readonly name: string; readonly owner: string }[] = [];
+  const range = { start, end: endOfPrefix(claimSpace), version: replica.lastVersion };
+  const cursor = replica.store.cursor(range);
+  let next: string | undefined;
+  try {
+    for (; cursor.isValid && claims.length < stepClaimCount; cursor.next()) {
+      const { key, version, source, valueStart, valueEnd } = cursor;
+      const owner = ownerIn({ version, bytes: source.subarray(valueStart, valueEnd) });
+      claims.push({ name: key.slice(claimSpace.length), owner });
+    }
+    next = cursor.isValid ? cursor.key : undefined;
+  } finally {
+    cursor.close();
+  }
+  if (claims.length === 0) return undefined;
+  const deadlineMs = clock.monotonicMs() + stepMsMax;
+  const ofOwner = Map.groupBy(claims, ({ owner }) => owner);
+  const { values } = await database.getMany([...ofOwner.keys()], { deadlineMs });
+  const stale: ClaimNote[] = [];
+  for (const [at, [owner, owned]] of [...ofOwner].entries()) {
+    const value = values[at];
+    const document = value && documentOf(value.bytes, valueForm(value.contentType));
+    const held = value && claimsIn(replica.catalog.indexes, owner, document);
+    for (const { name } of owned) {
+      if (held?.has(name) !== true) {
+        stale.push({ role: "owner", name, claimant: claimantOf(owner) });
+      }
+    }
+    // An array takes a hash for each element.
+    if (held !== undefined && held.size > stepClaimCount) await clock.yield();
+  }
+  if (stale.length > 0 && !config.signal.aborted) await config.claim(stale);
+  return next;
+}

@@ -1,0 +1,323 @@
+/**
+ * Declarations: the changes of a catalog (`storage/catalog.ts`) that operators order. All functions are pure.
+ *
+ * ```
+ * u8 action | varint length, prefix of tree keys
+ * 0 create_index:     varint length, fields | u8 1 if unique
+ * 1 drop_index:       varint length, fields
+ * 2 set_partitions:   u8 unit | varint time to keep in microseconds, or 0
+ * 3 unset_partitions: nothing
+ * 4 drop:             varint version at which it was found too old, or 0
+ * 5 end_build:        varint length, fields | varint version of the index | u8 1 if it has failed
+ *                     | 1: varint length, user key, twice
+ * 6 set_links:        varint version of the settings before, or 0 | varint length, settings; its prefix is empty
+ * 7 set_retention:    term, as in `commands/retention.ts`
+ * 8 rebuild_index:    as create_index
+ * 9 replay_drop:      varint version of the drop
+ * ```
+ *
+ * A declaration is one commit over all shards, which locks its prefix (`commands/declare.ts`). So at each closed
+ * version all shards have the same catalog, but for the progress of builds. On disk: never renumber.
+ *
+ * @module
+ */
+import { type ByteReader, type ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
+import {
+  byPrefix,
+  type Catalog,
+  type DeclaredIndex,
+  decodePartitionUnit,
+  type Drop,
+  emptyCatalog,
+  indexPrefix,
+  joinedChanges,
+  type LocalPartition,
+  localPartitionEndMs,
+  localPartitionOf,
+  type Partitioning,
+  partitionUnits,
+} from "../../../storage/mod.ts";
+import { decodeTreePrefix, treeKeyOf, userKeyOf } from "./key_codec.ts";
+import { decodeTerm, encodeTerm, type RetentionTerm } from "./retention_rules.ts";
+
+/** A change of the catalog, for the user keys under a prefix. */
+export type Declaration =
+  & { readonly prefix: string }
+  & (
+    /** The fields are a text of `indexFieldsText`. */
+    | { readonly action: "create_index"; readonly fields: string; readonly isUnique: boolean }
+    | { readonly action: "drop_index"; readonly fields: string }
+    | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
+    | { readonly action: "unset_partitions" }
+    /**
+     * Deletes all keys under the prefix. With `foundAt` only if it is a partition that is too old for its rule, and
+     * was not dropped since that version.
+     */
+    | { readonly action: "drop"; readonly foundAt?: number }
+    /** Makes a unique index whole, or has it fail. Only the first one counts. */
+    | { readonly action: "end_build"; readonly fields: string; readonly indexVersion: number }
+      & Pick<DeclaredIndex, "clash">
+    /** Replaces the settings of links, if they have the version `before`. They are JSON (`conflicts/settings.ts`). */
+    | { readonly action: "set_links"; readonly before: number; readonly settings: string }
+    /** Sets or removes a retention rule. Rules are kept beside the catalog, and are not journaled. */
+    | { readonly action: "set_retention"; readonly rule: RetentionTerm | undefined }
+    /** Drops an index in the shards that have it, and creates it in all. It is journaled as these two. */
+    | { readonly action: "rebuild_index"; readonly fields: string; readonly isUnique: boolean }
+    /** Applies an earlier drop, at its original version, in the shards that have missed it. */
+    | { readonly action: "replay_drop"; readonly droppedAt: number }
+  );
+
+/** Most indexes, and most partitioned prefixes. */
+export const declaredCountMax = 64;
+
+/** Most drops that the horizons have not passed. Each flush records them all. */
+export const dropCountMax = 4_096;
+
+/** Returns the number of drops for their limit: each counts once for every 64 bytes of its prefix. */
+export function countDrops(drops: readonly Drop[]): number {
+  return drops.reduce((count, { prefix }) => count + Math.ceil(prefix.length / 64), 0);
+}
+
+/** Version of the peers' protocol from which on a program knows catalogs. */
+export const catalogSince = 11;
+
+/** The same for `set_retention`, and for the reconciliation after a forced recovery. */
+export const reconciliationSince = 14;
+
+const actions = [
+  "create_index",
+  "drop_index",
+  "set_partitions",
+  "unset_partitions",
+  "drop",
+  "end_build",
+  "set_links",
+  "set_retention",
+  "rebuild_index",
+  "replay_drop",
+] as const;
+
+/** Appends a declaration. */
+export function encodeDeclaration(out: ByteWriter, declaration: Declaration): void {
+  out.u8(actions.indexOf(declaration.action));
+  out.latin1Prefixed(treeKeyOf(declaration.prefix));
+  if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
+  if (declaration.action === "create_index" || declaration.action === "rebuild_index") {
+    out.u8(declaration.isUnique ? 1 : 0);
+  }
+  if (declaration.action === "set_retention") encodeTerm(out, declaration.rule);
+  if (declaration.action === "replay_drop") out.varint(declaration.droppedAt);
+  if (declaration.action === "drop") out.varint(declaration.foundAt ?? 0);
+  if (declaration.action === "end_build") {
+    out.varint(declaration.indexVersion);
+    out.u8(declaration.clash === undefined ? 0 : 1);
+    for (const key of declaration.clash ?? []) out.latin1Prefixed(key);
+  }
+  if (declaration.action === "set_links") {
+    out.varint(declaration.before);
+    out.latin1Prefixed(declaration.settings);
+  }
+  if (declaration.action !== "set_partitions") return;
+  out.u8(partitionUnits.indexOf(declaration.unit));
+  out.varint(declaration.keepMicros);
+}
+
+/** Reads a declaration. @throws {MalformedBytesError} */
+export function decodeDeclaration(reader: ByteReader): Declaration {
+  const code = reader.u8();
+  const action = actions.at(code);
+  if (action === undefined) {
+    throw new UnknownFormatError(`A declaration has action ${code}, which a later version knows`);
+  }
+  const prefix = userKeyOf(decodeTreePrefix(reader));
+  switch (action) {
+    case "create_index":
+    case "rebuild_index":
+      return { action, prefix, fields: reader.latin1Prefixed(), isUnique: reader.u8() === 1 };
+    case "drop_index":
+      return { action, prefix, fields: reader.latin1Prefixed() };
+    case "set_partitions":
+      return { action, prefix, unit: decodePartitionUnit(reader), keepMicros: reader.varint() };
+    case "drop": {
+      const foundAt = reader.varint();
+      return foundAt === 0 ? { action, prefix } : { action, prefix, foundAt };
+    }
+    case "end_build": {
+      const end = {
+        action,
+        prefix,
+        fields: reader.latin1Prefixed(),
+        indexVersion: reader.varint(),
+      };
+      if (reader.u8() === 0) return end;
+      return { ...end, clash: [reader.latin1Prefixed(), reader.latin1Prefixed()] };
+    }
+    case "set_links":
+      return { action, prefix, before: reader.varint(), settings: reader.latin1Prefixed() };
+    case "set_retention":
+      return { action, prefix, rule: decodeTerm(reader) };
+    case "replay_drop":
+      return { action, prefix, droppedAt: reader.varint() };
+    default:
+      return { action, prefix };
+  }
+}
+
+/** Returns the index of a prefix of user keys over some fields; undefined if there is none. */
+export function findIndex(
+  { indexes }: Catalog,
+  { prefix, fields }: { readonly prefix: string; readonly fields: string },
+): DeclaredIndex | undefined {
+  return indexes.find((index) => index.prefix === treeKeyOf(prefix) && index.fields === fields);
+}
+
+/** Returns the index that was declared at a version; undefined if it was dropped. */
+export function indexOfVersion({ indexes }: Catalog, version: number): DeclaredIndex | undefined {
+  return indexes.find((index) => index.version === version);
+}
+
+/** Tells whether a partition is too old for its rule at a version. */
+export function isTooOld(rule: Partitioning, partition: LocalPartition, version: number): boolean {
+  const endMs = localPartitionEndMs(rule, partition);
+  return rule.keepMicros > 0 && endMs !== undefined && endMs * 1_000 + rule.keepMicros <= version;
+}
+
+/** Tells whether a drop may commit at a version. One that an operator orders always may. */
+export function isDropDue(
+  { partitionings, drops }: Catalog,
+  { prefix: userPrefix, foundAt }: { readonly prefix: string; readonly foundAt?: number },
+  version: number,
+): boolean {
+  if (foundAt === undefined) return true;
+  const prefix = treeKeyOf(userPrefix);
+  if (drops.some((drop) => drop.prefix === prefix && drop.version > foundAt)) return false;
+  return partitionings.some((rule) => {
+    const partition = localPartitionOf(rule, prefix);
+    return partition?.prefix === prefix && isTooOld(rule, partition, version);
+  });
+}
+
+/** Tells whether an index is neither whole nor has failed. */
+export function isBeingBuilt({ wholeVersion, clash }: DeclaredIndex): boolean {
+  return wholeVersion === 0 && clash === undefined;
+}
+
+/** Tells whether an index has the entries of all keys at a version. */
+export function isWholeAt({ wholeVersion }: DeclaredIndex, version: number): boolean {
+  return wholeVersion > 0 && wholeVersion <= version;
+}
+
+/** Tells whether the build of an index has given a user key its entries. */
+export function isBuiltFor({ wholeVersion, position }: DeclaredIndex, key: string): boolean {
+  return wholeVersion !== 0 || treeKeyOf(key) < position;
+}
+
+/** Returns the declaration that makes a unique index whole. */
+export function endOfBuild(
+  { prefix, fields, version }: DeclaredIndex,
+): Extract<Declaration, { action: "end_build" }> {
+  return { action: "end_build", prefix: userKeyOf(prefix), fields, indexVersion: version };
+}
+
+/** Returns a catalog after a declaration that commits at a version; the same object if nothing changes. */
+export function withDeclaration(
+  catalog: Catalog,
+  declaration: Declaration,
+  version: number,
+): Catalog {
+  const prefix = treeKeyOf(declaration.prefix);
+  const { indexes, partitionings, drops } = catalog;
+  const others = partitionings.filter((one) => one.prefix !== prefix);
+  switch (declaration.action) {
+    case "create_index": {
+      if (findIndex(catalog, declaration) !== undefined) return catalog;
+      const { fields, isUnique } = declaration;
+      const unbuilt = { arrayFields: 0, wholeVersion: 0, position: prefix };
+      const index = { version, prefix, fields, isUnique, ...unbuilt };
+      return { ...catalog, indexes: byVersion([...indexes, index]) };
+    }
+    case "drop_index": {
+      const index = findIndex(catalog, declaration);
+      if (index === undefined) return catalog;
+      return {
+        ...catalog,
+        indexes: indexes.filter((one) => one !== index),
+        drops: byPrefix([...drops, { prefix: indexPrefix(index.version), version }]),
+      };
+    }
+    case "end_build": {
+      const { indexVersion, clash } = declaration;
+      const index = indexes.find((one) => one.version === indexVersion && isBeingBuilt(one));
+      if (index === undefined) return catalog;
+      const end = clash === undefined ? { wholeVersion: version, position: "" } : { clash };
+      return { ...catalog, indexes: indexes.with(indexes.indexOf(index), { ...index, ...end }) };
+    }
+    case "set_partitions": {
+      const { unit, keepMicros } = declaration;
+      return { ...catalog, partitionings: byPrefix([...others, { prefix, unit, keepMicros }]) };
+    }
+    case "unset_partitions":
+      return others.length < partitionings.length ? { ...catalog, partitionings: others } : catalog;
+    case "drop":
+      return { ...catalog, drops: byPrefix([...drops, { prefix, version }]) };
+    case "set_links":
+      // They stand in the journal alone.
+      return { ...catalog };
+    case "set_retention":
+      return catalog;
+    case "rebuild_index":
+      return journaledAs(declaration)
+        .reduce((before, part) => withDeclaration(before, part, version), catalog);
+    case "replay_drop": {
+      const drop = { prefix, version: declaration.droppedAt };
+      if (drops.some((one) => one.prefix === prefix && one.version === drop.version)) {
+        return catalog;
+      }
+      return { ...catalog, drops: byPrefix([...drops, drop]) };
+    }
+  }
+}
+
+/** Returns the journal entries of a declaration that has changed a catalog. */
+export function journaledAs(declaration: Declaration): readonly Declaration[] {
+  if (declaration.action === "drop" || declaration.action === "replay_drop") return [];
+  if (declaration.action !== "rebuild_index") return [declaration];
+  const { prefix, fields } = declaration;
+  return [{ action: "drop_index", prefix, fields }, { ...declaration, action: "create_index" }];
+}
+
+/**
+ * Returns the catalog of several shards as that of one; undefined if none has any. An index is whole once it is in
+ * all of them, and goes on at the lowest position.
+ */
+export function joinedCatalog(all: readonly (Catalog | undefined)[]): Catalog | undefined {
+  if (all.every((one) => one === all[0])) return all[0];
+  const catalogs = all.map((one) => one ?? emptyCatalog);
+  const ofVersion = Map.groupBy(catalogs.flatMap(({ indexes }) => indexes), (one) => one.version);
+  const once = <Item>(items: readonly Item[], nameOf: (item: Item) => string) => [
+    ...new Map(items.map((item) => [nameOf(item), item])).values(),
+  ];
+  const partitionings = catalogs.flatMap(({ partitionings }) => partitionings);
+  const { drops = [], declarations = [] } = joinedChanges(catalogs) ?? {};
+  return {
+    ...declarations.length > 0 && { declarations },
+    indexes: byVersion([...ofVersion.values()].map((parts) => joinedIndex(parts, all.length))),
+    partitionings: byPrefix(once(partitionings, ({ prefix }) => prefix)),
+    drops,
+  };
+}
+
+function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): DeclaredIndex {
+  const positions = parts.filter((one) => one.wholeVersion === 0).map((one) => one.position);
+  if (parts.length < shardCount) positions.push(parts[0].prefix);
+  return {
+    ...parts.find(({ clash }) => clash !== undefined) ?? parts[0],
+    arrayFields: parts.reduce((bits, { arrayFields }) => bits | arrayFields, 0),
+    wholeVersion: positions.length > 0 ? 0 : Math.max(...parts.map((one) => one.wholeVersion)),
+    position: positions.sort().at(0) ?? "",
+  };
+}
+
+function byVersion(indexes: DeclaredIndex[]): DeclaredIndex[] {
+  return indexes.sort((left, right) => left.version - right.version);
+}

@@ -1,0 +1,94 @@
+/**
+ * Interface of a replica's tree for reads and for applying commands.
+ *
+ * The storage engine implements it, and so does a sorted map in tests.
+ *
+ * @module
+ */
+import type { Drop, EntryKind, RangeSize } from "../../../storage/mod.ts";
+
+/** A live value of a tree key. */
+export interface StoreValue {
+  readonly version: number;
+  /** A view that stays valid; not to be modified. */
+  readonly bytes: Uint8Array;
+}
+
+/** Newest entry of a key at a version: a value, expired or not, or a tombstone. */
+export interface StoreEntry {
+  readonly version: number;
+  readonly kind: EntryKind;
+  /** Buffer that holds the bytes. Not to be modified. */
+  readonly source: Uint8Array;
+  readonly valueStart: number;
+  readonly valueEnd: number;
+}
+
+/** Range of a tree, and how to walk it. */
+export interface StoreRange {
+  /** First tree key that may be in the range. */
+  readonly start: string;
+  /** First tree key after the range; undefined leaves it open. */
+  readonly end: string | undefined;
+  /** Version at which the values are read. */
+  readonly version: number;
+  /** Walks from the end to the start. */
+  readonly reverse?: boolean;
+  /** Number of keys without a value after which the cursor pauses; never by default. */
+  readonly pauseAfterCount?: number;
+}
+
+/** Cursor over the live values of a range. */
+export interface StoreCursor {
+  /** Set if the cursor is on a value. */
+  readonly isValid: boolean;
+  /** Set if the cursor has paused before the next value. `resume` goes on. */
+  readonly isPaused: boolean;
+  // The fields below have a meaning only while `isValid`.
+  readonly key: string;
+  readonly version: number;
+  /** Buffer that holds the value. Not to be modified; never reused for other bytes. */
+  readonly source: Uint8Array;
+  readonly valueStart: number;
+  readonly valueEnd: number;
+  /** Moves to the next value. Only while `isValid`. */
+  next(): void;
+  /** Goes on after a pause. Only while `isPaused`. */
+  resume(): void;
+  /** Releases the files that the cursor reads. */
+  close(): void;
+}
+
+/** A tree, for reads. */
+export interface ReadStore {
+  /** Returns the value of a key at `version`; undefined if it has none. */
+  get(key: string, version: number): StoreValue | undefined;
+  /** Returns the newest entry of a key at or below `version`; undefined if there is none. */
+  entry(key: string, version: number): StoreEntry | undefined;
+  /**
+   * Yields the entries of a key, newest first, from the version `from` down. Entries below its horizon may
+   * be missing. An entry is valid until the next step.
+   */
+  versions(key: string, from: number): Iterable<StoreEntry>;
+  /** Walks the live values of a range. */
+  cursor(range: StoreRange): StoreCursor;
+  /** Returns the size of a range as it is now: exact for a few keys. Replicas differ in it. */
+  sizeOf(range: { readonly start: string; readonly end: string }): RangeSize;
+}
+
+/** A tree while an entry of the log is applied. */
+export interface ReplicaStore extends ReadStore {
+  /** Has `get` and `cursor` heed the drops of the entry at once. */
+  heedDrops(drops: readonly Drop[]): void;
+  /** Adds a version of a key below that of the last entry: nobody could read the key at it until now. */
+  writeLate: ReplicaStore["write"];
+  /** Adds a version of a key. Copies the bytes; `get` sees it at once. */
+  write(
+    key: string,
+    version: number,
+    kind: EntryKind,
+    source: Uint8Array,
+    start: number,
+    end: number,
+  ): void;
+}

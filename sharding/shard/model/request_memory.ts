@@ -1,0 +1,146 @@
+/**
+ * The memory of requests: a retry gets the answer of the first attempt, for ten minutes of versions.
+ *
+ * A record stands in the tree beside the first key of its command, so it is replicated, survives
+ * restarts and moves with the key's range. The entry that applies the command writes it, in the same
+ * step as the effects. Versions decide whether it still counts, never a clock, so that all replicas
+ * and replays agree.
+ *
+ * ```
+ * tree key: "r" | key length, 2 bytes big-endian | first key | 16 bytes request id
+ * value:    u8 format | 16 bytes fingerprint | format 2: 16 bytes name of the attempt
+ *           | result (command_result.ts)
+ * ```
+ *
+ * Format 2 is the decision of a transaction over several shards. It stays until all shards have settled it,
+ * if that takes longer than ten minutes.
+ *
+ * Invariant: a record that compaction may drop (its version at or below the horizon that goes with
+ * the last commit) is too old for every later command.
+ *
+ * @module
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  invariant,
+  latin1Decode,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
+import { EntryKind, requestSpace } from "../../../storage/mod.ts";
+import { type CommandResult, decodeClientResult, encodeResult } from "./command_result.ts";
+import type { ReadStore, ReplicaStore } from "./replica_store.ts";
+
+/** Names a request, so that a retry gets the answer of the first attempt for ten minutes. */
+export interface RequestIdentity {
+  /** 16 bytes that stand for the scope and the client's key. */
+  readonly id: Uint8Array;
+  /** 16 bytes that stand for the request's content. */
+  readonly fingerprint: Uint8Array;
+}
+
+/** Size of a request's id, and of its fingerprint. */
+export const identitySizeBytes = 16;
+
+const recordFormat = 1;
+const decisionFormat = 2;
+
+/** Time for which a request is remembered, in microseconds of versions: ten minutes. */
+export const requestMemoryMicros = 600_000_000;
+
+/** Returns the version up to which records may be dropped once `lastVersion` is committed. */
+export function requestHorizon(lastVersion: number): number {
+  return Math.max(0, lastVersion - requestMemoryMicros - 1);
+}
+
+/** Returns the tree key of a request's record, beside the first key of its command. */
+export function requestTreeKey(firstKey: string, { id }: Pick<RequestIdentity, "id">): string {
+  const sizeBytes = firstKey.length;
+  return requestSpace + String.fromCharCode(sizeBytes >>> 8, sizeBytes & 0xff) + firstKey +
+    latin1Decode(id, 0, id.length);
+}
+
+/** Returns the first key of the command of a record. */
+export function firstKeyOfRequest(treeKey: string): string {
+  return treeKey.slice(requestSpace.length + 2, -identitySizeBytes);
+}
+
+/** Remembers the answers of requests in a replica's tree. */
+export class RequestMemory {
+  readonly #store: ReplicaStore;
+  readonly #out = new ByteWriter(256);
+
+  constructor(store: ReplicaStore) {
+    this.#store = store;
+  }
+
+  /**
+   * Returns the answer of the request's first attempt, or `request_mismatch` if that one had other
+   * content. Undefined for a new request.
+   *
+   * @param treeKey The request's `requestTreeKey`.
+   */
+  recall(treeKey: string, request: RequestIdentity, version: number): CommandResult | undefined {
+    const found = this.#store.get(treeKey, version);
+    if (found === undefined || version - found.version > requestMemoryMicros) return undefined;
+    const { fingerprint, result } = decodeRecord(found.bytes);
+    const isSame = fingerprint.every((byte, index) => byte === request.fingerprint[index]);
+    return isSame ? decodeClientResult(result) : { outcome: "request_mismatch" };
+  }
+
+  /** Remembers the answer of a new request. @param answer.attempt Name of the attempt that has decided it. */
+  remember(
+    treeKey: string,
+    request: RequestIdentity,
+    answer: {
+      readonly version: number;
+      readonly result: CommandResult;
+      readonly attempt?: string;
+    },
+  ): void {
+    const { version, result, attempt } = answer;
+    invariant(
+      result.outcome !== "committed" || result.version === version,
+      () => `A new answer has its command's version: ${version}`,
+    );
+    const out = this.#out;
+    out.clear();
+    out.u8(attempt === undefined ? recordFormat : decisionFormat);
+    out.bytes(request.fingerprint);
+    if (attempt !== undefined) out.latin1(attempt);
+    encodeResult(out, result);
+    this.#store.write(treeKey, version, EntryKind.value, out.buffer, 0, out.length);
+  }
+}
+
+/** Returns the version at which an attempt has committed; undefined if it has not. */
+export function commitOf(
+  store: Pick<ReadStore, "versions">,
+  { treeKey, attempt }: { readonly treeKey: string; readonly attempt: string },
+  version: number,
+): number | undefined {
+  // After ten minutes the same identity may have got another record above the first.
+  for (const { kind, source, valueStart, valueEnd } of store.versions(treeKey, version)) {
+    if (kind !== EntryKind.value) continue;
+    const record = decodeRecord(source.subarray(valueStart, valueEnd));
+    if (record.attempt !== attempt) continue;
+    const result = decodeClientResult(record.result);
+    return result.outcome === "committed" ? result.version : undefined;
+  }
+  return undefined;
+}
+
+function decodeRecord(bytes: Uint8Array): {
+  readonly fingerprint: Uint8Array;
+  readonly attempt: string | undefined;
+  readonly result: Uint8Array;
+} {
+  const reader = new ByteReader(bytes);
+  const format = reader.u8();
+  if (format !== recordFormat && format !== decisionFormat) {
+    throw new UnknownFormatError(`A remembered request has format ${format}, known are 1 and 2`);
+  }
+  const fingerprint = reader.bytes(identitySizeBytes);
+  const attempt = format === decisionFormat ? reader.latin1(identitySizeBytes) : undefined;
+  return { fingerprint, attempt, result: reader.bytes(reader.remaining) };
+}

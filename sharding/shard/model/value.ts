@@ -1,0 +1,319 @@
+/**
+ * The envelope of a value: the bytes that a user key has in the tree, and a value in a command.
+ *
+ * ```
+ * u8 flags and content type code | [u64 expiry] | [varint length, writer]
+ *                                | [varint length, UTF-8 content type] | bytes, to the end
+ *    bits 0–5  the code; 0: the content type follows in full
+ *    bit 6     an expiry follows: in the tree the version from which on the value has expired, in a
+ *              command the time to live after the command's version, in microseconds
+ *    bit 7     a writer follows: node, "/", token, and perhaps a line break and a label, in UTF-8.
+ *              A write that came over a link has the name of its cluster as a third line
+ * ```
+ *
+ * Code 63 is free for an envelope with more fields: behind the writer, and with the code of the content type among them.
+ * A code that is not known is refused, and bits 6 and 7 keep their meaning beside it.
+ *
+ * Common content types cost one byte. The writer is stored with the value, because the
+ * history of a key names it as long as the value is kept. On disk since format 1: codes
+ * are only added.
+ *
+ * @module
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  getU64,
+  latin1Bytes,
+  latin1Decode,
+  MalformedBytesError,
+  setU64,
+  UnknownFormatError,
+} from "../../../storage/env/mod.ts";
+
+/** Longest content type, in characters. */
+export const contentTypeLengthMax = 255;
+
+/** Content type of JSON, the only one that arithmetic works on. */
+export const contentTypeJson = "application/json";
+
+// On disk since format 1: the place in the list is the code; never renumber.
+const contentTypes: readonly string[] = [
+  "",
+  "application/octet-stream",
+  contentTypeJson,
+  "text/plain",
+  "text/plain;charset=utf-8",
+  "text/plain; charset=utf-8",
+  "text/plain;charset=UTF-8",
+  "text/plain; charset=UTF-8",
+  "text/html",
+  "text/html; charset=utf-8",
+  "application/msgpack",
+  "application/x-ndjson",
+  "text/csv",
+  "application/xml",
+  "image/png",
+  "image/jpeg",
+  "application/x-www-form-urlencoded",
+];
+const codes = new Map(contentTypes.map((name, code) => [name, code]));
+const codeExplicit = 0;
+const codeMask = 0x3f;
+/** The bit of an envelope that expires. The tree looks for it too. */
+export const expiryFlag = 0x40;
+const flagWriter = 0x80;
+const expirySizeBytes = 8;
+const writerLengthMax = 512;
+const writersKeptMax = 64;
+
+/** A value to be written. */
+export interface NewValue {
+  readonly bytes: Uint8Array;
+  readonly contentType: string;
+  /** Time to live after the commit, in microseconds of versions, from 1; for ever by default. */
+  readonly ttlMicros?: number;
+}
+
+/** A value with everything that was stored beside it. */
+export interface StoredValue {
+  readonly bytes: Uint8Array;
+  readonly contentType: string;
+  /** Version of the commit that wrote it. */
+  readonly version: number;
+  /** Version from which on the key has no value any more; undefined if it stays. */
+  readonly expiresAt: number | undefined;
+}
+
+/** The part of an envelope in front of the bytes. */
+export interface EnvelopeHead {
+  readonly contentType: string;
+  /** In the tree a version, in a command a time to live; undefined if the value stays for ever. */
+  readonly expiry?: number;
+  /** One character a byte; empty if there is none. */
+  readonly writer?: string;
+}
+
+/** Appends a command's envelope of a value. The bytes are copied. */
+export function encodeValue(out: ByteWriter, value: NewValue, writer?: string): void {
+  encodeHead(out, { contentType: value.contentType, expiry: value.ttlMicros, writer });
+  out.bytes(value.bytes);
+}
+
+/** Appends the head of an envelope. */
+export function encodeHead(out: ByteWriter, head: EnvelopeHead): void {
+  const { contentType, expiry, writer = "" } = head;
+  const code = codes.get(contentType) ?? codeExplicit;
+  out.u8(
+    code | (expiry === undefined ? 0 : expiryFlag) | (writer === "" ? 0 : flagWriter),
+  );
+  if (expiry !== undefined) out.u64(expiry);
+  if (writer !== "") out.latin1Prefixed(writer);
+  if (code === codeExplicit) out.bytesPrefixed(new TextEncoder().encode(contentType));
+}
+
+/** Kept for all calls: the first view of a new small array takes as long as the rest of a put's encoding. */
+const headOut = new ByteWriter();
+
+/** Appends an envelope after its length. The bytes are copied. */
+export function encodeSizedValue(out: ByteWriter, bytes: Uint8Array, head: EnvelopeHead): void {
+  headOut.clear();
+  encodeHead(headOut, head);
+  out.varint(headOut.length + bytes.length);
+  out.bytes(headOut.view());
+  out.bytes(bytes);
+}
+
+/**
+ * Returns the start of the bytes in the envelope [start, end) of `source`.
+ *
+ * @throws {MalformedBytesError} if it is no envelope.
+ */
+export function valueBodyStart(source: Uint8Array, start: number, end: number): number {
+  const position = contentTypeStart(source, start, end);
+  if (checkedCode(source[start]) !== codeExplicit) return position;
+  const reader = new ByteReader(source, position, end);
+  reader.bytesPrefixed();
+  return reader.position;
+}
+
+/** Returns the content type of the envelope [start, end) of `source`. */
+export function valueContentType(source: Uint8Array, start: number, end: number): string {
+  const position = contentTypeStart(source, start, end);
+  const code = checkedCode(source[start]);
+  if (code !== codeExplicit) return contentTypes[code];
+  return new TextDecoder().decode(new ByteReader(source, position, end).bytesPrefixed());
+}
+
+/** Returns the expiry of the envelope [start, end) of `source`; `Infinity` if it has none. */
+export function valueExpiry(source: Uint8Array, start: number, end: number): number {
+  if ((source[start] & expiryFlag) === 0 || start >= end) return Infinity;
+  if (end - start < 1 + expirySizeBytes) throw new MalformedBytesError("A value ends too early");
+  const expiry = getU64(source, start + 1);
+  if (!Number.isSafeInteger(expiry)) throw new MalformedBytesError("An expiry is no safe integer");
+  return expiry;
+}
+
+/** Returns the expiry of an envelope as clients see it: undefined if it has none. */
+export function expiresAtOf(
+  source: Uint8Array,
+  start: number,
+  end: number,
+): number | undefined {
+  const expiry = valueExpiry(source, start, end);
+  return expiry === Infinity ? undefined : expiry;
+}
+
+/** Returns the writer of the envelope [start, end) of `source`; empty if it names none. */
+export function valueWriter(source: Uint8Array, start: number, end: number): string {
+  if (start >= end || (source[start] & flagWriter) === 0) return "";
+  const position = start + 1 + ((source[start] & expiryFlag) === 0 ? 0 : expirySizeBytes);
+  return new ByteReader(source, position, end).latin1Prefixed();
+}
+
+/**
+ * Returns the value in an envelope of the tree. Its bytes are a view of the envelope's.
+ *
+ * @throws {MalformedBytesError} if it is no envelope.
+ */
+export function decodeValue(envelope: Uint8Array, version: number): StoredValue {
+  return {
+    bytes: envelope.subarray(valueBodyStart(envelope, 0, envelope.length)),
+    contentType: valueContentType(envelope, 0, envelope.length),
+    version,
+    expiresAt: expiresAtOf(envelope, 0, envelope.length),
+  };
+}
+
+/**
+ * Returns a command's envelope as it is to stand in the tree: with an expiry instead of a time to
+ * live. A copy if it has one, else the same bytes.
+ */
+export function settledEnvelope(envelope: Uint8Array, version: number): Uint8Array {
+  const ttlMicros = valueExpiry(envelope, 0, envelope.length);
+  if (ttlMicros === Infinity) return envelope;
+  const settled = envelope.slice();
+  const expiry = expiryOf(version, ttlMicros);
+  setU64(new DataView(settled.buffer), 1, expiry);
+  return settled;
+}
+
+/** Returns a copy of an envelope that expires later by some microseconds. */
+export function withLaterExpiry(envelope: Uint8Array, micros: number): Uint8Array {
+  // The `slice` of a Buffer is no copy.
+  const later = new Uint8Array(envelope);
+  const expiry = expiryOf(valueExpiry(envelope, 0, envelope.length), micros);
+  setU64(new DataView(later.buffer), 1, expiry);
+  return later;
+}
+
+/** Returns the version at which a value that is written at `version` expires. */
+export function expiryOf(version: number, ttlMicros: number): number {
+  return Math.min(version + ttlMicros, Number.MAX_SAFE_INTEGER - 1);
+}
+
+/** Returns the start of the content type, or of the bytes if a code stands for it. */
+function contentTypeStart(source: Uint8Array, start: number, end: number): number {
+  if (start >= end) throw new MalformedBytesError("A value has no first byte");
+  const flags = source[start];
+  let position = start + 1;
+  if ((flags & expiryFlag) !== 0) position += expirySizeBytes;
+  if ((flags & flagWriter) !== 0) {
+    const sizeBytes = position < end ? source[position] : 0;
+    if (sizeBytes < 0x80) position += 1 + sizeBytes;
+    else {
+      const reader = new ByteReader(source, position, end);
+      reader.bytesPrefixed();
+      position = reader.position;
+    }
+  }
+  if (position > end) throw new MalformedBytesError("A value ends inside its head");
+  return position;
+}
+
+function checkedCode(first: number): number {
+  const code = first & codeMask;
+  if (code >= contentTypes.length) {
+    throw new UnknownFormatError(`A value has code ${code}, which only a later version knows`);
+  }
+  return code;
+}
+
+/** Reason for which a key has no value any more. On disk since format 1: never renumber. All others are refused. */
+export const TombstoneCause = { deleted: 0, expired: 1 } as const;
+
+/** One of {@linkcode TombstoneCause}. */
+export type TombstoneCause = typeof TombstoneCause[keyof typeof TombstoneCause];
+
+/** Returns a tombstone's bytes, owned by the caller. */
+export function encodeTombstone(cause: TombstoneCause, writer: string): Uint8Array {
+  const out = new ByteWriter(1 + writer.length);
+  out.u8(cause);
+  out.latin1(writer);
+  return out.copy();
+}
+
+/** Reads the tombstone [start, end) of `source`. @throws {UnknownFormatError} */
+export function decodeTombstone(
+  source: Uint8Array,
+  start: number,
+  end: number,
+): { readonly isExpired: boolean; readonly writer: string } {
+  if (start === end) return { isExpired: false, writer: "" };
+  const cause = source[start];
+  if (cause !== TombstoneCause.deleted && cause !== TombstoneCause.expired) {
+    throw new UnknownFormatError(
+      `A tombstone has cause ${cause}, which only a later version knows`,
+    );
+  }
+  return {
+    isExpired: cause === TombstoneCause.expired,
+    writer: latin1Decode(source, start + 1, end),
+  };
+}
+
+/** A node and a token by their names. */
+export interface WriterNames {
+  /** Empty for the leader's own commands. */
+  readonly node: string;
+  /** Empty without tokens. */
+  readonly token: string;
+  /** Label of the transaction, if it had one. */
+  readonly label?: string;
+  /** The cluster that took the write, if it came over a link. */
+  readonly cluster?: string;
+}
+
+/** Makes the writers that one node names in commands. */
+export class WriterTexts {
+  readonly #node: string;
+  readonly #known = new Map<string, string>();
+
+  constructor(nodeName: string) {
+    this.#node = nodeName;
+  }
+
+  /** Returns the writer for a token. */
+  of(token: string, label?: string): string {
+    if (label !== undefined) return this.of(`${token}\n${label}`);
+    let text = this.#known.get(token);
+    if (text === undefined) {
+      const bytes = new TextEncoder().encode(`${this.#node}/${token}`);
+      text = latin1Decode(bytes, 0, Math.min(bytes.length, writerLengthMax));
+      if (this.#known.size >= writersKeptMax) this.#known.clear();
+      this.#known.set(token, text);
+    }
+    return text;
+  }
+}
+
+/** Returns the names in a writer. */
+export function writerNames(writer: string): WriterNames {
+  const [who, label, cluster] = new TextDecoder().decode(latin1Bytes(writer)).split("\n");
+  const slash = who.indexOf("/");
+  const names = slash < 0
+    ? { node: who, token: "" }
+    : { node: who.slice(0, slash), token: who.slice(slash + 1) };
+  if (cluster !== undefined) return { ...names, ...label !== "" && { label }, cluster };
+  return label === undefined ? names : { ...names, label };
+}

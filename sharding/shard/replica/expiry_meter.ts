@@ -1,0 +1,160 @@
+/**
+ * Metrics of key expiry on one replica.
+ *
+ * A key expires when the replica applies a log entry at or after its expiry time, and nothing is written for it.
+ * The meter therefore follows the applied version through the expiry index, in short background steps. It reads
+ * nothing while no key is due. It holds no snapshot, so it misses a key that VACUUM removes first.
+ *
+ * @module
+ */
+import type { Clock, Logger, Timer } from "../../../storage/env/mod.ts";
+import { dropsOf, StorageError } from "../../../storage/mod.ts";
+import { expiryTreeKey, hasExpired, nextDue, parseExpiryKey } from "../model/expiry_index.ts";
+import type { Replica } from "./replica.ts";
+import type { ReadStore } from "../model/replica_store.ts";
+
+/** Dependencies of an {@linkcode ExpiryMeter}. */
+export interface ExpiryMeterConfig {
+  readonly replica: Pick<
+    Replica,
+    "lastVersion" | "versionNow" | "horizons" | "isServing" | "isFollowing"
+  >;
+  readonly engine: Pick<ReadStore, "cursor" | "entry">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** The shards of a node share the work of one step. */
+  readonly shardCount: number;
+}
+
+/** Counters since the start of the node. */
+export interface ExpiryCounts {
+  /** Log entries that expired at least one key. */
+  expire: number;
+  expired_key: number;
+}
+
+/** Expirations whose time has passed, and which no applied entry has reached. */
+export interface ExpiryBacklog {
+  readonly expiryLagMs: number;
+  readonly expiryBacklogCount: number;
+}
+
+const stepKeyCount = 512;
+/** Checking a key reads its value. This many bytes count as one more key. */
+const bytesPerKey = 512;
+const pauseMs = 10;
+const backlogCountMax = 10_000;
+/** Beyond it, consecutive entries count as one. */
+const pendingCountMax = 4_096;
+
+/** Counts the expired keys of a replica. */
+export class ExpiryMeter {
+  readonly counts: ExpiryCounts = { expire: 0, expired_key: 0 };
+  readonly #config: ExpiryMeterConfig;
+  /** The first index key that is not counted yet. */
+  #position = "";
+  /** A lower bound of the expiry times that are not counted yet. */
+  #nextDue = 0;
+  /** Last versions of the entries that may have expired such keys. */
+  #pending: number[] = [];
+  /** Last version of the entry that was counted last. */
+  #countedVersion = 0;
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(config: ExpiryMeterConfig) {
+    this.#config = config;
+    this.reset();
+  }
+
+  /** Continues after the replica's last version, for example after a Raft snapshot. */
+  reset(): void {
+    this.#nextDue = this.#config.replica.lastVersion + 1;
+    this.#position = expiryTreeKey(this.#nextDue, "");
+    this.#pending = [];
+  }
+
+  /** Notes an applied entry. @param earliestDue The earliest expiry time that it wrote. */
+  applied(earliestDue: number): void {
+    const { lastVersion, isServing } = this.#config.replica;
+    // During a split or a merge, the source shard counts.
+    if (!isServing) return this.reset();
+    this.#nextDue = Math.min(this.#nextDue, earliestDue);
+    if (lastVersion < this.#nextDue) return;
+    this.#pending[Math.min(this.#pending.length, pendingCountMax)] = lastVersion;
+    this.#schedule();
+  }
+
+  /** Adds the backlog of this replica to that of others. A standby has none: it is behind by design. */
+  addBacklog(others: ExpiryBacklog): ExpiryBacklog {
+    const { engine, replica: { lastVersion: version, versionNow, isFollowing } } = this.#config;
+    if (isFollowing || versionNow < this.#nextDue || versionNow <= version) return others;
+    let { expiryLagMs, expiryBacklogCount } = others;
+    const [start, end] = [version, versionNow].map((after) => expiryTreeKey(after + 1, ""));
+    try {
+      using opened = new DisposableStack();
+      const cursor = opened.adopt(engine.cursor({ start, end, version }), (one) => one.close());
+      if (!cursor.isValid) return others;
+      expiryLagMs = Math.max(expiryLagMs, (versionNow - parseExpiryKey(cursor.key).due) / 1_000);
+      for (; cursor.isValid && expiryBacklogCount < backlogCountMax; cursor.next()) {
+        expiryBacklogCount++;
+      }
+    } catch (error) {
+      // A damaged node must still serve its metrics.
+      if (!(error instanceof StorageError)) throw error;
+    }
+    return { expiryLagMs, expiryBacklogCount };
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #schedule(): void {
+    if (this.#isStopped) return;
+    this.#timer ??= this.#config.clock.setTimer(pauseMs, () => {
+      this.#timer = undefined;
+      try {
+        this.#step();
+      } catch (error) {
+        this.#config.logger.log("debug", "expiry_not_counted", { error: String(error) });
+        this.reset();
+      }
+    });
+  }
+
+  #step(): void {
+    const { engine, shardCount, replica: { lastVersion: version, horizons } } = this.#config;
+    const drops = dropsOf(horizons);
+    const end = expiryTreeKey(version + 1, "");
+    let left = stepKeyCount / shardCount;
+    const metered: Pick<ReadStore, "entry"> = {
+      entry(key, at) {
+        const found = engine.entry(key, at);
+        if (found !== undefined) left -= (found.valueEnd - found.valueStart) / bytesPerKey;
+        return found;
+      },
+    };
+    const cursor = engine.cursor({ start: this.#position, end, version });
+    try {
+      for (; cursor.isValid; cursor.next(), left--) {
+        this.#position = cursor.key;
+        if (left <= 0) return this.#schedule();
+        const { due, key } = parseExpiryKey(cursor.key);
+        if (hasExpired(metered, key, due, drops)) this.#count(due);
+      }
+    } finally {
+      cursor.close();
+    }
+    this.reset();
+    this.#nextDue = nextDue(engine, { after: version, version });
+  }
+
+  #count(due: number): void {
+    this.counts.expired_key++;
+    if (due <= this.#countedVersion) return;
+    this.counts.expire++;
+    while (this.#countedVersion < due) this.#countedVersion = this.#pending.shift() ?? due;
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Versions of one shard among several: the oracle gives them, entry by entry.
+ *
+ * A version is above those of all commits of all shards that were answered before its command came. So the
+ * question leaves once the batch takes no more commands, and no answer serves two batches.
+ *
+ * There are no windows: whoever leads next asks later, and gets more. In their place, an entry carries the
+ * version up to which all shards have settled their transactions.
+ *
+ * @module
+ */
+import { invariant } from "../../../storage/env/mod.ts";
+import type { VersionRun, VersionTime } from "../../../storage/mod.ts";
+import type { ReplicaVersionSource } from "./replica_versions.ts";
+
+/**
+ * Length of the oracle's window: versions may run ahead of the time by as much. No election is over sooner, so that
+ * the next leader need not wait until the time has passed the window.
+ */
+export const givenWindowMicros = 400_000;
+
+/** Gives versions to all shards. */
+export interface VersionGiver {
+  /** Largest version that this node knows to be given. */
+  readonly known: number;
+  /**
+   * Returns the first of `count` versions in a row, above all that were given before: at once if no other
+   * node is asked.
+   *
+   * @param above The versions lie above it.
+   * @throws {ShardError} `no_leader` after the deadline, or after a second (rejected).
+   */
+  draw(
+    count: number,
+    options?: { readonly above?: number; readonly deadlineMs?: number },
+  ): number | Promise<number>;
+}
+
+/** A source of versions over an oracle. */
+export class GivenVersions implements ReplicaVersionSource {
+  readonly isShared = true;
+  readonly #oracle: VersionGiver;
+  readonly #time: VersionTime;
+  /** Largest version known here. */
+  #last = 0;
+  /** Versions for the next entry. */
+  #run: { readonly base: number; readonly count: number } | undefined;
+  /** Number of the last question. */
+  #asked = 0;
+
+  readonly #settled: () => number;
+
+  /** @param settled Returns the version up to which nothing changes any more in any shard. */
+  constructor(oracle: VersionGiver, time: VersionTime, settled: () => number) {
+    this.#oracle = oracle;
+    this.#time = time;
+    this.#settled = settled;
+  }
+
+  prepare(count: number): Promise<void> | undefined {
+    const asked = ++this.#asked;
+    this.#run = undefined;
+    const take = (base: number) => {
+      if (asked === this.#asked) this.#run = { base, count };
+    };
+    const base = this.#oracle.draw(count, { above: this.#last });
+    if (typeof base !== "number") return base.then(take);
+    take(base);
+    return undefined;
+  }
+
+  take(count: number): VersionRun {
+    const run = this.#run;
+    this.#run = undefined;
+    invariant(
+      run !== undefined && run.count >= count,
+      () => `An entry of ${count} commands has asked for as many versions: ${run?.count}`,
+    );
+    this.#last = run.base + count - 1;
+    return { base: run.base, windowEnd: Math.min(this.#settled(), run.base) };
+  }
+
+  startAbove(version: number): void {
+    // What was asked for under an earlier leadership may lie below what others have got since.
+    this.#asked++;
+    this.#run = undefined;
+    // Taken for the time itself, each change of the oracle would move it ahead by a window.
+    this.#time.reached?.(version - givenWindowMicros);
+    this.#last = Math.max(this.#last, version);
+  }
+
+  now(): number {
+    return Math.max(this.#time.wallMicros(), this.#last);
+  }
+
+  close(limit: number): number {
+    this.#last = Math.max(this.#last, limit);
+    return limit;
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * The state of a replica outside its tree, and its bytes. Each flush records it.
+ *
+ * @module
+ */
+import { ByteReader, ByteWriter, UnknownFormatError } from "../../../storage/env/mod.ts";
+import type { AbandonedSpan } from "../model/abandoned_span.ts";
+import {
+  decodeFollowing,
+  encodeFollowing,
+  type Following,
+  nothingFollowed,
+} from "../commands/following.ts";
+import {
+  decodePlace,
+  decodeTenure,
+  encodePlace,
+  encodeTenure,
+  type Tenure,
+} from "../commands/tenure.ts";
+
+/** The state of a replica outside its tree. */
+export interface MachineState {
+  /** The largest version that may have been read at, promised or closed by any leader. */
+  readonly windowEnd: number;
+  /** The versions that a restore has given up; undefined if there was none. */
+  readonly abandoned: AbandonedSpan | undefined;
+  /** The place in the archive that the cluster follows, or may begin to follow; undefined if it cannot. */
+  readonly following?: Following;
+  /** Undefined if no split or merge has touched the shard. */
+  readonly tenure?: Tenure;
+}
+
+// On disk: never renumber.
+const stateFormat = 3;
+/** Has a byte behind the window that tells which other fields follow. */
+const stateFormatWithFields = 4;
+const fieldAbandoned = 1;
+const fieldFollowing = 2;
+const fieldTenure = 4;
+const fieldPlace = 8;
+const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace;
+/** Had the place up to which expired keys had been removed, after the window. */
+const stateFormatWithPlace = 2;
+
+/** Returns the state of a replica outside its tree as bytes, owned by the caller. */
+export function encodeMachineState(
+  { windowEnd, abandoned, following, tenure }: MachineState,
+): Uint8Array {
+  const out = new ByteWriter(32);
+  const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
+    (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure) |
+    (tenure?.place === undefined ? 0 : fieldPlace);
+  out.u8(fields === 0 ? stateFormat : stateFormatWithFields);
+  out.u64(windowEnd);
+  if (fields !== 0) out.u8(fields);
+  if (abandoned !== undefined) {
+    out.u64(abandoned.after);
+    out.u64(abandoned.before);
+  }
+  if (following !== undefined) encodeFollowing(out, following);
+  if (tenure !== undefined) encodeTenure(out, tenure);
+  if (tenure?.place !== undefined) encodePlace(out, tenure.place);
+  return out.copy();
+}
+
+/**
+ * Reads a state; no bytes at all are that of a replica that has applied nothing.
+ *
+ * @throws {MalformedBytesError} if it is none; {UnknownFormatError}.
+ */
+export function decodeMachineState(bytes: Uint8Array): MachineState {
+  if (bytes.length === 0) {
+    return { windowEnd: 0, abandoned: undefined, following: nothingFollowed };
+  }
+  const reader = new ByteReader(bytes);
+  const format = reader.u8();
+  if (![stateFormat, stateFormatWithPlace, stateFormatWithFields].includes(format)) {
+    throw new UnknownFormatError(
+      `A replica's state has format ${format}, known is ${stateFormatWithFields}`,
+    );
+  }
+  const windowEnd = reader.u64();
+  if (format === stateFormatWithPlace) reader.latin1Prefixed();
+  const fields = format === stateFormatWithFields ? reader.u8() : 0;
+  if (fields > fieldsKnown) {
+    throw new UnknownFormatError(
+      `A replica's state has fields ${fields}, known are ${fieldsKnown}`,
+    );
+  }
+  const abandoned = (fields & fieldAbandoned) === 0
+    ? undefined
+    : { after: reader.u64(), before: reader.u64() };
+  const following = (fields & fieldFollowing) === 0 ? undefined : decodeFollowing(reader);
+  const tenure = (fields & fieldTenure) === 0 ? undefined : decodeTenure(reader);
+  const filled = (fields & fieldPlace) === 0 ? {} : { place: decodePlace(reader) };
+  reader.expectEnd();
+  return { windowEnd, abandoned, following, ...(tenure && { tenure: { ...tenure, ...filled } }) };
+}

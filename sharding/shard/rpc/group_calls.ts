@@ -1,0 +1,283 @@
+/**
+ * Calls about Raft groups between the nodes of a cluster, each with the id of its group.
+ *
+ * ```
+ * body of a call   varint group id | question
+ * ```
+ *
+ * Most kinds are for the leader of the group. `atLeader` finds it, on this node or another, and
+ * repeats by the rule of `retry.ts`. A node that does not lead the group answers `not_leader`, and
+ * passes nothing on.
+ *
+ * Invariants:
+ *
+ *  1. Only the part of the named group on a node answers a call.
+ *  2. A call that may be repeated is given up once another node leads. The old leader may be
+ *     paused, and its connection look sound for seconds. Any other call waits: its answer may be on
+ *     the way.
+ *
+ * @module
+ */
+import {
+  ConsensusError,
+  type NodeId,
+  PeerCallError,
+  type PeerChannel,
+} from "../../../consensus/mod.ts";
+import { ByteReader, type Clock, writePooled } from "../../../storage/env/mod.ts";
+import { toCallError } from "../model/failures.ts";
+import { type CallEffect, retry } from "./retry.ts";
+
+/** The leader of a group, as this node knows it. */
+export interface LeaderView {
+  readonly leaderId: NodeId | undefined;
+  /** Adds an observer, until the returned function is called. */
+  observe(observer: { readonly roleChanged: () => void }): () => void;
+}
+
+/** A group, as calls about it need it. */
+export interface GroupView extends LeaderView {
+  readonly groupId: number;
+  readonly isLeader: boolean;
+}
+
+/** Translates a value to bytes and back. */
+export interface Codec<Value> {
+  encode(value: Value): Uint8Array;
+  /** @throws {MalformedBytesError} */
+  decode(bytes: Uint8Array): Value;
+}
+
+/** A kind of call about a group. */
+export interface CallKind<Question, Answer> {
+  /** On the wire: never rename. */
+  readonly name: string;
+  readonly question: Codec<Question>;
+  readonly answer: Codec<Answer>;
+  /** Set if members that do not lead the group answer too. */
+  readonly isForMembers?: boolean;
+  /** Set if the calls of a turn travel to their node as one. The bytes of an answer must never change. */
+  readonly isGathered?: boolean;
+}
+
+/** A question to a group. */
+export interface GroupCall<Question, Answer> {
+  readonly kind: CallKind<Question, Answer>;
+  readonly group: GroupView;
+  readonly question: Question;
+  /** Set if it must not queue behind bulk traffic, because its transaction holds locks. */
+  readonly isUrgent?: boolean;
+}
+
+/** Options of a call to the leader. */
+export interface LeaderCallOptions {
+  readonly effect: CallEffect;
+  /** On the monotonic clock. */
+  readonly deadlineMs: number;
+}
+
+/**
+ * Answers calls of one kind about one group. The caller gets its failure as `toCallError`
+ * translates it.
+ */
+export type GroupCallHandler<Question, Answer> = (
+  question: Question,
+  options: { readonly deadlineMs: number },
+) => Promise<Answer>;
+
+/** Dependencies of {@linkcode GroupCalls}. */
+export interface GroupCallsConfig {
+  readonly nodeId: NodeId;
+  readonly channel: PeerChannel;
+  readonly clock: Clock;
+  isClosing(): boolean;
+}
+
+interface Registered {
+  readonly group: GroupView;
+  readonly handler: GroupCallHandler<unknown, unknown>;
+}
+
+/** The calls about groups of one node: those that it makes, and those that it answers. */
+export class GroupCalls {
+  readonly #config: GroupCallsConfig;
+  /** By kind, then by group. */
+  readonly #handlers = new Map<string, Map<number, Registered>>();
+
+  constructor(config: GroupCallsConfig) {
+    this.#config = config;
+  }
+
+  /** Registers the handler of a kind of call for a group on this node. */
+  handle<Question, Answer>(
+    kind: CallKind<Question, Answer>,
+    group: GroupView,
+    handler: GroupCallHandler<Question, Answer>,
+  ): void {
+    let handlers = this.#handlers.get(kind.name);
+    if (handlers === undefined) {
+      this.#handlers.set(kind.name, handlers = new Map());
+      this.#config.channel.handle(
+        kind.name,
+        (_source, body, options) => this.#answer(kind, body, options),
+      );
+    }
+    handlers.set(group.groupId, { group, handler: handler as Registered["handler"] });
+  }
+
+  /** Forgets the handlers of a group that has left this node. */
+  forget(groupId: number): void {
+    for (const handlers of this.#handlers.values()) handlers.delete(groupId);
+  }
+
+  /**
+   * Calls the leader of a group until it answers or the deadline passes.
+   *
+   * @throws {ShardError} as `retry` does.
+   * @throws {PeerCallError} `refused`, `invalid`: the handler refused it.
+   */
+  atLeader<Question, Answer>(
+    call: GroupCall<Question, Answer>,
+    options: LeaderCallOptions,
+  ): Promise<Answer> {
+    return this.retry(() => this.atLeaderOnce(call, options), options);
+  }
+
+  /** Calls the leader of a group once: an attempt for `retry`, which translates its failure. */
+  async atLeaderOnce<Question, Answer>(
+    call: GroupCall<Question, Answer>,
+    { effect, deadlineMs }: LeaderCallOptions,
+  ): Promise<Answer> {
+    const { kind, group, question } = call;
+    const { leaderId } = group;
+    if (group.isLeader) {
+      try {
+        return await this.#handlerOf(kind, group.groupId)(question, { deadlineMs });
+      } catch (error) {
+        // As it comes from another node.
+        throw toCallError(error);
+      }
+    }
+    if (leaderId === undefined || leaderId === this.#config.nodeId) {
+      throw new ConsensusError("not_leader", "Cannot call: no leader is known");
+    }
+    const answer = this.atNode(leaderId, call, { deadlineMs });
+    return await (effect === "once" ? answer : untilReplaced(group, leaderId, answer));
+  }
+
+  /**
+   * Calls a named node once.
+   *
+   * @throws {ConsensusError} @throws {PeerCallError} As `PeerChannel.call` does.
+   */
+  async atNode<Question, Answer>(
+    nodeId: NodeId,
+    { kind, group, question, isUrgent }: GroupCall<Question, Answer>,
+    { deadlineMs }: { readonly deadlineMs: number },
+  ): Promise<Answer> {
+    const bytes = kind.question.encode(question);
+    const body = writePooled((out) => {
+      out.varint(group.groupId);
+      out.bytes(bytes);
+    });
+    const { channel } = this.#config;
+    const options = { deadlineMs, isGathered: kind.isGathered, isUrgent };
+    return kind.answer.decode(await channel.call(nodeId, kind.name, body, options));
+  }
+
+  /** Repeats a call to other nodes; see `retry.ts`. */
+  retry<Answer>(attempt: () => Promise<Answer>, options: LeaderCallOptions): Promise<Answer> {
+    const { effect, deadlineMs } = options;
+    const { clock, isClosing } = this.#config;
+    return retry(attempt, { effect, deadlineMs, clock, isClosing });
+  }
+
+  async #answer<Question, Answer>(
+    kind: CallKind<Question, Answer>,
+    body: Uint8Array,
+    options: { readonly deadlineMs: number },
+  ): Promise<Uint8Array> {
+    try {
+      const reader = new ByteReader(body);
+      const handler = this.#handlerOf(kind, reader.varint());
+      const question = kind.question.decode(reader.bytes(reader.remaining));
+      return kind.answer.encode(await handler(question, options));
+    } catch (error) {
+      throw toCallError(error);
+    }
+  }
+
+  /**
+   * Returns the handler of a group, if its member on this node may answer.
+   *
+   * @throws {PeerCallError} `not_leader`.
+   */
+  #handlerOf<Question, Answer>(
+    { name, isForMembers }: CallKind<Question, Answer>,
+    groupId: number,
+  ): GroupCallHandler<Question, Answer> {
+    const registered = this.#handlers.get(name)?.get(groupId);
+    if (registered !== undefined && (isForMembers === true || registered.group.isLeader)) {
+      return registered.handler as GroupCallHandler<Question, Answer>;
+    }
+    const reason = `this node does not lead group ${groupId}`;
+    throw new PeerCallError("not_leader", `Cannot answer ${name}: ${reason}`);
+  }
+}
+
+/** Returns a kind of call whose question and answer are JSON. */
+export function jsonKind<Question, Answer>(
+  name: string,
+  options: Pick<CallKind<Question, Answer>, "isForMembers"> = {},
+): CallKind<Question, Answer> {
+  return {
+    name,
+    question: { encode: packBody, decode: unpackBody },
+    // JSON knows no undefined.
+    answer: { encode: (answer) => packBody(answer ?? null), decode: unpackBody },
+    ...options,
+  };
+}
+
+/**
+ * Waits for the answer of a leader, but no longer than it leads.
+ *
+ * @throws {ConsensusError} `outcome_unknown` once another node leads.
+ */
+export async function untilReplaced<Answer>(
+  group: LeaderView,
+  leaderId: NodeId,
+  answer: Promise<Answer>,
+): Promise<Answer> {
+  const replaced = Promise.withResolvers<never>();
+  const stop = group.observe({
+    roleChanged: () => {
+      // Nobody may lead for a moment, and the old leader answer yet.
+      if (group.leaderId === undefined || group.leaderId === leaderId) return;
+      const message = `Cannot wait for node ${leaderId}: node ${group.leaderId} leads now`;
+      replaced.reject(new ConsensusError("outcome_unknown", message));
+    },
+  });
+  try {
+    return await Promise.race([answer, replaced.promise]);
+  } finally {
+    stop();
+  }
+}
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder();
+
+/** Returns a value as the bytes of its JSON. */
+export function packBody(body: unknown): Uint8Array {
+  return encoder.encode(JSON.stringify(body));
+}
+
+/** Reads a body. @throws {PeerCallError} `invalid` if it is not JSON. */
+export function unpackBody<Body>(bytes: Uint8Array): Body {
+  try {
+    return JSON.parse(decoder.decode(bytes)) as Body;
+  } catch {
+    throw new PeerCallError("invalid", "Cannot read the question: it is not JSON");
+  }
+}

@@ -1,0 +1,195 @@
+/**
+ * The order of the source folders and the entry points of the modules. The lint plugin checks every
+ * import against it, type imports included. ARCHITECTURE.md explains the layers.
+ *
+ * @module
+ */
+
+/**
+ * Every source folder, lowest layer first. A file imports from its own layer and from earlier ones.
+ * Folders in one row may import each other. A row that names a file overrides the file's folder.
+ */
+const layers: readonly (readonly string[])[] = [
+  ["storage/env"],
+  ["storage", "storage/log", "storage/lsm", "storage/mvcc", "storage/compaction"],
+  ["storage/archive"],
+  ["storage/mod.ts"],
+
+  ["consensus/errors.ts"],
+  ["consensus/raft"],
+  ["consensus/log"],
+  ["consensus/peers"],
+  ["consensus/group"],
+  ["consensus"],
+
+  ["sharding/shard/model"],
+  ["sharding/shard/rpc"],
+  ["sharding/shard/documents"],
+  ["sharding/shard/conflicts"],
+  ["sharding/shard/indexes"],
+  ["sharding/shard/commands"],
+  ["sharding/shard/statistics"],
+  ["sharding/shard/api"],
+  ["sharding/shard/replica"],
+  ["sharding/shard/query"],
+  ["sharding/shard/watch"],
+  ["sharding/shard/maintenance"],
+  ["sharding/shard"],
+  ["sharding/cluster"],
+  ["sharding/placement"],
+  ["sharding/router"],
+  ["sharding/resharding"],
+
+  ["server/backup"],
+  ["server/links"],
+  ["server/node/admin"],
+  ["server/node"],
+
+  ["client"],
+
+  ["server/wire"],
+  ["server/config"],
+  ["server/telemetry"],
+  ["server/archive"],
+  ["server/admission"],
+  ["server/http", "server/access", "server/middleware", "server/forwarding", "server/openapi"],
+  ["server/dashboard/core", "server/dashboard/style"],
+  ["server/dashboard/parts"],
+  ["server/dashboard/places"],
+  ["server/dashboard"],
+  ["server/routes"],
+  ["server/kv_connect"],
+  ["server/threads"],
+  ["server"],
+  ["server/cli"],
+  ["server/main.ts", "server/threads/data_worker.ts"],
+
+  ["mod.ts", "deploy", "deploy/npm"],
+];
+
+/** A range of layers that hides its files behind entry points. */
+interface Module {
+  readonly name: string;
+  /** Matches its files. The first module that matches a file owns it. */
+  readonly files: RegExp;
+  /** The only files that other modules may import. */
+  readonly entryPoints: readonly string[];
+  /** Names of the modules that it may import. */
+  readonly uses: readonly string[];
+  /** It runs in the simulator, so only its adapters may call the host. */
+  readonly isDeterministic?: true;
+}
+
+const modules: readonly Module[] = [
+  {
+    name: "env",
+    files: /^storage\/env\//,
+    entryPoints: ["storage/env/mod.ts"],
+    uses: [],
+    isDeterministic: true,
+  },
+  {
+    name: "storage",
+    files: /^storage\//,
+    entryPoints: ["storage/mod.ts", "storage/log/mod.ts"],
+    uses: ["env"],
+    isDeterministic: true,
+  },
+  {
+    name: "consensus",
+    files: /^consensus\//,
+    entryPoints: ["consensus/mod.ts"],
+    uses: ["env", "storage"],
+    isDeterministic: true,
+  },
+  {
+    name: "node",
+    files: /^(sharding|server\/(backup|links|node))\//,
+    entryPoints: ["server/node/mod.ts"],
+    uses: ["env", "storage", "consensus"],
+    isDeterministic: true,
+  },
+  {
+    name: "client",
+    files: /^client\//,
+    entryPoints: ["client/mod.ts", "client/memory.ts", "client/keyv.ts", "client/unstorage.ts"],
+    uses: [],
+  },
+  {
+    name: "server",
+    files: /^server\//,
+    entryPoints: ["server/mod.ts"],
+    uses: ["env", "node", "client"],
+  },
+  {
+    name: "package",
+    files: /^(deploy\/|mod\.ts$)/,
+    entryPoints: ["mod.ts"],
+    uses: ["client", "server"],
+  },
+];
+
+/** Wires the modules together, and so may import the entry point of each. */
+const compositionRoot = "server/assemble.ts";
+
+/** Tells whether other modules may import a file. Paths are relative to the repository's root. */
+export function isEntryPoint(path: string): boolean {
+  return moduleOf(path)?.entryPoints.includes(path) ?? false;
+}
+
+/** Tells whether a file may use real time, randomness, threads, files or sockets. */
+export function mayCallHost(path: string): boolean {
+  return !moduleOf(path)?.isDeterministic || /_(system|deno|worker)\.ts$/.test(path);
+}
+
+/** Returns why an import is not allowed, or undefined. Only relative specifiers are checked. */
+export function judgeImport(importer: string, specifier: string): string | undefined {
+  if (!specifier.startsWith("./") && !specifier.startsWith("../")) return undefined;
+  const target = resolvePath(importer, specifier);
+  if (importer.startsWith("tests/") || target === "deno.json") return undefined;
+  const reason = layerViolation(importer, target) ?? moduleViolation(importer, target);
+  return reason && `Cannot import ${target} from ${importer}: ${reason}`;
+}
+
+/** Resolves a relative specifier against the file that holds it. */
+export function resolvePath(importer: string, specifier: string): string {
+  const parts = importer.split("/").slice(0, -1);
+  for (const part of specifier.split("/")) {
+    if (part === "..") parts.pop();
+    else if (part !== ".") parts.push(part);
+  }
+  return parts.join("/");
+}
+
+function layerViolation(importer: string, target: string): string | undefined {
+  const unlisted = [importer, target].find((path) => layerOf(path) < 0);
+  if (unlisted !== undefined) return `tests/lint/layers.ts has no layer for ${unlisted}`;
+  return layerOf(target) > layerOf(importer) ? "it is in a higher layer" : undefined;
+}
+
+function moduleViolation(importer: string, target: string): string | undefined {
+  const from = moduleOf(importer);
+  const to = moduleOf(target);
+  if (from === undefined || to === undefined) return "tests/lint/layers.ts has no module for it";
+  if (from === to) {
+    const isOwn = target === `${folderOf(importer)}/mod.ts` && !isEntryPoint(importer);
+    return isOwn ? "it is this module's own entry point; import the declaring file" : undefined;
+  }
+  if (importer !== compositionRoot && !from.uses.includes(to.name)) {
+    return `${from.name} does not depend on ${to.name}`;
+  }
+  return isEntryPoint(target) ? undefined : `use ${to.entryPoints.join(" or ")}`;
+}
+
+function layerOf(path: string): number {
+  const own = layers.findIndex((layer) => layer.includes(path));
+  return own >= 0 ? own : layers.findIndex((layer) => layer.includes(folderOf(path)));
+}
+
+function moduleOf(path: string): Module | undefined {
+  return modules.find(({ files }) => files.test(path));
+}
+
+function folderOf(path: string): string {
+  return path.split("/").slice(0, -1).join("/");
+}

@@ -1,0 +1,111 @@
+/**
+ * Bugs that are easy to make where clients wait for changes, queues, and large deletes.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const queue = ["tests/server/routes/queue_test.ts"];
+const line = ["tests/server/routes/queue_line_test.ts"];
+
+/** The table. */
+export const apiBugs: readonly PlantedBug[] = [
+  {
+    name: "a list of folders leaps over the key behind a folder",
+    file: "server/routes/folders.ts",
+    find: ": prefixRange(folder).end;",
+    replace: ": `${prefixRange(folder).end}\\0`;",
+    tests: ["tests/server/routes/folders_test.ts"],
+  },
+  {
+    name: "a browser without a token gets a problem in place of the form for one",
+    file: "server/routes/dashboard.ts",
+    find: 'problem.code === "unauthorized" && isBrowser(exchange)',
+    replace: 'problem.code === "forbidden" && isBrowser(exchange)',
+    tests: ["tests/server/routes/dashboard_test.ts"],
+  },
+  {
+    name: "a delete with a limit that is repeated says that nothing is left",
+    file: "server/routes/range.ts",
+    find: "hasMore || await hasKeys(exchange, readRange(query))",
+    replace: "hasMore",
+    tests: ["tests/server/routes/range_test.ts"],
+  },
+  {
+    name: "a client that was cut while it read the state goes on without the rest",
+    file: "server/routes/watch_stream.ts",
+    find: 'this.#state === undefined ? progressText(this.#sentVersion) : ""',
+    replace: "progressText(this.#sentVersion)",
+    tests: ["tests/server/routes/watch_test.ts"],
+  },
+  {
+    name: "a read that waits misses that its key has gone",
+    file: "server/routes/key_wait.ts",
+    find: "? await hadValue(exchange, key, after)",
+    replace: "? false",
+    tests: ["tests/server/routes/key_wait_test.ts"],
+  },
+  {
+    name: "reads that wait keep others out",
+    file: "server/middleware/exchange.ts",
+    find: "this.#host.giveBack(this);\n    const fromMs",
+    replace: "const fromMs",
+    tests: ["tests/server/routes/key_wait_test.ts"],
+  },
+  {
+    name: "a queue forgets items that were due before those that it has given away",
+    file: "server/routes/queue_line.ts",
+    find: "Math.min(first?.due ?? nextDue, version - lateMicros)",
+    replace: "version",
+    tests: queue,
+  },
+  {
+    name: "an item that fails comes again without a pause",
+    file: "server/routes/queue_line.ts",
+    find: "until + (pausesMs[before] ?? 0) * 1_000",
+    replace: "until",
+    tests: line,
+  },
+  {
+    name: "a put that is repeated learns the id of an item that is not there",
+    file: "server/routes/queue.ts",
+    find: "due: numbers[0]",
+    replace: "due",
+    tests: queue,
+  },
+  {
+    name: "a member with an older program gets a command that it stops at",
+    file: "sharding/shard/commands/mutation.ts",
+    find: "Math.max(version, knownSince[op])",
+    replace: "Math.min(version, knownSince[op])",
+    tests: ["tests/server/node/node_test.ts"],
+  },
+  {
+    name: "a queue takes the version of an idle database for the time",
+    file: "server/routes/queue_line.ts",
+    find: "looking = this.#lookNow()",
+    replace: "looking = this.#look()",
+    tests: line,
+  },
+  {
+    name: "a delay counts from the last write",
+    file: "server/routes/queue_line.ts",
+    find: "database.versionNow - version <= ageMicrosMax",
+    replace: "version >= 0",
+    tests: line,
+  },
+  {
+    name: "the terms of an item may name a key that cannot be",
+    file: "server/wire/queue_item.ts",
+    find: "item.terms.undelivered.every(isKey)",
+    replace: "true",
+    tests: line,
+  },
+  {
+    name: "a node without a leader tells an old state as the present one",
+    file: "server/routes/watch.ts",
+    find: "if (hasState) await",
+    replace: "if (false) await",
+    tests: ["tests/server/routes/watch_test.ts"],
+  },
+];

@@ -1,0 +1,198 @@
+/**
+ * Planted bugs of the store of an archive, and of what deletes and checks there.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const source = (name: string): Pick<PlantedBug, "file" | "tests"> => ({
+  file: `storage/archive/${name}.ts`,
+  tests: [`tests/storage/archive/${name}_test.ts`],
+});
+
+/** Every one of them. */
+export const archiveBugs: readonly PlantedBug[] = [
+  {
+    ...source("expire"),
+    name: "expire deletes what begins before the full backup, not what ends before it",
+    find: "({ job, to }: Piece) => job === undefined ? to <= start : to < full.to;",
+    replace: `({ job, from, to }: Piece) =>
+      job === undefined ? to <= start : from < full.to && to !== full.to;`,
+  },
+  {
+    ...source("expire"),
+    name: "expire deletes the log up to the window, not up to a backup before it",
+    find: "return { ...route, hasLeapt };",
+    replace: "return { ...route, hasLeapt, reached: to };",
+  },
+  {
+    ...source("expire"),
+    name: "expire trusts a backup that nobody has read back",
+    find: 'part === "verified"',
+    replace: 'part === "manifest.json"',
+  },
+  {
+    ...source("expire"),
+    name: "expire relies on a backup of which a table is gone",
+    find: "if (tables.every(({ name }) => listed.has(folder + name))) continue;",
+    replace: "if (tables.length > 0) continue;",
+  },
+  {
+    ...source("expire"),
+    name: "expire keeps the newest full backup only, whatever the window says",
+    find: "Math.min(nowMicros - keepMs * 1_000, keptFullEnd)",
+    replace: "Math.min(nowMicros, keptFullEnd)",
+  },
+  {
+    ...source("expire"),
+    name: "expire keeps one of two full backups of the same version",
+    find: ": to < full.to;",
+    replace: ": to <= full.to && job !== full.job;",
+  },
+  {
+    ...source("expire"),
+    name: "the window is counted from versions that ran ahead",
+    find: "Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000)",
+    replace: "newest",
+  },
+  {
+    ...source("expire"),
+    name: "expire believes a node that has started with its clock a year ahead",
+    find: "beforeLeap(seen, ends);",
+    replace: "seen;",
+  },
+  {
+    ...source("expire"),
+    name: "expire deletes tables that a manifest still names",
+    find: 'for (const part of ["verified", "manifest.json"]) {',
+    replace: 'for (const part of ["verified"]) {',
+  },
+  {
+    ...source("keep"),
+    name: "a moment is kept though the copy of a piece is damaged",
+    find: "if (problems.length === 0) return true;",
+    replace: "if (problems !== undefined) return true;",
+  },
+  {
+    ...source("verify"),
+    name: "the checksum of a backup's table is not compared",
+    file: "storage/archive/fetched_piece.ts",
+    find: "if (found !== wanted) {",
+    replace: "if (found === undefined) {",
+  },
+  {
+    ...source("verify"),
+    name: "a backup that has gone bad still counts as read back",
+    find: "else await store.delete(mark);",
+    replace: "",
+  },
+  {
+    ...source("piece"),
+    name: "two backups of one version write under the same names",
+    find: "`${folder}backup/${span}-${job}/`",
+    replace: "`${folder}backup/${span}-0/`",
+  },
+  {
+    ...source("manifest"),
+    file: "storage/archive/piece.ts",
+    name: "a backup under the name of another one is accepted",
+    find: "crc32(text, seedOf(name))",
+    replace: 'crc32(text, name === "" ? 1 : 0)',
+  },
+  {
+    ...source("note"),
+    name: "a restore point with a wrong checksum is read",
+    find: "checksum === undefined || checksum === wanted",
+    replace: 'wanted !== ""',
+  },
+  {
+    ...source("folder_store"),
+    name: "an object has its name before its bytes are durable",
+    find: "    await file.sync();\n",
+    replace: "",
+  },
+  {
+    ...source("folder_store"),
+    name: "a folder that an ended process has left is taken for durable",
+    find: "(isInside || isNew)) await disk.syncDirectory(parent);",
+    replace: "isNew) await disk.syncDirectory(parent);",
+  },
+  {
+    ...source("folder_store"),
+    name: "a folder of an archive that could not be made once is never made",
+    find: "making.catch(() => this.#made.delete(folder));",
+    replace: "making.catch(() => {});",
+  },
+  {
+    ...source("sealed_store"),
+    name: "an encrypted object may be cut behind a chunk",
+    find: "  if (isLast) nonce[11] = 1;\n",
+    replace: "  if (isLast) nonce[11] = 0;\n",
+  },
+  {
+    ...source("sealed_store"),
+    name: "an encrypted object can be read under another name",
+    find: "`archive object ${of.name}`",
+    replace: "`archive object ${of.name.length}`",
+  },
+  {
+    ...source("store_s3_deno"),
+    name: "the page of a proxy counts as a put that is stored",
+    find: "isSuccess && isConfirmed(request, answer)",
+    replace: "isSuccess",
+  },
+  {
+    ...source("store_s3_deno"),
+    name: "the 404 of a proxy counts as an answer of the store",
+    find: 'code === "NoSuchKey" &&',
+    replace: "",
+  },
+  {
+    ...source("store_s3_deno"),
+    name: "a bucket's listing ends with its first page",
+    find: 'if (fieldOf(xml, "IsTruncated").trim() !== "true") {',
+    replace: 'if (fieldOf(xml, "IsTruncated").trim() !== "yes") {',
+  },
+  {
+    name: "`latest` means what was kept for ever",
+    file: "storage/archive/archive_survey.ts",
+    find: "Number(isKept(right)) - Number(isKept(left))",
+    replace: "Number(isKept(left)) - Number(isKept(right))",
+    tests: ["tests/storage/archive/archive_survey_test.ts"],
+  },
+  {
+    name: "a backup counts though a table of it is missing",
+    file: "storage/archive/archive_survey.ts",
+    find: "if (missing.length === 0) return undefined;",
+    replace: "if (missing.length < manifest.tables.length) return undefined;",
+    tests: ["tests/storage/archive/archive_survey_test.ts"],
+  },
+  {
+    name: "a past is deleted by the parameter that only chooses it",
+    file: "server/archive/archive_tasks.ts",
+    find: "const dropped = given.drop_past;",
+    replace: "const dropped = given.drop_past ?? past;",
+    tests: ["tests/server/archive/archive_tasks_test.ts"],
+  },
+  {
+    name: "a restore point is made before anything can be restored",
+    file: "server/routes/backups.ts",
+    find: "?.isProtected !== true",
+    replace: " === undefined",
+    tests: ["tests/server/routes/backups_test.ts"],
+  },
+  {
+    name: "a restore takes the data of a copy for that of the cluster",
+    file: "server/cli/archive_moment.ts",
+    find: "...pasts.filter(isOwn)];",
+    replace: "];",
+    tests: ["tests/server/cli/archive_moment_test.ts"],
+  },
+  {
+    name: "a restore guesses between two living clusters",
+    file: "server/cli/archive_moment.ts",
+    find: "distinct.length < 2",
+    replace: "distinct.length < 3",
+    tests: ["tests/server/cli/archive_moment_test.ts"],
+  },
+];

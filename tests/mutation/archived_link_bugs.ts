@@ -1,0 +1,78 @@
+/**
+ * Planted bugs in all that carries the entries and settings of links.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const restored = { tests: ["tests/server/backup/restored_catalog_test.ts"], filter: "link" };
+const follower = { tests: ["tests/server/backup/archive_follower_test.ts"], filter: "link" };
+
+/** Every one of them. */
+export const archivedLinkBugs: readonly PlantedBug[] = [
+  {
+    ...restored,
+    name: "a restore brings keys back without their records",
+    file: "storage/key_space.ts",
+    find: 'end: "n" }',
+    replace: 'end: "l" }',
+  },
+  {
+    ...restored,
+    name: "a restore puts a record into another shard than its key",
+    file: "server/backup/restored_folder.ts",
+    find: "indexedKeyOf : carriedKeyOf",
+    replace: "indexedKeyOf : userKeyOf",
+  },
+  {
+    ...restored,
+    name: "a restored prefix keeps the links of its cluster",
+    file: "server/backup/restored_folder.ts",
+    find: "isPartial: prefix !== undefined",
+    replace: "isPartial: false",
+  },
+  {
+    ...restored,
+    name: "a restore renews a linked key",
+    file: "server/backup/restored_folder.ts",
+    find: "declared.mayRenew(treeKey) ?",
+    replace: "true ?",
+  },
+  {
+    ...follower,
+    name: "a restore into a cluster renews a linked key",
+    file: "server/backup/archive_follower.ts",
+    find: " && mayRenew(links, name.key)",
+    replace: "",
+  },
+  {
+    ...follower,
+    name: "a standby keeps records that went in a gap",
+    file: "server/backup/archive_follower.ts",
+    find: "{ ...carriedKeys, version }",
+    replace: '{ start: "k", end: "l", version }',
+  },
+  {
+    ...follower,
+    name: "a promoted standby writes under the identity of the old cluster",
+    file: "server/backup/archive_follower.ts",
+    find: "if (!isPaused && !hasLinks({ declarations: own }))",
+    replace: "if (!isPaused)",
+  },
+  {
+    name: "a split puts a record into another shard than its key",
+    file: "sharding/resharding/shard_copy.ts",
+    find: "targetOf(linkedKeyOf(treeKey))",
+    replace: "targetOf(treeKey)",
+    tests: ["tests/sharding/resharding/shard_copy_test.ts"],
+    filter: "links",
+  },
+  {
+    name: "a node without shards lets a program join that knows no links",
+    file: "server/node/opening.ts",
+    find: " || router.placed.hasLinks",
+    replace: "",
+    tests: ["tests/sharding/router/placed_shards_test.ts"],
+    filter: "linked",
+  },
+];

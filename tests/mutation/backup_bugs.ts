@@ -1,0 +1,398 @@
+/**
+ * Planted bugs of backup and recovery: ways to lose data, or to bring back something else.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const fullBackup = {
+  file: "server/backup/full_backup.ts",
+  tests: ["tests/server/backup/full_backup_test.ts"],
+};
+
+const gatherer = {
+  file: "storage/archive/gatherer.ts",
+  tests: ["tests/storage/archive/gatherer_test.ts"],
+};
+
+const pieceMerge = {
+  file: "storage/archive/piece_merge.ts",
+  tests: ["tests/storage/archive/piece_merge_test.ts"],
+};
+
+const treeBuilder = {
+  file: "storage/archive/tree_builder.ts",
+  tests: ["tests/storage/archive/tree_builder_test.ts"],
+};
+
+const shipping = {
+  file: "server/backup/log_shipping.ts",
+  tests: ["tests/server/backup/log_shipping_test.ts"],
+};
+const archiver = {
+  file: "server/backup/archiver.ts",
+  tests: ["tests/server/backup/log_shipping_test.ts"],
+};
+const drawing = {
+  file: "sharding/shard/replica/horizon_drawing.ts",
+  tests: ["tests/sharding/shard/replica/horizon_drawing_test.ts"],
+};
+const damages = ["tests/fuzz/damaged_archive_test.ts"];
+
+/** Every one of them. */
+export const backupBugs: readonly PlantedBug[] = [
+  {
+    ...drawing,
+    name: "VACUUM passes what an archive lacks",
+    find: "this.#keptForOthers, this.#archived.version),",
+    replace: "this.#keptForOthers),",
+  },
+  {
+    ...drawing,
+    name: "the horizon of a rule passes what an archive lacks",
+    find: "        this.#archived.version,\n",
+    replace: "",
+  },
+  {
+    name: "a new leader draws horizons before it knows of the archives",
+    file: "sharding/cluster/archive_positions.ts",
+    find: "if (!this.#knowsAll()) return 0;",
+    replace: "",
+    tests: ["tests/sharding/cluster/archive_positions_test.ts"],
+  },
+  {
+    name: "a recovered cluster goes on in the archive of the one that was lost",
+    file: "sharding/cluster/meta_state.ts",
+    find: "    archives: [],\n    ...shards",
+    replace: "    ...shards",
+    tests: ["tests/sharding/cluster/meta_state_test.ts"],
+  },
+  {
+    name: "a piece of the log lacks the commit at its end",
+    file: "server/backup/log_reader.ts",
+    find: "changesOf(store, { after, through })",
+    replace: "changesOf(store, { after, through: through - 1 })",
+    tests: ["tests/server/backup/log_reader_test.ts"],
+  },
+  {
+    name: "what a transaction settles late is left out of the log",
+    file: "server/backup/log_reader.ts",
+    find: "reading.replica.closedVersion < span.through",
+    replace: "reading.replica.closedVersion < 0",
+    tests: ["tests/server/backup/log_reader_test.ts"],
+  },
+  {
+    name: "a large piece of the log ends inside a commit",
+    file: "server/backup/log_reader.ts",
+    find: "    reached = version;\n",
+    replace: "    reached = version + 1;\n",
+    tests: ["tests/server/backup/log_reader_test.ts"],
+  },
+  {
+    name: "a raft snapshot makes a gap in the log that is archived",
+    file: "server/backup/log_reader.ts",
+    find: "hold.isEnded ? nothing : part",
+    replace: "hold.isEnded ? undefined : part",
+    tests: ["tests/server/backup/log_reader_test.ts"],
+  },
+  {
+    ...shipping,
+    name: "an archiver that was stuck once is taken for stuck for ever",
+    find: "        this.#stuckSinceMs = Infinity;\n",
+    replace: "",
+  },
+  {
+    ...shipping,
+    name: "the position moves before the put",
+    find: "const sizeBytes = await this.#put(",
+    replace: "await this.#change({ position: piece.to });\n    const sizeBytes = await this.#put(",
+  },
+  {
+    ...shipping,
+    name: "a piece ends above what all shards have settled",
+    find: "    return replica.closedVersion;\n",
+    replace: "    return newestOf(this.#config.work);\n",
+  },
+  {
+    ...shipping,
+    name: "the log is let go up to a version below which commits may still come",
+    find: "const to = await present();",
+    replace: "const to = newestOf(this.#config.work);",
+  },
+  {
+    ...shipping,
+    name: "a part of the log is let go that was never compared",
+    find: "    if (!isCompared) {\n      const reason",
+    replace: "    if (isCompared === undefined) {\n      const reason",
+  },
+  {
+    ...shipping,
+    name: "an archiver does not compare what the archive has with the cluster",
+    find: "          await this.#compare();\n",
+    replace: "",
+  },
+  {
+    ...shipping,
+    name: "an archive counts as compared before a copy of the cluster could see a piece",
+    find: "const set = { position: this.#shipped };",
+    replace: "const set = { isCompared: true, position: this.#shipped };",
+  },
+  {
+    ...shipping,
+    name: "an archiver that was silent does not look for a copy of its cluster",
+    find: "if (nowMs - look.atMs < lookMs) return true;",
+    replace: "if (nowMs - look.atMs < Infinity) return true;",
+  },
+  {
+    name: "an empty folder is taken for the archive whose disk is not mounted",
+    file: "server/backup/found_store.ts",
+    find: "!isFound && past !== undefined",
+    replace: "isFound === undefined && past !== undefined",
+    tests: ["tests/server/backup/found_store_test.ts"],
+  },
+  {
+    ...archiver,
+    name: "a copy of a cluster does not watch before it writes",
+    find: "isCompared: isWarm }",
+    replace: "isCompared: known.isCompared }",
+  },
+  {
+    ...archiver,
+    name: "an archiver does not compare because its past is young",
+    find: "let isNew = state?.epoch === 1;",
+    replace: "let isNew = state?.began.at === state?.position;",
+  },
+  {
+    ...fullBackup,
+    name: "the manifest of a full backup is written before its tables",
+    find: "    await putTables(",
+    replace:
+      "    await work.store.put(`${pieceName(kept.piece)}manifest.json`, new Uint8Array(1));\n" +
+      "    await putTables(",
+  },
+  {
+    ...fullBackup,
+    name: "a full backup has tables of two snapshots of a tree",
+    file: "server/backup/tree_snapshots.ts",
+    find: "const snapshots = engines.map((engine) => engine.snapshot());",
+    replace: `const older = engines.map((engine) => engine.snapshot());
+  for (const engine of engines) await engine.vacuum();
+  const snapshots = engines.map((engine, tree): EngineSnapshot => {
+    const newer = engine.snapshot();
+    const parts = [newer, older[tree]].flatMap((snapshot) =>
+      snapshot.tables.map((table, part) => ({ snapshot, table, part }))
+        .filter(({ table }) => (table.level > 0) === (snapshot === older[tree]))
+    );
+    return {
+      ...newer,
+      tables: parts.map(({ table }) => table),
+      pathOf: (place) => parts[place].snapshot.pathOf(parts[place].part),
+    };
+  });`,
+  },
+  {
+    ...fullBackup,
+    name: "a full backup does not wait for what is on its way and for locks",
+    find: "const to = await work.present();",
+    replace: "const to = work.shards()[0].replica.versionNow + 1;",
+  },
+  {
+    ...fullBackup,
+    name: "a full backup goes on though VACUUM has passed its version",
+    file: "server/backup/tree_snapshots.ts",
+    find: " && horizonOver(applied.horizons, start, end) <= version",
+    replace: "",
+  },
+  {
+    ...fullBackup,
+    name: "a full backup counts before the log has passed it",
+    find: "    await work.archived(kept.piece.to + 1);\n",
+    replace: "",
+  },
+  {
+    ...fullBackup,
+    name: "a full backup counts though a gap has passed it",
+    find: "    if (!await leadsToNow(work, kept)) {",
+    replace: "    if (kept === undefined) {",
+  },
+  {
+    name: "a full backup goes on after a restart though a table is lost",
+    file: "storage/archive/kept_tables.ts",
+    find: "backup?.tables.every(({ name }) => there.has(name))",
+    replace: "backup !== undefined",
+    tests: ["tests/storage/archive/kept_tables_test.ts"],
+  },
+  {
+    name: "a full backup that was broken off before its note lets no other one begin",
+    file: "storage/archive/kept_tables.ts",
+    find:
+      "note === undefined\n      ? undefined\n      : decodeNote(place.disk, note, await store.get(note))",
+    replace: 'decodeNote(place.disk, note ?? "", await store.get(note ?? ""))',
+    tests: ["tests/storage/archive/kept_tables_test.ts"],
+  },
+  {
+    ...pieceMerge,
+    name: "a restore to a version leaves out that version",
+    find: "this.version <= to",
+    replace: "this.version < to",
+  },
+  {
+    ...pieceMerge,
+    name: "a piece is read below the state that is there",
+    find: "this.version > after && ",
+    replace: "",
+  },
+  {
+    ...treeBuilder,
+    name: "a restore lets an older write win over a newer one",
+    find: "const level = this.isLayered ? 1 :",
+    replace: "const level = this.isLayered ? levelCount - 1 :",
+  },
+  {
+    ...treeBuilder,
+    name: "a restore brings deleted keys back",
+    find: "if (kind === EntryKind.tombstone && !tree.isLayered) continue;",
+    replace: "if (kind === EntryKind.tombstone) continue;",
+  },
+  {
+    ...treeBuilder,
+    name: "a restore takes locks along, without the tombstones that end them",
+    find: "newestVersion <= to && smallestKey[0] === largestKey[0] &&",
+    replace: "newestVersion <= to &&",
+  },
+  {
+    ...treeBuilder,
+    name: "a restore takes what the tables of a full backup have beyond its version",
+    find: "newestVersion <= to && smallestKey[0] === largestKey[0] &&",
+    replace: "smallestKey[0] === largestKey[0] &&",
+  },
+  {
+    name: "a restore goes on behind a gap",
+    file: "storage/archive/piece.ts",
+    find: "sorted[place].from <= reached",
+    replace: "sorted[place].from <= to",
+    tests: ["tests/storage/archive/piece_test.ts"],
+  },
+  {
+    name: "a backup is cut at a version inside it",
+    file: "storage/archive/piece.ts",
+    find: "      if (piece.to > to && !isLog) continue;\n",
+    replace: "",
+    tests: ["tests/storage/archive/piece_test.ts"],
+  },
+  {
+    name: "a restore passes over a table that is missing",
+    file: "storage/archive/fetched_piece.ts",
+    find: "(table) => fetchTable(name, table, { ...options, tables }),",
+    replace: "(table) => fetchTable(name, table, { ...options, tables }).catch(() => {}),",
+    tests: damages,
+  },
+  {
+    name: "a piece of the log is taken for another one",
+    file: "storage/archive/piece_table.ts",
+    find: "return seedOf(pieceName(piece));",
+    replace: "return 7;",
+    tests: damages,
+  },
+  {
+    ...shipping,
+    name: "the next archiver leaves out what the last one had not shipped",
+    find: "this.#shipped = state.position;",
+    replace: "this.#shipped = Math.max(state.position, newestOf(work));",
+    tests: ["tests/server/backup/archiver_test.ts"],
+  },
+  {
+    name: "a full backup is laid over a state that is there",
+    file: "storage/archive/piece.ts",
+    find: "if (isFull(piece) && reached > 0) continue;",
+    replace: "",
+    tests: ["tests/storage/archive/piece_test.ts"],
+  },
+  {
+    name: "a way around a damaged piece begins anew over what was taken",
+    file: "storage/archive/archive_route.ts",
+    find: "ahead = [...next.steps];",
+    replace: "ahead = [];",
+    tests: ["tests/storage/archive/archive_route_test.ts"],
+  },
+  {
+    name: "an incremental backup leaves deletes out",
+    file: "storage/archive/piece_merge.ts",
+    find: "    writer.add(key, version, kind, source, valueStart, valueEnd);",
+    replace: "    if (kind === 1) writer.add(key, version, kind, source, valueStart, valueEnd);",
+    tests: ["tests/storage/archive/newer_backup_test.ts"],
+  },
+  {
+    ...gatherer,
+    name: "gathering keeps only the newest write of each key",
+    find: 'keeps: "all"',
+    replace: 'keeps: "newest"',
+  },
+  {
+    ...gatherer,
+    name: "pieces with a gap between them are gathered into one",
+    find: "piece.from <= group[group.length - 1].to &&",
+    replace: "",
+  },
+  {
+    ...gatherer,
+    name: "gathering deletes pieces though the large one cannot be read",
+    find: "      if (fetched === undefined) continue;\n      fetched.remove();",
+    replace: "      fetched?.remove();",
+  },
+  {
+    ...treeBuilder,
+    name: "tables of a full backup are installed without a sync",
+    find: "      await syncNewFile(file);\n",
+    replace: "",
+  },
+  {
+    name: "a full backup behind a gap waits for its schedule",
+    file: "server/backup/schedule.ts",
+    find: "!facts.isProtected && ",
+    replace: "false && ",
+    tests: ["tests/server/backup/schedule_test.ts"],
+  },
+  {
+    name: "a backup that was found damaged counts all the same",
+    file: "server/backup/archive_jobs.ts",
+    find: "return flaw === undefined && !this.#damaged.has(name);",
+    replace: "return flaw === undefined;",
+    tests: ["tests/server/backup/archive_jobs_test.ts"],
+  },
+  {
+    name: "a piece of the log that the store has lost is not missed",
+    file: "server/backup/archive_jobs.ts",
+    find: "    await this.#noteBreak(past);\n",
+    replace: "",
+    tests: ["tests/server/backup/archive_jobs_test.ts"],
+  },
+  {
+    ...shipping,
+    name: "the second archiver of a past tells nobody of its first gap",
+    find: " || !this.#config.isNew",
+    replace: "",
+    tests: ["tests/server/backup/archiver_test.ts"],
+  },
+  {
+    name: "a drill only counts keys",
+    file: "server/backup/drill.ts",
+    find: " && there.sum === here.sum",
+    replace: "",
+    tests: ["tests/server/backup/drill_test.ts"],
+  },
+  {
+    name: "an archive is up to now without the last writes",
+    file: "server/backup/archives.ts",
+    find: "Math.max(version ?? 0, await",
+    replace: "(version ?? await",
+    tests: ["tests/server/backup/archives_test.ts"],
+  },
+  {
+    name: "a backup right after a start is refused",
+    file: "server/backup/archives.ts",
+    find: "monotonicMs() + comparedMsMax",
+    replace: "monotonicMs()",
+    tests: ["tests/server/backup/archives_test.ts"],
+  },
+];

@@ -1,0 +1,41 @@
+/**
+ * Planted bugs of the printed command: permissions that are too wide or too narrow, and secrets.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const file = "server/cli/permissions.ts";
+const tests = ["tests/server/cli/permissions_test.ts"];
+
+/** Every one of them. */
+export const permissionBugs: readonly PlantedBug[] = [
+  {
+    name: "the printed command has a secret",
+    file,
+    find: '`"\\${${environmentNameOf(field)}:?}"`',
+    replace: "String(value)",
+    tests,
+  },
+  {
+    name: "the printed command lets a standby write what it follows",
+    file,
+    find: '[...pathsOf("DIR"), ...foldersOf(archives)]',
+    replace: '[...pathsOf("DIR"), ...foldersOf(places)]',
+    tests,
+  },
+  {
+    name: "the printed command leaves a quote to the shell",
+    file,
+    find: "${word.replaceAll(\"'\", \"'\\\\''\")}",
+    replace: "${word}",
+    tests,
+  },
+  {
+    name: "the printed command starts a node that cannot make the folder of its archive",
+    file: "server/assemble.ts",
+    find: "if (path !== undefined) makeConfinedFolder(path);",
+    replace: "",
+    tests,
+  },
+];

@@ -1,0 +1,134 @@
+/**
+ * Bugs that are easy to make in plans, and in reads through indexes.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const sizes = ["tests/storage/range_size_test.ts"];
+const planner = ["tests/sharding/shard/query/planner_test.ts"];
+const plans = ["tests/server/routes/query_plans_test.ts"];
+const odd = { tests: plans, filter: "as a scan does" };
+
+/** The table. */
+export const plannerBugs: readonly PlantedBug[] = [
+  {
+    name: "the range count forgets the memtable",
+    file: "storage/range_size.ts",
+    find: "    ...memtables.map((memtable) => memtable.sizeBetween(range.start, range.end)),\n",
+    replace: "",
+    tests: sizes,
+  },
+  {
+    name: "the range count takes no delete back",
+    file: "storage/range_size.ts",
+    find: "if (oldestKind === EntryKind.tombstone) count--;",
+    replace: "",
+    tests: sizes,
+  },
+  {
+    name: "an index serves a version before it was whole",
+    file: "sharding/shard/model/declarations.ts",
+    find: "wholeVersion > 0 && wholeVersion <= version",
+    replace: "wholeVersion > 0",
+    tests: plans,
+  },
+  {
+    name: "an index serves keys outside its prefix",
+    file: "sharding/shard/query/planner.ts",
+    find: "isWholeAt(index, at) && isUnder(index, keySpans)",
+    replace: "isWholeAt(index, at)",
+    tests: planner,
+  },
+  {
+    name: "the planner takes matches for evenly spread",
+    file: "sharding/shard/query/planner.ts",
+    find: "if (this.#isAllMet(path)) return wantedCount;",
+    replace: "if (count > 0) return evenCount;",
+    tests: planner,
+  },
+  {
+    name: "a count through an index takes an object for no value",
+    file: "sharding/shard/query/planner.ts",
+    find: " && !one.isNegated;",
+    replace: ";",
+    ...odd,
+  },
+  {
+    name: "two conditions on an array need one element for both",
+    file: "sharding/shard/query/path.ts",
+    find: "hasArrays(place) && own.length > 1",
+    replace: "false",
+    ...odd,
+  },
+  {
+    name: "an array gives the order by the elements that meet a condition",
+    file: "sharding/shard/query/path.ts",
+    find: " || (hasArrays(place) && place < narrowedCount)",
+    replace: "",
+    ...odd,
+  },
+  {
+    name: "a key with an array is found once for each element",
+    file: "sharding/shard/query/step.ts",
+    find: "if (!isFirstOf(path, entry.key, { all: keys, spans: this.#risingSpans })) return false;",
+    replace: "",
+    ...odd,
+  },
+  {
+    name: "a query through an index leaves the odd keys out",
+    file: "sharding/shard/query/path_cursor.ts",
+    find: "if (odd !== undefined) yield* this.#plain(odd, false);",
+    replace: "",
+    ...odd,
+  },
+  {
+    name: "a falling order through an index has its ties by falling key",
+    file: "sharding/shard/query/path_cursor.ts",
+    find: ".sort((left, right) => compareParts(falling, left.parts, right.parts));",
+    replace: ";",
+    tests: ["tests/sharding/shard/query/path_cursor_test.ts"],
+  },
+  {
+    name: "a query answers from an index that was dropped",
+    file: "sharding/shard/query/run.ts",
+    find: "if (isIndexLost) return",
+    replace: "if (false) return",
+    tests: plans,
+  },
+  {
+    name: "a query reads an index at a version that is not kept",
+    file: "sharding/shard/query/step.ts",
+    find: "  const held = hold();\n",
+    replace: "  const held = { isEnded: false, release() {} };\n",
+    tests: plans,
+  },
+  {
+    name: "an index shows keys outside the range",
+    file: "sharding/shard/query/step.ts",
+    find: "if (treeKey < this.#keys.start || treeKey >= this.#keys.end) return false;",
+    replace: "",
+    ...odd,
+  },
+  {
+    name: "an upper bound on a segment loses shorter segments",
+    file: "sharding/shard/query/key_spans.ts",
+    find: 'one <= "/" ? [at] : []',
+    replace: "[]",
+    tests: ["tests/sharding/shard/query/key_spans_test.ts"],
+  },
+  {
+    name: "a stream through an index without the order of keys gets nowhere",
+    file: "server/routes/query.ts",
+    find: 'this.#index = "";',
+    replace: 'this.#index ??= "";',
+    tests: plans,
+  },
+  {
+    name: "a second page through an index is read at another version",
+    file: "sharding/shard/query/step.ts",
+    find: "this.#store.get(treeKey, this.#step.at)",
+    replace: "this.#store.get(treeKey, Number.MAX_SAFE_INTEGER)",
+    ...odd,
+  },
+];

@@ -1,0 +1,634 @@
+/**
+ * The table of planted bugs.
+ *
+ * @module
+ */
+import { accessBugs } from "./access_bugs.ts";
+import { apiBugs } from "./api_bugs.ts";
+import { archiveBugs } from "./archive_bugs.ts";
+import { archivedCatalogBugs } from "./archived_catalog_bugs.ts";
+import { archivedLinkBugs } from "./archived_link_bugs.ts";
+import { auditBugs } from "./audit_bugs.ts";
+import { backupBugs } from "./backup_bugs.ts";
+import type { PlantedBug } from "./bite.ts";
+import { clientBugs } from "./client_bugs.ts";
+import { clusterBugs } from "./cluster_bugs.ts";
+import { conflictsBugs } from "./conflicts_bugs.ts";
+import { cutBugs } from "./cut_bugs.ts";
+import { indexAdminBugs } from "./index_admin_bugs.ts";
+import { indexBugs } from "./index_bugs.ts";
+import { dropBugs } from "./drop_bugs.ts";
+import { keysBugs } from "./keys_bugs.ts";
+import { kvConnectBugs } from "./kv_connect_bugs.ts";
+import { exchangeBugs } from "./exchange_bugs.ts";
+import { linkReadsBugs } from "./link_reads_bugs.ts";
+import { mistakeBugs } from "./mistake_bugs.ts";
+import { partitionBugs } from "./partition_bugs.ts";
+import { rightsBugs } from "./rights_bugs.ts";
+import { ruleBugs } from "./rule_bugs.ts";
+import { threadBugs } from "./thread_bugs.ts";
+import { uniqueBugs } from "./unique_bugs.ts";
+import { permissionBugs } from "./permission_bugs.ts";
+import { placedRouterBugs } from "./placed_router_bugs.ts";
+import { placementBugs } from "./placement_bugs.ts";
+import { plannerBugs } from "./planner_bugs.ts";
+import { frontBugs } from "./front_bugs.ts";
+import { portBugs } from "./port_bugs.ts";
+import { queryBugs } from "./query_bugs.ts";
+import { statisticsBugs } from "./statistics_bugs.ts";
+import { cipherBugs } from "./cipher_bugs.ts";
+import { raftBugs } from "./raft_bugs.ts";
+import { replicaBugs } from "./replica_bugs.ts";
+import { restoreBugs } from "./restore_bugs.ts";
+import { reshardBugs } from "./reshard_bugs.ts";
+import { shardBugs } from "./shard_bugs.ts";
+import { simBugs } from "./sim_bugs.ts";
+import { simulatedBugs } from "./simulated_bugs.ts";
+import { speedBugs } from "./speed_bugs.ts";
+import { linkAdminBugs } from "./link_admin_bugs.ts";
+import { standbyBugs } from "./standby_bugs.ts";
+
+const crashPoints = ["tests/sim/crash_points_test.ts"];
+const simulation = ["tests/sim/simulate_test.ts"];
+
+/** Bugs of a lone node: its log, its tree, its commands and its watches. */
+export const nodeBugs: readonly PlantedBug[] = [
+  {
+    name: "the log is not synced",
+    file: "consensus/log/node_log.ts",
+    find: "await syncOrFail(current.file.path, () => current.file.sync());",
+    replace: "",
+    tests: crashPoints,
+  },
+  {
+    name: "a command is acknowledged before the sync has ended",
+    file: "consensus/log/node_log.ts",
+    find: "await syncOrFail(current.file.path, () => current.file.sync());",
+    replace: "void syncOrFail(current.file.path, () => current.file.sync());",
+    tests: crashPoints,
+  },
+  {
+    name: "the name of a new log segment is not made durable",
+    file: "consensus/log/segment.ts",
+    find: "await syncOrFail(directory, () => disk.syncDirectory(directory));",
+    replace: "",
+    tests: crashPoints,
+  },
+  {
+    name: "names that a killed process left in the log's folder are trusted",
+    file: "consensus/log/recovery.ts",
+    find: "await syncOrFail(directory, () => disk.syncDirectory(directory));",
+    replace: "",
+    tests: crashPoints,
+  },
+  {
+    name: "the name of the log's folder is not made durable",
+    file: "sharding/cluster/data_folder.ts",
+    find: "  await disk.syncDirectory(dataDirectory);",
+    replace: "",
+    tests: crashPoints,
+  },
+  {
+    name: "an sstable is not synced before the manifest names it",
+    file: "storage/lsm/sstable_writer.ts",
+    find: "await syncNewFile(this.#file);",
+    replace: "",
+    tests: crashPoints,
+  },
+  {
+    name: "other users can read the data",
+    file: "storage/env/disk_deno.ts",
+    find: "const fileMode = 0o600;",
+    replace: "const fileMode = 0o644;",
+    tests: ["tests/storage/env/disk_deno_test.ts"],
+  },
+  {
+    name: "a merge that has no room refuses every write",
+    file: "storage/admission.ts",
+    find: "if (freeBytes === undefined || freeBytes >= reservedBytes) return;",
+    replace: "",
+    tests: ["tests/storage/admission_test.ts"],
+  },
+  {
+    name: "a full disk takes no deletes",
+    file: "sharding/shard/replica/leader.ts",
+    find: "if (freesRoom !== true) return result;",
+    replace: "if (freesRoom !== undefined || freesRoom !== true) return result;",
+    tests: ["tests/sharding/shard/replica/leader_test.ts"],
+  },
+  {
+    name: "a new file that has no room at its sync ends the node",
+    file: "storage/errors.ts",
+    find: "throw isFull ? asStorageError(error) : asSyncFailure(error);",
+    replace: "void isFull;\n    throw asSyncFailure(error);",
+    tests: ["tests/storage/errors_test.ts", "tests/sim/disk_full_test.ts"],
+  },
+  {
+    name: "a segment that has no room at its sync ends the node",
+    file: "consensus/log/segment.ts",
+    find: "if (isNew && error instanceof DiskError",
+    replace: "if (false && isNew && error instanceof DiskError",
+    tests: ["tests/consensus/log/segment_test.ts"],
+  },
+  {
+    name: "the name of an sstable is not made durable",
+    file: "storage/tree_files.ts",
+    find: "if (fresh.length > 0) await syncNames(this.#config.disk, this.#config.directory);",
+    replace: "",
+    tests: crashPoints,
+  },
+  {
+    name: "a manifest edit is lost",
+    file: "storage/lsm/manifest.ts",
+    find:
+      "writer.append(encodeEdit(edit), { fileNumber: this.#number, position: open.syncedEnd });",
+    replace: "encodeEdit(edit);",
+    tests: crashPoints,
+  },
+  {
+    name: "a torn tail of the log is not cut off",
+    file: "consensus/log/recovery.ts",
+    find: "erase(file, { start: end, end: dirtyEnd });",
+    replace: "",
+    tests: ["tests/consensus/log/recovery_test.ts", ...crashPoints],
+  },
+  {
+    name: "the log's tail is trusted without being written anew",
+    file: "consensus/log/recovery.ts",
+    find: "rewrite(file, { start, end });",
+    replace: "",
+    tests: ["tests/consensus/log/recovery_test.ts", ...crashPoints],
+  },
+  {
+    name: "a mark of the log is not checked",
+    file: "storage/log/log_reader.ts",
+    find: "if (log.end >= position) return;",
+    replace: "if (log.end >= 0) return;",
+    tests: ["tests/sim/rot_test.ts"],
+  },
+  {
+    name: "the checksum of a block is not checked",
+    file: "storage/lsm/physical_block.ts",
+    find: "if (found === wanted) return;",
+    replace: "if (found !== undefined) return;",
+    tests: ["tests/sim/rot_test.ts"],
+  },
+  {
+    name: "the checksum of a frame's body is not checked",
+    file: "storage/log/log_reader.ts",
+    find:
+      "if (!isFrameBody(body, header, { fileNumber: this.#fileNumber, position })) return undefined;",
+    replace: "isFrameBody(body, header, { fileNumber: this.#fileNumber, position });",
+    tests: ["tests/storage/log/log_reader_test.ts"],
+  },
+  {
+    name: "a tombstone is dropped above deeper versions",
+    file: "storage/mvcc/collect.ts",
+    find: "return isAllBehindGone && !isKeptAsValue && !this.#isDeeper(key);",
+    replace: "return isAllBehindGone && !isKeptAsValue;",
+    tests: ["tests/storage/mvcc/collect_test.ts"],
+  },
+  {
+    name: "a version above the watermark is dropped",
+    file: "storage/mvcc/collect.ts",
+    find: "this.#horizon = rule?.version ?? this.#horizons.userVersion;",
+    replace: "this.#horizon = rule?.version ?? this.#horizons.userVersion + 40_000;",
+    tests: simulation,
+  },
+  {
+    name: "a bloom filter says no wrongly",
+    file: "storage/lsm/bloom_filter.ts",
+    find: "if (key !== hashedKey) hashKey(key);",
+    replace: "",
+    tests: ["tests/storage/lsm/bloom_filter_test.ts"],
+  },
+  {
+    name: "a cursor skips an entry where a block ends",
+    file: "storage/lsm/sstable_cursor.ts",
+    find: "if (this.#useBlock(this.#slot, this.#blockIndex + 1)) super.seekToFirst();",
+    replace:
+      "if (this.#useBlock(this.#slot, this.#blockIndex + 1)) { super.seekToFirst(); super.next(); }",
+    tests: ["tests/storage/lsm/sstable_cursor_test.ts"],
+  },
+  {
+    name: "a content type goes from the list, and those behind it get other codes",
+    file: "sharding/shard/model/value.ts",
+    find: '  "text/plain",\n',
+    replace: "",
+    tests: ["tests/compat/compat_test.ts"],
+  },
+  {
+    name: "the answer to a request is not remembered",
+    file: "sharding/shard/model/request_memory.ts",
+    find: "this.#store.write(treeKey, version, EntryKind.value, out.buffer, 0, out.length);",
+    replace: "void treeKey;",
+    tests: simulation,
+  },
+  {
+    name: "the watermark passes a held snapshot",
+    file: "sharding/shard/replica/horizon_drawing.ts",
+    find: "const ownHeldVersion = this.#engine.oldestHeldVersion();",
+    replace: "const ownHeldVersion = undefined;",
+    tests: simulation,
+  },
+  {
+    name: "versions follow a wall clock that went back",
+    file: "storage/mvcc/version_clock.ts",
+    find: "const base = Math.max(nowMicros, this.#last + 1);",
+    replace: "const base = nowMicros;",
+    tests: ["tests/storage/mvcc/version_clock_test.ts"],
+  },
+  {
+    name: "a flush says that more is durable than it wrote",
+    file: "storage/flush_job.ts",
+    find: "await files.install({ applied, added: [{ level: 0, meta }] });",
+    replace: "await files.install({ applied: memtables.applied, added: [{ level: 0, meta }] });",
+    tests: crashPoints,
+  },
+  {
+    name: "a flush takes all of the thread while writes come in",
+    file: "storage/flush_job.ts",
+    find: "return pauseMs > 0 ? clock.sleep(pauseMs) : clock.yield();",
+    replace: "return clock.yield();",
+    tests: ["tests/storage/flush_job_test.ts"],
+  },
+  {
+    name: "a new table that does not read back halts all flushes",
+    file: "storage/flush_job.ts",
+    find: "if (!isCorruption(error)) throw error;",
+    replace: "if (error !== undefined) throw error;",
+    tests: ["tests/storage/flush_job_test.ts"],
+  },
+  {
+    name: "all replicas flush in the same moment",
+    file: "server/node/stores.ts",
+    find: "    setFlushes(group.membership);\n",
+    replace: "",
+    tests: ["tests/server/node/stores_test.ts"],
+  },
+  {
+    name: "nothing is refused after a sync has failed",
+    file: "consensus/log/node_log.ts",
+    find: "    this.#isStopped = true;\n    if (this.#hasFailed) return;",
+    replace: "    if (this.#hasFailed) return;",
+    tests: ["tests/consensus/log/node_log_append_test.ts", "tests/sim/io_failures_test.ts"],
+  },
+  {
+    name: "the name of a new manifest in force is not made durable",
+    file: "storage/lsm/manifest.ts",
+    find: "      await syncNames(this.#disk, this.#directory);\n      this.#isUncertain = false;",
+    replace: "      this.#isUncertain = false;",
+    tests: ["tests/storage/lsm/manifest_test.ts", ...crashPoints],
+  },
+  {
+    name: "the log lets go of what is applied and not yet flushed",
+    file: "consensus/group/truncation.ts",
+    find: "const { durableIndex } = machine;",
+    replace: "const { appliedIndex: durableIndex } = machine;",
+    tests: ["tests/consensus/group/truncation_test.ts"],
+  },
+  {
+    name: "a frame whose write failed is left in the log",
+    file: "consensus/log/node_log.ts",
+    find: "      writer.erase();",
+    replace: "",
+    tests: ["tests/consensus/log/node_log_append_test.ts", "tests/sim/io_failures_test.ts"],
+  },
+  {
+    name: "a deadline in the log is said to leave nothing behind",
+    file: "consensus/group/proposals.ts",
+    find: 'batch.expireHanded(nowMs, () => outcomeUnknown("its deadline has passed"));',
+    replace: "batch.expireHanded(nowMs, deadlineExceeded);",
+    tests: ["tests/sim/deadlines_test.ts"],
+  },
+  {
+    name: "the condition of a put is not checked",
+    file: "sharding/shard/commands/put.ts",
+    find: "if (refusal !== undefined) return refusal;",
+    replace: "void refusal;",
+    tests: simulation,
+  },
+  {
+    name: "a restart leaves out the first entry above the flush",
+    file: "consensus/group/apply.ts",
+    find: "node.entries(from, node",
+    replace: "node.entries(from + 1, node",
+    tests: ["tests/consensus/group/apply_test.ts"],
+  },
+  {
+    name: "a version above the horizon of its rule is dropped",
+    file: "storage/mvcc/collect.ts",
+    find: "this.#horizon = rule?.version ?? this.#horizons.userVersion;",
+    replace: "this.#horizon = Math.max(rule?.version ?? 0, this.#horizons.userVersion);",
+    tests: simulation,
+  },
+  {
+    name: "a rule that counts keeps one too few",
+    file: "storage/mvcc/collect.ts",
+    find: "Math.max(1, rule?.versionCount ?? 1);",
+    replace: "Math.max(1, (rule?.versionCount ?? 1) - 1);",
+    tests: simulation,
+  },
+  {
+    name: "a tombstone is dropped above versions that a rule counts",
+    file: "storage/mvcc/collect.ts",
+    find: "const isAllBehindGone = newerCount + 1 >= this.#keptCount;",
+    replace: "const isAllBehindGone = newerCount + 1 >= 1;",
+    tests: simulation,
+  },
+  {
+    name: "VACUUM goes by horizons that are not durable",
+    file: "storage/compaction/merger.ts",
+    find: "const { horizons } = files.applied;\n    const outcome",
+    replace: "const { horizons } = this.#tree.memtables.applied;\n    const outcome",
+    tests: ["tests/storage/engine_reads_test.ts"],
+  },
+  {
+    name: "a repaired range keeps what other tables have of it",
+    file: "storage/compaction/compaction.ts",
+    find: "return this.#leftOutSlot < ranges.length && ranges[this.#leftOutSlot].start <= key;",
+    replace: "return false;",
+    tests: ["tests/storage/table_repair_test.ts"],
+  },
+  {
+    name: "a tree with a damaged footer does not open",
+    file: "storage/tree_files.ts",
+    find: "mayBeDamaged: true",
+    replace: "mayBeDamaged: false",
+    tests: ["tests/storage/table_repair_test.ts"],
+  },
+  {
+    name: "a table with a rotten end counts as sound once its blocks were read",
+    file: "storage/lsm/sstable_reader.ts",
+    find: "if (this.#hasParts) this.damagedBlocks.delete(block);",
+    replace: "this.damagedBlocks.delete(block);",
+    tests: ["tests/storage/table_repair_test.ts"],
+  },
+  {
+    name: "a value that was read past the cache changes with the next read",
+    file: "storage/lsm/sstable_reader.ts",
+    find: "if (!isPassing) return { version",
+    replace: "if (block >= 0) return { version",
+    tests: ["tests/storage/lsm/sstable_reader_test.ts"],
+  },
+  {
+    name: "gets all over a large tree empty the block cache",
+    file: "storage/lsm/block_cache.ts",
+    find: "return !this.#isFull || missesSince",
+    replace: "return this.#isFull || missesSince",
+    tests: ["tests/storage/lsm/block_cache_test.ts"],
+  },
+  {
+    name: "an old list shares a cursor that holds newer versions only",
+    file: "server/routes/cursor_leases.ts",
+    find: "this.#widest !== undefined && this.#widest.hold.version <= version",
+    replace: "this.#widest !== undefined",
+    tests: ["tests/server/routes/range_test.ts"],
+  },
+  {
+    name: "a search in a table's index ends before keys that begin alike",
+    file: "storage/lsm/table_index.ts",
+    find: "mark + 1",
+    replace: "mark",
+    tests: ["tests/storage/lsm/table_index_test.ts"],
+  },
+  {
+    name: "merges stand still although their bytes are right again",
+    file: "storage/engine.ts",
+    find: "isCleared = true;\n      if (outcome.blockCount > 0)",
+    replace: "isCleared = outcome.blockCount > 0;\n      if (isCleared)",
+    tests: ["tests/storage/table_repair_test.ts"],
+  },
+  {
+    name: "content is given that VACUUM has passed",
+    file: "storage/range_content.ts",
+    find: "if (durableIndex <= index && index <= applied.index) return;",
+    replace: "if (index <= applied.index) return;",
+    tests: ["tests/storage/table_repair_test.ts"],
+  },
+  {
+    name: "content is given that is newer than the tables",
+    file: "storage/range_content.ts",
+    find: "    if (version > lastVersion) {",
+    replace: "    if (version === 0) {",
+    tests: ["tests/storage/table_repair_test.ts"],
+  },
+  {
+    name: "a hold inside a rule's prefix is ignored",
+    file: "sharding/shard/replica/horizon_drawing.ts",
+    find: "this.#engine.oldestHeldVersionIn(rule.prefix) ?? Infinity,",
+    replace: "Infinity,",
+    tests: simulation,
+  },
+  {
+    name: "a hold outlives the rule that kept its versions",
+    file: "sharding/shard/replica/replica.ts",
+    find:
+      "if (state.horizons.rules !== before.horizons.rules) this.#engine.reviewHolds(this.horizons);",
+    replace: "",
+    tests: ["tests/sim/holds_test.ts"],
+  },
+  {
+    name: "reads go on under a hold that was ended",
+    file: "sharding/shard/database_local.ts",
+    find: "if (!snapshot.isEnded) return snapshot.version;",
+    replace: "return snapshot.version;",
+    tests: simulation,
+  },
+  {
+    name: "a revert reads below the horizon",
+    file: "storage/engine.ts",
+    find: "if (version < this.#memtables.largestHorizon) this.#checkEntry(key, version, found);",
+    replace: "",
+    tests: ["tests/sharding/shard/commands/revert_test.ts", ...simulation],
+  },
+  {
+    name: "a closed version above the window in the log",
+    file: "sharding/shard/replica/replica_versions.ts",
+    find: "this.#close(Math.min(this.#source.close(this.#windowEnd), this.#windowEnd));",
+    replace: "this.#close(this.#source.close(this.#source.now()));",
+    tests: simulation,
+  },
+  {
+    name: "the past is closed while an entry is on its way",
+    file: "sharding/shard/replica/replica_versions.ts",
+    find: "} else if (this.#sealedCount === 0) {",
+    replace: "} else if (this.#sealedCount >= 0) {",
+    tests: simulation,
+  },
+  {
+    name: "an expiry goes by the index and not by the value",
+    file: "sharding/shard/model/expiry_index.ts",
+    find: "return valueExpiry(source, valueStart, valueEnd) === due;",
+    replace: "return valueExpiry(source, valueStart, valueEnd) > 0;",
+    tests: ["tests/sharding/shard/model/expiry_index_test.ts", ...simulation],
+  },
+  {
+    name: "VACUUM drops a value that is still to expire",
+    file: "storage/mvcc/collect.ts",
+    find: "if (end > this.#horizon) return false;",
+    replace: "if (end === Infinity) return false;",
+    tests: ["tests/storage/mvcc/collect_test.ts", ...simulation],
+  },
+  {
+    name: "a watch is told that nothing happened while a key has expired",
+    file: "sharding/shard/watch/hub.ts",
+    find: "return Math.min(quietVersion, this.#nextDue - 1);",
+    replace: "return quietVersion;",
+    tests: ["tests/sharding/shard/watch/hub_test.ts", ...simulation],
+  },
+  {
+    name: "undelete asks for a version that can no longer be read",
+    file: "server/cli/undelete_verb.ts",
+    find: "return end === undefined ? versionstamp : versionstampText(end - 1);",
+    replace: "return versionstamp;",
+    tests: ["tests/server/cli/undelete_verb_test.ts"],
+  },
+  {
+    name: "a revert finds an expired value that VACUUM may have dropped",
+    file: "storage/engine.ts",
+    find: "if (!isCounted || isLetGo)",
+    replace: "if (!isCounted)",
+    tests: ["tests/storage/engine_reads_test.ts"],
+  },
+  {
+    name: "a key expires by the newest version and not by the one that is read",
+    file: "storage/engine.ts",
+    find: "if (this.#expiryOf(key, found) <= version) return undefined;",
+    replace: "if (this.#expiryOf(key, found) <= this.#memtables.newestVersion) return undefined;",
+    tests: simulation,
+  },
+  {
+    name: "a key expires, and no entry passes that version",
+    file: "sharding/shard/maintenance/upkeep.ts",
+    find: "if (due >= this.#nextDue) return;",
+    replace: "if (due >= this.#nextDue || this.#nextDue < Infinity) return;",
+    tests: ["tests/sharding/shard/maintenance/upkeep_test.ts"],
+  },
+  {
+    name: "a watch that goes on misses the first commit",
+    file: "sharding/shard/watch/catch_up.ts",
+    find: "if (version <= member.request.after || !member.request.isWanted()) continue;",
+    replace: "if (version <= member.request.after + 1 || !member.request.isWanted()) continue;",
+    tests: simulation,
+  },
+  {
+    name: "a watch is told again of what it resumes behind",
+    file: "sharding/shard/watch/catch_up.ts",
+    find: "if (version <= member.request.after || !member.request.isWanted()) continue;",
+    replace: "if (!member.request.isWanted()) continue;",
+    tests: simulation,
+  },
+  {
+    name: "a watch misses what is committed while it catches up",
+    file: "sharding/shard/watch/catch_up.ts",
+    find: "if (await this.#takeCommits(newest)) this.#position = newest;",
+    replace:
+      "if (await this.#takeCommits(newest)) this.#position = this.#config.replica.lastVersion;",
+    tests: ["tests/sharding/shard/watch/catch_up_test.ts", ...simulation],
+  },
+  {
+    name: "a watch joins those who have read beyond where it is",
+    file: "sharding/shard/watch/catch_up.ts",
+    find: "if (request.after < this.#position) continue;",
+    replace: "",
+    tests: ["tests/sharding/shard/watch/catch_up_test.ts", ...simulation],
+  },
+  {
+    name: "a watch that falls behind forgets what waits for it",
+    file: "sharding/shard/watch/queue.ts",
+    find: "const untold = this.#events.length === 0 ? firstVersion : this.#events[0].version;",
+    replace: "const untold = firstVersion;",
+    tests: simulation,
+  },
+  {
+    name: "the value before an event is the new one",
+    file: "sharding/shard/watch/event.ts",
+    find: "const found = store.get(treeKey, version - 1);",
+    replace: "const found = store.get(treeKey, version);",
+    tests: simulation,
+  },
+  {
+    name: "progress is told of what still waits",
+    file: "sharding/shard/watch/hub.ts",
+    find: "      if (untoldVersion === undefined) {",
+    replace: "      if (watch.isAwaited) {",
+    tests: ["tests/sharding/shard/watch/hub_test.ts", ...simulation],
+  },
+  {
+    name: "events of a commit end without its id",
+    file: "server/routes/watch_stream.ts",
+    find: 'const id = isCommitEnd ? `id: ${versionstamp}\\n` : "";',
+    replace: 'const id = isCommitEnd ? "" : `id: ${versionstamp}\\n`;',
+    tests: ["tests/server/routes/watch_stream_test.ts"],
+  },
+  {
+    name: "a body that a stop breaks off counts as the client's mistake",
+    file: "server/middleware/body.ts",
+    find: "this.#timeouts.isClosed || owner.startedAtMs <= this.listenerClosedAtMs",
+    replace: "false",
+    tests: ["tests/server/middleware/body_test.ts"],
+  },
+  {
+    name: "a renewed certificate cuts open connections",
+    file: "server/http/api_listener.ts",
+    find: "    this.#isRenewing = true;",
+    replace: "    this.#isRenewing = true;\n    this.#connections.abort();",
+    tests: ["tests/server/mod_test.ts"],
+  },
+  {
+    name: "one Ctrl-C, which comes twice, cuts the stop short",
+    file: "server/cli/serve_verb.ts",
+    find: "nowMs - this.#firstMs <= sameSignalMsMax",
+    replace: "nowMs === this.#firstMs",
+    tests: ["tests/server/cli/serve_verb_test.ts"],
+  },
+];
+
+/** Every planted bug. */
+export const plantedBugs: readonly PlantedBug[] = [
+  ...nodeBugs,
+  ...raftBugs,
+  ...replicaBugs,
+  ...restoreBugs,
+  ...clusterBugs,
+  ...shardBugs,
+  ...reshardBugs,
+  ...placementBugs,
+  ...placedRouterBugs,
+  ...backupBugs,
+  ...archiveBugs,
+  ...standbyBugs,
+  ...linkAdminBugs,
+  ...archivedCatalogBugs,
+  ...archivedLinkBugs,
+  ...accessBugs,
+  ...rightsBugs,
+  ...cutBugs,
+  ...auditBugs,
+  ...keysBugs,
+  ...apiBugs,
+  ...partitionBugs,
+  ...uniqueBugs,
+  ...ruleBugs,
+  ...queryBugs,
+  ...plannerBugs,
+  ...cipherBugs,
+  ...speedBugs,
+  ...portBugs,
+  ...frontBugs,
+  ...threadBugs,
+  ...statisticsBugs,
+  ...dropBugs,
+  ...conflictsBugs,
+  ...clientBugs,
+  ...permissionBugs,
+  ...indexBugs,
+  ...indexAdminBugs,
+  ...kvConnectBugs,
+  ...linkReadsBugs,
+  ...exchangeBugs,
+  ...mistakeBugs,
+  ...simulatedBugs,
+  ...simBugs,
+];

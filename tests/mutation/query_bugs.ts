@@ -1,0 +1,84 @@
+/**
+ * Bugs that are easy to make in queries.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const random = ["tests/server/routes/query_random_test.ts"];
+const routes = ["tests/server/routes/query_test.ts"];
+
+/** The table. */
+export const queryBugs: readonly PlantedBug[] = [
+  {
+    name: "a query shows a second page at another version",
+    file: "server/routes/query.ts",
+    find: "afterKey: before?.key, snapshot };",
+    replace: "afterKey: before?.key };",
+    tests: random,
+  },
+  {
+    name: "the cursor of a query forgets its conditions",
+    file: "server/routes/range.ts",
+    find: "query: text && parseQuery(text),",
+    replace: "query: text && parseQuery({ ...text, where: [] }),",
+    tests: random,
+  },
+  {
+    name: "the next page of a query with an order repeats the last entry",
+    file: "sharding/shard/query/step.ts",
+    find: "rank, after) <= 0",
+    replace: "rank, after) < 0",
+    tests: random,
+  },
+  {
+    name: "a query puts entries without a value first in a falling order",
+    file: "sharding/shard/query/ranking.ts",
+    find: "compareIn(order[place].isFalling, left.values[place], right.values[place])",
+    replace:
+      "(order[place].isFalling ? -1 : 1) * compareValues(left.values[place], right.values[place])",
+    tests: random,
+  },
+  {
+    name: "a query overlooks a name that is written with an escape",
+    file: "sharding/shard/query/filter.ts",
+    find: 'return bytes.includes("\\\\");',
+    replace: "return false;",
+    tests: ["tests/sharding/shard/query/filter_test.ts", ...random],
+  },
+  {
+    name: "a query finds fields that all objects inherit",
+    file: "sharding/shard/documents/fields.ts",
+    find: "Object.hasOwn(item, field[nameCount])",
+    replace: "field[nameCount] in item",
+    tests: ["tests/sharding/shard/documents/fields_test.ts", ...random],
+  },
+  {
+    name: "a query returns entries before a slower shard has come as far",
+    file: "sharding/shard/query/run.ts",
+    find: "if (isPast(bar, progress)) open.delete(progress);",
+    replace: "open.delete(progress);",
+    tests: ["tests/sharding/shard/query/run_test.ts"],
+  },
+  {
+    name: "a query asks only the first placed shard",
+    file: "sharding/router/placed_reads.ts",
+    find: "runQuery(range, options, { lanes, clock })",
+    replace: "runQuery(range, options, { lanes: lanes.slice(0, 1), clock })",
+    tests: ["tests/sharding/router/placed_reads_test.ts"],
+  },
+  {
+    name: "a query that was stopped answers with a part",
+    file: "server/routes/query.ts",
+    find: "  if (found.stoppedBy !== undefined) await checkWhole(exchange, request, found);\n",
+    replace: "",
+    tests: routes,
+  },
+  {
+    name: "the stream of a query keeps its memory",
+    file: "server/routes/range_stream.ts",
+    find: "unanswered.defer(() => pieces.end?.());",
+    replace: "",
+    tests: routes,
+  },
+];

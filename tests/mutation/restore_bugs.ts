@@ -1,0 +1,55 @@
+/**
+ * Planted bugs of restores: what a new cluster owes to the old one.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const file = "server/backup/restored_folder.ts";
+const tests = ["tests/server/backup/restored_folder_test.ts"];
+
+/** Every one of them. */
+export const restoreBugs: readonly PlantedBug[] = [
+  {
+    name: "a new cluster starts below the old one's versions",
+    file,
+    find: "const { after: version, before: firstVersion } = abandoned;",
+    replace: "const { after: version, after: firstVersion } = abandoned;",
+    tests,
+  },
+  {
+    name: "a restore leaves out what was committed at its very moment",
+    file: "storage/archive/piece_merge.ts",
+    find: "this.version > after && this.version <= to",
+    replace: "this.version > after && this.version < to",
+    tests,
+  },
+  {
+    name: "a restored cluster answers at a version that was given up",
+    file: "sharding/shard/model/abandoned_span.ts",
+    find: "version > span.after && version < span.before",
+    replace: "version > span.after && version < span.after",
+    tests: ["tests/sharding/shard/model/abandoned_span_test.ts"],
+  },
+  {
+    name: "a folder opens though its restore was broken off",
+    file: "sharding/cluster/identity.ts",
+    find: "if (disk.exists(`${directory}/${restoreMarkName}`)) {",
+    replace: "if (disk.exists(directory) && directory === path) {",
+    tests,
+  },
+  {
+    name: "nodes that join a restored cluster miss what no log entry has written",
+    file,
+    find: '{ kind: "base", groupId, index: 1, term: 1, membership }',
+    replace: '{ kind: "base", groupId, index: 0, term: 0, membership }',
+    tests,
+  },
+  {
+    name: "a key is brought back over what somebody has written since",
+    file: "server/cli/restore_prefix.ts",
+    find: "versionstamp: now }));",
+    replace: "versionstamp: null }));",
+    tests: ["tests/server/cli/restore_prefix_test.ts"],
+  },
+];

@@ -1,0 +1,47 @@
+/**
+ * Bugs that are easy to make in the short cuts of pages and queries, and in the pace of builds.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const page = { file: "server/wire/page_json.ts", tests: ["tests/server/wire/page_json_test.ts"] };
+const step = {
+  file: "sharding/shard/query/step.ts",
+  tests: ["tests/sharding/shard/query/path_test.ts", "tests/server/routes/query_random_test.ts"],
+};
+
+/** The table. */
+export const speedBugs: readonly PlantedBug[] = [
+  {
+    name: "a short cut: a page copies a value that only begins as JSON",
+    ...page,
+    find: "valueEnd(out.buffer, start, 0) === end",
+    replace: "valueEnd(out.buffer, start, 0) > 0",
+  },
+  {
+    name: "a short cut: a page copies bytes that are not UTF-8",
+    ...page,
+    find: "if (isUtf8(out.view())) ",
+    replace: "",
+  },
+  {
+    name: "a short cut: an odd key matches without a look at its value",
+    ...step,
+    find: "!this.#isTold || isOdd(path, entry.key)",
+    replace: "!this.#isTold",
+  },
+  {
+    name: "a short cut: a rank comes from an index that has only a part of the order",
+    ...step,
+    find: "path.given.length === order.length;",
+    replace: "true;",
+  },
+  {
+    name: "a short cut: a build takes no pause for clients that read",
+    file: "sharding/shard/maintenance/builder.ts",
+    find: " + localCount + confirmedCount",
+    replace: "",
+    tests: ["tests/sharding/shard/maintenance/builder_test.ts"],
+  },
+];

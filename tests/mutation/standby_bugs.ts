@@ -1,0 +1,118 @@
+/**
+ * Planted bugs of clusters that take their data from an archive.
+ *
+ * @module
+ */
+import type { PlantedBug } from "./bite.ts";
+
+const importing = {
+  file: "sharding/shard/commands/import.ts",
+  tests: ["tests/sharding/shard/commands/import_test.ts"],
+};
+const replica = {
+  file: "sharding/shard/replica/replica.ts",
+  tests: ["tests/sharding/shard/replica/replica_test.ts"],
+};
+const follower = {
+  file: "server/backup/archive_follower.ts",
+  tests: ["tests/server/backup/archive_follower_test.ts"],
+};
+
+/** Every one of them. */
+export const standbyBugs: readonly PlantedBug[] = [
+  {
+    ...importing,
+    name: "an import that comes twice brings back what was deleted since",
+    find: "if (command.number <= lastNumber) return commit.committed();",
+    replace: "",
+  },
+  {
+    ...importing,
+    name: "a worker that was replaced goes on importing",
+    find: " || command.worker < following.worker",
+    replace: "",
+  },
+  {
+    ...importing,
+    name: "a later worker writes older versions over newer ones",
+    find: "if (newest !== undefined && newest.version >= version) return false;",
+    replace: "if (newest !== undefined && newest.version === version) return false;",
+  },
+  {
+    ...importing,
+    name: "an import comes before its versions have passed",
+    find: "command.to >= commit.version || ",
+    replace: "",
+  },
+  {
+    ...importing,
+    name: "a standby is promoted with a part of a step",
+    find: "if (target > position) return refused;",
+    replace: "",
+  },
+  {
+    name: "a cluster with keys of clients takes an archive over them",
+    file: "sharding/shard/commands/commit.ts",
+    find: "    this.following = undefined;\n    this.#changes.begin",
+    replace: "    this.#changes.begin",
+    tests: importing.tests,
+  },
+  {
+    ...replica,
+    name: "readers of a standby see a part of a step",
+    find: "isFollowing(this.#following) ? this.#following.position",
+    replace: "isFollowing(this.#following) ? this.#following.target",
+  },
+  {
+    ...replica,
+    name: "VACUUM drops what another shard of a standby still shows",
+    find: "(this.#following?.whole ?? Infinity) + 1",
+    replace: "(this.#following?.position ?? Infinity) + 1",
+  },
+  {
+    name: "each shard of a standby shows what it has, whatever the others have",
+    file: "sharding/shard/replica/standby_gate.ts",
+    find: "return this.#isStandby ? this.#whole(options, key) : gate.version(options, key);",
+    replace: "return gate.version(options, key);",
+    tests: ["tests/sharding/shard/replica/standby_gate_test.ts"],
+  },
+  {
+    ...follower,
+    name: "keys that were deleted in a gap stay in a standby",
+    find: "for (const key of own?.before(treeKey) ?? []) await this.#bury(key, first.to);",
+    replace: "for (const _ of own?.before(treeKey) ?? []);",
+  },
+  {
+    ...follower,
+    name: "a promoted cluster begins below the versions that the old one has given",
+    find: "const to = firstVersionAfter(newest, now) - 1;",
+    replace: "const to = now;",
+  },
+  {
+    name: "a node that has not heard of a promotion goes on showing the data of before",
+    file: "sharding/shard/replica/standby_gate.ts",
+    find: 'if (kind !== "eventual") {',
+    replace: "if (kind === undefined && key === undefined) {",
+    tests: ["tests/sharding/shard/replica/standby_gate_test.ts"],
+  },
+  {
+    ...follower,
+    name: "a promotion that a new worker meets is taken for keys of clients",
+    find: "{ span: span ?? nothing,",
+    replace: "{ span: nothing,",
+  },
+  {
+    ...follower,
+    name: "a value of a later version stops all nodes of a standby",
+    find:
+      "if (kind === EntryKind.value && entry === undefined) valueBodyStart(value, 0, value.length);",
+    replace: "",
+  },
+  {
+    name: "a repeated step leaves holes in the history",
+    file: "server/backup/archive_follower.ts",
+    find: "isBegun: target > from",
+    replace: "isBegun: false",
+    tests: ["tests/server/backup/archive_follower_test.ts"],
+  },
+];

@@ -1,0 +1,117 @@
+/**
+ * A node whose connections take every file descriptor that its process may have.
+ *
+ * @module
+ */
+import { equal, match } from "node:assert/strict";
+import { certificates, hasOpenssl } from "../../certificates.ts";
+import { type ServeProcess, spawnLimited, withFolder } from "../cli/serve_process.ts";
+
+const descriptorCountMax = 200;
+
+/** Opens connections that say nothing. */
+async function crowd({ url }: ServeProcess, count: number): Promise<Deno.Conn[]> {
+  const { hostname, port } = new URL(url);
+  const connections: Deno.Conn[] = [];
+  for (let at = 0; at < count; at++) {
+    // Once the node has dropped them, some find the port closed for a moment.
+    const opened = await Deno.connect({ hostname, port: Number(port) }).catch(() => undefined);
+    if (opened !== undefined) connections.push(opened);
+  }
+  return connections;
+}
+
+/** Puts a value. Tries again while the node drops connections. @throws if the node ends. */
+async function put(
+  node: ServeProcess,
+  key: string,
+  { body, client }: { body: Uint8Array<ArrayBuffer>; client?: Deno.HttpClient },
+): Promise<number> {
+  const { child, url } = node;
+  let isRunning = true;
+  child.status.then(() => isRunning = false);
+  while (isRunning) {
+    const status = await fetch(`${url}/v1/kv/${key}`, { method: "PUT", body, client })
+      .then(async (response) => (await response.body?.cancel(), response.status), () => 0);
+    if (status !== 0) return status;
+  }
+  const { code, stderr } = await node.finish();
+  throw new Error(`The node has ended with ${code}: ${stderr}`);
+}
+
+function descriptorCount({ child }: ServeProcess): number {
+  return [...Deno.readDirSync(`/proc/${child.pid}/fd`)].length;
+}
+
+const names = {
+  "ApiListener comes back after more connections than there are descriptors, and files open meanwhile":
+    -100,
+  "ApiListener drops connections that leave no descriptor, and files open meanwhile": 0,
+};
+for (const [name, leave] of Object.entries(names)) {
+  Deno.test(name, async () => {
+    await withFolder(async (folder) => {
+      // Small tables, so that the writes make new files.
+      const flags = ["--memtable-size", "64KiB"];
+      const node = await spawnLimited(folder, descriptorCountMax, flags);
+      equal(await put(node, "a", { body: new Uint8Array(10) }), 200);
+      const free = descriptorCountMax - descriptorCount(node);
+      const connections = await crowd(node, free - leave);
+      let isDropped = false;
+      const ends = connections.map((connection) =>
+        connection.read(new Uint8Array(1)).catch(() => {}).then(() => isDropped = true)
+      );
+      // The node looks ten times a second. A fast machine makes more than thirty writes in between.
+      for (let at = 0; at < 30 || (!isDropped && at < 3_000); at++) {
+        equal(await put(node, `k${at}`, { body: new Uint8Array(50_000) }), 200);
+      }
+      for (const connection of connections) connection.close();
+      await Promise.all(ends);
+      node.child.kill("SIGTERM");
+      const { code, stderr } = await node.finish();
+      equal(code, 0, stderr);
+      match(stderr, /"connections_dropped"/);
+    });
+  });
+}
+
+Deno.test({
+  name: "ApiListener over TLS closes its port to a crowd that says nothing, until the crowd goes",
+  ignore: !hasOpenssl,
+  fn: async () => {
+    await withFolder(async (folder) => {
+      const { cert, key, ca } = await certificates("api", "IP:127.0.0.1");
+      await Deno.writeTextFile(`${folder}/cert`, cert);
+      await Deno.writeTextFile(`${folder}/key`, key);
+      const flags = ["--tls-cert", `${folder}/cert`, "--tls-key", `${folder}/key`];
+      const node = await spawnLimited(folder, descriptorCountMax, flags);
+      const connections = await crowd(node, descriptorCountMax);
+      let isOpen = true;
+      while (isOpen) {
+        const [another] = await crowd(node, 1);
+        if (another === undefined) isOpen = false;
+        else connections.push(another);
+      }
+      for (const connection of connections) connection.close();
+      const client = Deno.createHttpClient({ caCerts: [ca] });
+      equal(await put(node, "a", { body: new Uint8Array(10), client }), 200);
+      client.close();
+      node.child.kill("SIGTERM");
+      const { code, stderr } = await node.finish();
+      equal(code, 0, stderr);
+      match(stderr, /"connections_dropped"/);
+    });
+  },
+});
+
+Deno.test("the signal of a request that was answered stays quiet, and so does the runtime", async () => {
+  let signal: AbortSignal | undefined;
+  const server = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, (request) => {
+    signal = request.signal;
+    return new Response("done");
+  });
+  await (await fetch(`http://127.0.0.1:${server.addr.port}`)).text();
+  await server.shutdown();
+  // Else the runtime prints a notice that is no line of the log.
+  equal(signal?.aborted, false);
+});

@@ -1,0 +1,83 @@
+import { deepEqual, equal } from "node:assert/strict";
+import {
+  planReconciliation,
+  referenceOf,
+  type ShardDefinitions,
+} from "../../../server/node/reconciliation_plan.ts";
+import {
+  catalogOf,
+  shortened,
+  withJournaled,
+} from "../../../sharding/shard/model/catalog_journal.ts";
+import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
+import { emptyCatalog, joinedChanges } from "../../../storage/mod.ts";
+
+const history: readonly Declaration[] = [
+  { action: "create_index", prefix: "a/", fields: "x", isUnique: true },
+  { action: "create_index", prefix: "b/", fields: "x", isUnique: false },
+  { action: "set_partitions", prefix: "b/", unit: "day", keepMicros: 0 },
+  { action: "drop", prefix: "b/1" },
+  { action: "create_index", prefix: "c/", fields: "x", isUnique: true },
+  { action: "drop_index", prefix: "c/", fields: "x" },
+  { action: "create_index", prefix: "c/", fields: "x", isUnique: false },
+  { action: "unset_partitions", prefix: "b/" },
+];
+
+function applied(shard: ShardDefinitions, declarations: readonly Declaration[], base: number) {
+  const catalog = declarations.reduce(
+    (before, one, place) => withJournaled(before, one, { version: base + place + 1, horizon: 0 }),
+    shard.catalog,
+  );
+  return { ...shard, catalog };
+}
+
+function shardAt(groupId: number, count: number): ShardDefinitions {
+  return applied(
+    { groupId, catalog: emptyCatalog, rules: [], userVersion: 0 },
+    history.slice(0, count),
+    0,
+  );
+}
+
+Deno.test("planReconciliation() makes any two copies equal, wherever it is interrupted", () => {
+  const essence = ({ catalog: { indexes, partitionings, drops } }: ShardDefinitions) => ({
+    indexes: indexes.map(({ prefix, isUnique }) => `${prefix} ${isUnique}`).sort(),
+    partitionings,
+    drops: drops.filter(({ prefix }) => prefix.endsWith("b/1")),
+  });
+  for (let newer = 1; newer <= history.length; newer++) {
+    for (let older = 0; older < newer; older++) {
+      for (let doneCount = 0; doneCount < 5; doneCount++) {
+        let shards = [shardAt(2, older), shardAt(3, newer)];
+        const stale = [{ groupId: 2, lastVersion: older }, { groupId: 3, lastVersion: newer }];
+        const basis = { referenceId: referenceOf(shards, stale), version: 100, stale };
+        const plan = () => planReconciliation(shards, basis).map((step) => step.declaration);
+        shards = shards.map((shard) => applied(shard, plan().slice(0, doneCount), 100));
+        shards = shards.map((shard) => applied(shard, plan(), 200));
+        deepEqual(plan(), []);
+        for (const shard of shards) deepEqual(essence(shard), essence(shardAt(3, newer)));
+        const [{ catalog }, { catalog: other }] = shards;
+        deepEqual(catalog.indexes, other.indexes);
+        equal(catalog.indexes.some(({ isUnique, version }) => isUnique && version < 100), false);
+        // An archive joins the journals, of which one may be shortened already.
+        const short = { declarations: shortened(catalog.declarations ?? [], 300) };
+        deepEqual(
+          catalogOf(joinedChanges([short, other])?.declarations ?? []).indexes,
+          other.indexes,
+        );
+      }
+    }
+  }
+});
+
+Deno.test("planReconciliation() rebuilds a plain index only if a shard has missed it or a drop under it", () => {
+  const rebuilt = (lastVersion: number) =>
+    planReconciliation([shardAt(2, lastVersion), shardAt(3, 4)], {
+      referenceId: 3,
+      version: 100,
+      stale: [{ groupId: 2, lastVersion }],
+    })
+      .map(({ declaration: { action, prefix } }) => `${action} ${prefix}`);
+  deepEqual(rebuilt(4), ["rebuild_index a/"]);
+  deepEqual(rebuilt(3), ["rebuild_index a/", "rebuild_index b/", "replay_drop b/1"]);
+});

@@ -1,0 +1,48 @@
+import { equal } from "node:assert/strict";
+import { adviceOf, type MachineLoad } from "../../../server/telemetry/advice.ts";
+
+interface Case extends Partial<Omit<MachineLoad, "threads">> {
+  /** Busy ratios. */
+  readonly data: readonly number[];
+  readonly fronts?: readonly number[];
+  readonly led?: number;
+}
+
+const cases: readonly (readonly [Case, string | undefined])[] = [
+  [{ data: [0.79], fronts: [0.79], hotRatio: 1 }, undefined],
+  [{ data: [0.8] }, "d0 is full, and cores are free: start with --fronts 2"],
+  [{ data: [1], hotRatio: 1 }, "d0 is full, and cores are free: start with --fronts 2"],
+  [{ data: [1], cores: { count: 2, busy: 1.2 } }, "d0 is full: add nodes, or cores"],
+  [{ data: [1], holdsData: false }, "d0 is full: add nodes, or send clients to those with data"],
+  [{ data: [0.5], fronts: [0.7, 0.9] }, "the fronts are full: start with --fronts 3 or more"],
+  [
+    { data: [0.5], fronts: [0.1, 0.9] },
+    "f1 is full, and other fronts are not: give the clients more connections",
+  ],
+  [{ data: [0.8, 0.9], fronts: [1] }, "d1 is full: start with --data-threads 3"],
+  [{ data: [0.9], fronts: [0.5], led: 0 }, "d0 is full: start with --data-threads 2"],
+  [
+    { data: [0.9], fronts: [0.5], led: 1 },
+    "d0 is full with one shard: run ankylo split, and start with --data-threads 2",
+  ],
+  [{ data: [0.9, 0], fronts: [0.5], led: 1 }, "d0 is full with one shard: run ankylo split"],
+  [
+    { data: [0.9], fronts: [0.5], hotRatio: 0.5, cores: { count: 8, busy: 8 } },
+    "d0 is full with one key, and no thread helps: see ankylo hot",
+  ],
+  [
+    { data: [0.5], fronts: [0.5], cores: { count: 8, busy: 7 } },
+    "all cores are full: add nodes, or cores",
+  ],
+];
+
+for (const [given, want] of cases) {
+  Deno.test(`adviceOf() ${JSON.stringify(given)}`, () => {
+    const { data, fronts = [], led: ledShardCount = 4, ...rest } = given;
+    const of = (kind: "data" | "front", ratios: readonly number[]) =>
+      ratios.map((busyRatio, at) => ({ name: kind[0] + at, kind, busyRatio, ledShardCount }));
+    const threads = [...of("data", data), ...of("front", fronts)];
+    const usual = { cores: { count: 8, busy: 3 }, holdsData: true, hotRatio: 0 };
+    equal(adviceOf({ threads, ...usual, ...rest }), want);
+  });
+}

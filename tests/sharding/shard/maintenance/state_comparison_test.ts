@@ -1,0 +1,165 @@
+import { deepEqual, equal, rejects } from "node:assert/strict";
+import { PeerChannel } from "../../../../consensus/mod.ts";
+import { GroupCalls } from "../../../../sharding/shard/rpc/group_calls.ts";
+import { treeKeyOf } from "../../../../sharding/shard/model/key_codec.ts";
+import {
+  StateComparison,
+  type StateDifference,
+} from "../../../../sharding/shard/maintenance/state_comparison.ts";
+import { SystemClock } from "../../../../storage/env/mod.ts";
+import { EntryKind } from "../../../../storage/mod.ts";
+import { channelOver, MemoryHub } from "../../../consensus/memory_transport.ts";
+import { DrivenReplica, SetClock } from "../../driven_replica.ts";
+import { putText } from "../../entry_building.ts";
+import { SetView } from "../rpc/call_fixture.ts";
+
+/** A member that compares, over a replica of its own. */
+class Member {
+  readonly driven: DrivenReplica;
+  readonly channel: PeerChannel;
+  readonly comparison: StateComparison;
+  readonly differences: StateDifference[] = [];
+  readonly logged: string[] = [];
+  readonly #waiting: (() => void)[] = [];
+  isBehind = false;
+
+  constructor(hub: MemoryHub, readonly nodeId: number, everyMs: number) {
+    const { clock } = hub;
+    const logger = { log: (_level: string, event: string) => void this.logged.push(event) };
+    this.driven = new DrivenReplica(new SetClock(), undefined, {
+      retentionMs: 60_000,
+      isFollower: nodeId !== 1,
+    });
+    const transport = hub.transport(`n${nodeId}`);
+    this.channel = channelOver(transport, clock, logger);
+    this.comparison = new StateComparison({
+      nodeId,
+      replica: this.driven.replica,
+      group: Object.assign(new SetView(2), {
+        isLeader: nodeId === 1,
+        membership: { voters: [1, 2, 4], votersOutgoing: [], learners: [3], witnesses: [4] },
+        whenApplied: () =>
+          this.isBehind
+            ? new Promise<void>((resolve) => this.#waiting.push(resolve))
+            : Promise.resolve(),
+      }),
+      calls: new GroupCalls({
+        nodeId,
+        channel: this.channel,
+        clock,
+        isClosing: () => false,
+      }),
+      clock,
+      logger,
+      everyMs,
+      pauseMs: 0,
+      onDifference: (difference) => this.differences.push(difference),
+    });
+  }
+
+  catchUp(): void {
+    this.isBehind = false;
+    for (const resolve of this.#waiting.splice(0)) resolve();
+  }
+}
+
+/** A leader, a follower and a learner that hold the same; a witness that is not asked. */
+class Fixture {
+  readonly clock = new SystemClock();
+  readonly hub = new MemoryHub(this.clock);
+  readonly members: readonly Member[];
+
+  private constructor(everyMs: number) {
+    this.members = [1, 2, 3].map((nodeId) => new Member(this.hub, nodeId, everyMs));
+  }
+
+  static async open({ everyMs = 0 } = {}): Promise<Fixture> {
+    const fixture = new Fixture(everyMs);
+    const peers = [1, 2, 3].map((nodeId) => ({ nodeId, address: `n${nodeId}` }));
+    for (const { channel, nodeId, comparison } of fixture.members) {
+      await channel.start();
+      channel.identify({ nodeId, clusterId: "c" });
+      channel.setPeers(peers);
+      comparison.start();
+    }
+    await fixture.clock.sleep(5);
+    const [leader, ...others] = fixture.members;
+    for (let count = 0; count < 20; count++) {
+      const payload = leader.driven.seal(putText(`key ${count}`, String(count)));
+      for (const { driven } of [leader, ...others]) driven.apply(payload.slice());
+    }
+    return fixture;
+  }
+
+  get soon() {
+    return { deadlineMs: this.clock.monotonicMs() + 5_000 };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const { comparison } of this.members) await comparison.stop();
+    for (const { channel } of this.members) await channel.close();
+  }
+}
+
+Deno.test("StateComparison.compare() asks every member that holds data, and finds them equal", async () => {
+  await using fixture = await Fixture.open();
+  const { comparison, driven } = fixture.members[0];
+  const { comparedCount, differences, version } = await comparison.compare(fixture.soon);
+  equal(comparedCount, 2);
+  deepEqual(differences, []);
+  equal(version, driven.replica.closedVersion);
+  deepEqual(comparison.counts, { comparedCount: 2, differenceCount: 0, missedCount: 0 });
+  deepEqual(driven.engine.holders(), []);
+});
+
+Deno.test("StateComparison.compare() tells, counts and logs a member that holds something else", async () => {
+  await using fixture = await Fixture.open();
+  const [leader, , learner] = fixture.members;
+  const bytes = new Uint8Array(1);
+  const { engine, replica } = learner.driven;
+  engine.write(treeKeyOf("key 5"), replica.lastVersion, EntryKind.value, bytes, 0, 1);
+  const { differences } = await leader.comparison.compare(fixture.soon);
+  deepEqual(differences.map(({ nodeId }) => nodeId), [3]);
+  deepEqual(leader.differences, differences);
+  equal(leader.comparison.counts.differenceCount, 1);
+  equal(leader.logged.includes("replicas_differ"), true);
+});
+
+Deno.test("StateComparison.compare() waits for a member that is behind", async () => {
+  await using fixture = await Fixture.open();
+  const [leader, follower] = fixture.members;
+  follower.isBehind = true;
+  const comparing = leader.comparison.compare(fixture.soon);
+  await fixture.clock.sleep(10);
+  follower.catchUp();
+  equal((await comparing).comparedCount, 2);
+});
+
+Deno.test("StateComparison.compare() takes a member that is away for no difference", async () => {
+  await using fixture = await Fixture.open();
+  const [leader, follower] = fixture.members;
+  await follower.channel.close();
+  const { comparedCount, differences } = await leader.comparison.compare(fixture.soon);
+  equal(comparedCount, 1);
+  deepEqual(differences, []);
+  equal(leader.comparison.counts.missedCount, 1);
+});
+
+Deno.test("StateComparison compares by itself, now and then, on the leader", async () => {
+  await using fixture = await Fixture.open({ everyMs: 10 });
+  const [leader, follower] = fixture.members;
+  while (leader.comparison.counts.comparedCount < 4) await fixture.clock.sleep(5);
+  equal(follower.comparison.counts.comparedCount, 0);
+});
+
+Deno.test("StateComparison.stop() waits for no member", async () => {
+  await using fixture = await Fixture.open();
+  const [leader, follower] = fixture.members;
+  follower.isBehind = true;
+  const comparing = leader.comparison.compare(fixture.soon);
+  const refused = rejects(comparing, { code: "stopped" });
+  await fixture.clock.sleep(5);
+  await leader.comparison.stop();
+  await refused;
+  follower.catchUp();
+});

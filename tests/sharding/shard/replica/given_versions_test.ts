@@ -1,0 +1,99 @@
+import { deepEqual, equal, throws } from "node:assert/strict";
+import {
+  GivenVersions,
+  givenWindowMicros,
+} from "../../../../sharding/shard/replica/given_versions.ts";
+import { ReplicaVersions } from "../../../../sharding/shard/replica/replica_versions.ts";
+import { appliedNothing } from "../../../../storage/applied_state.ts";
+import { SetClock } from "../../driven_replica.ts";
+
+/** An oracle that a test answers for. */
+class SetOracle {
+  known = 0;
+  isHere = true;
+  readonly asked: { count: number; above: number; answer: (base: number) => void }[] = [];
+
+  draw(count: number, { above = 0 } = {}): number | Promise<number> {
+    if (this.isHere) return this.known = Math.max(this.known, above) + 10;
+    const { promise, resolve } = Promise.withResolvers<number>();
+    this.asked.push({ count, above, answer: resolve });
+    return promise;
+  }
+}
+
+function open() {
+  const oracle = new SetOracle();
+  const settled = { version: 0 };
+  const source = new GivenVersions(oracle, new SetClock(), () => settled.version);
+  const engine = { applied: { ...appliedNothing, term: 1 } };
+  const versions = new ReplicaVersions({ engine: engine as never, source, windowEnd: 0 });
+  const apply = (lastVersion: number) => {
+    versions.applied(lastVersion);
+    engine.applied = { ...engine.applied, index: engine.applied.index + 1, lastVersion };
+  };
+  return { oracle, settled, source, versions, apply };
+}
+
+Deno.test("GivenVersions has the oracle's versions at once if that is here", () => {
+  const { oracle, settled, source } = open();
+  equal(source.prepare(3), undefined);
+  settled.version = 7;
+  deepEqual(source.take(3), { base: 10, windowEnd: 7 });
+  throws(() => source.take(1), /has asked for as many versions/);
+  source.startAbove(50);
+  equal(source.prepare(1), undefined);
+  equal(oracle.known, 60);
+});
+
+Deno.test("GivenVersions never uses an answer that belongs to an earlier question or leadership", async () => {
+  const { oracle, source } = open();
+  oracle.isHere = false;
+  const first = source.prepare(1);
+  const second = source.prepare(1);
+  oracle.asked[0].answer(100);
+  oracle.asked[1].answer(200);
+  await Promise.all([first, second]);
+  equal(source.take(1).base, 200);
+  const late = source.prepare(1);
+  source.startAbove(300);
+  oracle.asked[2].answer(250);
+  await late;
+  throws(() => source.take(1), /has asked for as many versions/);
+});
+
+Deno.test("ReplicaVersions among other shards is current once an entry of the own leadership is applied", () => {
+  const { versions, apply } = open();
+  equal(versions.isCurrent, true);
+  versions.lead(true);
+  equal(versions.isCurrent, false);
+  versions.prepare(1);
+  const { base } = versions.seal(1);
+  versions.check(base);
+  apply(base);
+  equal(versions.isCurrent, true);
+  equal(versions.closed, base);
+  versions.lead(false);
+  versions.lead(true);
+  equal(versions.isCurrent, false);
+});
+
+Deno.test("ReplicaVersions closes what it has promised, and draws above it", () => {
+  const { versions, apply, oracle } = open();
+  versions.lead(true);
+  versions.prepare(1);
+  apply(versions.seal(1).base);
+  oracle.known = 70;
+  versions.promise(70);
+  equal(versions.closed, 70);
+  versions.prepare(1);
+  const { base } = versions.seal(1);
+  equal(base > 70, true);
+  throws(() => versions.check(70), /comes after 70 was closed/);
+});
+
+Deno.test("GivenVersions does not take versions for the time that run ahead by the oracle's window", () => {
+  const reached: number[] = [];
+  const time = { wallMicros: () => 0, reached: (micros: number) => void reached.push(micros) };
+  new GivenVersions(new SetOracle(), time, () => 0).startAbove(1_000_000 + givenWindowMicros);
+  deepEqual(reached, [1_000_000]);
+});

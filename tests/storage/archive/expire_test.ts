@@ -1,0 +1,225 @@
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { dropPast, expireArchive } from "../../../storage/archive/expire.ts";
+import { FolderStore } from "../../../storage/archive/folder_store.ts";
+import { type Backup, encodeManifest } from "../../../storage/archive/manifest.ts";
+import { ArchiveError, type ObjectStore } from "../../../storage/archive/object_store.ts";
+import { pasts, putPast } from "../../../storage/archive/past.ts";
+import { parsePieceName, type Piece, pieceName, piecesIn } from "../../../storage/archive/piece.ts";
+import { reachOf } from "../../../storage/archive/reach.ts";
+import { SeededRandom, SystemClock } from "../../../storage/env/mod.ts";
+import { FaultyStore } from "../../faulty_store.ts";
+import { Scheduler } from "../../sim/scheduler.ts";
+import { SimClock } from "../../sim/sim_clock.ts";
+import { MemoryDisk } from "../memory_disk.ts";
+import * as fc from "../../fast_check.ts";
+
+const past = "19700101T000000-00000001";
+const folder = `${past}/`;
+const clock = new SystemClock();
+
+const log = (from: number, to: number): Piece => ({ folder, from, to, job: undefined });
+const backup = (from: number, to: number, job = "a1"): Piece => ({ folder, from, to, job });
+
+/** Puts pieces without content. Each backup has one table. */
+async function putPieces(
+  store: ObjectStore,
+  pieces: readonly Piece[],
+  unread: readonly Piece[] = [],
+) {
+  for (const piece of pieces) {
+    const name = pieceName(piece);
+    if (piece.job === undefined) await store.put(name, new Uint8Array(1));
+    else {
+      const manifest = `${name}manifest.json`;
+      const tables = [{ name: "1.sst", meta: { sizeBytes: 1 } }];
+      const backup = { cluster: { clusterId: "c1" }, rules: [], tables } as unknown as Backup;
+      await store.put(`${name}1.sst`, new Uint8Array(1));
+      await store.put(manifest, encodeManifest(manifest, backup));
+      if (!unread.includes(piece)) await store.put(`${name}verified`, new Uint8Array(0));
+    }
+  }
+}
+
+async function storeWith(pieces: readonly Piece[], unread?: readonly Piece[]) {
+  const store = new FolderStore(new MemoryDisk(), "archive");
+  await putPast(store, { name: past, beganAt: 1, clusterId: "ab", reason: "new" });
+  await putPieces(store, pieces, unread);
+  return store;
+}
+
+/** Returns the pieces that are left, as `from-to`, backups with their job. */
+async function left(store: ObjectStore): Promise<string[]> {
+  const names = (await store.list(folder)).map(({ name }) => name);
+  return piecesIn(names).map(({ from, to, job }) => `${from}-${to}${job ?? ""}`).sort();
+}
+
+/** Versions of these tests are microseconds. */
+const policy = (micros: number, keepFullCount = 0) => ({
+  clock,
+  keepMs: micros / 1_000,
+  keepFullCount,
+});
+
+Deno.test("expireArchive() keeps what the window's start needs, and deletes all before it", async () => {
+  const pieces = [
+    ...[
+      backup(0, 10),
+      backup(10, 15),
+      backup(0, 20),
+      backup(15, 22),
+      backup(20, 25),
+      backup(25, 30),
+    ],
+    ...[log(1, 12), log(12, 21), log(21, 25), log(25, 28), log(28, 40)],
+  ];
+  const store = await storeWith(pieces);
+  const dry = await expireArchive({ store, ...policy(12), isDryRun: true });
+  equal((await left(store)).length, pieces.length, "a dry run deletes nothing");
+  const outcome = await expireArchive({ store, ...policy(12) });
+  deepEqual(outcome, dry);
+  deepEqual([outcome.start, outcome.reason], [25, undefined]);
+  deepEqual(await left(store), ["0-20a1", "15-22a1", "20-25a1", "25-28", "25-30a1", "28-40"]);
+  const names = (await store.list(folder)).map(({ name }) => parsePieceName(name)?.piece.to ?? 0);
+  ok(Math.min(...names) >= 20, "no table of a deleted backup is left");
+  const { deletedCount, reason } = await expireArchive({ store, ...policy(12) });
+  equal(deletedCount, 0);
+  match(reason ?? "", /^nothing is older/);
+});
+
+Deno.test("expireArchive() keeps as many full backups as it is told", async () => {
+  const store = await storeWith([backup(0, 10), backup(0, 20), backup(0, 30), log(1, 40)]);
+  match(
+    (await expireArchive({ store, ...policy(0, 4) })).reason ?? "",
+    /is older than what must stay/,
+  );
+  await expireArchive({ store, ...policy(0, 2) });
+  deepEqual(await left(store), ["0-20a1", "0-30a1", "1-40"]);
+});
+
+Deno.test("expireArchive() keeps another full backup of the same version: another node may keep that one", async () => {
+  const store = await storeWith([backup(0, 20, "a"), backup(0, 20, "b"), log(1, 40)]);
+  await expireArchive({ store, ...policy(5) });
+  deepEqual(await left(store), ["0-20a", "0-20b", "1-40"]);
+});
+
+Deno.test("expireArchive() relies on no backup that was not read back or lacks a table", async () => {
+  const [old, unread, torn] = [backup(0, 10), backup(0, 20), backup(0, 25)];
+  const pieces = [old, unread, torn, log(1, 11), log(11, 40)];
+  const store = await storeWith(pieces, [unread]);
+  await store.delete(`${pieceName(torn)}1.sst`);
+  await expireArchive({ store, ...policy(5) });
+  equal((await left(store)).length, pieces.length);
+  await store.delete(`${pieceName(old)}verified`);
+  await store.delete(`${pieceName(torn)}verified`);
+  match((await expireArchive({ store, ...policy(5) })).reason ?? "", /verify the archive/);
+});
+
+Deno.test("expireArchive() counts from the newest moment, and from no moment that is to come", async () => {
+  const dead = await storeWith([backup(0, 10), backup(0, 20), log(1, 22)]);
+  await expireArchive({ store: dead, ...policy(12) });
+  equal((await left(dead)).length, 3, "the backups of a dead cluster stay");
+  const nowMicros = clock.wallMicros();
+  const yearMicros = 31_536_000_000_000;
+  const pieces = [backup(0, nowMicros - 200), backup(0, nowMicros - 100)];
+  // The leap is over a day ago.
+  const leapEnd = nowMicros + yearMicros - 100_000_000_000;
+  const logs = [log(nowMicros - 300, leapEnd), log(leapEnd, nowMicros + yearMicros)];
+  const ahead = await storeWith([...pieces, ...logs]);
+  const late = () => ({ ...policy(yearMicros / 2), store: ahead });
+  await expireArchive(late());
+  equal((await left(ahead)).length, 4, "versions ran ahead by a year");
+  // The clock here runs ahead as well, and the store's does not.
+  const fast = Object.assign(new SystemClock(), { wallMicros: () => nowMicros + yearMicros });
+  const store = Object.assign(ahead, { answeredAtMs: nowMicros / 1_000 });
+  await expireArchive({ ...late(), store, clock: fast });
+  equal((await left(ahead)).length, 4, "the clock here ran ahead");
+});
+
+Deno.test("expireArchive() believes a leap of time only a day later", async () => {
+  const day = 86_400_000_000;
+  const days = (from: number, to: number) =>
+    Array.from({ length: to - from }, (_, at) => log((from + at) * day, (from + at + 1) * day));
+  // A node has started with its clock a year ahead, and the schedule has made a backup.
+  const before = [backup(0, day), backup(0, 5 * day), backup(0, 20 * day), ...days(1, 40)];
+  const leap = [log(40 * day, 400 * day), backup(0, 400 * day)];
+  const store = await storeWith([...before, ...leap]);
+  equal((await expireArchive({ store, ...policy(30 * day) })).start, 5 * day);
+  match((await expireArchive({ store, ...policy(30 * day) })).reason ?? "", /time has leapt/);
+  await putPieces(store, days(400, 401));
+  equal((await expireArchive({ store, ...policy(30 * day) })).start, 20 * day);
+});
+
+Deno.test("expireArchive() deletes the mark and the manifest of a backup before its tables", async () => {
+  const store = await storeWith([backup(0, 10), backup(0, 20), log(1, 40)]);
+  const deleted: string[] = [];
+  const remove = store.delete.bind(store);
+  store.delete = async (name) => {
+    deleted.push(name.slice(name.lastIndexOf("/") + 1));
+    await remove(name);
+  };
+  await expireArchive({ store, ...policy(5) });
+  deepEqual([...new Set(deleted)], ["verified", "manifest.json", "1.sst"]);
+});
+
+Deno.test("expireArchive() never takes a moment of the window, however often it runs, fails, and sees old listings", async () => {
+  const span = fc.tuple(fc.integer({ min: 0, max: 28 }), fc.integer({ min: 1, max: 10 }));
+  const piece = fc.tuple(span, fc.constantFrom("log", "full", "newer"), fc.constantFrom("a", "b"))
+    .map(([[from, length], kind, job]) => {
+      if (kind === "log") return log(from, from + length);
+      return backup(kind === "full" ? 0 : from, from + length, job);
+    });
+  const pieces = fc.uniqueArray(piece, { minLength: 3, maxLength: 14, selector: pieceName });
+  const windows = fc.array(fc.tuple(fc.nat(20), fc.nat(3)), { minLength: 1, maxLength: 4 });
+  await fc.assert(
+    fc.asyncProperty(pieces, windows, fc.nat(1_000), async (pieces, windows, seed) => {
+      const inner = await storeWith(pieces.slice(0, -2));
+      const scheduler = new Scheduler();
+      const clock = new SimClock(scheduler);
+      const random = new SeededRandom(seed);
+      const store = new FaultyStore(inner, { random, clock, staleMs: 1_000 });
+      // These are new: a listing may lack them.
+      const late = putPieces(store, pieces.slice(-2)).catch((error) => {
+        if (!(error instanceof ArchiveError)) throw error;
+      });
+      await scheduler.until(late);
+      const present = async () => piecesIn((await inner.list(folder)).map(({ name }) => name));
+      const before = await present();
+      const runs = windows.map(async ([micros, keepFullCount]) => {
+        for (let count = 0; count < 3; count++) {
+          await expireArchive({ store, ...policy(micros, keepFullCount) }).catch((error) => {
+            if (!(error instanceof ArchiveError)) throw error;
+          });
+        }
+      });
+      await scheduler.until(Promise.all(runs));
+      const newest = Math.max(...before.map(({ to }) => to));
+      const start = newest - Math.min(...windows.map(([micros]) => micros));
+      const after = reachOf(await present());
+      const lost = reachOf(before).flatMap(({ from, to }) =>
+        Array.from({ length: to - from + 1 }, (_, index) => from + index)
+      ).filter((version) =>
+        version >= start && !after.some(({ from, to }) => from <= version && version <= to)
+      );
+      deepEqual(lost, []);
+    }),
+    { numRuns: 300 },
+  );
+});
+
+Deno.test("dropPast() deletes a past, but not what is kept of it, nor one that is in use", async () => {
+  const store = await storeWith([backup(0, 10), log(1, 40)]);
+  const kept = { ...backup(0, 10), folder: `${folder}kept/year/` };
+  await putPieces(store, [kept]);
+  await dropPast({ store, clock, past, isDryRun: true });
+  equal((await pasts(store)).length, 1);
+  equal((await dropPast({ store, clock, past })).deletedCount, 4);
+  deepEqual(await pasts(store), []);
+  const names = (await store.list("")).map(({ name }) => name);
+  deepEqual(names.length, 3);
+  ok(names.every((name) => name.startsWith(pieceName(kept))));
+  await dropPast({ store, clock, past: `${past}/kept/year` });
+  deepEqual(await store.list(""), []);
+  await rejects(dropPast({ store, clock, past }), /there is no such one/);
+  const inUse = await storeWith([log(1, clock.wallMicros())]);
+  await rejects(dropPast({ store: inUse, clock, past }), /last ten minutes/);
+});

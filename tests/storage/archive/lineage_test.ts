@@ -1,0 +1,22 @@
+import { deepEqual } from "node:assert/strict";
+import { unrelatedTimelines } from "../../../storage/archive/lineage.ts";
+import { folder, HandArchive, write } from "../../server/backup/hand_archive.ts";
+
+Deno.test("unrelatedTimelines() tells a cluster that started empty from a restored or recovered one", async () => {
+  const [before, after] = [23, 24].map((day) => Date.UTC(2026, 11, day, 12) * 1_000);
+  const [old, recent] = [write("a", before, "1"), write("b", after, "2")];
+  const past = "20261224T000000-00000002/";
+  const cases = [
+    { writes: [], clusterId: "other", unrelated: [folder] },
+    { writes: [recent], clusterId: "other", unrelated: [folder] },
+    { writes: [old, recent], clusterId: "other", unrelated: [] },
+    { writes: [], clusterId: undefined, unrelated: [] },
+  ];
+  for (const { writes, clusterId, unrelated } of cases) {
+    const archive = new HandArchive();
+    await archive.full([old], before);
+    await archive.full(writes, after, { past, clusterId });
+    deepEqual((await unrelatedTimelines(archive.store, past)).map((one) => one.folder), unrelated);
+    deepEqual(await unrelatedTimelines(archive.store, folder), []);
+  }
+});
