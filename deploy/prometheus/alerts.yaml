@@ -9,7 +9,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook: deploy/runbooks/replace_a_node.md
+          runbook: docs/runbooks/replace_a_node.md
 
       - alert: AnkyloMemberLost
         expr: min by (member) (ankylo_member_alive) == 0
@@ -17,7 +17,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.member }} is cut off from another member"
-          runbook: deploy/runbooks/replace_a_node.md
+          runbook: docs/runbooks/replace_a_node.md
 
       - alert: AnkyloNoLeader
         expr: min by (instance) (ankylo_raft_leader_known) == 0
@@ -25,7 +25,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} knows no leader: it cannot write, nor read what is newest"
-          runbook: deploy/runbooks/lost_quorum.md
+          runbook: docs/runbooks/lost_quorum.md
 
       - alert: AnkyloDataDamaged
         expr: ankylo_data_damaged == 1
@@ -33,7 +33,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Data of {{ $labels.instance }} is damaged, and no other member has repaired it"
-          runbook: deploy/runbooks/replace_a_node.md#damaged-data
+          runbook: docs/runbooks/replace_a_node.md#damaged-data
 
       - alert: AnkyloDiskAlmostFull
         expr: |
@@ -44,7 +44,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full, or will be in a day"
-          runbook: deploy/runbooks/disk_full.md
+          runbook: docs/runbooks/disk_full.md
 
       - alert: AnkyloOldVersionsKept
         expr: ankylo_watermark_age_seconds > 3600 unless on (instance) ankylo_watermark_holder{kind="retention"} == 1
@@ -52,7 +52,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Something keeps old versions on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
-          runbook: deploy/runbooks/disk_full.md#old-versions
+          runbook: docs/runbooks/disk_full.md#old-versions
 
       - alert: AnkyloClockWrong
         expr: abs(ankylo_clock_offset_seconds) > 0.25
@@ -60,14 +60,14 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value }} s away from the others"
-          runbook: deploy/runbooks/wrong_clock.md
+          runbook: docs/runbooks/wrong_clock.md
 
       - alert: AnkyloCertificateEnds
         expr: ankylo_certificate_end_time - time() < 14 * 86400
         labels: { severity: ticket }
         annotations:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          runbook: deploy/runbooks/certificates.md#renew
+          runbook: docs/runbooks/certificates.md#renew
 
       - alert: AnkyloDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(ankylo_disk_sync_duration_seconds_bucket[5m]))) > 0.1
@@ -75,7 +75,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "One sync in a hundred takes {{ $value }} s on {{ $labels.instance }}"
-          runbook: deploy/runbooks/slow_node.md
+          runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloOverloaded
         expr: rate(ankylo_admission_shed_total[5m]) > 1 or avg_over_time(ankylo_admission_queue_delay_seconds[5m]) > 0.5
@@ -83,7 +83,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} delays or sheds requests"
-          runbook: deploy/runbooks/slow_node.md
+          runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloMemoryPressure
         expr: ankylo_admission_memory_pressure == 1
@@ -91,7 +91,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is near its memory limit and throttles requests"
-          runbook: deploy/runbooks/slow_node.md
+          runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloThreadFull
         expr: rate(ankylo_thread_cpu_seconds_total[5m]) > 0.8
@@ -99,14 +99,14 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The thread {{ $labels.thread }} of {{ $labels.instance }} is full"
-          runbook: deploy/runbooks/slow_node.md
+          runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloLeaderChangesOften
         expr: max by (group) (changes(ankylo_raft_term[15m])) > 5
         labels: { severity: ticket }
         annotations:
           summary: "Another leader {{ $value }} times in 15 minutes"
-          runbook: deploy/runbooks/slow_node.md
+          runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloRequestsFail
         # Load balancers ask all nodes for the leader, and 503 is the answer of the others.
@@ -117,7 +117,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "More than one request in a hundred fails on {{ $labels.instance }}"
-          runbook: deploy/runbooks/slow_node.md
+          runbook: docs/runbooks/slow_node.md
 
   # Only the node that works for an archive has its metrics. Without an archive these are silent.
   - name: ankylo_archive
@@ -128,7 +128,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "If the cluster were lost now, {{ $value | humanizeDuration }} of writes would be gone"
-          runbook: deploy/runbooks/restore.md#the-archive-is-late
+          runbook: docs/runbooks/restore.md#the-archive-is-late
 
       - alert: AnkyloArchiveNotProtected
         expr: |
@@ -138,7 +138,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The cluster cannot be restored from {{ $labels.target }}, or no node works for it"
-          runbook: deploy/runbooks/restore.md#the-archive-is-late
+          runbook: docs/runbooks/restore.md#the-archive-is-late
 
       # By default there is one on Sundays.
       - alert: AnkyloBackupMissing
@@ -146,14 +146,14 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The last full backup in {{ $labels.target }} is {{ $value | humanizeDuration }} old"
-          runbook: deploy/runbooks/restore.md#the-archive-is-late
+          runbook: docs/runbooks/restore.md#the-archive-is-late
 
       - alert: AnkyloDrillFailed
         expr: max by (target) (ankylo_archive_drill_failed) == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.target }} would not bring back what the cluster has"
-          runbook: deploy/runbooks/restore.md#a-drill-failed
+          runbook: docs/runbooks/restore.md#a-drill-failed
 
   # Every node has the metrics of all links. Without a link these are silent.
   - name: links
@@ -164,7 +164,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Nothing travels to or from {{ $labels.link }}"
-          runbook: deploy/runbooks/links.md
+          runbook: docs/runbooks/links.md
 
       - alert: AnkyloLinkLate
         expr: |
@@ -174,4 +174,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.link }} lacks the writes of {{ $value | humanizeDuration }}"
-          runbook: deploy/runbooks/links.md
+          runbook: docs/runbooks/links.md

@@ -64,7 +64,7 @@ export async function checkRollingUpgrade(config: PeerCheckConfig): Promise<void
       `${
         old.join(", ")
       } (peer protocol 2 or older). The folder is unchanged, and the old release can ` +
-      "still use it. Stop all nodes, then start them with this release: see deploy/runbooks/upgrade.md",
+      "still use it. Stop all nodes, then start them with this release: see docs/runbooks/upgrade.md",
   );
 }
 

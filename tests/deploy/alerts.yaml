@@ -25,7 +25,7 @@ tests:
               exp_labels: { severity: page, target: t },
               exp_annotations: {
                 summary: "The cluster cannot be restored from t, or no node works for it",
-                runbook: "deploy/runbooks/restore.md#the-archive-is-late",
+                runbook: "docs/runbooks/restore.md#the-archive-is-late",
               },
             },
           ],
@@ -38,7 +38,7 @@ tests:
               exp_labels: { severity: ticket, instance: b },
               exp_annotations: {
                 summary: "Something keeps old versions on b for 1h 6m 40s",
-                runbook: "deploy/runbooks/disk_full.md#old-versions",
+                runbook: "docs/runbooks/disk_full.md#old-versions",
               },
             },
           ],
@@ -51,7 +51,7 @@ tests:
               exp_labels: { severity: page, instance: a },
               exp_annotations: {
                 summary: "The disk of a is almost full, or will be in a day",
-                runbook: "deploy/runbooks/disk_full.md",
+                runbook: "docs/runbooks/disk_full.md",
               },
             },
           ],
@@ -64,7 +64,7 @@ tests:
               exp_labels: { severity: page, instance: a },
               exp_annotations: {
                 summary: "a knows no leader: it cannot write, nor read what is newest",
-                runbook: "deploy/runbooks/lost_quorum.md",
+                runbook: "docs/runbooks/lost_quorum.md",
               },
             },
           ],

@@ -18,7 +18,9 @@ import { brokenLinks } from "../lint/document_rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
 const files = new Map(
-  filesBelow("deploy").map((path) => [path, Deno.readTextFileSync(root + path)]),
+  ["deploy", "docs/runbooks"].flatMap(filesBelow).map((
+    path,
+  ) => [path, Deno.readTextFileSync(root + path)]),
 );
 const yamlFiles = [...files].filter(([path]) => path.endsWith(".yaml"));
 

@@ -126,7 +126,7 @@ const runbooks = {
 
 /** The runbook of a problem, as the alerts name it: from the root of the repository. */
 export const runbookOf = ({ code }) =>
-  code in runbooks ? `deploy/runbooks/${runbooks[code]}.md` : "deploy/README.md";
+  code in runbooks ? `docs/runbooks/${runbooks[code]}.md` : "docs/operations.md";
 
 const lagMsMax = 1_000;
 const rpoMsMax = 60_000;
