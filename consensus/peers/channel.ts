@@ -48,11 +48,11 @@ import {
   type Many,
   ManyGatherer,
   type ManyHead,
-  manySince,
   type Part,
 } from "./many.ts";
-import { checkMessage, decodeMessage, encodeMessage, protocolVersionMax } from "./message_codec.ts";
+import { checkMessage, decodeMessage, encodeMessage } from "./message_codec.ts";
 import type { Lane, PeerAddress, Transport, TransportIdentity } from "./transport.ts";
+import { protocolSince, protocolVersionMax } from "./protocol.ts";
 
 /** Dependencies of a channel. */
 export interface PeerChannelConfig {
@@ -316,7 +316,7 @@ export class PeerChannel {
     const head = { incarnation: this.#sentCalls.incarnation, kind };
     const part = { number, tag: leftMs, body };
     const isGathered = options.isGathered === true && lane === "control" &&
-      this.protocolOf(target) >= manySince;
+      this.protocolOf(target) >= protocolSince.batchedCalls;
     if (isGathered) this.#gather(target, head, part);
     else this.#addCall({ target, lane }, head, part);
     promise.catch(() => this.#counts.failedCallCount++);

@@ -12,7 +12,6 @@
  * @module
  */
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
-import { protocolVersionMin } from "./message_codec.ts";
 import type { PeerConnection } from "./connection_deno.ts";
 import {
   type Challenge,
@@ -33,6 +32,7 @@ import {
 } from "./handshake.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { TransportIdentity } from "./transport.ts";
+import { protocolVersionMin } from "./protocol.ts";
 
 /** Thrown if the other side closes the connection during the handshake. */
 export class ConnectionEndedError extends Error {

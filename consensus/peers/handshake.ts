@@ -28,8 +28,8 @@
  * @module
  */
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../storage/env/mod.ts";
-import { protocolVersionMax, protocolVersionMin } from "./message_codec.ts";
 import type { TransportIdentity } from "./transport.ts";
+import { protocolVersionMax, protocolVersionMin } from "./protocol.ts";
 
 /** Purpose of a connection. On the wire since version 1: never renumber. */
 export type Purpose = "control" | "bulk" | "ask";

@@ -23,9 +23,6 @@ import { ByteReader, type ByteWriter } from "../../storage/env/mod.ts";
 import type { NodeId } from "../raft/types.ts";
 import { bulkItemSizeBytes } from "./frames.ts";
 
-/** The first version of the protocol with items of many. */
-export const manySince = 13;
-
 /** Far fewer than a receiver remembers as missing: later calls may overtake them. */
 const partCountMax = 512;
 /** Three varints, and a share of the head. */

@@ -5,15 +5,8 @@
  * u8 kind | varint from | varint to | varint term | fields of the kind, in the order of message.ts
  * ```
  *
- * Numbers are varints, booleans one byte. Version 4 added the marks of heartbeats and of their
- * answers: messages to and from a node of version 3 have none. Versions 5 to 8 changed no message:
- * whoever speaks them knows the archives in the log of the meta group, since 6 more mutations
- * (`sharding/shard/commands/mutation.ts`), since 7 splits and merges, since 8 restores
- * that renew times to live, since 9 shards that only some nodes hold, since 10 splits that resume
- * and deletions of ranges that outlast expiries, since 11 indexes and partitions, since 12 links,
- * since 13 tokens in the meta group, further data threads and calls of many (`many.ts`), and since 14
- * the commands that repair a cluster after a forced recovery or a restore. Versions before 3 are
- * refused: their calls have no identity.
+ * Numbers are varints, booleans one byte. Some fields of heartbeats and their responses depend on the
+ * protocol version (`protocol.ts`).
  *
  * @module
  */
@@ -21,15 +14,7 @@ import { ByteReader, type ByteWriter, MalformedBytesError } from "../../storage/
 import { decodeMembership, encodeMembership } from "../raft/membership.ts";
 import type { Message, MessageHead } from "../raft/message.ts";
 import type { Entry, EntryKind } from "../raft/types.ts";
-
-/** Oldest version of the peers' protocol that this release speaks. */
-export const protocolVersionMin = 3;
-/** Newest version of the peers' protocol that this release speaks. */
-export const protocolVersionMax = 14;
-
-const notesSince = 4;
-/** From this version on, a heartbeat response may end with the applied index and the sync latency. */
-const followerLoadSince = 14;
+import { protocolSince } from "./protocol.ts";
 
 // On the wire since version 1: never renumber. `stored` is not among them: a node sends it to itself only.
 const kinds = [
@@ -86,14 +71,14 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
       out.varint(message.safeIndex);
       out.varint(message.round);
       out.u8(message.isQuiet ? 1 : 0);
-      if (version < notesSince) return;
+      if (version < protocolSince.heartbeatNotes) return;
       out.varint(message.note);
       return out.varint(message.noteIndex);
     case "heartbeatResponse":
       out.varint(message.round);
       out.varint(message.durableIndex);
-      if (version >= notesSince) out.varint(message.note);
-      if (version < followerLoadSince || message.appliedIndex === undefined) return;
+      if (version >= protocolSince.heartbeatNotes) out.varint(message.note);
+      if (version < protocolSince.followerLoad || message.appliedIndex === undefined) return;
       out.varint(message.appliedIndex);
       return out.varint(message.syncMs ?? 0);
     case "snapshot":
@@ -170,15 +155,15 @@ function readBody(
       const safeIndex = reader.varint();
       const round = reader.varint();
       const isQuiet = readFlag(reader);
-      const note = version < notesSince ? 0 : reader.varint();
-      const noteIndex = version < notesSince ? 0 : reader.varint();
+      const note = version < protocolSince.heartbeatNotes ? 0 : reader.varint();
+      const noteIndex = version < protocolSince.heartbeatNotes ? 0 : reader.varint();
       return { kind, from, to, term, commitIndex, safeIndex, round, isQuiet, note, noteIndex };
     }
     case "heartbeatResponse": {
       const round = reader.varint();
       const durableIndex = reader.varint();
-      const note = version < notesSince ? 0 : reader.varint();
-      if (version < followerLoadSince || reader.remaining === 0) {
+      const note = version < protocolSince.heartbeatNotes ? 0 : reader.varint();
+      if (version < protocolSince.followerLoad || reader.remaining === 0) {
         return { kind, from, to, term, round, durableIndex, note };
       }
       const appliedIndex = reader.varint();

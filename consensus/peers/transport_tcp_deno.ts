@@ -23,7 +23,6 @@ import { frameSizeBytesMax, PeerConnection } from "./connection_deno.ts";
 import { PeerDialer } from "./dialer_deno.ts";
 import { ConnectionEndedError, type Greeted, PeerGreeter } from "./greeter_deno.ts";
 import { HandshakeRefusedError } from "./handshake.ts";
-import { protocolVersionMax, protocolVersionMin } from "./message_codec.ts";
 import { listenStreams, type PeerListener, type PeerTls, splitAddress } from "./stream_deno.ts";
 import type {
   Lane,
@@ -32,6 +31,7 @@ import type {
   TransportHandler,
   TransportIdentity,
 } from "./transport.ts";
+import { protocolVersionMax, protocolVersionMin } from "./protocol.ts";
 
 const handshakeMsMaxDefault = 5_000;
 const dialMsMax = 1_000;

@@ -16,6 +16,7 @@
  *
  * @module
  */
+import { protocolSince } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
@@ -45,7 +46,7 @@ import {
   type ImportedWrite,
   type ImportEnd,
 } from "../../sharding/shard/commands/import.ts";
-import { catalogSince, isBeingBuilt } from "../../sharding/shard/model/declarations.ts";
+import { isBeingBuilt } from "../../sharding/shard/model/declarations.ts";
 import { type Following, isFollowing } from "../../sharding/shard/commands/following.ts";
 import { noKeys } from "../../sharding/shard/commands/footprint.ts";
 import type { VersionGiver } from "../../sharding/shard/replica/given_versions.ts";
@@ -61,7 +62,6 @@ import type { Leader } from "../../sharding/shard/replica/leader.ts";
 import {
   type Links,
   linksOf,
-  linksSince,
   mayRenew,
   withNewPast,
 } from "../../sharding/shard/conflicts/settings.ts";
@@ -368,7 +368,9 @@ export class ArchiveFollower {
       replica.horizons.catalog !== undefined
     );
     if (changes === undefined && !(isAnew && hasAny)) return undefined;
-    const older = this.#config.olderMember?.(hasLinks(changes) ? linksSince : catalogSince);
+    const older = this.#config.olderMember?.(
+      hasLinks(changes) ? protocolSince.links : protocolSince.catalog,
+    );
     if (older !== undefined) {
       const lack = hasLinks(changes) ? "links" : "indexes and partitions";
       const found = `${older} runs an older version, which knows no ${lack}`;

@@ -16,6 +16,7 @@ import {
   type NodeId,
   PeerCallError,
   type PeerChannel,
+  protocolSince,
 } from "../../consensus/mod.ts";
 import {
   type Clock,
@@ -29,7 +30,6 @@ import { crc32 } from "node:zlib";
 import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../storage/mod.ts";
 import { archiveOf, type ArchiveState } from "../../sharding/cluster/archive_state.ts";
 import type { NodeIdentity } from "../../sharding/cluster/identity.ts";
-import { importSince } from "../../sharding/cluster/imported_configuration.ts";
 import type { Member } from "../../sharding/cluster/member.ts";
 import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
 import type { EventText } from "../../sharding/cluster/meta_state.ts";
@@ -103,8 +103,6 @@ interface Shift {
 
 /** Asks a node if it works for an archive. */
 const archivingKind = jsonKind<string, boolean>("archiving", { isForMembers: true });
-/** The version of the peers' protocol that knows archives. */
-const protocolVersion = 5;
 
 const lookMs = 1_000;
 const goneMs = 2_000;
@@ -186,7 +184,7 @@ export function olderMember(
     readonly machine: Pick<MetaMachine, "state">;
     readonly channel: Pick<PeerChannel, "isConnected" | "protocolOf" | "ownProtocol">;
   },
-  version = protocolVersion,
+  version: number = protocolSince.archives,
 ): Member | undefined {
   return machine.state.members.find(({ nodeId }) =>
     nodeId === identity.nodeId
@@ -331,7 +329,9 @@ export class Archiver {
       await isArchiving(node, known.archiverId, target);
     if (isTaken) {
       this.#freeSinceMs = Infinity;
-      if (node.channel.protocolOf(known.archiverId) < importSince) this.#writeRevocations(known);
+      if (node.channel.protocolOf(known.archiverId) < protocolSince.configurationImport) {
+        this.#writeRevocations(known);
+      }
       await this.#tidy();
       return false;
     }

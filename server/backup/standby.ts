@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { PeerChannel } from "../../consensus/mod.ts";
+import { type PeerChannel, protocolSince } from "../../consensus/mod.ts";
 import { type Clock, type Disk, InvariantError, type Logger } from "../../storage/env/mod.ts";
 import {
   ArchiveError,
@@ -25,7 +25,6 @@ import {
 } from "../../storage/mod.ts";
 import type { AdminOutcome } from "../../sharding/cluster/member.ts";
 import type { NodeIdentity } from "../../sharding/cluster/identity.ts";
-import { importSince } from "../../sharding/cluster/imported_configuration.ts";
 import type { MetaCommand } from "../../sharding/cluster/meta_state.ts";
 import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
 import {
@@ -120,8 +119,6 @@ const retryMsMax = 30_000;
 const idleMicrosMax = 120_000_000;
 const lookMs = 100;
 const proposalMsMax = 5_000;
-/** Version of the peers' protocol from which on a worker renews times to live. */
-const renewsSince = 8;
 const notImported: readonly string[] = [
   "quotas, cluster settings and API tokens: a member ran an older version",
   neverArchived,
@@ -264,7 +261,7 @@ export class Standby {
     if (withTokens && this.#config.hasRootToken !== true) {
       return refused("no_root_token", `API tokens cannot be restored: ${noRootToken}`);
     }
-    const older = olderMember(this.#config, renewsTtl ? renewsSince : undefined);
+    const older = olderMember(this.#config, renewsTtl ? protocolSince.ttlRenewal : undefined);
     if (older !== undefined) {
       const lack = renewsTtl ? "cannot renew times to live" : "knows no archives";
       return refused("older_version", `${older.name} runs an older version, which ${lack}`);
@@ -274,7 +271,7 @@ export class Standby {
       const found = await this.#findSource(archive, request);
       if ("reason" in found) return refused(found.code, found.reason);
       const { from, delayMs = 0 } = request;
-      const outdated = olderMember(this.#config, importSince);
+      const outdated = olderMember(this.#config, protocolSince.configurationImport);
       if (outdated !== undefined && (withTokens || found.pendingLog !== undefined)) {
         const lack = withTokens ? "restore API tokens" : "read a pending log";
         return refused(

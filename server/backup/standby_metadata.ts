@@ -4,12 +4,12 @@
  *
  * @module
  */
+import { protocolSince } from "../../consensus/mod.ts";
 import type { Clock, Logger } from "../../storage/env/mod.ts";
 import { ArchiveError, type ObjectStore, selectPendingLogs } from "../../storage/mod.ts";
 import { emptyAccess, type MadeToken } from "../../sharding/cluster/access_state.ts";
 import {
   type Configuration,
-  importSince,
   nothingImported,
   withImport,
 } from "../../sharding/cluster/imported_configuration.ts";
@@ -92,7 +92,10 @@ export class StandbyMetadata {
       // After the base, this standby may have applied the writes of another cluster.
       const log = selected.find(({ base }) => position <= base);
       // An absent member does not prevent this: that would lose writes. If it is older, it needs an upgrade to return.
-      if (log !== undefined && olderMember(this.#config, importSince) === undefined) {
+      if (
+        log !== undefined &&
+        olderMember(this.#config, protocolSince.configurationImport) === undefined
+      ) {
         await commit({ kind: "import", pendingLog: log.name });
         return true;
       }
@@ -117,7 +120,9 @@ export class StandbyMetadata {
    */
   async finish(position: number): Promise<readonly string[] | undefined> {
     const { machine, standby } = this.#config;
-    if (olderMember(this.#config, importSince) !== undefined) return undefined;
+    if (olderMember(this.#config, protocolSince.configurationImport) !== undefined) {
+      return undefined;
+    }
     let archived: ArchivedConfiguration;
     try {
       archived = await this.#read(position);
@@ -155,7 +160,7 @@ export class StandbyMetadata {
       state.members.every(({ nodeId, isExpected }) =>
         isExpected ||
         (nodeId === identity.nodeId ? channel.ownProtocol : channel.protocolOf(nodeId)) >=
-          importSince
+          protocolSince.configurationImport
       );
   }
 

@@ -6,12 +6,12 @@
  *
  * @module
  */
+import { protocolSince } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { WrittenBytes, type WrittenSources } from "../backup/written_bytes.ts";
 import type { MetaMachine } from "../../sharding/cluster/meta_machine.ts";
 import type { LinkPosition } from "../../sharding/cluster/meta_state.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
-import { linksSince } from "../../sharding/shard/conflicts/settings.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
 import type { LinkDeadline } from "./link_admin.ts";
 import type { MetaProposer } from "../../sharding/cluster/parts.ts";
@@ -108,7 +108,9 @@ export class LinkHolds {
         one.sizeBytes - old.sizeBytes < options.logSizeBytesMax / 64
       );
     // An older program would stop at the command.
-    if (isEnough || (before.length === 0 && olderMember(linksSince) !== undefined)) return reasons;
+    if (isEnough || (before.length === 0 && olderMember(protocolSince.links) !== undefined)) {
+      return reasons;
+    }
     await control.propose({ kind: "links", positions }, options).catch((error) => {
       throw toShardError(error);
     });

@@ -19,7 +19,7 @@ import {
   type VacuumReport,
 } from "../../storage/mod.ts";
 import { sumByKeyId } from "../../storage/env/mod.ts";
-import type { PeerChannel } from "../../consensus/mod.ts";
+import { type PeerChannel, protocolSince } from "../../consensus/mod.ts";
 import type { ArchiveAdmin } from "../backup/archive_admin.ts";
 import { olderMember } from "../backup/archiver.ts";
 import type { ClusterAdmin, Standings } from "../../sharding/cluster/member.ts";
@@ -27,7 +27,6 @@ import type { LinkAdmin } from "../links/link_admin.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
 import type { Standby } from "../backup/standby.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
-import { reconciliationSince } from "../../sharding/shard/model/declarations.ts";
 import type { IndexCheckReport } from "../../sharding/shard/maintenance/check.ts";
 import { PartitionKeeper } from "../../sharding/shard/maintenance/partition_keeper.ts";
 import { StandbyGate } from "../../sharding/shard/replica/standby_gate.ts";
@@ -115,7 +114,9 @@ export class Node {
       olderMember: (version) => olderMember(parts, version)?.name,
       retentionMode: () => {
         if (parts.control.shardMap.count === 1) return "one_shard";
-        return whyUnknown(parts, reconciliationSince) === undefined ? "atomic" : "shard_by_shard";
+        return whyUnknown(parts, protocolSince.reconciliation) === undefined
+          ? "atomic"
+          : "shard_by_shard";
       },
       standbyReason: () => parts.standby?.reason,
       distant: () => router.isPlaced ? router.placed.reads : undefined,

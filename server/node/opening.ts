@@ -14,7 +14,13 @@
  *
  * @module
  */
-import { ClusterTime, ConsensusError, PeerChannel, type Transport } from "../../consensus/mod.ts";
+import {
+  ClusterTime,
+  ConsensusError,
+  PeerChannel,
+  protocolSince,
+  type Transport,
+} from "../../consensus/mod.ts";
 import { type Engine, hasLinks } from "../../storage/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
@@ -42,7 +48,6 @@ import {
   makeFolders,
 } from "../../sharding/cluster/data_folder.ts";
 import { openFolderKeys } from "../../sharding/cluster/folder_keys.ts";
-import { reconciliationSince } from "../../sharding/shard/model/declarations.ts";
 import { LocalDatabase } from "../../sharding/shard/database_local.ts";
 import { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
 import { memberOfId } from "../../sharding/cluster/meta_state.ts";
@@ -489,7 +494,7 @@ function openShards(
     hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     mayHaveDeclaredRules: (): boolean =>
       control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
-      olderMember({ ...given, machine }, reconciliationSince) === undefined,
+      olderMember({ ...given, machine }, protocolSince.reconciliation) === undefined,
     keepRemoval: (reason) => writeRemoval({ disk, directory }, identity, reason),
   });
   opened.defer(() => {

@@ -14,9 +14,10 @@
  *
  * @module
  */
+import { protocolSince } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
-import { type AccessChange, accessSince, isOfSecrets } from "./access_state.ts";
+import { type AccessChange, isOfSecrets } from "./access_state.ts";
 import type { AdminOutcome } from "./member.ts";
 import { memberOfId } from "./meta_state.ts";
 import { type ClusterParts, proposeMeta, whyUnknown } from "./parts.ts";
@@ -39,7 +40,9 @@ export async function changeAccess(
   const { access } = machine.state;
   const isFirst = change.step === "create" && access?.isClosed !== true;
   // After the first change no older member joins. A token must be revoked also while a member is away.
-  const reason = access === undefined || isFirst ? whyUnknown(parts, accessSince) : undefined;
+  const reason = access === undefined || isFirst
+    ? whyUnknown(parts, protocolSince.access)
+    : undefined;
   if (reason !== undefined) return { isDone: false, code: "member_missing", reason };
   const outcome = await proposeMeta(parts, { kind: "access", change }, options);
   if (!outcome.isDone || !isOfSecrets(change)) return outcome;

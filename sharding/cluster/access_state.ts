@@ -13,9 +13,6 @@
  * @module
  */
 
-/** The version of the peers' protocol from which on a node knows this state. */
-export const accessSince = 13;
-
 /** Levels of rights, the lowest first. Each includes those before it. */
 export const rightLevels = ["read", "write", "admin"] as const;
 

@@ -9,9 +9,6 @@
 import { accessLimits, type AccessState, type MadeToken, type Quota } from "./access_state.ts";
 import type { ClusterSettings } from "./member.ts";
 
-/** The peer protocol that introduced configuration imports and pending logs. */
-export const importSince = 14;
-
 /** The part of the meta state that is archived. */
 export interface Configuration {
   readonly settings: ClusterSettings;

@@ -13,9 +13,6 @@
 import type { NodeId } from "../../consensus/mod.ts";
 import type { Member } from "./member.ts";
 
-/** The version of the peers' protocol from which on a node knows further threads. */
-export const threadsSince = 13;
-
 /** Returns the name of a member's machine. */
 export function machineOf({ name, machine }: Pick<Member, "name" | "machine">): string {
   return machine ?? name;

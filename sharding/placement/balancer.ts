@@ -18,12 +18,12 @@
  *
  * @module
  */
-import type { NodeId } from "../../consensus/mod.ts";
+import { type NodeId, protocolSince } from "../../consensus/mod.ts";
 import { isThread } from "../cluster/machines.ts";
 import type { AdminOutcome, ShardView } from "../cluster/member.ts";
 import { memberOfName, type MetaState } from "../cluster/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
-import { beginMoves, placementSince, planMoves } from "./placement_orders.ts";
+import { beginMoves, planMoves } from "./placement_orders.ts";
 import { dataMembers, firstHolders } from "../cluster/placement_state.ts";
 import { layoutFrom } from "../cluster/shard_layout.ts";
 import { dataGroupId, idsOf, shardCountMax } from "../cluster/shards_state.ts";
@@ -129,7 +129,7 @@ export class Balancer {
     return placedCount === undefined &&
       (members.some(isThread) || dataMembers(members).length > replicaCount) &&
       current.length > 1 && job === undefined && !isStandby(standby) &&
-      whyUnknown(this.#parts, placementSince) === undefined &&
+      whyUnknown(this.#parts, protocolSince.placement) === undefined &&
       (await this.#shards(options)).some(({ sizeBytes = 0 }) => sizeBytes > 0);
   }
 
@@ -157,7 +157,7 @@ export class Balancer {
     const isBusy = job !== undefined || current.some(({ placement }) => placement?.before);
     const isIdle = sizeBytesMax + writesMax === 0 && (current.length === 1 || names.length === 1) &&
       state.shards?.replicaCount === undefined;
-    if (isBusy || isIdle || whyUnknown(parts, placementSince) !== undefined) return;
+    if (isBusy || isIdle || whyUnknown(parts, protocolSince.placement) !== undefined) return;
     const shards = await this.#shards(options);
     const large = most(shards, ({ sizeBytes }) => sizeBytes, sizeBytesMax);
     if (large !== undefined && await this.#split(large, "size", options)) return;

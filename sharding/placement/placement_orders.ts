@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { NodeId } from "../../consensus/mod.ts";
+import { type NodeId, protocolSince } from "../../consensus/mod.ts";
 import { machineOf, oneOnEach } from "../cluster/machines.ts";
 import type { AdminCommand, AdminOutcome, MoveView } from "../cluster/member.ts";
 import { applyMeta, memberOfId, memberOfName } from "../cluster/meta_state.ts";
@@ -27,9 +27,6 @@ import {
   stepOf,
   unknownShard,
 } from "../cluster/shards_state.ts";
-
-/** The version of the peers' protocol from which on a node knows placements. */
-export const placementSince = 9;
 
 /** Moves, and what the meta group is to note with them. */
 export interface MovePlan
@@ -203,7 +200,7 @@ function planRebalance(
     const reason = "The cluster has its first and only shard, on all nodes: split it first";
     return { code: "one_shard", reason };
   }
-  const unknown = known === undefined ? whyUnknown(parts, placementSince) : undefined;
+  const unknown = known === undefined ? whyUnknown(parts, protocolSince.placement) : undefined;
   if (unknown !== undefined) {
     return { code: "member_missing", reason: `${unknown}, and all members must know placements` };
   }

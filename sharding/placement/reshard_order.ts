@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { protocolSince } from "../../consensus/mod.ts";
 import { type AdminCommand, type AdminOutcome, refused } from "../cluster/member.ts";
 import { applyMeta } from "../cluster/meta_state.ts";
 import { type ClusterParts, proposeMeta, shardsOf, whyUnknown } from "../cluster/parts.ts";
@@ -12,9 +13,6 @@ import { jsonKind } from "../shard/rpc/group_calls.ts";
 
 /** Asks a member what it lacks for a copy of some groups. */
 const roomKind = jsonKind<readonly number[], string | null>("room", { isForMembers: true });
-
-/** The version of the peers' protocol from which on a node knows all steps of splits and merges. */
-export const reshardSince = 10;
 
 /** Begins a split or a merge, or tells what it would make. */
 export async function reshard(
@@ -28,7 +26,7 @@ export async function reshard(
     ? planSplit(state, command)
     : planMerge(state, command.shards);
   if ("code" in job) return refused(job.code, job.reason);
-  const unknown = whyUnknown(parts, reshardSince);
+  const unknown = whyUnknown(parts, protocolSince.resumableResharding);
   if (unknown !== undefined) {
     return refused("member_missing", `${unknown}, and all members make new shards`);
   }

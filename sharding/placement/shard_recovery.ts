@@ -20,9 +20,8 @@
  *
  * @module
  */
-import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
+import { ConsensusError, type NodeId, PeerCallError, protocolSince } from "../../consensus/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
-import { reconciliationSince } from "../shard/model/declarations.ts";
 import { jsonKind } from "../shard/rpc/group_calls.ts";
 import type { AdminCommand, AdminOutcome, RecoveryView } from "../cluster/member.ts";
 import { memberOfId, memberOfName, type MetaState } from "../cluster/meta_state.ts";
@@ -111,7 +110,7 @@ export async function giveUp(
   const older = state.members.find(({ nodeId, isExpected }) =>
     !isExpected && !nodeIds.includes(nodeId) &&
     (nodeId === identity.nodeId ? channel.ownProtocol : channel.protocolOf(nodeId)) <
-      reconciliationSince
+      protocolSince.reconciliation
   );
   const mayDiffer = stale.length > 0 && state.shards.current.length > 1;
   const reconciles = mayDiffer && older === undefined;

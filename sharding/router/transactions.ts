@@ -46,7 +46,7 @@ import {
   type Random,
   type Timer,
 } from "../../storage/env/mod.ts";
-import { ConsensusError } from "../../consensus/mod.ts";
+import { ConsensusError, protocolSince } from "../../consensus/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import {
   decodeCommand,
@@ -66,7 +66,6 @@ import {
   emptyPart,
   keyedPart,
   linkParts,
-  outlastingSince,
   type PartAnswer,
   rangeDeletionPart,
 } from "../shard/commands/part.ts";
@@ -288,7 +287,7 @@ export class Transactions implements AcrossShards {
       if (clock.monotonicMs() >= deadlineMs - answerMsMax) throw contended ?? result;
       // Perhaps a key has expired. The first attempt goes without: to tell all expiries costs room in the log.
       const mayOutlast = result === contended && plan.touched.range !== undefined &&
-        this.#config.whyUnknown?.(outlastingSince) === undefined;
+        this.#config.whyUnknown?.(protocolSince.outlastingParts) === undefined;
       if (mayOutlast) {
         plan = { ...plan, parts: this.#plan(command, { outlastsExpiry: true }).parts };
       }

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { protocolSince } from "../../consensus/mod.ts";
 import {
   type ByteWriter,
   type Clock,
@@ -49,7 +50,6 @@ import type {
   WriteOptions,
 } from "./api/database.ts";
 import { runBatch } from "./database_batch.ts";
-import { catalogSince } from "./model/declarations.ts";
 import { checkDeadline, resharding, toShardError } from "./model/failures.ts";
 import { firstKey, type Footprint, probeInSlices } from "./commands/footprint.ts";
 import { readHistory } from "./history.ts";
@@ -57,7 +57,7 @@ import { holdersOf, retentionOf } from "./holders.ts";
 import { treeKeyOf, treeRange, userKeyOf } from "./model/key_codec.ts";
 import type { Leader, OrderedCommand, ProbedReplica } from "./replica/leader.ts";
 import { type ConflictPage, type ConflictQuestion, readConflicts } from "./conflicts/conflicts.ts";
-import { linksOf, linksSince, mayHaveRecord } from "./conflicts/settings.ts";
+import { linksOf, mayHaveRecord } from "./conflicts/settings.ts";
 import { documentOf, valueForm } from "./documents/fields.ts";
 import { type Rank, rankInSteps } from "./query/ranking.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
@@ -78,8 +78,6 @@ import {
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
-/** Version of the peers' protocol from which on a shard has a range deleted that lies in another one. */
-const withinSince = 10;
 const ruleSettledMsMax = 1_000;
 const noBytes = new Uint8Array(0);
 const ownRead: SnapshotHolder = { kind: "read", owner: "node" };
@@ -529,7 +527,9 @@ export class LocalDatabase implements Database {
   /** Returns the range of the request that a deletion is a part of, if all members can go by it. */
   #withinOf(command: Command): KeyRange | undefined {
     if (command.kind !== "delete_range") return undefined;
-    return this.#config.olderMember?.(withinSince) === undefined ? command.within : undefined;
+    return this.#config.olderMember?.(protocolSince.rangeDeleteWithin) === undefined
+      ? command.within
+      : undefined;
   }
 
   /** Reads at the version that the options ask for. Synchronous if no node has to be asked. */
@@ -752,11 +752,11 @@ export class LocalDatabase implements Database {
 
 /** Returns the version of the peers' protocol that all members need for a command; 0 for any. */
 function protocolOf(command: Command): number {
-  if (command.kind === "link") return linksSince;
+  if (command.kind === "link") return protocolSince.links;
   if (command.kind === "declare") {
-    return command.declaration.action === "set_links" ? linksSince : catalogSince;
+    return command.declaration.action === "set_links" ? protocolSince.links : protocolSince.catalog;
   }
-  if (command.kind === "resolve") return linksSince;
+  if (command.kind === "resolve") return protocolSince.links;
   return command.kind === "transaction" ? protocolFor(command.mutations) : 0;
 }
 

@@ -4,10 +4,10 @@
  *
  * @module
  */
+import { protocolVersionMax, protocolVersionMin } from "../../consensus/peers/protocol.ts";
 import { type Clock, type Logger, SeededRandom, silentLogger } from "../../storage/env/mod.ts";
 import { ConsensusError } from "../../consensus/errors.ts";
 import { PeerChannel } from "../../consensus/peers/channel.ts";
-import { protocolVersionMax, protocolVersionMin } from "../../consensus/peers/message_codec.ts";
 import type { NodeId } from "../../consensus/raft/types.ts";
 import type {
   Lane,

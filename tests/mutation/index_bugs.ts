@@ -140,7 +140,7 @@ export const indexBugs: readonly PlantedBug[] = [
   {
     name: "an older node joins a cluster with an index",
     file: "server/node/admin/control.ts",
-    find: "?? 0) < catalogSince",
+    find: "?? 0) < protocolSince.catalog",
     replace: "?? 0) < 0",
     tests: ["tests/server/routes/indexes_test.ts"],
   },

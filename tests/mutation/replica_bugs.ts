@@ -98,7 +98,7 @@ export const replicaBugs: readonly PlantedBug[] = [
   {
     name: "calls of many go to a node that does not know them",
     file: "consensus/peers/channel.ts",
-    find: "this.protocolOf(target) >= manySince",
+    find: "this.protocolOf(target) >= protocolSince.batchedCalls",
     replace: "true",
     tests: ["tests/consensus/peers/many_test.ts"],
   },

@@ -11,11 +11,10 @@ import {
   ConsensusError,
   type NodeId,
   PeerCallError,
+  protocolSince,
   type RoleChange,
   slowSyncMs,
 } from "../../../consensus/mod.ts";
-import { catalogSince, reconciliationSince } from "../../../sharding/shard/model/declarations.ts";
-import { linksSince } from "../../../sharding/shard/conflicts/settings.ts";
 import { toCallError } from "../../../sharding/shard/model/failures.ts";
 import {
   jsonKind,
@@ -26,12 +25,10 @@ import {
 import type { ShardMap } from "../../../sharding/shard/model/shard_map.ts";
 import { AccessCopy } from "../../../sharding/cluster/access_calls.ts";
 import {
-  accessSince,
   type AccessState,
   emptyAccess,
   isOfSecrets,
 } from "../../../sharding/cluster/access_state.ts";
-import { importSince } from "../../../sharding/cluster/imported_configuration.ts";
 import { type AdminContext, runAdminCommand, serveLeadership } from "./admin_commands.ts";
 import { serveAdmission } from "../../../sharding/placement/admission.ts";
 import { Announcer } from "../../../sharding/cluster/announcer.ts";
@@ -44,12 +41,7 @@ import {
 } from "../../../sharding/cluster/introduction.ts";
 import { ClusterJournal, whyLeaderless } from "../../../sharding/cluster/journal.ts";
 import { ClusterKeeper } from "./keeper.ts";
-import {
-  idsCalled,
-  isThread,
-  machineCount,
-  threadsSince,
-} from "../../../sharding/cluster/machines.ts";
+import { idsCalled, isThread, machineCount } from "../../../sharding/cluster/machines.ts";
 import type {
   AdminCommand,
   AdminOutcome,
@@ -95,7 +87,7 @@ import {
 import { answerSpare, serveSpare } from "../../../sharding/placement/sparing.ts";
 import { isStandby } from "../../../sharding/cluster/standby_state.ts";
 import { clusterView, LagMeter, type LagMeterConfig, serveFollowers } from "./view.ts";
-import { reshardSince, serveRoom } from "../../../sharding/placement/reshard_order.ts";
+import { serveRoom } from "../../../sharding/placement/reshard_order.ts";
 
 /** An older program answers null to an order that it does not know. */
 const adminKind = jsonKind<AdminCommand, AdminOutcome | null>("admin");
@@ -458,44 +450,53 @@ export class ClusterControl implements ClusterAdmin {
     const isAlone = machineCount(members.filter(({ isExpected }) => !isExpected)) <= 1;
     if (isAlone && whyStaysAlone !== undefined) throw new PeerCallError("refused", whyStaysAlone);
     // It would become a voter, and then serve nothing or stop at an entry that it does not know.
-    if (machine.state.shards !== undefined && (asked.protocolVersion ?? 0) < reshardSince) {
+    if (
+      machine.state.shards !== undefined &&
+      (asked.protocolVersion ?? 0) < protocolSince.resumableResharding
+    ) {
       const message = `${who.name} runs an older version, and shards were split, merged or ` +
         "moved: upgrade it first";
       throw new PeerCallError("refused", message);
     }
-    if (this.#parts.hasCatalog?.() === true && (asked.protocolVersion ?? 0) < catalogSince) {
+    if (
+      this.#parts.hasCatalog?.() === true && (asked.protocolVersion ?? 0) < protocolSince.catalog
+    ) {
       const message = `${who.name} runs an older version, and indexes or partitions were ` +
         "declared: upgrade it first";
       throw new PeerCallError("refused", message);
     }
-    if (this.#parts.hasLinks?.() === true && (asked.protocolVersion ?? 0) < linksSince) {
+    if (this.#parts.hasLinks?.() === true && (asked.protocolVersion ?? 0) < protocolSince.links) {
       const message = `${who.name} runs an older version, which knows no links: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
-    if (machine.state.access !== undefined && (asked.protocolVersion ?? 0) < accessSince) {
+    if (machine.state.access !== undefined && (asked.protocolVersion ?? 0) < protocolSince.access) {
       const message = `${who.name} runs an older version, which knows no rights: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
     if (
-      this.#parts.mayHaveDeclaredRules?.() && (asked.protocolVersion ?? 0) < reconciliationSince
+      this.#parts.mayHaveDeclaredRules?.() &&
+      (asked.protocolVersion ?? 0) < protocolSince.reconciliation
     ) {
       const message = `${who.name} runs an older version, which cannot read the changes of ` +
         "retention rules in this cluster: upgrade it first";
       throw new PeerCallError("refused", message);
     }
-    if (machine.state.reconciliation && (asked.protocolVersion ?? 0) < reconciliationSince) {
+    if (
+      machine.state.reconciliation && (asked.protocolVersion ?? 0) < protocolSince.reconciliation
+    ) {
       const message = `${who.name} runs an older version, and the cluster has had a forced ` +
         "recovery: upgrade it first";
       throw new PeerCallError("refused", message);
     }
     if (
-      machine.state.standby?.imported !== undefined && (asked.protocolVersion ?? 0) < importSince
+      machine.state.standby?.imported !== undefined &&
+      (asked.protocolVersion ?? 0) < protocolSince.configurationImport
     ) {
       const message = `${who.name} runs an older version, which cannot import the ` +
         "configuration of an archive: upgrade it first";
       throw new PeerCallError("refused", message);
     }
-    if (members.some(isThread) && (asked.protocolVersion ?? 0) < threadsSince) {
+    if (members.some(isThread) && (asked.protocolVersion ?? 0) < protocolSince.dataThreads) {
       const message = `${who.name} runs an older version, which knows no threads: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
@@ -524,7 +525,7 @@ export class ClusterControl implements ClusterAdmin {
     const { machine, identity, channel } = this.#parts;
     const who = checkIntroduction(asked);
     const isFirstThread = isThread(who) && !machine.state.members.some(isThread);
-    const unknown = isFirstThread ? whyUnknown(this.#parts, threadsSince) : undefined;
+    const unknown = isFirstThread ? whyUnknown(this.#parts, protocolSince.dataThreads) : undefined;
     if (unknown !== undefined) {
       throw new PeerCallError("refused", `${unknown}, and all members must know data threads`);
     }
@@ -586,7 +587,7 @@ export class ClusterControl implements ClusterAdmin {
       ));
       // A standby takes its definitions from the archive.
       const mayDiffer = copies.length > 1 && !isStandby(machine.state.standby);
-      const isSupported = this.#parts.channel.ownProtocol >= reconciliationSince;
+      const isSupported = this.#parts.channel.ownProtocol >= protocolSince.reconciliation;
       if (mayDiffer && !isSupported) {
         const reason = "the node runs with an older --peer-protocol; stop it, run recover-quorum " +
           "again and start it without that flag";

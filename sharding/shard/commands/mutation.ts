@@ -19,6 +19,7 @@
  *
  * @module
  */
+import { protocolSince } from "../../../consensus/mod.ts";
 import {
   type ByteReader,
   ByteWriter,
@@ -104,7 +105,11 @@ const valueOperationNames = {
 /** Version of the peers' protocol from which on a program knows each code; 0 if all do. */
 const knownSince: Readonly<Record<Mutation["op"], number>> = {
   ...{ set: 0, delete: 0, append: 0, add: 0, min: 0, max: 0 },
-  ...{ touch: 6, kv_sum: 6, kv_min: 6, kv_max: 6, set_stamped: 6 },
+  touch: protocolSince.extendedMutations,
+  kv_sum: protocolSince.extendedMutations,
+  kv_min: protocolSince.extendedMutations,
+  kv_max: protocolSince.extendedMutations,
+  set_stamped: protocolSince.extendedMutations,
 };
 const operationMask = 0x0f;
 const flagTtl = 0x10;

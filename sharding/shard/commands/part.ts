@@ -84,8 +84,6 @@ export interface PartEffects extends Effects {
   readonly notes?: readonly ClaimNote[];
 }
 
-/** Version of the peers' protocol from which on a program knows a part that outlasts expiries. */
-export const outlastingSince = 10;
 // On disk: never renumber. No command has this code.
 const outlastingCode = 0x83;
 const claimingCode = 0x84;

@@ -55,9 +55,6 @@ export interface Links extends LinkSettings {
   readonly isRestored: boolean;
 }
 
-/** Version of the peers' protocol from which on a program knows links. */
-export const linksSince = 12;
-
 /** Time for which lost writes stay without a policy: 30 days. */
 export const keepMicrosDefault = 30 * 86_400_000_000;
 

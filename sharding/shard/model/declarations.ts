@@ -78,12 +78,6 @@ export function countDrops(drops: readonly Drop[]): number {
   return drops.reduce((count, { prefix }) => count + Math.ceil(prefix.length / 64), 0);
 }
 
-/** Version of the peers' protocol from which on a program knows catalogs. */
-export const catalogSince = 11;
-
-/** The same for `set_retention`, and for the reconciliation after a forced recovery. */
-export const reconciliationSince = 14;
-
 const actions = [
   "create_index",
   "drop_index",

@@ -1,7 +1,8 @@
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
+import { protocolSince } from "../../../consensus/peers/protocol.ts";
 import { PeerCallError } from "../../../consensus/peers/calls.ts";
 import { bulkItemSizeBytes, itemKinds, readFrame } from "../../../consensus/peers/frames.ts";
-import { decodeMany, manySince } from "../../../consensus/peers/many.ts";
+import { decodeMany } from "../../../consensus/peers/many.ts";
 import { latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
 import { Scheduler } from "../../sim/scheduler.ts";
 import { SimClock } from "../../sim/sim_clock.ts";
@@ -10,7 +11,7 @@ import { channelOver, MemoryHub } from "../memory_transport.ts";
 const textOf = (bytes: Uint8Array) => latin1Decode(bytes, 0, bytes.length);
 
 /** Node 1 calls node 2, which answers each text with itself. It never answers "wait", and refuses "no". */
-async function open(protocol = manySince) {
+async function open(protocol: number = protocolSince.batchedCalls) {
   const scheduler = new Scheduler();
   const clock = new SimClock(scheduler);
   const hub = new MemoryHub(clock, { delayMs: 1 });
@@ -73,7 +74,7 @@ Deno.test("Gathered calls leave with the frame of their turn", async () => {
 });
 
 Deno.test("Gathered calls go one by one to a node of an older protocol", async () => {
-  const { all, wire } = await open(manySince - 1);
+  const { all, wire } = await open(protocolSince.batchedCalls - 1);
   deepEqual(await all(["a", "b"]), ["a", "b"]);
   deepEqual(wire, ["call", "call", "answer", "answer"]);
 });

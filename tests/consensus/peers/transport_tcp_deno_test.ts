@@ -1,9 +1,9 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { crc32 } from "node:zlib";
+import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
 import { PeerGreeter } from "../../../consensus/peers/greeter_deno.ts";
 import { encodeHello, HandshakeRefusedError } from "../../../consensus/peers/handshake.ts";
-import { protocolVersionMax } from "../../../consensus/peers/message_codec.ts";
 import { splitAddress } from "../../../consensus/peers/stream_deno.ts";
 import { RefusalNotes, TcpTransport } from "../../../consensus/peers/transport_tcp_deno.ts";
 import { type Logger, silentLogger } from "../../../storage/env/mod.ts";

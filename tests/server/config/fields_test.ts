@@ -1,5 +1,5 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/message_codec.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import { flagOf } from "../../../server/config/field.ts";
 import { configFields } from "../../../server/config/fields.ts";
 

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { protocolVersionMax } from "../../../consensus/peers/protocol.ts";
 import {
   ConsensusError,
   type FollowerStatus,
@@ -12,7 +13,6 @@ import {
   PeerCallError,
   type PeerChannel,
 } from "../../../consensus/mod.ts";
-import { protocolVersionMax } from "../../../consensus/peers/message_codec.ts";
 import { dataGroupId, metaGroupId } from "../../../sharding/cluster/data_folder.ts";
 import type { AdminOutcome, Member } from "../../../sharding/cluster/member.ts";
 import { MetaMachine } from "../../../sharding/cluster/meta_machine.ts";

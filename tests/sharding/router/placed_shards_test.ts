@@ -1,6 +1,5 @@
 import { deepEqual, equal, ok, rejects, throws } from "node:assert/strict";
-import { catalogSince } from "../../../sharding/shard/model/declarations.ts";
-import { linksSince } from "../../../sharding/shard/conflicts/settings.ts";
+import { protocolSince } from "../../../consensus/mod.ts";
 import { setLinks } from "../../server/backup/linked_history.ts";
 import { packBody } from "../../../sharding/shard/rpc/group_calls.ts";
 import { all, keys, servingAt, setAll, textsAt } from "../resharding/resharded_cluster.ts";
@@ -132,7 +131,7 @@ Deno.test("Nodes tell each other of their shards without the drops", async () =>
 Deno.test("A node without shards lets no older program join once something was dropped, or linked", async () => {
   await using cluster = await placedCluster();
   const { node: { peers }, scheduler, soon } = cluster.member("b");
-  const askOlder = (name: string, since = catalogSince) => {
+  const askOlder = (name: string, since: number = protocolSince.catalog) => {
     const who = { name, role: "router", zone: "", peerAddress: name, apiUrl: "" };
     const question = { ...who, nonce: name.repeat(32), protocolVersion: since - 1 };
     return scheduler.until(peers.ask("a", "join", packBody(question), soon));
@@ -141,8 +140,8 @@ Deno.test("A node without shards lets no older program join once something was d
   await commit(cluster, drop("key"));
   await cluster.run(500);
   await rejects(askOlder("e"), { code: "refused", message: /upgrade it first/ });
-  await askOlder("f", linksSince);
+  await askOlder("f", protocolSince.links);
   await commit(cluster, setLinks());
   await cluster.run(500);
-  await rejects(askOlder("e", linksSince), { code: "refused", message: /knows no links/ });
+  await rejects(askOlder("e", protocolSince.links), { code: "refused", message: /knows no links/ });
 });

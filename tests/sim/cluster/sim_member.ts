@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/message_codec.ts";
+import { protocolVersionMax, protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import type { TransportIdentity } from "../../../consensus/peers/transport.ts";
 import type { ArchiveTarget } from "../../../server/backup/archive_work.ts";
 import { type LinksConfig, type MemberRole, Node } from "../../../server/node/mod.ts";

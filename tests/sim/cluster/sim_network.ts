@@ -9,6 +9,7 @@
  *
  * @module
  */
+import { protocolVersionMin } from "../../../consensus/peers/protocol.ts";
 import { ConsensusError, type NodeId } from "../../../consensus/mod.ts";
 import type {
   Lane,
@@ -17,7 +18,6 @@ import type {
   TransportHandler,
   TransportIdentity,
 } from "../../../consensus/peers/transport.ts";
-import { protocolVersionMin } from "../../../consensus/peers/message_codec.ts";
 import type { Random } from "../../../storage/env/mod.ts";
 import type { Scheduler } from "../scheduler.ts";
 

@@ -1,5 +1,5 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { reconciliationSince } from "../../../../sharding/shard/model/declarations.ts";
+import { protocolSince } from "../../../../consensus/mod.ts";
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 import { fewOf } from "../../../share.ts";
 import type { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
@@ -50,6 +50,9 @@ Deno.test("A release that cannot read a declared retention rule may not join", a
     return scheduler.until(peers.ask("a", "join", packBody(question), soon));
   };
   await run(cluster, command);
-  await rejects(join(reconciliationSince - 1), { code: "refused", message: /upgrade it first/ });
-  await join(reconciliationSince);
+  await rejects(join(protocolSince.reconciliation - 1), {
+    code: "refused",
+    message: /upgrade it first/,
+  });
+  await join(protocolSince.reconciliation);
 });

@@ -1,0 +1,65 @@
+/**
+ * The versions of the peer protocol, and the features that each introduced.
+ *
+ * Two nodes use the highest version that both support; `--peer-protocol` lowers what a node offers. A version covers
+ * replicated commands as well as the wire format. A replica stops applying its log at a command that it does not know,
+ * so code checks the members' versions before it proposes a newer command.
+ *
+ * A released number never changes, and gains no features. Add a feature under the unreleased version, or raise
+ * {@linkcode protocolVersionMax} and the `peerProtocol` setting.
+ *
+ * @module
+ */
+
+/** Oldest supported version. Calls in versions 1 and 2 have no ID, so duplicates could not be detected. */
+export const protocolVersionMin = 3;
+/** Newest supported version. */
+export const protocolVersionMax = 14;
+
+/** The first version that supports each feature, oldest first. */
+export const protocolSince = {
+  /** Heartbeats and their responses carry a note for the state machine. */
+  heartbeatNotes: 4,
+
+  /** The meta group records archives and the state of a standby. */
+  archives: 5,
+
+  /** The mutations `touch`, `kv_sum`, `kv_min`, `kv_max` and `set_stamped`. */
+  extendedMutations: 6,
+
+  /** The meta group records splits and merges. Starting one requires `resumableResharding`. */
+  resharding: 7,
+
+  /** A restore can renew TTLs. */
+  ttlRenewal: 8,
+
+  /** Shards are placed on a subset of the nodes and move between them. */
+  placement: 9,
+
+  /** A split or merge resumes after the loss of its worker. */
+  resumableResharding: 10,
+  /** A cross-shard range delete can commit although keys expire after it is prepared. */
+  outlastingParts: 10,
+  /** A range delete can be coordinated by a shard that does not contain the range. */
+  rangeDeleteWithin: 10,
+
+  /** Each shard has a catalog of indexes and partitions. */
+  catalog: 11,
+
+  /** Cross-cluster replication: link settings, positions, replicated writes and conflict resolution. */
+  links: 12,
+
+  /** The meta group holds access state, such as API-issued tokens. */
+  access: 13,
+  /** Additional data threads join as members. */
+  dataThreads: 13,
+  /** Several calls travel in one item (`many.ts`). */
+  batchedCalls: 13,
+
+  /** A heartbeat response may end with the follower's applied index and sync latency. */
+  followerLoad: 14,
+  /** A standby imports the archived configuration and the pending log. */
+  configurationImport: 14,
+  /** Shards are reconciled after a forced recovery, and `set_retention` changes all shards atomically. */
+  reconciliation: 14,
+} as const;

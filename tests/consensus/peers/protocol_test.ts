@@ -1,0 +1,39 @@
+import { deepStrictEqual, equal, ok } from "node:assert/strict";
+import {
+  protocolSince,
+  protocolVersionMax,
+  protocolVersionMin,
+} from "../../../consensus/peers/protocol.ts";
+
+/** The newest version of release ca9cb042. */
+const releasedVersion = 13;
+
+Deno.test("released protocol versions keep their features and gain none", () => {
+  const released = Object.entries(protocolSince).filter(([, since]) => since <= releasedVersion);
+  deepStrictEqual(Object.fromEntries(released), {
+    heartbeatNotes: 4,
+    archives: 5,
+    extendedMutations: 6,
+    resharding: 7,
+    ttlRenewal: 8,
+    placement: 9,
+    resumableResharding: 10,
+    outlastingParts: 10,
+    rangeDeleteWithin: 10,
+    catalog: 11,
+    links: 12,
+    access: 13,
+    dataThreads: 13,
+    batchedCalls: 13,
+  });
+  equal(protocolVersionMin, 3);
+});
+
+Deno.test("the protocol table lists every supported version in order", () => {
+  let previous: number = protocolVersionMin;
+  for (const [feature, since] of Object.entries(protocolSince)) {
+    ok(since === previous || since === previous + 1, feature);
+    previous = since;
+  }
+  equal(previous, protocolVersionMax);
+});
