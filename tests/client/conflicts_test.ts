@@ -5,6 +5,7 @@ import { versionstampText } from "../../server/wire/times.ts";
 import { withConflicts } from "../server/conflicting_app.ts";
 import { lateRank } from "../sharding/conflicting_cluster.ts";
 
+// Guarantee: REP-2
 Deno.test("A client watches, lists and decides conflicts", () =>
   withConflicts(async ({ east, url }) => {
     await using db = connect(url);

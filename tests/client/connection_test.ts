@@ -51,6 +51,7 @@ Deno.test("a write that nobody answers is unknown, a read unavailable, and a lat
   equal(await db.get("a"), undefined);
 });
 
+// Guarantee: REQ-3
 Deno.test("a write is not tried again once the cluster may have forgotten it", async () => {
   using _ = steppedTime();
   const { now } = performance;

@@ -58,6 +58,7 @@ const everyWrite: Readonly<Record<string, (db: Client, at: number) => Promise<un
     }),
 };
 
+// Guarantee: REQ-3
 Deno.test("every kind of write happens once where connections break", () =>
   withNode(async (_run, { url }) => {
     await using way = await BrokenWay.to(url);
@@ -98,6 +99,7 @@ async function writeThrough(way: BrokenWay, at: number): Promise<void> {
   deepEqual([await db.get("count"), await db.get("sum")], [at + 1, at + 1]);
 }
 
+// Guarantee: REQ-3
 Deno.test("writes of the client and of verbs happen once under each fault, also through a router", () => {
   const member = { peerListen: "127.0.0.1:0" };
   return withNode(async (_run, node) => {

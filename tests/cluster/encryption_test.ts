@@ -180,6 +180,7 @@ async function useAndSearch(isEncrypted: boolean): Promise<{ texts: string[]; fo
   }
 }
 
+// Guarantee: SEC-5
 Deno.test({
   name: "with a key file, no key, value or secret is found in a data folder or an archive",
   ignore: !isLongRun,

@@ -23,6 +23,7 @@ async function withCluster(
 
 /** Lives of clusters, each with processes of its own. */
 const lives: Readonly<Record<string, () => Promise<void>>> = {
+  // Guarantee: AVL-2
   "members come, are promoted, drained and removed, and the events tell of it": async () => {
     await withCluster({ nodeCount: 3 }, async (cluster) => {
       const [first, second] = cluster.nodes;
@@ -53,6 +54,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
     });
   },
 
+  // Guarantee: AVL-1
   "two data nodes and a witness go on without any one of them": async () => {
     const options = {
       nodeCount: 3,
@@ -80,6 +82,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
     });
   },
 
+  // Guarantee: DUR-2, DUR-6
   "a node that lost its disk comes back as somebody new": async () => {
     await withCluster({ nodeCount: 3 }, async (cluster) => {
       const leader = await cluster.leader();
@@ -101,6 +104,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
     });
   },
 
+  // Guarantee: DUR-5
   "damaged tables of a follower are replaced while it serves": async () => {
     const small = ["--memtable-size", "64KiB"];
     await withCluster({ nodeCount: 3, arguments: small }, async (cluster) => {
@@ -184,6 +188,7 @@ const lives: Readonly<Record<string, () => Promise<void>>> = {
       });
     },
 
+  // Guarantee: AVL-2
   "nodes of two versions of the peers' protocol run side by side, and one after the other":
     async () => {
       const options = {

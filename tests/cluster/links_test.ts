@@ -165,6 +165,7 @@ async function followReadme(site: Site, isCable: boolean): Promise<void> {
   for (const node of [east, west]) equal(await run(node, "conflicts"), "no conflicts\n");
 }
 
+// Guarantee: REP-1
 Deno.test("two clusters go on alone and come to hold the same, as the README shows", () =>
   withSite((site) => followReadme(site, true)));
 

@@ -87,6 +87,7 @@ const cases = [
   })),
 ];
 for (const { name, read } of cases) {
+  // Guarantee: DUR-7
   Deno.test(`Node.open() finds everything in the folder ${name}, and writes on`, async () => {
     const folder = await read();
     await using test = await open(folder);
@@ -142,6 +143,7 @@ const later = [
   { path: `${group(3)}/CURRENT`, text: `${tree} ${crc32(tree).toString(16).padStart(8, "0")}\n` },
 ];
 for (const { path, text } of later) {
+  // Guarantee: DUR-7
   Deno.test(`Node.open() refuses a later format of ${path}`, async () => {
     const folder = await readKept("four_shards.json.gz");
     equal(path in folder.files, true);

@@ -81,6 +81,7 @@ Deno.test({
   },
 });
 
+// Guarantee: DUR-4
 Deno.test({
   name: "a full disk says how much is wanted, and gets room from deletes and VACUUM",
   ignore: !canMount(),
@@ -122,6 +123,7 @@ Deno.test({
   },
 });
 
+// Guarantee: DUR-4
 Deno.test({
   name:
     "a full disk with shards and data threads keeps headroom, and takes deletes and a restart without it",

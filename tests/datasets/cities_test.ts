@@ -2,6 +2,7 @@ import { ok } from "node:assert/strict";
 import { isLongRun } from "../share.ts";
 import { runCities } from "./cities.ts";
 
+// Guarantee: DUR-2
 Deno.test({
   name: "171,075 real places survive import, list, export and kill -9",
   ignore: !isLongRun,

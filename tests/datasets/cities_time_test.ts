@@ -2,6 +2,7 @@ import { equal, ok } from "node:assert/strict";
 import { isLongRun } from "../share.ts";
 import { runCitiesTime } from "./cities_time.ts";
 
+// Guarantee: REQ-4
 Deno.test({
   name: "real places are read back at any time, watched through kill -9, and vacuumed",
   ignore: !isLongRun,

@@ -11,6 +11,7 @@ import {
   missingTasks,
   missingVerbs,
 } from "./document_rules.ts";
+import { unmatchedGuarantees } from "./guarantee_rules.ts";
 import { readFacts } from "./source_facts.ts";
 import {
   deadExports,
@@ -74,6 +75,7 @@ const rules: { name: string; find: () => string[] }[] = [
   { name: "no path of one machine", find: () => machinePaths(tree) },
   { name: "every package is used", find: () => unusedPackages(tree, facts()) },
   { name: "links lead somewhere", find: () => brokenLinks(tree) },
+  { name: "guarantees and their tests cite the same IDs", find: () => unmatchedGuarantees(tree) },
   { name: "files named in documents exist", find: () => missingFiles(tree) },
   { name: "tasks named anywhere exist", find: () => missingTasks(tree) },
   { name: "verbs named in documents exist", find: () => missingVerbs(tree, verbs()) },

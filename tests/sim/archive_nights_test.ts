@@ -156,6 +156,7 @@ Deno.test("moments from before a clock was a year ahead for a minute stay, whate
   ok(oldest <= before, `${JSON.stringify(expired)} has left nothing before ${oldest}`);
 });
 
+// Guarantee: BAK-3
 Deno.test("a node that starts with its clock a year ahead lets no moment expire", async () => {
   await using cluster = await ArchivedCluster.open(["a"]);
   const { scheduler } = cluster.world;

@@ -6,6 +6,7 @@ import { crashEverywhere, type ReferenceRun, referenceRun } from "./crash_points
 /** The changes of the disk are spread over so many parts. A case crashes at those of one part. */
 const partCount = 100;
 
+// Guarantee: DUR-2
 Deno.test(
   "a crash at any change of the disk loses nothing acknowledged",
   withShare(1, async (share) => {

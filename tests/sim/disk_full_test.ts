@@ -4,6 +4,7 @@ import { runFull } from "./disk_full.ts";
 
 const stepBytes = 700;
 
+// Guarantee: DUR-4
 Deno.test(
   "a disk that is full refuses writes, answers reads, and goes on when freed",
   withShare(4, async (share) => {

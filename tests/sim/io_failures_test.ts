@@ -6,6 +6,7 @@ import { type FaultyOutcome, runFaulty } from "./io_failures.ts";
 const script = { seed: 11, commandCount: 40 };
 
 const failures = [
+  // Guarantee: DUR-3
   { name: "any operation may fail once, and nothing acknowledged is lost", times: 1 },
   {
     name: "any operation may be the last that works, and nothing acknowledged is lost",
@@ -55,6 +56,7 @@ Deno.test(
   }),
 );
 
+// Guarantee: DUR-3
 Deno.test("a sync of the log that fails ends the node, and nothing after it is acknowledged", async () => {
   const rules = [{ kinds: ["sync" as const], path: /\.log$/, skipCount: 12, times: 1 }];
   const outcome = await runFaulty({ ...script, rules, label: "the 13th sync of the log fails" });

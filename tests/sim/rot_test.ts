@@ -11,6 +11,7 @@ function kindOf(path: string): string {
 
 for (const isClosed of [true, false]) {
   const how = isClosed ? "closed" : "killed";
+  // Guarantee: DUR-5
   Deno.test(
     `rot in the folder of a node that was ${how} never shows as a wrong value`,
     withShare(100, async (share) => {

@@ -21,6 +21,7 @@ const least: Partial<Record<keyof LifeCounts, number>> = {
   expiryCount: 2_000,
 };
 
+// Guarantee: DUR-2, CON-1
 Deno.test(
   "one node keeps its word under faults by chance",
   withShare(2, async (share) => {

@@ -229,6 +229,7 @@ async function settled(turnCount: number): Promise<void> {
   }
 }
 
+// Guarantee: CON-7
 Deno.test(
   "Engine agrees with a model that forgets nothing, under rules that come, count and go",
   withShare(3, async (share) => {
@@ -296,6 +297,7 @@ Deno.test("Engine.get() below the horizon finds no expired value that a rule for
   await engine.close();
 });
 
+// Guarantee: CON-7
 Deno.test("Engine.get() finds nothing where another rule may have left a gap", async () => {
   const engine = await sixVersions([timeRule("ka", 0)]);
   applyEntry(engine, [], 0, { rules: [countRule("ka", 6, 4)] });
@@ -325,6 +327,7 @@ Deno.test("Engine.cursor() wants a version at or above every horizon that its ra
   await engine.close();
 });
 
+// Guarantee: CON-8
 Deno.test("Engine reads hide a value from its expiry on, raw reads show it", async () => {
   const engine = await openEngine({ disk: memoryDisk(), options: expiringOptions });
   const [x3, x5] = [expiringText("x", 3), expiringText("x", 5)];

@@ -435,6 +435,7 @@ async function damagedMembers(random: Random): Promise<{ log: TestLog; members: 
   return { log, members };
 }
 
+// Guarantee: DUR-5
 Deno.test(
   "Engine.repair() mends trees that are damaged in different places, at every version that is kept",
   withShare(2, async (share) => {

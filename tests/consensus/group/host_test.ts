@@ -95,6 +95,7 @@ Deno.test("R7: a quiet leader that was replaced does not read on its own", () =>
     await cluster.settled();
   }));
 
+// Guarantee: AVL-1
 Deno.test("R15: two data nodes and a witness survive the loss of either data node", async () => {
   for (const lost of [1, 2]) {
     await TestCluster.run({ count: 3, witnesses: [3], seed: lost }, async (cluster) => {
@@ -182,6 +183,7 @@ Deno.test("a witness that is far behind is given a place in the log, and no data
     equal((await cluster.settled()).length, 102);
   }));
 
+// Guarantee: DUR-6
 Deno.test("R16: a member whose log is damaged takes no part, and nobody without the entry leads", () =>
   TestCluster.run({ count: 3 }, async (cluster) => {
     await cluster.propose("first");

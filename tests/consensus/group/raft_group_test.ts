@@ -71,6 +71,7 @@ Deno.test("all proposals of one turn share an entry and one sync, each with its 
   await close();
 });
 
+// Guarantee: DUR-1
 Deno.test("proposals gather while an entry is in flight, and none is applied before its sync", async () => {
   const { disk, machine, propose, close } = await open();
   const openGate = gateSyncs(disk);
@@ -156,6 +157,7 @@ Deno.test("too much that waits is refused as overloaded, and taken again once th
   await close();
 });
 
+// Guarantee: REQ-1
 Deno.test("a deadline: taken back while it gathers, unknown once it is handed to the log", async () => {
   const { disk, clock, group, machine, propose, close } = await open();
   const openGate = gateSyncs(disk);

@@ -58,6 +58,7 @@ Deno.test("a log is found again as it was closed, over several segments", async 
   equal(disk.memory.openFileCount, 0);
 });
 
+// Guarantee: DUR-5
 Deno.test("every flipped byte of a closed log is refused or changes nothing", async () => {
   const { disk, texts } = await written(12);
   let refusedCount = 0;
@@ -203,6 +204,7 @@ Deno.test("a log of format 1 is read, and continues in a new segment", async () 
   await again.log.close();
 });
 
+// Guarantee: DUR-7
 Deno.test("recoverLog() refuses an unknown format and a gap between entries", async () => {
   const { disk } = await written(2);
   const { log } = await openLog(disk);

@@ -91,6 +91,7 @@ const graphs: { name: string; links: readonly (readonly [number, number])[] }[] 
 ];
 
 for (const { name, links } of graphs) {
+  // Guarantee: AVL-1
   Deno.test(`R6: five voters connected as ${name} have a leader that serves within 10 s`, () => {
     for (const first of [1, 2, 3, 4, 5]) {
       const cluster = new RaftCluster({ membership: membership([1, 2, 3, 4, 5]) });

@@ -9,6 +9,7 @@ function three() {
   return cluster;
 }
 
+// Guarantee: CON-1
 Deno.test("R8: a read at a new leader waits for the first commit of its term", () => {
   const cluster = three();
   cluster.propose(1, "a");

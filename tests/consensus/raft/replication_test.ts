@@ -147,6 +147,7 @@ Deno.test("R4: an entry under a joint membership needs both halves", () => {
   equal(cluster.node(1).isChanging, false);
 });
 
+// Guarantee: DUR-1
 Deno.test("R13: the leader counts itself once its own log is durable, and applies nothing before", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]) });
   cluster.elect(1);
@@ -160,6 +161,7 @@ Deno.test("R13: the leader counts itself once its own log is durable, and applie
   equal(cluster.node(1).commitIndex, 2);
 });
 
+// Guarantee: DUR-1
 Deno.test("R13: a follower's entries count once it has stored them", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3]) });
   cluster.elect(1);
@@ -188,6 +190,7 @@ Deno.test("R13: entries that all members lose at once were not committed", () =>
   ok(leader !== undefined && leader.isReadyToLead);
 });
 
+// Guarantee: DUR-1
 Deno.test("R15: learners do not count, however many have an entry", () => {
   const cluster = new RaftCluster({ membership: membership([1, 2, 3], { learners: [4, 5, 6] }) });
   cluster.elect(1);

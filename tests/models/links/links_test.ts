@@ -21,6 +21,7 @@ for (const mistake of fewOf(1, mistakes.filter((one) => stories[one] === undefin
 }
 
 // Three seeds in a row have 560 steps.
+// Guarantee: REP-1
 Deno.test(
   "links: clusters come to hold the same, and lose no write",
   withShare(20, (share) => {

@@ -32,6 +32,7 @@ for (
   });
 }
 
+// Guarantee: SEC-4
 Deno.test("Audit names keys, ranges and terms, and no value or secret", async () => {
   const audited = new Audited({ tokens, auditLevel: "all" });
   const { send, post, cluster } = audited.app;
@@ -128,6 +129,7 @@ Deno.test("Audit has the true status of a call of Deno KV whose answer begins be
   deepEqual(lines, [[address, 200, 1], [address, 403, 1]]);
 });
 
+// Guarantee: SEC-4
 Deno.test("Audit counts a flood of refusals in one line, and goes on hearing others", async () => {
   const audited = new Audited({ tokens, auditSizeBytesMax: 262_144 });
   const { send, post, cluster } = audited.app;
@@ -218,6 +220,7 @@ Deno.test("verifyTrail() finds a block of another trail, though it has a seal th
   equal(await audited.misfit(), "1:5");
 });
 
+// Guarantee: SEC-4
 Deno.test("SealKeeper does not let new seals cover up a trail that was written anew", async () => {
   const first = await eightLines();
   first.disk.remove(first.paths[0]);
@@ -260,6 +263,7 @@ Deno.test("withAccess() takes no seal from a node that is behind, and lets ended
   equal(state.seals.length, 258);
 });
 
+// Guarantee: SEC-4
 Deno.test("AuditTrail seals what a crash has left, marks it, and covers a torn line", async () => {
   const first = new Audited();
   await first.order(1);
@@ -311,6 +315,7 @@ Deno.test("Audit leaves the last room on a disk to deletes: lines of reads are l
   ]);
 });
 
+// Guarantee: SEC-4
 Deno.test("AuditTrail drops the oldest files, and nobody else can", async () => {
   const auditSizeBytesMax = 65_536;
   let audited = new Audited({ auditSizeBytesMax });

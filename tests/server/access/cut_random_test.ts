@@ -45,6 +45,7 @@ const keys = numbersTo(4 * folders.length).map((number) => {
 });
 const root = new PlainToken("root", { "": "admin" });
 
+// Guarantee: SEC-1
 Deno.test(
   "random rights and requests are answered as a plain model says, and nothing outside shows",
   withShare(1, async (share) => {

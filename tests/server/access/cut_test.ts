@@ -62,6 +62,7 @@ Deno.test("cutRange() cuts every form of a list, says so, and refuses where noth
   }
 });
 
+// Guarantee: SEC-1
 Deno.test("each page of a cursor is checked anew, and has the version of the first", async () => {
   await using served = await serve(await loneNode());
   const cursorOf = async (name: string, query: string, change: Partial<CursorToken> = {}) => {
@@ -88,6 +89,7 @@ Deno.test("each page of a cursor is checked anew, and has the version of the fir
   }
 });
 
+// Guarantee: SEC-1
 Deno.test("a cursor neither ends nor extends the lease of another token", async () => {
   await using served = await serve(await loneNode());
   const { cluster } = served;
@@ -103,6 +105,7 @@ Deno.test("a cursor neither ends nor extends the lease of another token", async 
   deepEqual(owners(), ["b"]);
 });
 
+// Guarantee: SEC-1
 Deno.test("figures, bounds and advice of a query tell nothing of other keys", async () => {
   await using served = await serve(await loneNode(), { queryEntryCountMax: 20 });
   const { cluster } = served;

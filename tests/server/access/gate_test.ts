@@ -128,6 +128,7 @@ Deno.test("admitCommand() takes a command that is not about keys for an order", 
   throws(() => admitCommand(exchange, command), { details: { prefix: "", needs: "admin" } });
 });
 
+// Guarantee: SEC-1
 Deno.test("a key outside is refused in the same way whether it exists or not", async () => {
   const { send, keys } = await tenancy();
   const never = `"${"0".repeat(19)}1"`;
@@ -173,6 +174,7 @@ Deno.test("read lets a token see a key and its past, and write change it too", a
   deepEqual([value, token], ["new", "shop"]);
 });
 
+// Guarantee: SEC-1
 Deno.test("a transaction with one key outside fails whole, before its checks", async () => {
   const { send, keys } = await tenancy();
   const set = { op: "set", key: "shop/2", value: "new" };
@@ -188,6 +190,7 @@ Deno.test("a transaction with one key outside fails whole, before its checks", a
   equal((await done.json()).reads[0].value, "old");
 });
 
+// Guarantee: SEC-1
 Deno.test("a batch fails by operation, also when it is repeated", () =>
   withNode(async (real) => {
     const { h, send, asRoot, keys } = await tenancy(shopRights, harnessOver(real));
@@ -215,6 +218,7 @@ Deno.test("a batch fails by operation, also when it is repeated", () =>
     h.closing.abort();
   }));
 
+// Guarantee: SEC-1
 Deno.test("a range delete needs write on the whole range, wherever its keys are", async () => {
   const { send, keys } = await tenancy();
   await send("PUT", "/v1/kv/shop/2", "new");
@@ -278,6 +282,7 @@ Deno.test("a queue needs write, also to learn that it is empty", async () => {
 const job = { bytes: new Uint8Array([1]), contentType: "text/plain" };
 const asItem = { "content-type": itemType };
 
+// Guarantee: SEC-1
 Deno.test("an item cannot have a worker write a key that its sender may not", async () => {
   const { send } = await tenancy();
   const forged = withTerms(job, { pausesMs: [], undelivered: ["shop/2", "secret/1"] });
@@ -307,6 +312,7 @@ Deno.test("an item whose keys its worker may not write goes to the dead ones", a
   deepEqual(found, ["news/1", "secret/1", "shop/1", "shop/jobs/dead/"]);
 });
 
+// Guarantee: SEC-1
 Deno.test("a commit of Deno KV is checked by the keys that the cluster has for it", () =>
   withNode(async (real) => {
     const [user, order] = [textKey("user"), textKey("order")];

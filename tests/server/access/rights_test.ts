@@ -60,6 +60,7 @@ Deno.test("Rights agree with a plain model where prefixes nest, touch or have no
   }
 });
 
+// Guarantee: SEC-1
 Deno.test(
   "Rights agree with a plain model for random prefixes",
   withShare(10, (share) => {

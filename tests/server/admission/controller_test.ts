@@ -63,6 +63,7 @@ for (const [name, method, send] of ways) {
   });
 }
 
+// Guarantee: AVL-5
 Deno.test("admission: a flood holds up no health check, other workload or other tenant", async () => {
   const h = harness({ tokens: [{ name: "a", token: "a" }, { name: "b", token: "b" }] });
   const headers = { authorization: "Bearer a" };

@@ -455,6 +455,7 @@ Deno.test("ArchiveFollower has a drop at its version, and the catalog of a full 
   again.kill();
 });
 
+// Guarantee: BAK-2
 Deno.test("ArchiveFollower ends a restore with whole indexes, and with rules that drop nothing", async () => {
   await using cluster = await protect(await ArchivedCluster.open());
   const history = new DeclaredHistory(cluster, 1);

@@ -23,6 +23,7 @@ async function write(cluster: ArchivedCluster, seconds: number): Promise<string[
   return written;
 }
 
+// Guarantee: BAK-1
 Deno.test("Archiver has one node work, and another one where that is gone, without a hole", async () => {
   await using cluster = await ArchivedCluster.open(names, { retentionMs: 0 });
   const first = await cluster.shipping();

@@ -30,6 +30,7 @@ async function checkWhole(cluster: ArchivedCluster, past: string): Promise<void>
   }
 }
 
+// Guarantee: BAK-1
 Deno.test("LogShipping puts every write, and lets VACUUM go on only behind it", async () => {
   await using cluster = await ArchivedCluster.open(["a"], { retentionMs: 0 });
   await cluster.shipping();
@@ -126,6 +127,7 @@ for (
   });
 }
 
+// Guarantee: BAK-1
 Deno.test("LogShipping lets a part of the log go once too much is written behind it", async () => {
   await using cluster = await ArchivedCluster.open(["a"], {
     retentionMs: 0,
@@ -191,6 +193,7 @@ Deno.test("LogShipping goes on in the same past after a restart, once it has wat
   deepEqual(cluster.events(), []);
 });
 
+// Guarantee: BAK-5
 Deno.test("LogShipping begins another past where the archive has commits that the disks have lost", async () => {
   await using cluster = await ArchivedCluster.open(["a"]);
   await cluster.shipping();
@@ -230,6 +233,7 @@ Deno.test("LogShipping compares also where the disks are as old as the past itse
   deepEqual([reason, origin], ["commits_lost", past]);
 });
 
+// Guarantee: BAK-5
 Deno.test("LogShipping finds the cluster whose disks were copied, and leaves its past to it", async () => {
   await using production = await ArchivedCluster.open(["a"]);
   await production.shipping();

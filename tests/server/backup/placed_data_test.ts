@@ -45,6 +45,7 @@ async function restored(cluster: ArchivedCluster, to: number): Promise<(string |
   return await Promise.all(keys.map((key) => node.text(key)));
 }
 
+// Guarantee: AVL-3
 Deno.test("An archiver that holds no shard, or some, ships, backs up and drills all", async () => {
   const [opened, archiver, others] = await protectedCluster();
   await using cluster = opened;

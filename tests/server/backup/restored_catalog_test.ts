@@ -49,6 +49,7 @@ async function restoreAll(cluster: ArchivedCluster, history: DeclaredHistory): P
   }
 }
 
+// Guarantee: QRY-2
 Deno.test("restoreFolder() makes the claims of a unique index that was whole, and of no other", async () => {
   await using cluster = await protect(await ArchivedCluster.open(["a"], { shardCount: 2 }));
   await commit(cluster, putUser("a", 1));
@@ -80,6 +81,7 @@ Deno.test("restoreFolder() makes the claims of a unique index that was whole, an
   deepEqual((await node.node.checkIndexes()).faults, []);
 });
 
+// Guarantee: BAK-2
 Deno.test(
   "restoreFolder() brings back keys, indexes and partitions of every moment, by all kinds of pieces",
   withShare(1, async (share) => {

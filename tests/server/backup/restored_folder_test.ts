@@ -85,6 +85,7 @@ function drawWrites(random: SeededRandom, count: number): PieceWrite[] {
   return writes;
 }
 
+// Guarantee: BAK-2
 Deno.test("restoreFolder() brings back 200 moments, each exactly as it was", async () => {
   const random = new SeededRandom(13);
   const writes = drawWrites(random, 300);

@@ -23,6 +23,7 @@ import {
   url,
 } from "./pair_archive.ts";
 
+// Guarantee: BAK-6
 Deno.test("Standby shows whole transactions only, on all nodes, and is promoted once", async () => {
   const pairs = await PairArchive.begun();
   await pairs.log(3);

@@ -24,6 +24,7 @@ async function send({ url }: Server, method: string, path: string, body: object)
   equal(response.status, 200, await response.text());
 }
 
+// Guarantee: SEC-4
 Deno.test("audit verify confirms the trail of a router, and finds a change and a cut", () =>
   withFolder(async (folder) => {
     await using servers = new AsyncDisposableStack();
@@ -85,6 +86,7 @@ Deno.test("audit verify confirms the trail of a router, and finds a change and a
     match((await cli(["audit", "verify", "--data-dir", folder])).stderr, /no data folder/);
   }));
 
+// Guarantee: SEC-4
 Deno.test("audit verify --reach finds that the oldest files are gone, though a forged seal excuses it", () =>
   withFolder(async (folder) => {
     const audited = new Audited({ auditSizeBytesMax: 65_536 });

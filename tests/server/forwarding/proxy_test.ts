@@ -103,6 +103,7 @@ Deno.test("a write whose connection broke is not sent again, but for an Idempote
   equal(given.sent.length, 2);
 });
 
+// Guarantee: REQ-1
 Deno.test("a write that may have been applied is never called refused by a later attempt", async () => {
   for (const status of [401, 429, 503, 504, 507]) {
     const opening: Promise<Forwarding> = Forwarding.open(async ({ headers }, count) => {
@@ -134,6 +135,7 @@ Deno.test("a frame that the network doubles is one request", async () => {
   equal(given.sent.length, 1);
 });
 
+// Guarantee: REQ-1
 Deno.test("where nobody holds data a request waits for its deadline: 503 with Retry-After", async () => {
   await using given = await Forwarding.open(() => ok());
   given.cluster.shown = [memberView("node1", { role: "witness" })];

@@ -55,6 +55,7 @@ function unfinished(h: Harness): { answer: Promise<Response>; stop: () => void }
   return { answer, stop: () => controller?.error(new Error("gone")) };
 }
 
+// Guarantee: SEC-3
 Deno.test("unfinished bodies of one token leave places for another's requests", async () => {
   const h = harness({ tokens, requestCountMax: 8 });
   const bodies = Array.from({ length: 4 }, () => unfinished(h));
@@ -68,6 +69,7 @@ Deno.test("unfinished bodies of one token leave places for another's requests", 
 for (
   const { name, path, accept } of [
     {
+      // Guarantee: SEC-3
       name: "idle streams of one token leave room for another's",
       path: "/v1/kv",
       accept: "application/x-ndjson",
@@ -127,6 +129,7 @@ Deno.test("the tokens of a tenant have one share, also of the reads and workers 
   await Promise.all([...waiting, other.body?.cancel()]);
 });
 
+// Guarantee: SEC-3
 Deno.test("open cursors of one token leave room for another's, and its idle ones give way", async () => {
   const h = harness({ tokens, cursorCountMax: 4 * servingCount() });
   for (const key of "ab") await h.send("PUT", `/v1/kv/${key}`, { body: "1", headers: bob });
@@ -155,6 +158,7 @@ Deno.test("open cursors of one token leave room for another's, and its idle ones
   }
 });
 
+// Guarantee: SEC-3
 Deno.test("unread answers to the writes of one token stop no reads of another", async () => {
   const h = harness({ tokens, answerSizeBytesInFlightMax: 2_000_000 });
   await h.send("PUT", "/v1/kv/large", { body: new Uint8Array(600_000), headers: bob });
@@ -169,6 +173,7 @@ Deno.test("unread answers to the writes of one token stop no reads of another", 
   equal(h.server.answers.sizeBytesInFlight, 0);
 });
 
+// Guarantee: SEC-3
 Deno.test(
   "of 4,200 unfinished bodies of one token a node takes half, and answers another token",
   withShare(0, async (share) => {

@@ -50,6 +50,7 @@ Deno.test("ContentExchange.repair() fails if nobody can give a piece, or the nod
   await rejects(scheduler.until(exchange.repair([2, 3])), { code: "stopped" });
 });
 
+// Guarantee: DUR-5
 Deno.test("Members that are damaged in different places repair each other, block by block", async () => {
   const { scheduler, members, leader } = await openFilled();
   for (const [place, { disk }] of members.entries()) rot(disk.image, 0.2 + place * 0.3);

@@ -87,6 +87,7 @@ const founders = foundersOf(["a", "b", "c"]);
 
 const all = [...losses, ...emptied];
 
+// Guarantee: DUR-6
 Deno.test(
   "A member that has lost a part of its folder comes back as somebody new, with all data",
   withShare(2, async (share) => {
@@ -111,6 +112,7 @@ Deno.test(
   }),
 );
 
+// Guarantee: DUR-6
 Deno.test(
   "A lone node that has lost a part of its folder says what is missing, and what to do",
   withShare(6, async (share) => {
@@ -130,6 +132,7 @@ Deno.test(
   }),
 );
 
+// Guarantee: DUR-6
 Deno.test("An answered write stays, though one of the two members that have it has lost its log", async () => {
   for (const lost of [[], ["log"], ["log", "groups"], ["log", "groups", "NODE"]]) {
     const label = `lost: ${lost}`;

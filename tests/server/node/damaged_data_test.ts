@@ -42,6 +42,7 @@ function reopen(world: SimWorld, name: string, image: DiskImage): Promise<SimMem
   return world.scheduler.until(SimMember.open(world, name, image, { founders }));
 }
 
+// Guarantee: DUR-6
 Deno.test("A member whose log is damaged comes back as somebody new, with all that is committed", async () => {
   for (const [victim, shardCount] of [[0, 1], [1, 1], [2, 4]]) {
     const { world, members, image, name } = await damagedCluster(victim, shardCount);
@@ -125,6 +126,7 @@ async function crashAt(lostAt: number, damage: Damage): Promise<boolean> {
   return left !== undefined;
 }
 
+// Guarantee: DUR-6
 Deno.test(
   "A crash at any operation leaves the damaged data, or a node that comes back",
   withShare(5, async (share) => {
@@ -157,6 +159,7 @@ Deno.test("One set of damaged data is kept: the last one", async () => {
   for (const { node } of [back, ...members]) await world.scheduler.until(node.close());
 });
 
+// Guarantee: DUR-6
 Deno.test("A leader that meets damage in an old entry ends itself, and comes back as somebody new", async () => {
   const world = simWorld();
   const { scheduler } = world;
@@ -184,6 +187,7 @@ Deno.test("A leader that meets damage in an old entry ends itself, and comes bac
   for (const { node } of [again, other, back]) await scheduler.until(node.close());
 });
 
+// Guarantee: DUR-6
 Deno.test("A member whose last entry rotted unnoticed hears of it from its leader, and comes back as somebody new", async () => {
   const world = simWorld();
   const { scheduler } = world;

@@ -36,6 +36,7 @@ Deno.test("Node.open() finds everything that was acknowledged, with tiny memtabl
   equal(tree?.levels.some(({ tableCount }) => tableCount > 0), true);
 });
 
+// Guarantee: CON-6
 Deno.test("Node.open() draws versions above all of before, though the clock fell back", async () => {
   await using test = await TestNode.open();
   const before = await test.commit(putText("a", "1"));
@@ -151,6 +152,7 @@ Deno.test("Node.statistics() counts rules", async () => {
   equal(test.node.statistics().commands?.retention, 3);
 });
 
+// Guarantee: CON-7
 Deno.test("Node.vacuum() gives back what nobody may read, and a snapshot survives it", async () => {
   await using test = await TestNode.open({ retentionMs: 0 });
   const key = (index: number) => `key ${String(index).padStart(3, "0")}`;
@@ -239,6 +241,7 @@ Deno.test("Node.vacuum() keeps what a rule keeps, by time and by count", async (
   await check();
 });
 
+// Guarantee: CON-8
 Deno.test("Node.vacuum() leaves nothing of keys whose time has passed, nor of their index", async () => {
   await using test = await TestNode.open({ retentionMs: 0 });
   const count = 300;
@@ -322,6 +325,7 @@ Deno.test("Node answers damage to a remembered request as an error of that one r
   equal(await test.text("b"), "2");
 });
 
+// Guarantee: CON-8
 Deno.test("Node hides a value from every reader from its end on", async () => {
   await using test = await TestNode.open();
   const version = await test.commit(putLiving("a", "1", hourMicros));
@@ -366,6 +370,7 @@ Deno.test("Node hides an expired value from a snapshot that is newer than its en
   after.release();
 });
 
+// Guarantee: CON-8
 Deno.test("Node lets a key expire whose node was closed at the time", async () => {
   await using test = await TestNode.open({ ...tinyOptions, retentionMs: 2 * hourMicros / 1_000 });
   await test.commit(putLiving("a", "1", hourMicros));

@@ -13,6 +13,7 @@ import {
 import { TestCluster } from "../../sharding/test_cluster.ts";
 import { dataDirectory, TestNode } from "../../sharding/test_node.ts";
 
+// Guarantee: CON-1
 Deno.test("Node.open() makes a cluster of three, each of which takes writes and linearizable reads", async () => {
   await using cluster = await TestCluster.open();
   for (const writer of ["a", "b", "c"]) {

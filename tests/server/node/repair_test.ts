@@ -183,6 +183,7 @@ Deno.test("Repair leaves alone what is no damage", async () => {
   await it.repair.stop();
 });
 
+// Guarantee: DUR-5
 Deno.test("Repair goes on with the next member where the first has damage too, or has applied less", async () => {
   const it = world({ voters: [1, 2, 3, 4, 5] });
   it.rotten.add(3);
@@ -290,6 +291,7 @@ Deno.test("Repair.mend() fails no request for a block that cannot be read while 
 });
 
 for (const what of ["a rotten block", "a table that its disk cannot read"]) {
+  // Guarantee: DUR-5
   Deno.test(`A follower that meets ${what} while it applies is repaired, and its process goes on`, async () => {
     const { world, scheduler, leader, follower, third } = await openFilled();
     await scheduler.until(follower.node.close());

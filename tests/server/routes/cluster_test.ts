@@ -195,6 +195,7 @@ Deno.test("a node without data is no replica, and is ready while there is a lead
   equal((await h.send("GET", "/readyz")).status, 200);
 });
 
+// Guarantee: CON-5
 Deno.test("a member of a cluster reports the consistency of a read, and passes the session on", async () => {
   const h = harness();
   const stamp = await put(h, "a", "1");

@@ -6,6 +6,7 @@ import { withConflicts } from "../conflicting_app.ts";
 
 const policies = "/v1/admin/conflicts";
 
+// Guarantee: REP-2
 Deno.test("GET /v1/conflicts shows both sides, page by page, and POST decides once", () =>
   withConflicts(async ({ east, send, url }) => {
     const version = await east.put("k/\xff", "mine");
@@ -53,6 +54,7 @@ Deno.test("GET /v1/conflicts shows both sides, page by page, and POST decides on
     }
   }));
 
+// Guarantee: REP-2
 Deno.test("Every answer to a read of a key says that it has conflicts", () =>
   withConflicts(async ({ east, send }) => {
     const stamp = versionstampText(await east.put("k", "mine"));

@@ -130,6 +130,7 @@ Deno.test("a read that waits goes on if other shards have lost the version of it
   equal(await (await waiting).text(), "2");
 });
 
+// Guarantee: AVL-4
 Deno.test("a read that waits needs no other shard than that of its key", () =>
   withLostShard(async (cluster) => {
     const send = clientOf(cluster);

@@ -23,6 +23,7 @@ async function byDay(cluster: ArchivedCluster) {
   return { send, drop, ops };
 }
 
+// Guarantee: QRY-3
 Deno.test(
   "a drop hides its partition from lists, counts and conditions at once, and no later write",
   inEachLayout(async (cluster) => {

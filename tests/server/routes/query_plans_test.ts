@@ -209,6 +209,7 @@ async function countAcross(cluster: ArchivedCluster, happen: () => Promise<unkno
   return await scheduler.until(counting);
 }
 
+// Guarantee: QRY-1
 Deno.test("a query begins again if its index is dropped between two steps", async () => {
   await using cluster = await loneNode(2);
   await createIndexes(cluster, "c/", "n");
@@ -217,6 +218,7 @@ Deno.test("a query begins again if its index is dropped between two steps", asyn
   deepEqual([matchedCount, plans[0].index], [9, undefined]);
 });
 
+// Guarantee: QRY-1
 Deno.test("a query goes on through its index over a split, and with the arrays that it knew", async () => {
   await using cluster = await loneNode(2);
   await createIndexes(cluster, "c/", "n");
@@ -249,6 +251,7 @@ for (
     placedCluster,
   ]] as const
 ) {
+  // Guarantee: QRY-1
   Deno.test(`a read through an index waits for the lock of a key that has no entry in its spans yet, on ${layout}`, async () => {
     await using cluster = await open();
     const { send } = listsOf(cluster);

@@ -48,6 +48,7 @@ const layouts = {
   "placed shards": placedCluster,
 };
 for (const [place, [layout, open]] of Object.entries(layouts).entries()) {
+  // Guarantee: QRY-1
   Deno.test(
     `queries equal a naive filter on ${layout}`,
     withShare(1, async (share) => {

@@ -61,6 +61,7 @@ Deno.test("a query that cannot be read is refused with its parameter", async () 
   equal((await ask(h, `count_only&${"where=n&".repeat(16)}`)).count, 3);
 });
 
+// Guarantee: QRY-1
 Deno.test("a page, a count and groups examine a bounded number of entries, and a stream any", async () => {
   const h = await filled(numbers(11), { queryEntryCountMax: 10 });
   for (

@@ -97,6 +97,7 @@ Deno.test("workers that wait end with their clients and the server", async () =>
   equal(h.database.watches.size, 0);
 });
 
+// Guarantee: REQ-5
 Deno.test("workers of several nodes get each item once", async () => {
   const h = harness();
   const { app } = application(h.server.context);
@@ -161,6 +162,7 @@ function harnessOver({ database, clock }: TestNode): Harness {
   return { ...h, send };
 }
 
+// Guarantee: REQ-5
 Deno.test("a worker has all of its time, though nobody has written for long", async () => {
   await using node = await TestNode.open();
   const h = harnessOver(node);
@@ -245,6 +247,7 @@ Deno.test("no item is taken while too many answers wait to be read", async () =>
   equal((await take(h))?.tries, 1);
 });
 
+// Guarantee: AVL-4
 Deno.test("a queue in one shard needs no other", () =>
   withLostShard(async (cluster) => {
     const send = clientOf(cluster);

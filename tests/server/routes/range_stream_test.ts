@@ -21,6 +21,7 @@ async function filled(count: number, value: string, config = {}): Promise<Harnes
 
 const linesOf = (text: string) => text.trimEnd().split("\n").map((line) => JSON.parse(line));
 
+// Guarantee: CON-3
 Deno.test("a stream holds one version from its first line to its last", async () => {
   const h = await filled(2_500, "x".repeat(200));
   const response = await h.send("GET", "/v1/kv?prefix=k", { headers });

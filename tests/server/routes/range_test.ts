@@ -85,6 +85,7 @@ Deno.test("a prefix of 0xff bytes has no end", async () => {
 });
 
 for (const reverse of [false, true]) {
+  // Guarantee: CON-3
   Deno.test(`every page of a cursor sees one version, reverse=${reverse}`, async () => {
     const h = await filled(7);
     const first = await list(h, `limit=3&reverse=${reverse}`);

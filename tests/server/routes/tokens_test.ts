@@ -123,6 +123,7 @@ Deno.test("too many tokens of one maker, or in all, are refused with the limit",
   }
 });
 
+// Guarantee: SEC-1
 Deno.test("nobody grants more, for longer or faster than it has", async () => {
   const h = closed();
   const rights = [...ownsA, { prefix: "b/", can: "write" }];
@@ -168,6 +169,7 @@ Deno.test("a token without admin manages none, and a tenant's admin only those w
   deepEqual(await h.statuses(inside.token, partly.token), [401, 200]);
 });
 
+// Guarantee: SEC-1
 Deno.test("a rotation hands out no secret that outlasts or outruns the one that asks", async () => {
   const h = closed();
   const all = [{ prefix: "", can: "admin" }];

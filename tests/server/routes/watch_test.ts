@@ -134,6 +134,7 @@ Deno.test("HEAD of a watch opens none", async () => {
   equal(h.database.watches.size, 0);
 });
 
+// Guarantee: REQ-4
 Deno.test("initial tells the present state, then each change after it once", async () => {
   const h = harness();
   for (const key of ["a1", "a2", "b"]) await put(h, key, key);

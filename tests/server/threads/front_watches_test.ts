@@ -275,6 +275,7 @@ const step = fc.oneof(
   fc.record({ pass: fc.integer({ min: 1, max: 30 }) }),
 );
 
+// Guarantee: REQ-4
 Deno.test(
   "every watch hears its whole history over a port that lags, in whole commits",
   withShare(4, async (share) => {

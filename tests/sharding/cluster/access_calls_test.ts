@@ -20,6 +20,7 @@ function test(name: string, script: (cluster: TokenCluster) => Promise<void>): v
   });
 }
 
+// Guarantee: SEC-2
 test("an answered change of tokens counts on all connected nodes at once", async (cluster) => {
   const [first, second] = cluster.members;
   cluster.join("n4", "router");
@@ -115,6 +116,7 @@ const rarer: readonly Parameters<typeof test>[] = [
 ];
 for (const row of fewOf(1, rarer)) test(...row);
 
+// Guarantee: SEC-2
 Deno.test(
   "revocation and rotation hold over failovers",
   withShare(isLongRun ? 1 : 0, async (share) => {

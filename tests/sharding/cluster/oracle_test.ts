@@ -57,6 +57,7 @@ class Members {
 
 const open = async () => new Members(await CallFixture.open());
 
+// Guarantee: CON-6
 Deno.test("Oracle gives versions that rise over all nodes and leaders", async () => {
   await using members = await open();
   const drawn: number[] = [];

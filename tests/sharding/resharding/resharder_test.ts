@@ -27,6 +27,7 @@ async function untilCeded(cluster: ArchivedCluster): Promise<string> {
   throw new Error("No shard has ceded");
 }
 
+// Guarantee: AVL-3
 Deno.test("Clients of all nodes see no error while shards are split and merged, and all counts once", async () => {
   await using cluster = await ArchivedCluster.open(names);
   const { scheduler } = cluster.world;

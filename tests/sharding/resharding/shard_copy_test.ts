@@ -36,6 +36,7 @@ async function told(cluster: ArchivedCluster, watch: Watch, count: number): Prom
   return events;
 }
 
+// Guarantee: AVL-3
 Deno.test("A split and a merge keep every version of every key, also over a restart", async () => {
   await using cluster = await ArchivedCluster.open(["a", "b", "c"]);
   const versions = [await setAll(cluster, "0"), await setAll(cluster, "1")];
@@ -51,6 +52,7 @@ Deno.test("A split and a merge keep every version of every key, also over a rest
   }
 });
 
+// Guarantee: AVL-3
 Deno.test("A request that was answered before a split or a merge gets the same answer afterwards", async () => {
   await using cluster = await ArchivedCluster.open(["a"], { shardCount: 2 });
   const tagged = keys.map((key) => `{${key}}`);
@@ -79,6 +81,7 @@ Deno.test("A request that was answered before a split or a merge gets the same a
   deepEqual(await textsAt(cluster), all("2"));
 });
 
+// Guarantee: AVL-3
 Deno.test("A watch goes on over a split and a merge, and one that begins before them tells the same", async () => {
   await using cluster = await ArchivedCluster.open(["a", "b", "c"]);
   const from = await setAll(cluster, "0");
@@ -128,6 +131,7 @@ Deno.test("A split cuts change records by target: merged they keep their order, 
   deepEqual(await replayed(), expected);
 });
 
+// Guarantee: AVL-3
 Deno.test("A snapshot on any node outlives a split, though its version is older than the retention", async () => {
   await using cluster = await ArchivedCluster.open(["a", "b", "c"], { retentionMs: 100 });
   const version = await setAll(cluster, "old");
@@ -190,6 +194,7 @@ Deno.test("Dropped keys stay hidden after a split whose source forgets the drop 
   deepEqual(await textsAt(cluster, "a", version), all("old"));
 });
 
+// Guarantee: AVL-3
 Deno.test("An archive gives back the moments before, between and after splits and merges", async () => {
   await using cluster = await ArchivedCluster.open(["a"], { memtableSizeBytesMax: 4_096 });
   await cluster.shipping();

@@ -42,6 +42,7 @@ Deno.test("MergedGate leaves one key to its shard", async () => {
   deepEqual(asked, [`version of ${map.shardOf("a")}`]);
 });
 
+// Guarantee: AVL-4
 Deno.test("MergedGate has only the shards of a read close its version", async () => {
   const { map, gate, asked } = open();
   const range = prefixRange("{x}/");
@@ -52,6 +53,7 @@ Deno.test("MergedGate has only the shards of a read close its version", async ()
   deepEqual(asked, [`41 in ${x}`, `42 in ${a}`, `39 in ${x}`]);
 });
 
+// Guarantee: CON-3
 Deno.test("MergedGate reads several shards at one new version, which reads of a turn share", async () => {
   const { gate, asked, oracle } = open();
   deepEqual(await Promise.all([gate.version(soon), gate.version(soon)]), [41, 41]);

@@ -29,6 +29,7 @@ async function askedFor(command: Command, deletedCounts = [0, 0, 0]) {
   return { asked, result };
 }
 
+// Guarantee: AVL-4
 Deno.test("MergedLeader sends a command to the shard of its first key", async () => {
   for (const key of ["a", "b", "c", "d"]) {
     deepEqual((await askedFor(putText(key, "1"))).asked, [map.shardOf(key)]);

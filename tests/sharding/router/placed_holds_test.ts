@@ -57,6 +57,7 @@ Deno.test("PlacedHolds.heldVersion follows the oldest hold, also if an operator 
   deepEqual([newer.isEnded, holds.heldVersion], [false, Infinity]);
 });
 
+// Guarantee: AVL-3
 Deno.test("A hold on a node without shards keeps VACUUM back, over the placement, a restart and a move", async () => {
   await using cluster = await unplacedCluster({ retentionMs: 100 });
   const { node: { database }, scheduler, soon } = cluster.member();

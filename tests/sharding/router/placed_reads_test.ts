@@ -171,6 +171,7 @@ Deno.test("PlacedReads shows no value long after its end, though its shard is cu
   equal(await holder.text(brief), undefined);
 });
 
+// Guarantee: CON-3
 Deno.test("A list inside one partition key goes on after VACUUM has passed it in other shards", async () => {
   await using cluster = await unplacedCluster({ retentionMs: 1_000 });
   const { node: { database }, soon, scheduler } = cluster.member();
@@ -188,6 +189,7 @@ Deno.test("A list inside one partition key goes on after VACUUM has passed it in
   equal(page.entries.length, 1);
 });
 
+// Guarantee: AVL-4
 Deno.test("A shard without a leader holds up no read of the keys of another", async () => {
   await using cluster = await placedCluster();
   const { node: { database }, scheduler } = cluster.member();

@@ -89,6 +89,7 @@ Deno.test("PlacedShard.run() takes every kind of write from a node without shard
   deepEqual([removed.deletedCount, await textsAt(cluster)], [keys.length - 1, []]);
 });
 
+// Guarantee: AVL-3
 Deno.test("Clients of all nodes see no error while shards are placed, leave, come back, split and merge", async () => {
   await using cluster = await unplacedCluster();
   let isOver = false;

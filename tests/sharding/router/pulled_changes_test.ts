@@ -35,6 +35,7 @@ function follow(watch: Watch): string[] {
   return lines;
 }
 
+// Guarantee: AVL-3
 Deno.test("A watch goes on over the placement, moves, a split and a merge, and one from the past tells the same", async () => {
   await using cluster = await unplacedCluster();
   const from = await setAll(cluster, "0");

@@ -58,6 +58,7 @@ Deno.test("Router reads and writes the keys of all shards as one database", asyn
   equal((await node.database.count({}, node.soon)).count, keys.length - 1);
 });
 
+// Guarantee: CON-2
 Deno.test("Router commits a transaction over several shards at one version, or not at all", async () => {
   await using node = await TestNode.open({}, { shardCount });
   const apart = keysApart(3);
@@ -120,6 +121,7 @@ Deno.test("Router deletes a range over all shards, or nothing if it has too many
   equal((await node.database.count({}, node.soon)).count, 20);
 });
 
+// Guarantee: CON-2
 Deno.test("Transactions that meet in all orders keep a sum, and nobody waits for ever", async () => {
   await using cluster = await TestCluster.open({}, shardCount);
   const accounts = keys.slice(0, 6);
@@ -158,6 +160,7 @@ Deno.test("Transactions that meet in all orders keep a sum, and nobody waits for
   await sums;
 });
 
+// Guarantee: REQ-4
 Deno.test("A watch over all shards tells whole commits in the order of versions", async () => {
   await using cluster = await TestCluster.open({}, shardCount);
   const { soon } = cluster;

@@ -196,6 +196,7 @@ Deno.test("A lost settle is made up for by the shard, which asks for the outcome
   ok(world.nodes[0].counts.orphanCount > 0);
 });
 
+// Guarantee: CON-2
 Deno.test("A decision whose outcome is not known is settled as its record says", async () => {
   for (const isLate of [true, false]) {
     await using world = await open();
@@ -208,6 +209,7 @@ Deno.test("A decision whose outcome is not known is settled as its record says",
   }
 });
 
+// Guarantee: CON-2
 Deno.test("An attempt that a leader began before it was replaced is never committed", async () => {
   await using world = await open();
   world.failing.set("prepare", lost(true));
@@ -282,6 +284,7 @@ Deno.test("The outcome of an attempt that is decided while the leader is confirm
   deepEqual([world.texts(), world.lockCount], [["x", "x"], 0]);
 });
 
+// Guarantee: CON-2
 Deno.test("A leader that is replaced while it is confirmed tells no outcome", async () => {
   await using world = await open();
   const confirming = Promise.withResolvers<void>();

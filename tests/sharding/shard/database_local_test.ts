@@ -9,6 +9,7 @@ function conditional(command: Command, condition: object): Command {
   return { ...command, condition } as Command;
 }
 
+// Guarantee: CON-1
 Deno.test("LocalDatabase.get() sees a write as soon as it is answered", async () => {
   await using test = await TestNode.open();
   equal(await test.text("a"), undefined);
@@ -57,6 +58,7 @@ Deno.test("LocalDatabase.run() holds writes to their conditions", async () => {
   });
 });
 
+// Guarantee: CON-1
 Deno.test("LocalDatabase.run() lets one of many compare-and-sets of one version win", async () => {
   await using test = await TestNode.open();
   const version = await test.commit(putText("a", "0"));
@@ -207,6 +209,7 @@ Deno.test("LocalDatabase keeps its deadlines", async () => {
   equal(await test.text("a"), undefined);
 });
 
+// Guarantee: REQ-2
 Deno.test("LocalDatabase answers a remembered request after a restart, for ten minutes", async () => {
   await using test = await TestNode.open({ ...tinyOptions });
   const request = identity(1, 1);

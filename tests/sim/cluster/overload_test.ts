@@ -48,6 +48,7 @@ async function load(member: SimMember, clientCount: number, durationMs: number) 
   return counts;
 }
 
+// Guarantee: AVL-5
 Deno.test(
   "an overloaded cluster keeps its goodput, and sheds the excess with 429",
   { ignore: !isLongRun },

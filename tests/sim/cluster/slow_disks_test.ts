@@ -8,6 +8,7 @@ import { equal, ok } from "node:assert/strict";
 import { numbersTo, withShare } from "../../share.ts";
 import { PlainCluster } from "./plain_cluster.ts";
 
+// Guarantee: AVL-1
 Deno.test(
   "a cluster whose disks are all slow commits writes and replaces its leader",
   withShare(1, async (share) => {

@@ -161,6 +161,7 @@ Deno.test("expireArchive() deletes the mark and the manifest of a backup before 
   deepEqual([...new Set(deleted)], ["verified", "manifest.json", "1.sst"]);
 });
 
+// Guarantee: BAK-3
 Deno.test("expireArchive() never takes a moment of the window, however often it runs, fails, and sees old listings", async () => {
   const span = fc.tuple(fc.integer({ min: 0, max: 28 }), fc.integer({ min: 1, max: 10 }));
   const piece = fc.tuple(span, fc.constantFrom("log", "full", "newer"), fc.constantFrom("a", "b"))

@@ -3,6 +3,7 @@ import { findRoute, type Piece } from "../../../storage/archive/piece.ts";
 import { gapsOf, reachOf } from "../../../storage/archive/reach.ts";
 import * as fc from "../../fast_check.ts";
 
+// Guarantee: BAK-1
 Deno.test("reachOf() has each version to which a route leads, and no other", () => {
   const piece = fc.tuple(fc.nat(12), fc.integer({ min: 1, max: 5 }), fc.boolean())
     .map(([from, length, isLog]): Piece => (

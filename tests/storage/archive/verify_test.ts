@@ -41,6 +41,7 @@ Deno.test("verifyArchive() marks backups that are whole, and tells what can be r
   deepEqual(archive.disk.list(archive.scratch.directory), []);
 });
 
+// Guarantee: BAK-4
 Deno.test("verifyArchive() names every object that is missing, cut, flipped or swapped", async () => {
   const whole = await filled();
   await verifyArchive(whole);

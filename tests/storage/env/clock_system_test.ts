@@ -45,6 +45,7 @@ Deno.test("HostTime.monotonicMs() counts a suspension, and no jump of the wall c
   equal(time.monotonicMs(), 25_300);
 });
 
+// Guarantee: CON-4
 Deno.test("HostTime.monotonicMs() counts a suspension at once, also if nobody asks for the wall time", () => {
   let [wallMs, runningMs, uptimeMs] = [1_000_000, 0, 500_000];
   const time = new HostTime({

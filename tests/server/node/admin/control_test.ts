@@ -252,6 +252,7 @@ Deno.test("ClusterControl.noteDamage() writes damage among the events, wherever 
   await control.stop();
 });
 
+// Guarantee: DUR-2, DUR-6
 Deno.test("A member that loses its disk comes back as somebody new, and the old one goes", async () => {
   const world = simWorld();
   const members = await openMembers(world);
@@ -296,6 +297,7 @@ Deno.test("A node joins, becomes a voter, leads, and goes", async () => {
   deepEqual(members.flatMap(({ fatal }) => fatal), []);
 });
 
+// Guarantee: AVL-2
 Deno.test("A removal is answered once the groups have gone on without the member", async () => {
   const cluster = await FakeCluster.open();
   const control = await begun(cluster);
@@ -311,6 +313,7 @@ Deno.test("A removal is answered once the groups have gone on without the member
   await control.stop();
 });
 
+// Guarantee: AVL-2
 Deno.test("Removals right after each other never leave a cluster without its majority", async () => {
   const world = simWorld();
   const members = await openMembers(world, ["a", "b", "c", "d"]);
@@ -326,6 +329,7 @@ Deno.test("Removals right after each other never leave a cluster without its maj
   for (const member of members.slice(0, 3)) await world.scheduler.until(member.node.close());
 });
 
+// Guarantee: DUR-2
 Deno.test("A cluster that loses power as a whole is there again, with its table and its data", async () => {
   const world = simWorld();
   let members = await openMembers(world, ["a", "b", "c", "d", "e"]);

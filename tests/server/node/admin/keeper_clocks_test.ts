@@ -57,6 +57,7 @@ for (const wrongByMs of [0, dayMs, -dayMs]) {
     ? "right clocks"
     : `a leader whose clock is a day ${wrongByMs > 0 ? "ahead" : "behind"}`;
 
+  // Guarantee: CON-8
   Deno.test(`${label}: no key expires early or late, and no history is lost`, async () => {
     const [, b, c] = await afterOneWrongClock(wrongByMs);
     equal(await b.text("session/hour"), "here");
@@ -96,6 +97,7 @@ Deno.test("a node with a wrong clock says so, and leads again once it is right",
   deepEqual(await members[1].run({ kind: "transfer", to: "a" }), { isDone: true, nodeId: 1 });
 });
 
+// Guarantee: CON-8
 Deno.test("clocks that are all over the place leave the cluster a leader, and keys their time", async () => {
   const members = await openMembers(simWorld());
   const [a, b, c] = members;

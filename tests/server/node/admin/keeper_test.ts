@@ -203,6 +203,7 @@ Deno.test("ClusterKeeper replaces nobody that comes back, without a spare, or wh
   }
 });
 
+// Guarantee: AVL-2
 Deno.test("ClusterKeeper takes no majority away: it replaces one at a time", async () => {
   const cluster = await withSpare();
   const keeper = await kept(cluster, 500);

@@ -293,6 +293,7 @@ Deno.test("A new time to live counts from the commit, also if it happens to end 
   deepEqual([shard.text("b", version), shard.text("b", version + ttlMicros)], ["new", undefined]);
 });
 
+// Guarantee: CON-2
 Deno.test("A decision at a version below a prepare commits nothing", () => {
   const [home, other] = [new Shard(), new Shard()];
   const parts = cut({

@@ -39,6 +39,7 @@ async function stateOf(east: ConflictingCluster, version: number) {
 
 const amount = { kind: "add", isAmount: true, birth: "2+1" } as const;
 
+// Guarantee: REP-2
 test("resolve takes one lost write as an own one, and leaves the others", async (east, version) => {
   await east.arrive("k", "first");
   await east.arrive("k", "second");
@@ -60,6 +61,7 @@ test(
   },
 );
 
+// Guarantee: REP-2
 test("resolve dismisses without a write, also away from the home", async (east, version) => {
   await east.arrive("k", "theirs");
   await east.link({ kind: "home", home: "west" });
@@ -132,6 +134,7 @@ test(
   },
 );
 
+// Guarantee: REP-2
 Deno.test("resolve has a dismissal told to clusters that know all writes", () => {
   const applied = new AppliedStore();
   const settings = JSON.stringify(eastSettings);

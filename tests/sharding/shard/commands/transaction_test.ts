@@ -81,6 +81,7 @@ Deno.test("A transaction names every check that failed and changes nothing", () 
   equal(textOf(store, "a"), "");
 });
 
+// Guarantee: CON-2
 Deno.test("A transaction applies nothing where one mutation does not fit", () => {
   const store = new ModelStore();
   run(store, 1, putText("t", "text"));

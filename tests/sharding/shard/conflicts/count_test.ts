@@ -114,6 +114,7 @@ Deno.test("A linked KvU64 leaves nothing to a JSON counter that its key is after
   same(meet(all), [2.5, 0]);
 });
 
+// Guarantee: REP-1
 Deno.test(
   "Linked clusters count each sum of a KvU64 once, whatever its key has held before",
   withShare(10, (share) => {

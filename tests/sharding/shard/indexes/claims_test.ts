@@ -138,6 +138,7 @@ Deno.test("A value that stays needs no other shard, and one that has changed mea
   await rejects(run(cluster, putUser("b", numbersTo(22_000))), { code: "request_too_large" });
 });
 
+// Guarantee: QRY-2
 Deno.test("Of takers at the same time one gets the value", async () => {
   await using cluster = await loneCluster(3);
   await buildUnique(cluster);
@@ -180,6 +181,7 @@ function withLostSettles(): Disposable {
   return { [Symbol.dispose]: () => void (Leader.prototype.runStep = runStep) };
 }
 
+// Guarantee: QRY-2
 Deno.test("The claims of a build count though their settles are lost", async () => {
   for (const isLosing of [false, true]) {
     await using cluster = await loneCluster(3);
@@ -411,6 +413,7 @@ async function fight(seed: number): Promise<void> {
   deepEqual((await scheduler.until(checking)).faults, []);
 }
 
+// Guarantee: QRY-2
 Deno.test(
   "Writers at the same time leave no two holders, through a build, failovers and a split",
   withShare(0, async (share) => {

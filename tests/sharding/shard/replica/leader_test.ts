@@ -205,6 +205,7 @@ Deno.test("Leader.run() lets what frees room pass on a full disk, here and from 
 });
 
 // R12: a retry or a network that doubles frames must not apply a command twice.
+// Guarantee: REQ-1
 Deno.test("R12: an answer that is lost leaves the outcome unknown, and the command is not offered again", async () => {
   await using given = await open();
   const { members: [first], put, fixture } = given;
@@ -215,6 +216,7 @@ Deno.test("R12: an answer that is lost leaves the outcome unknown, and the comma
   deepEqual(first.applied, ["a"]);
 });
 
+// Guarantee: REQ-2
 Deno.test("R12: a remembered command whose answer was lost is offered again and applied once", async () => {
   await using given = await open();
   const { members: [first, second], put, fixture } = given;
@@ -393,6 +395,7 @@ async function openAmongOthers() {
   };
 }
 
+// Guarantee: REQ-1
 Deno.test("Leader.run() tells on every node that a transaction held the key until the end", async () => {
   await using given = await openAmongOthers();
   given.hold("a");

@@ -122,6 +122,7 @@ Deno.test("ReadGate.versionNow() is for a leader with a lease only, and asks nob
 });
 
 // R8: a leader that was cut off does not know that another one leads.
+// Guarantee: CON-1
 Deno.test("R8: a stale leader without a lease lets no read through until a quorum has confirmed it", async () => {
   const fixture = new Fixture();
   fixture.group.isLeader = true;
@@ -168,6 +169,7 @@ Deno.test("ReadGate asks the leader once for all reads of a turn, behind the las
   equal(fixture.gate.counts.askedCount, 3);
 });
 
+// Guarantee: CON-1
 Deno.test("ReadGate waits on a follower until what the leader had is applied here", async () => {
   const fixture = new Fixture();
   let version: number | undefined;
@@ -204,6 +206,7 @@ Deno.test("ReadGate lets an eventual read through at what is closed here, behind
   equal(await fixture.gate.version({ ...fixture.soon, freshness: ahead }), 120);
 });
 
+// Guarantee: CON-5
 Deno.test("ReadGate has the leader's log reach a session that lies ahead of what is closed there", async () => {
   const fixture = new Fixture();
   fixture.replica.appliedIndex = 12;
@@ -213,6 +216,7 @@ Deno.test("ReadGate has the leader's log reach a session that lies ahead of what
   deepEqual(fixture.asked, [0, 130]);
 });
 
+// Guarantee: CON-4
 Deno.test("ReadGate serves a bounded read here until its bound has passed since the last question", async () => {
   const fixture = new Fixture();
   fixture.replica.appliedIndex = 12;
@@ -279,6 +283,7 @@ Deno.test("ReadGate counts nothing that was known of the tree before a raft snap
   fixture.gate.stop();
 });
 
+// Guarantee: CON-4
 Deno.test("ReadGate serves no bounded read by what wall clocks say of a version", async () => {
   const fixture = new Fixture();
   fixture.replica.appliedIndex = 12;

@@ -23,6 +23,7 @@ function viewOf({ replica, engine }: Follower) {
   return { closedVersion, appliedIndex, catalog, keys, listed, lockCount: locks.keyCount };
 }
 
+// Guarantee: CON-2
 Deno.test("An entry that is applied in slices is invisible until its end, and has the same effects", async () => {
   for (const [isShared, digest] of released) {
     await using follower = await openFollower(isShared);

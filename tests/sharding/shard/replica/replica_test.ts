@@ -174,11 +174,13 @@ Deno.test("Replica.closedVersion does not fall over a restart, though the clock 
   equal(again.replica.closedVersion >= closedVersion, true);
 });
 
+// Guarantee: CON-7
 Deno.test(
   "No commit comes at or below a version that was closed, and none closed is taken back",
   closedStaysClosed,
 );
 
+// Guarantee: CON-7
 Deno.test(
   "No horizon passes a held snapshot of keys that it is about, nor the newest version",
   horizonsPassNoHold,

@@ -85,6 +85,7 @@ Deno.test("GroupCalls.atLeader() looks again who leads, and nothing is passed on
   equal(await asking, "3/2 a");
 });
 
+// Guarantee: REQ-1
 Deno.test("GroupCalls.atLeader() waits for a leader until the deadline", async () => {
   await using given = await open();
   const { fixture, ask } = given;

@@ -114,6 +114,7 @@ for (const { failure, early, late } of cases) {
   }
 }
 
+// Guarantee: REQ-1
 Deno.test("retry() never says that nothing was done behind an attempt that may have been", async () => {
   for (const last of [notLeader, new PeerCallError("overloaded", "No"), unknown]) {
     const { run } = retrying("idempotent");

@@ -426,6 +426,7 @@ Deno.test("a disk that fails is the failure of the watch, never of what is appli
 
 const eventOf = (event: WatchEvent) => eventText(event);
 
+// Guarantee: REQ-4
 Deno.test("every watch hears the whole history of its range, in order and in whole commits", async () => {
   await everyWatchHearsItsHistory(300);
 });

@@ -69,6 +69,7 @@ Deno.test("StalenessMonitor probes an unconfirmed shard without watches, until i
   equal(state.probeCount, 0);
 });
 
+// Guarantee: REQ-4
 Deno.test("A partitioned node ends watches, long polls and kv.watch within 10 s", async () => {
   for (const [layout, open] of fewOf(1, layouts)) {
     await using cluster = await open();
@@ -104,6 +105,7 @@ Deno.test("A partitioned node ends watches, long polls and kv.watch within 10 s"
   }
 });
 
+// Guarantee: REQ-4
 Deno.test("A partition ends watches on the old leader and a learner only, and they resume without a gap", async () => {
   await using cluster = await unplacedCluster({ shardCount: 1 });
   const { hub, scheduler } = cluster.world;
