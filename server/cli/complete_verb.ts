@@ -67,7 +67,7 @@ function slotAfter(program: Command, words: readonly string[]): Slot {
   }
   const argument = command.registeredArguments.at(argumentCount);
   const kind = argument?.name() ?? "";
-  if (kind !== "verb") return { kind, choices: argument?.argChoices, options };
+  if (kind !== "topic") return { kind, choices: argument?.argChoices, options };
   const verbs = program.createHelp().visibleCommands(program).map((verb) => verb.name());
   return { kind, choices: [...verbs, "config"], options };
 }

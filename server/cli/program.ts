@@ -23,6 +23,7 @@ import { addConflicts } from "./conflicts_verb.ts";
 import { addDelete } from "./delete_verb.ts";
 import { addExport } from "./export_verb.ts";
 import { addGen } from "./gen_verb.ts";
+import { addHelp, helpWidth } from "./help.ts";
 import { addHistory } from "./history_verb.ts";
 import { addHot } from "./hot_verb.ts";
 import { addImport } from "./import_verb.ts";
@@ -40,7 +41,7 @@ import { addRestorePoint } from "./restore_point_verb.ts";
 import { addRestore } from "./restore_verb.ts";
 import { addQuota } from "./quota_verb.ts";
 import { addRetention } from "./retention_verb.ts";
-import { addServe, printConfigHelp } from "./serve_verb.ts";
+import { addServe } from "./serve_verb.ts";
 import { addShell } from "./shell_verb.ts";
 import { addShards } from "./shards_verb.ts";
 import { addGiveUp } from "./give_up_verb.ts";
@@ -91,8 +92,8 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
       outputError: () => {},
       // The help of a command that lacks its subcommand.
       writeErr: print,
-      getOutHelpWidth: () => 100,
-      getErrHelpWidth: () => 100,
+      getOutHelpWidth: () => helpWidth,
+      getErrHelpWidth: () => helpWidth,
       // Commander would read variables of the environment without permission.
       getOutHasColors: () => false,
       getErrHasColors: () => false,
@@ -143,24 +144,6 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addComplete(program, io);
   addHelp(program, io);
   return program;
-}
-
-function addHelp(program: Command, io: CliIo): void {
-  program
-    .command("help")
-    .description("print help for all verbs, for one verb, or for the configuration")
-    .argument("[verb]", "a verb, or config")
-    .action(async (verb: string | undefined) => {
-      if (verb === "config") return await printConfigHelp(io);
-      if (verb === undefined) return await io.write(program.helpInformation());
-      const found = program.commands.find((command) => command.name() === verb);
-      if (found === undefined) {
-        throw new CliError("invalid_usage", `Cannot help with ${verb}: there is no such verb`, {
-          exitCode: exitCodes.usage,
-        });
-      }
-      found.outputHelp();
-    });
 }
 
 /** Advice by the code and the message of a failure. The texts for `unreachable` are those of the runtime. */

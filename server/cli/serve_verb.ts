@@ -19,8 +19,8 @@ import {
   readConfig,
   type ServerConfig,
 } from "../config/config.ts";
-import { type ConfigField, environmentNameOf, flagOf } from "../config/field.ts";
-import { configFields } from "../config/fields.ts";
+import { type ConfigField, flagOf } from "../config/field.ts";
+import { configFields, configGroups } from "../config/fields.ts";
 import { narrowestCommand } from "./permissions.ts";
 import { createServer, type HostParts, type Server } from "../mod.ts";
 import { CliError, exitCodes, oneLine } from "./cli_error.ts";
@@ -38,11 +38,13 @@ export interface RunOptions {
 
 export function addServe(program: Command, io: CliIo): void {
   const command = program.command("serve").description("run a node");
-  for (const field of configFields) command.addOption(optionOf(field));
   command.option("--config <FILE.json>", "file with any of these fields (or ANKYLO_CONFIG)");
   command.option("--print-config", "print the values of all fields, and exit");
   command.option("--print-command", "print the narrowest deno run for these fields, and exit");
   withOutput(command);
+  for (const [heading, fields] of Object.entries(configGroups)) {
+    for (const field of fields) command.addOption(optionOf(field).helpGroup(`${heading}:`));
+  }
   withExamples(command, [
     "serve",
     "serve --data-dir /var/lib/ankylo --listen 127.0.0.1:4512 --retention 1h",
@@ -73,9 +75,10 @@ function optionOf(field: ConfigField): Option {
     ? ""
     : ` (default ${formatValue(field, field.default)})`;
   const more = field.isList ? "; may be repeated" : "";
+  const choices = field.choices === undefined ? "" : ` (${formatBounds(field)})`;
   const option = new Option(
     `${flagOf(field)} ${value}`,
-    `${field.description}${byDefault}${more}`,
+    `${field.description}${choices}${byDefault}${more}`,
   );
   if (!field.isList) return option;
   return option.argParser((text: string, before?: string) =>
@@ -206,20 +209,5 @@ async function printConfig(config: ServerConfig, io: CliIo, output: OutputForm):
     io,
     ["field", "value", "source"],
     rows.map(({ name, value, source }) => [name, value ?? "", source]),
-  );
-}
-
-/** Prints the table of fields for `help config`. */
-export async function printConfigHelp(io: CliIo): Promise<void> {
-  await printTable(
-    io,
-    ["flag and file field", "environment", "default", "takes", "description"],
-    configFields.map((field) => [
-      `${flagOf(field)} (${field.name})`,
-      environmentNameOf(field),
-      formatValue({ ...field, isSecret: false }, field.default),
-      formatBounds(field),
-      field.description,
-    ]),
   );
 }

@@ -21,8 +21,8 @@ export function addTransaction(program: Command, io: CliIo): void {
     .option("--idempotency-key <text>", "name of this transaction; a repetition has no effect");
   withExamples(withServer(command), [
     "txn transfer.json",
-    `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],` +
-    `"mutations":[{"op":"set","key":"a","value":1}]}'`,
+    `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],\n` +
+    `      "mutations":[{"op":"set","key":"a","value":1}]}'`,
   ]);
   command.action((file: string, options: TransactionOptions) => runTransaction(io, file, options));
 }

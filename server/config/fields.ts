@@ -263,43 +263,6 @@ const clusterFields: readonly ConfigField[] = [
     default: 2 * secondMs,
     bounds: [0, minuteMs],
   },
-  {
-    name: "shards",
-    kind: "integer",
-    shape: "N",
-    description:
-      "shards of a new cluster, the same on its first members; later, `split` makes more",
-    default: 1,
-    bounds: [1, 64],
-  },
-  {
-    name: "dataThreads",
-    kind: "integer",
-    shape: "N",
-    description:
-      "threads that share the shards and the memory of this node; each takes the next peer port",
-    default: 1,
-    bounds: [1, 64],
-  },
-  {
-    name: "partitionKey",
-    kind: "text",
-    shape: "tag|whole|segments=N",
-    description:
-      "part of a key that decides about its shard: what stands in {} or else the whole key, always the " +
-      "whole key, or its first N parts between /; fixed like shards",
-    default: "tag",
-    pattern: /^(tag|whole|segments=[1-9]\d?)$/,
-  },
-  {
-    name: "replicas",
-    kind: "integer",
-    shape: "N",
-    description:
-      "data nodes that hold each of several shards of a new cluster; later, `rebalance` changes it",
-    default: 3,
-    bounds: [1, 1_000],
-  },
 ];
 
 /** Fields of backups and log shipping. The schedules are in `archive_settings.ts`. */
@@ -328,18 +291,6 @@ const archiveFields: readonly ConfigField[] = [
     description: "log that is kept for an archive that is away; beyond it the archive gets a gap",
     default: 8 * gibibyte,
     bounds: [mebibyte, 1_024 * gibibyte],
-  },
-  {
-    name: "encryptionKeyFile",
-    kind: "text",
-    shape: "FILE",
-    description: "file with the keys that encrypt data and archives, ID:HEX, the newest first",
-  },
-  {
-    name: "archiveKeyFile",
-    kind: "text",
-    shape: "FILE",
-    description: "file with keys for archives alone, one a line, the newest first; or none",
   },
   {
     name: "backupFull",
@@ -469,21 +420,6 @@ const securityFields: readonly ConfigField[] = [
     description: "private key of the API, PEM; needs tlsCert",
   },
   {
-    name: "tlsCa",
-    kind: "text",
-    shape: "FILE",
-    description: "deprecated and ignored: nodes no longer call each other's API",
-    deprecation: "nodes forward requests over their peer connections; see --peer-tls-ca",
-  },
-  {
-    name: "tlsClientCa",
-    kind: "text",
-    shape: "FILE",
-    description: "deprecated and ignored: client certificates are not verified",
-    deprecation:
-      "client certificates are NOT verified; use access tokens, or a proxy that verifies them",
-  },
-  {
     name: "peerTlsCert",
     kind: "text",
     shape: "FILE",
@@ -501,17 +437,52 @@ const securityFields: readonly ConfigField[] = [
     shape: "FILE",
     description: "authority that signs the certificates of other nodes, PEM",
   },
+  {
+    name: "encryptionKeyFile",
+    kind: "text",
+    shape: "FILE",
+    description: "file with the keys that encrypt data and archives, ID:HEX, the newest first",
+  },
+  {
+    name: "archiveKeyFile",
+    kind: "text",
+    shape: "FILE",
+    description: "file with keys for archives alone, one a line, the newest first; or none",
+  },
+  {
+    name: "audit",
+    kind: "choice",
+    shape: "LEVEL",
+    description:
+      "requests that get a line in audit/ of the data folder: none, orders and refusals, writes too, or all",
+    default: "admin",
+    choices: ["off", "admin", "writes", "all"],
+  },
+  {
+    name: "auditSizeMax",
+    kind: "size",
+    shape: "SIZE",
+    description: "size of the audit, beyond which its oldest lines go",
+    default: 256 * mebibyte,
+    bounds: [mebibyte / 64, 16 * gibibyte],
+  },
+  {
+    name: "corsOrigin",
+    kind: "text",
+    shape: "ORIGIN",
+    description: "origin whose web pages may use the API, such as https://app.example",
+    pattern: /^https?:\/\/[^\s/]+$/,
+  },
+  {
+    name: "metricsAuth",
+    kind: "switch",
+    shape: "true|false",
+    description: "ask for a token at /metrics too",
+    default: false,
+  },
 ];
 
-const serviceFields: readonly ConfigField[] = [
-  {
-    name: "fronts",
-    kind: "text",
-    shape: "N|auto",
-    description: "threads that speak HTTP, 0 to 64; auto takes none on up to two cores",
-    default: "auto",
-    pattern: /^(auto|[1-5]?\d|6[0-4])$/,
-  },
+const limitFields: readonly ConfigField[] = [
   {
     name: "requestsMax",
     kind: "integer",
@@ -592,6 +563,73 @@ const serviceFields: readonly ConfigField[] = [
     default: 10 * secondMs,
     bounds: [0, 10 * minuteMs],
   },
+];
+
+const scalingFields: readonly ConfigField[] = [
+  {
+    name: "shards",
+    kind: "integer",
+    shape: "N",
+    description:
+      "shards of a new cluster, the same on its first members; later, `split` makes more",
+    default: 1,
+    bounds: [1, 64],
+  },
+  {
+    name: "replicas",
+    kind: "integer",
+    shape: "N",
+    description:
+      "data nodes that hold each of several shards of a new cluster; later, `rebalance` changes it",
+    default: 3,
+    bounds: [1, 1_000],
+  },
+  {
+    name: "partitionKey",
+    kind: "text",
+    shape: "tag|whole|segments=N",
+    description:
+      "part of a key that decides about its shard: what stands in {} or else the whole key, always the " +
+      "whole key, or its first N parts between /; fixed like shards",
+    default: "tag",
+    pattern: /^(tag|whole|segments=[1-9]\d?)$/,
+  },
+  {
+    name: "dataThreads",
+    kind: "integer",
+    shape: "N",
+    description:
+      "threads that share the shards and the memory of this node; each takes the next peer port",
+    default: 1,
+    bounds: [1, 64],
+  },
+  {
+    name: "fronts",
+    kind: "text",
+    shape: "N|auto",
+    description: "threads that speak HTTP, 0 to 64; auto takes none on up to two cores",
+    default: "auto",
+    pattern: /^(auto|[1-5]?\d|6[0-4])$/,
+  },
+];
+
+const loggingFields: readonly ConfigField[] = [
+  {
+    name: "logLevel",
+    kind: "choice",
+    shape: "LEVEL",
+    description: "lowest level that is logged",
+    default: "info",
+    choices: ["debug", "info", "warn", "error"],
+  },
+  {
+    name: "logFormat",
+    kind: "choice",
+    shape: "FORMAT",
+    description: "form of a log line",
+    default: "json",
+    choices: ["json", "text"],
+  },
   {
     name: "slowRequest",
     kind: "duration",
@@ -614,64 +652,41 @@ const serviceFields: readonly ConfigField[] = [
     description: "always send Ankylo-Node, Ankylo-Shard, Ankylo-Consistency and X-Request-Id",
     default: false,
   },
+];
+
+const deprecatedFields: readonly ConfigField[] = [
   {
-    name: "audit",
-    kind: "choice",
-    shape: "LEVEL",
-    description:
-      "requests that get a line in audit/ of the data folder: none, orders and refusals, writes too, or all",
-    default: "admin",
-    choices: ["off", "admin", "writes", "all"],
-  },
-  {
-    name: "auditSizeMax",
-    kind: "size",
-    shape: "SIZE",
-    description: "size of the audit, beyond which its oldest lines go",
-    default: 256 * mebibyte,
-    bounds: [mebibyte / 64, 16 * gibibyte],
-  },
-  {
-    name: "corsOrigin",
+    name: "tlsCa",
     kind: "text",
-    shape: "ORIGIN",
-    description: "origin whose web pages may use the API, such as https://app.example",
-    pattern: /^https?:\/\/[^\s/]+$/,
+    shape: "FILE",
+    description: "deprecated and ignored: nodes no longer call each other's API",
+    deprecation: "nodes forward requests over their peer connections; see --peer-tls-ca",
   },
   {
-    name: "metricsAuth",
-    kind: "switch",
-    shape: "true|false",
-    description: "ask for a token at /metrics too",
-    default: false,
-  },
-  {
-    name: "logLevel",
-    kind: "choice",
-    shape: "LEVEL",
-    description: "lowest level that is logged",
-    default: "info",
-    choices: ["debug", "info", "warn", "error"],
-  },
-  {
-    name: "logFormat",
-    kind: "choice",
-    shape: "FORMAT",
-    description: "form of a log line",
-    default: "json",
-    choices: ["json", "text"],
+    name: "tlsClientCa",
+    kind: "text",
+    shape: "FILE",
+    description: "deprecated and ignored: client certificates are not verified",
+    deprecation:
+      "client certificates are NOT verified; use access tokens, or a proxy that verifies them",
   },
 ];
 
-/** The table, in the order in which it is printed. */
-export const configFields: readonly ConfigField[] = [
-  ...identityFields,
-  ...clusterFields,
-  ...archiveFields,
-  ...standbyFields,
-  ...linkFields,
-  ...securityFields,
-  ...historyFields,
-  ...storageFields,
-  ...serviceFields,
-];
+/** The fields by heading, in the order of the help and the reference. */
+export const configGroups: Readonly<Record<string, readonly ConfigField[]>> = {
+  "Node": identityFields,
+  "Cluster": clusterFields,
+  "Shards and threads": scalingFields,
+  "Security": securityFields,
+  "Backup and archiving": archiveFields,
+  "Standby": standbyFields,
+  "Cross-cluster replication": linkFields,
+  "Version history and vacuum": historyFields,
+  "Storage engine": storageFields,
+  "Limits and timeouts": limitFields,
+  "Logging and diagnostics": loggingFields,
+  "Deprecated": deprecatedFields,
+};
+
+/** All fields. */
+export const configFields: readonly ConfigField[] = Object.values(configGroups).flat();

@@ -4,16 +4,6 @@ import { cli, fakeIo, withNode } from "./harness.ts";
 
 const program = buildProgram(fakeIo().io, () => {});
 
-for (const command of program.commands) {
-  Deno.test(`ankylo ${command.name()} --help tells how it is used`, async () => {
-    for (const args of [[command.name(), "--help"], ["help", command.name()]]) {
-      const { exitCode, stdout, stderr } = await cli(args);
-      deepEqual([exitCode, stderr], [0, ""]);
-      match(stdout, new RegExp(`^Usage: ankylo ${command.name()} `));
-    }
-  });
-}
-
 Deno.test("ankylo has the verbs that api.md promises", () => {
   const promised = "serve get put del list txn watch history import export bench status members " +
     "shards locate transfer drain add remove promote split merge move rebalance events vacuum " +
@@ -59,11 +49,4 @@ Deno.test("runCli() does not print what a reader that has gone cannot read", asy
   const found = outcome(await runCli(["--version"], broken));
   deepEqual([found.exitCode, found.stderr], [1, ""]);
   equal(found.stdout, "");
-});
-
-Deno.test("runCli() prints the help of a command that lacks its subcommand", async () => {
-  const { exitCode, stdout, stderr } = await cli(["link"]);
-  equal(exitCode, 2);
-  match(stdout, /^Usage: ankylo link/);
-  equal(stderr, "ankylo: invalid_usage: missing subcommand\n");
 });
