@@ -14,6 +14,7 @@ import type { AppContext } from "./http/context.ts";
 import { RequestError } from "./wire/errors.ts";
 import type { Connection, Exchange } from "./middleware/exchange.ts";
 import { patternFinder, type Route } from "./middleware/route.ts";
+import { traits } from "./middleware/route_traits.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { Archivers } from "./forwarding/archivers.ts";
 import { kvConnectRoutes } from "./kv_connect/routes.ts";
@@ -111,6 +112,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     ...plain,
     path: "",
     operation: "unknown",
+    traits: traits.localRead,
     access: "token",
     handle(exchange) {
       const pattern = patternOf(exchange.path);
@@ -118,6 +120,7 @@ export function buildApp(context: AppContext, server = new RequestServer(context
     },
   };
   app.notFound((c) => server.serve(unknown, c.req.raw, c.env as Connection));
+  server.routes = routes;
   server.answer = (request) => app.fetch(request);
   return app;
 }

@@ -21,21 +21,13 @@ import { AuditTrail } from "./audit_trail.ts";
 
 /** Places in `auditLevels`. A request gets a line if the rank of its route is not above that of the node. */
 const ranks = { admin: 1, writes: 2, all: 3, never: 4 } as const;
-const writes = new Set(
-  ("putKey deleteKey deleteRange runBatch runTransaction revertKey decideConflict " +
-    "putItem takeItem keepItem endItem writeKv").split(" "),
-);
-const postedReads = new Set(["openKv", "readKv", "watchKv", "answerLink"]);
 const floodMs = 10_000;
 const dayMs = 86_400_000;
 const addressCountMax = 8;
 
-/** Returns the lowest rank at which all requests of a route get a line. A route that changes anything is an order. */
-export function rankOf({ method, operation, access }: Route): number {
-  if (access === "open" || access === "metrics") return ranks.never;
-  if (writes.has(operation)) return ranks.writes;
-  const isRead = method === "GET" ? operation !== "listTokens" : postedReads.has(operation);
-  return isRead ? ranks.all : ranks.admin;
+/** Returns the lowest rank at which all requests of a route get a line. */
+export function rankOf({ traits }: Route): number {
+  return ranks[traits.auditLevel];
 }
 
 interface Allowance {

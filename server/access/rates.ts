@@ -13,8 +13,7 @@
 import { type MadeToken, ratesOf } from "../node/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
 import { RequestError } from "../wire/errors.ts";
-import { readRanges, readWrite, writeSizeBytesMax } from "../wire/kv_messages.ts";
-import { orderSizeBytesMax } from "../wire/limits.ts";
+import type { RouteTraits } from "../middleware/route_traits.ts";
 
 const burstMs = 1_000;
 /** Sums of fractions are not exact. */
@@ -93,21 +92,12 @@ export class Rates {
  * @param parsed Returns the value of a body in JSON or MessagePack, or a promise of it.
  */
 export async function operationCountOf(
-  operation: string,
+  { countOperations }: RouteTraits,
   body: Uint8Array,
   parsed: () => unknown,
 ): Promise<number> {
-  const lengthOf = (value: unknown, ...names: string[]) =>
-    names.map((name) => (value as Record<string, unknown>)[name])
-      .reduce((sum: number, list) => sum + (Array.isArray(list) ? list.length : 0), 0);
   try {
-    if (operation === "runBatch") return lengthOf(await parsed(), "operations");
-    if (operation === "runTransaction") return lengthOf(await parsed(), "mutations", "reads");
-    // The data node refuses larger bodies without parsing them.
-    if (operation === "writeKv" && body.length <= writeSizeBytesMax) {
-      return lengthOf(readWrite(body), "mutations", "enqueues");
-    }
-    if (operation === "readKv" && body.length <= orderSizeBytesMax) return readRanges(body).length;
+    if (countOperations !== undefined) return await countOperations(body, parsed);
   } catch {
     // The node that gets it says what is wrong with it.
   }

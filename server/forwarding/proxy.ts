@@ -26,6 +26,7 @@ import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { parseLargeMessage } from "../middleware/large_messages.ts";
+import type { RouteTraits } from "../middleware/route_traits.ts";
 import type { TimeLimited } from "../middleware/timeouts.ts";
 import { batchSizeBytesMax, timeoutMsMax } from "../wire/limits.ts";
 import { waitMsIn } from "../wire/parameters.ts";
@@ -47,70 +48,12 @@ export interface ProxyCounts {
   readonly failedCount: number;
 }
 
-/** Operations that every node answers itself. */
-const ownOperations: ReadonlySet<string> = new Set([
-  "getStatus",
-  "getCluster",
-  "getShards",
-  "locateKey",
-  "getHot",
-  "getOverview",
-  "getSeries",
-  "getEvents",
-  "listJobs",
-  "getAuditSeals",
-  "startAuditCheck",
-  "runClusterVerb",
-  "getToken",
-  "listTokens",
-  "createToken",
-  "rotateToken",
-  "revokeToken",
-  // They pass the request on to the one node that knows the answer.
-  "getJob",
-  "getArchive",
-  "forgetArchive",
-  "getBackups",
-  "startBackupJob",
-  "getRestorePoints",
-  "createRestorePoint",
-  "deleteRestorePoint",
-  "getLinks",
-  "getLink",
-  "putLink",
-  "removeLink",
-  "pauseLink",
-  "resumeLink",
-  "checkLink",
-  "answerLink",
-  "getOpenApi",
-  "getDocs",
-  "getHome",
-  "getDashboardFile",
-  "getMetrics",
-  "getLive",
-  "getReady",
-  "getLeader",
-  "getReplica",
-  "openKv",
-  "unknown",
-]);
-/** Reads that any replica may answer if the client allows it. */
-const spreadOperations: ReadonlySet<string> = new Set(["getKey", "listKeys", "getHistory"]);
-/** Operations on the key that follows `/v1/<word>/` in their path. */
-const keyOperations: ReadonlySet<string> = new Set(
-  ["getKey", "putKey", "deleteKey", "getHistory", "revertKey"],
-);
-/** Reads whose question is in the body of a `POST`. */
-const postedReads: ReadonlySet<string> = new Set(["readKv", "watchKv"]);
-/** Operations that may wait for a change. */
-const waitingOperations: ReadonlySet<string> = new Set(["getKey", "takeItem"]);
 /** Time for which a long poll is retried. Less than a data node takes to report a missing leader. */
 const longPollRetryMsMax = 4_000;
 const spreadPattern = /(?:^|&)consistency=(?:bounded|eventual)(?:&|$)/;
 
 interface Passed {
-  readonly operation: string;
+  readonly traits: RouteTraits;
   readonly exchange: Exchange;
   readonly body: Uint8Array<ArrayBuffer> | null;
   /** The name under which a write is remembered. */
@@ -152,9 +95,9 @@ export class Proxy {
   }
 
   /** Tells whether a request is for another node. */
-  takes(operation: string, exchange: Exchange): boolean {
-    if (!this.#holdsData) return !ownOperations.has(operation);
-    return this.#isSpreading && isSpreadable(operation, exchange) &&
+  takes(traits: RouteTraits, exchange: Exchange): boolean {
+    if (!this.#holdsData) return traits.servedBy !== "receiver";
+    return this.#isSpreading && isSpreadable(traits, exchange) &&
       exchange.header(forwardedHeader) === null;
   }
 
@@ -164,7 +107,7 @@ export class Proxy {
    * @returns The answer, with its body as it comes; `undefined` if this node is to answer.
    * @throws {RequestError} `no_leader`, `outcome_unknown`, and those of the body.
    */
-  async forward(operation: string, exchange: Exchange): Promise<Response | undefined> {
+  async forward(traits: RouteTraits, exchange: Exchange): Promise<Response | undefined> {
     if (exchange.header(forwardedHeader) !== null) {
       throw new RequestError(
         "no_leader",
@@ -172,7 +115,7 @@ export class Proxy {
       );
     }
     const limits = { sizeBytesMax: batchSizeBytesMax, code: "request_too_large" } as const;
-    const waitMs = waitingOperations.has(operation) ? waitMsIn(exchange.query) : 0;
+    const waitMs = traits.isLongPoll ? waitMsIn(exchange.query) : 0;
     if (waitMs > 0) {
       const endMs = exchange.startedAtMs + timeoutMsMax;
       exchange.deadlineMs = Math.min(exchange.deadlineMs + waitMs, endMs);
@@ -183,15 +126,14 @@ export class Proxy {
     const body = isRead || request.body === null ? null : await exchange.readBody(limits);
     if (body !== null && exchange.hasRate) {
       const parsed = async () => (await parseLargeMessage(exchange, body)).value;
-      exchange.countOperations(await operationCountOf(operation, body, parsed));
+      exchange.countOperations(await operationCountOf(traits, body, parsed));
     }
-    // The protocol of `writeKv` does not name requests, and its clients repeat what may have happened.
     const name = exchange.header("idempotency-key") ??
-      (operation === "writeKv" ? crypto.randomUUID() : undefined);
-    const isReadOnly = isRead || postedReads.has(operation);
+      (traits.retry === "generated_key" ? crypto.randomUUID() : undefined);
+    const isReadOnly = traits.retry === "always";
     const effect = isReadOnly ? "read" : name === undefined ? "once" : "idempotent";
     const troubles = new Set<string>();
-    const passed: Passed = { operation, exchange, body, name, effect, troubles, isInDoubt: false };
+    const passed: Passed = { traits, exchange, body, name, effect, troubles, isInDoubt: false };
     const isClosing = () => closing.aborted || request.signal.aborted;
     this.#counts.forwardedCount++;
     let attemptCount = 0;
@@ -250,12 +192,12 @@ export class Proxy {
 
   /** Asks one node. @returns `undefined` if that is this node. */
   async #attempt(passed: Passed): Promise<Response | undefined> {
-    const { operation, exchange, body, name, effect, troubles, isInDoubt } = passed;
+    const { traits, exchange, body, name, effect, troubles, isInDoubt } = passed;
     const { context: { cluster, clock, config: { nodeName } }, requests } = this.#config;
-    const shard = keyOperations.has(operation) && cluster.shardMap.count > 1
+    const shard = traits.hasKeyInPath && cluster.shardMap.count > 1
       ? this.#nodes.shardOf(keyOf(exchange))
       : undefined;
-    const leader = isSpreadable(operation, exchange) ? undefined : this.#nodes.leader(shard);
+    const leader = isSpreadable(traits, exchange) ? undefined : this.#nodes.leader(shard);
     const chosen = leader ?? await this.#nodes.spread(exchange, shard);
     // The first thread speaks for its machine.
     const node = chosen?.machine !== undefined && exchange.path.startsWith("/v1/admin/")
@@ -271,14 +213,14 @@ export class Proxy {
       const answer =
         await (isReplaceable ? untilReplaced(cluster.leader, node.nodeId, answering) : answering);
       // Other requests differ too much in their work, and a refusal is no sign of speed.
-      const isTimed = operation === "getKey" && (answer.ok || answer.status === 404);
+      const isTimed = traits.isLatencyProbe && (answer.ok || answer.status === 404);
       if (isTimed && waitMsIn(exchange.query) === 0) this.#nodes.answered(node, sentAtMs);
       const isLate = clock.monotonicMs() >= exchange.deadlineMs;
       const isFinal = isInDoubt
         ? answer.status < 500 && answer.status !== 429 && answer.status !== 401
         : answer.status !== 503 || isLate;
       if (isFinal) return answer;
-      if (waitingOperations.has(operation)) {
+      if (traits.isLongPoll) {
         passed.isLeaderless = (await answer.json().catch(() => undefined))?.code === "no_leader";
       }
       throw new ShardError("no_leader", "it cannot answer now");
@@ -319,8 +261,8 @@ function keyOf({ path }: Exchange): string {
 }
 
 /** Tells whether any replica may answer a request. */
-export function isSpreadable(operation: string, { query }: Pick<Exchange, "query">): boolean {
-  return query !== "" && spreadOperations.has(operation) && spreadPattern.test(query);
+export function isSpreadable(traits: RouteTraits, { query }: Pick<Exchange, "query">): boolean {
+  return query !== "" && traits.servedBy === "replica" && spreadPattern.test(query);
 }
 
 function problemOf(error: unknown, { troubles }: Passed): unknown {

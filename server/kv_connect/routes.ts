@@ -22,6 +22,8 @@ import type { AppContext } from "../http/context.ts";
 import { type ProblemBody, RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
+import { readRanges, readWrite, writeSizeBytesMax } from "../wire/kv_messages.ts";
+import { itemCountOf, traits } from "../middleware/route_traits.ts";
 import { StreamPacer } from "../middleware/stream_pacer.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
 import { orderSizeBytesMax } from "../wire/limits.ts";
@@ -40,22 +42,39 @@ const bearer = /^bearer +(\S+) *$/i;
 /** Returns the routes of KV Connect. No document describes them. */
 export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readonly Route[] {
   const pacer = new StreamPacer(context.clock, context.closing);
-  const calls: readonly Pick<Route, "operation" | "path" | "workload" | "handle">[] = [
-    { operation: "openKv", path: "", handle: answerMetadata },
+  const calls: readonly Pick<Route, "operation" | "traits" | "path" | "workload" | "handle">[] = [
+    { operation: "openKv", traits: traits.localRead, path: "", handle: answerMetadata },
     {
       operation: "readKv",
+      traits: {
+        ...traits.dataRead,
+        // The data node rejects a larger body without parsing it.
+        countOperations: (body) => body.length <= orderSizeBytesMax ? readRanges(body).length : 1,
+        latencySeries: ["read"],
+      },
       workload: "kvRead",
       path: "/v2/snapshot_read",
       handle: (exchange) => answerCall(exchange, readCall),
     },
     {
       operation: "writeKv",
+      traits: {
+        ...traits.dataWrite,
+        // KV Connect has no request IDs, and its clients retry writes with an unknown outcome.
+        retry: "generated_key",
+        countOperations: (body) =>
+          body.length <= writeSizeBytesMax
+            ? itemCountOf(readWrite(body), ["mutations", "enqueues"])
+            : 1,
+        latencySeries: ["write"],
+      },
       workload: "transaction",
       path: "/v2/atomic_write",
       handle: (exchange) => answerCall(exchange, writeCall),
     },
     {
       operation: "watchKv",
+      traits: traits.dataRead,
       path: "/v2/watch",
       handle: async (exchange) => {
         const frames = await answerWatch(exchange, { pacer, timeouts });

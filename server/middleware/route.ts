@@ -8,6 +8,7 @@ import type { ProblemBody, ProblemCode } from "../wire/errors.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Fields, JsonSchema, ValuesOf } from "../wire/fields.ts";
 import type { BodyForm } from "../wire/forms.ts";
+import type { RouteTraits } from "./route_traits.ts";
 
 /** One route. */
 export interface Route<Query extends Fields = Fields> {
@@ -17,6 +18,7 @@ export interface Route<Query extends Fields = Fields> {
   readonly path: string;
   /** Name in metrics, logs and the OpenAPI document. */
   readonly operation: string;
+  readonly traits: RouteTraits;
   /** One line for the OpenAPI document. */
   readonly summary: string;
   /**

@@ -36,11 +36,10 @@ import { ReadTurns } from "./read_turns.ts";
 import { Shares } from "./shares.ts";
 import { type Connection, Exchange, type ExchangeHost } from "./exchange.ts";
 import type { Route } from "./route.ts";
+import type { LatencySeries } from "./route_traits.ts";
 import { Timeouts } from "./timeouts.ts";
 
 const noQuery = {};
-/** A token that has leaked can use up the rate of its maker, which must still find and revoke it. */
-const withoutRate: ReadonlySet<string> = new Set(["listTokens", "revokeToken"]);
 
 /** All that a front has counted since it last told, and what it has in work now. */
 export interface Figures {
@@ -69,6 +68,8 @@ export interface FrontsView {
 /** Serves the requests of one application. */
 export class RequestServer implements ExchangeHost {
   readonly context: AppContext;
+  /** The routes of the application. Set by `buildApp`. */
+  routes: readonly Route[] = [];
   readonly timeouts: Timeouts;
   readonly admission: AdmissionController;
   readonly bodies: BodyReader;
@@ -192,7 +193,7 @@ export class RequestServer implements ExchangeHost {
   }
 
   #run(route: Route, exchange: Exchange): Response | Promise<Response> {
-    return this.#forwarder?.takes(route.operation, exchange) === true
+    return this.#forwarder?.takes(route.traits, exchange) === true
       ? forwardOrAnswer(this.#forwarder, route, exchange)
       : answerHere(route, exchange);
   }
@@ -229,8 +230,10 @@ export class RequestServer implements ExchangeHost {
     exchange.hasPlace = false;
   }
 
-  /** Returns the requests of some operations, by the buckets of their durations. */
-  timesOf(operations: readonly string[]): readonly number[] {
+  /** Returns the requests of a latency series, by the buckets of their durations. */
+  timesOf(series: LatencySeries): readonly number[] {
+    const routes = this.routes.filter(({ traits }) => traits.latencySeries.includes(series));
+    const operations = new Set(routes.map(({ operation }) => operation));
     const sums = new Array<number>(durationBoundsMs.length + 1).fill(0);
     for (const operation of operations) {
       const counts = this.#meters.get(operation)?.durations.statistics().bucketCounts ?? [];
@@ -368,7 +371,7 @@ export class RequestServer implements ExchangeHost {
     const { made } = exchange.caller;
     if ((made?.requestsPerSecond ?? made?.makerRates) !== undefined) {
       exchange.hasRate = !(exchange.request instanceof PassedRequest) &&
-        !withoutRate.has(route.operation);
+        route.traits.isRateLimited;
       exchange.countOperations(1);
     }
     this.#places.take(exchange.caller.tenant);
@@ -420,7 +423,7 @@ async function forwardOrAnswer(
   route: Route,
   exchange: Exchange,
 ): Promise<Response> {
-  return await forwarder.forward(route.operation, exchange) ?? await answerHere(route, exchange);
+  return await forwarder.forward(route.traits, exchange) ?? await answerHere(route, exchange);
 }
 
 function answerHere(route: Route, exchange: Exchange): Response | Promise<Response> {

@@ -8,6 +8,7 @@ import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import { archiverOf, type Archivers } from "../forwarding/archivers.ts";
 import { type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { flag, required } from "../wire/fields.ts";
 import { described, listSchema, nullable, objectSchema, time } from "../wire/schemas.ts";
 import { timeText } from "../wire/times.ts";
@@ -58,6 +59,7 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       method: "GET",
       path: "/v1/admin/archive",
       operation: "getArchive",
+      traits: traits.localRead,
       summary: "Shows how far the log is archived, and what would be lost with the cluster. With " +
         "up_to_now, everything up to now is archived first, if the store answers",
       query: { up_to_now: flag },
@@ -97,6 +99,7 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       method: "DELETE",
       path: "/v1/admin/archive",
       operation: "forgetArchive",
+      traits: traits.localAdmin,
       summary: "Forgets an archive that no node works for any more: nothing is kept for it",
       query: { target: required(archiveTarget) },
       forms: ["json"],

@@ -6,6 +6,7 @@
 import { verifyTrail } from "../access/audit_seals.ts";
 import { RequestError } from "../wire/errors.ts";
 import { type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { described, listSchema, objectSchema } from "../wire/schemas.ts";
 import { type Jobs, jobSchema } from "./jobs.ts";
 
@@ -16,6 +17,7 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
       method: "GET",
       path: "/v1/admin/audit",
       operation: "getAuditSeals",
+      traits: traits.localRead,
       summary: "Shows the seals of the audit that the cluster keeps",
       forms: ["json"],
       answer: objectSchema("AuditSeals", {
@@ -42,6 +44,7 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
       method: "POST",
       path: "/v1/admin/audit/verify",
       operation: "startAuditCheck",
+      traits: traits.localAdmin,
       summary: "Starts to check the audit of this node against its seals and those of the cluster",
       isAboutNode: true,
       forms: ["json"],

@@ -10,6 +10,7 @@ import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Archivers } from "../forwarding/archivers.ts";
 import { type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { required, textField, word } from "../wire/fields.ts";
 import { listSchema, objectSchema, time } from "../wire/schemas.ts";
 import { timeText } from "../wire/times.ts";
@@ -43,6 +44,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       method: "GET",
       path: "/v1/admin/backups",
       operation: "getBackups",
+      traits: traits.localRead,
       summary: "Shows what can be restored, and all backups",
       query: { target: archiveTarget },
       forms: ["json"],
@@ -60,6 +62,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       method: "POST",
       path: "/v1/admin/backups",
       operation: "startBackupJob",
+      traits: traits.localAdmin,
       summary: "Makes a backup, tries out a restore, or looks after the archive",
       query: {
         type: required(word(...makings, ...archiveTasks)),
@@ -111,6 +114,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       method: "GET",
       path: pointsPath,
       operation: "getRestorePoints",
+      traits: traits.localRead,
       summary: "Shows the names that moments were given",
       query: { target: archiveTarget },
       forms: ["json"],
@@ -128,6 +132,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       method: "POST",
       path: pointsPath,
       operation: "createRestorePoint",
+      traits: traits.localAdmin,
       summary: "Names the present moment. Answers once the archive has everything up to it",
       query: { name: required(pointName), target: archiveTarget },
       forms: ["json"],
@@ -159,6 +164,7 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       method: "DELETE",
       path: pointsPath,
       operation: "deleteRestorePoint",
+      traits: traits.localAdmin,
       summary: "Forgets a name. The moment itself stays as long as its backups",
       query: { name: required(pointName), target: archiveTarget },
       forms: ["json"],

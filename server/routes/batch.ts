@@ -25,6 +25,7 @@ import {
   readLargeMessage,
 } from "../middleware/large_messages.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { itemCountOf, traits } from "../middleware/route_traits.ts";
 import { entryObject, keyJson, readValue, storedJson, valueFields } from "../wire/entries.ts";
 import {
   list,
@@ -92,6 +93,11 @@ export const batchRoutes: readonly Route[] = [route({
   method: "POST",
   path: "/v1/batch",
   operation: "runBatch",
+  traits: {
+    ...traits.dataWrite,
+    countOperations: async (_body, parsed) => itemCountOf(await parsed(), ["operations"]),
+    latencySeries: ["read", "write"],
+  },
   workload: "batch",
   access: "token",
   summary: "Runs many operations, each on its own",

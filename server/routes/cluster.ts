@@ -17,6 +17,7 @@ import {
 import { formatHostPort, parseHostPort } from "../config/values.ts";
 import { RequestError } from "../wire/errors.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import {
   boolean,
   duration,
@@ -197,6 +198,7 @@ export const clusterRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/cluster",
     operation: "getCluster",
+    traits: traits.localRead,
     access: "token",
     summary: "Shows the members and their state, as this node sees them",
     isAboutNode: true,
@@ -211,6 +213,7 @@ export const clusterRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/events",
     operation: "getEvents",
+    traits: traits.localRead,
     summary: "Shows elections, transfers and changes of the members, oldest first",
     isAboutNode: true,
     query: { limit: integerText(1, 1_000), after: integerText(0, Number.MAX_SAFE_INTEGER) },
@@ -228,6 +231,7 @@ export const clusterRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/admin/cluster/{verb}",
     operation: "runClusterVerb",
+    traits: traits.localAdmin,
     summary: `Changes the cluster. The verbs are ${Object.keys(orders).join(", ")}`,
     body: {
       title: "ClusterOrder",

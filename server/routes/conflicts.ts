@@ -30,6 +30,7 @@ import {
   route,
   writeProblems,
 } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { contentJson, contentObject, type EntryShape, keyJson } from "../wire/entries.ts";
 import {
   boolean,
@@ -116,6 +117,7 @@ export const conflictRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/conflicts",
     operation: "listConflicts",
+    traits: traits.dataRead,
     workload: "scan",
     summary: "Lists writes that have lost to those of linked clusters",
     access: "token",
@@ -175,6 +177,7 @@ export const conflictRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/conflicts/{id}",
     operation: "decideConflict",
+    traits: traits.dataWrite,
     workload: "write",
     access: "token",
     summary: "Ends a conflict: writes the lost value again, or keeps the one that is shown",
@@ -207,6 +210,7 @@ export const conflictRoutes: readonly Route[] = [
     method: "GET",
     path: policyPath,
     operation: "listPolicies",
+    traits: traits.dataRead,
     summary: "Lists the policies for conflicts that touch the keys under a prefix",
     query: { prefix: text },
     forms: jsonOrMsgpack,
@@ -231,6 +235,7 @@ export const conflictRoutes: readonly Route[] = [
     ...changeOfPolicy,
     method: "PUT",
     operation: "setPolicy",
+    traits: traits.dataAdmin,
     summary: "Sets the policy for conflicts under a prefix, on all linked clusters",
     body: { title: "PolicyWish", ...schemaOf(policyFields) },
     async handle(exchange, { prefix = "", force }) {
@@ -253,6 +258,7 @@ export const conflictRoutes: readonly Route[] = [
     ...changeOfPolicy,
     method: "DELETE",
     operation: "removePolicy",
+    traits: traits.dataAdmin,
     summary: "Removes the policy for conflicts of a prefix, on all linked clusters",
     handle: (exchange, { prefix = "", force: isForced }) =>
       changePolicy(exchange, { prefix, kind: "none", isForced }),

@@ -10,6 +10,7 @@ import { type DashboardFile, dashboardFiles } from "../dashboard/files.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { SharedBody } from "../middleware/shared_body.ts";
 import { answerPage, homePage } from "../openapi/page.ts";
 
@@ -28,6 +29,7 @@ export const dashboardRoutes: readonly Route[] = [
     method: "GET",
     path: "/",
     operation: "getHome",
+    traits: traits.localRead,
     access: "token",
     summary: "Returns the dashboard to a browser, and links to the documents to others",
     isAboutNode: true,
@@ -45,6 +47,7 @@ export const dashboardRoutes: readonly Route[] = [
     method: "GET",
     path: `${pathPrefix}{file}`,
     operation: "getDashboardFile",
+    traits: traits.localUnaudited,
     summary: "Returns a file of the dashboard",
     access: "open",
     isAboutNode: true,

@@ -4,6 +4,7 @@
  * @module
  */
 import { type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { answerPage, docsPage } from "../openapi/page.ts";
 import { openApiDocument } from "../openapi/document.ts";
 
@@ -16,6 +17,7 @@ export function documentRoutes(others: readonly Route[]): readonly Route[] {
       ...get,
       path: "/openapi.json",
       operation: "getOpenApi",
+      traits: traits.localRead,
       summary: "Returns this description",
       forms: ["json"],
       handle: (exchange) => exchange.answerJson(JSON.stringify(openApiDocument(all))),
@@ -24,6 +26,7 @@ export function documentRoutes(others: readonly Route[]): readonly Route[] {
       ...get,
       path: "/docs",
       operation: "getDocs",
+      traits: traits.localRead,
       summary: "Returns this description as a page",
       forms: ["html"],
       handle: (exchange) => answerPage(exchange, docsPage(all)),

@@ -8,6 +8,7 @@ import { type ClusterAdmin, ShardError } from "../node/mod.ts";
 import type { ProblemCode, ProblemDetails } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { machineState } from "../http/machine.ts";
 import { duration } from "../wire/fields.ts";
 import { objectSchema } from "../wire/schemas.ts";
@@ -26,6 +27,7 @@ export const healthRoutes: readonly Route[] = [
     ...open,
     path: "/livez",
     operation: "getLive",
+    traits: traits.localUnaudited,
     summary: "Answers while the process does",
     answer: objectSchema("Live", { live: yes }),
     handle: (exchange) => exchange.answerJson('{"live":true}'),
@@ -34,6 +36,7 @@ export const healthRoutes: readonly Route[] = [
     ...open,
     path: "/readyz",
     operation: "getReady",
+    traits: traits.localUnaudited,
     summary: "Answers 200 while the node can serve reads",
     answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
     problems,
@@ -43,6 +46,7 @@ export const healthRoutes: readonly Route[] = [
     ...open,
     path: "/leader",
     operation: "getLeader",
+    traits: traits.localUnaudited,
     summary: "Answers 200 on the node that leads the meta group",
     answer: objectSchema("Leader", { leader: yes }),
     problems,
@@ -62,6 +66,7 @@ export const healthRoutes: readonly Route[] = [
     ...open,
     path: "/replica",
     operation: "getReplica",
+    traits: traits.localUnaudited,
     summary: "Answers 200 if the data of the node is no further behind than max_lag",
     query: { max_lag: duration() },
     answer: objectSchema("Replica", { replica: yes, lagMs: "integer" }),

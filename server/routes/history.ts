@@ -14,6 +14,7 @@ import {
   type Route,
   route,
 } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import {
   contentJson,
   contentObject,
@@ -63,6 +64,12 @@ export const historyRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/history/{key}",
     operation: "getHistory",
+    traits: {
+      ...traits.dataRead,
+      servedBy: "replica",
+      hasKeyInPath: true,
+      latencySeries: ["read"],
+    },
     workload: "scan",
     access: "token",
     summary: "Lists the versions of a key that are still kept, newest first",
@@ -129,6 +136,7 @@ export const historyRoutes: readonly Route[] = [
     method: "POST",
     path: "/v1/history/{key}",
     operation: "revertKey",
+    traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
     summary: "Writes the value that a key had at a version or time once more",

@@ -5,6 +5,7 @@
  */
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import { type HotNames, mergedRates, type Rates } from "../telemetry/hot_keys.ts";
 import { integerText } from "../wire/fields.ts";
@@ -39,6 +40,7 @@ export function hotRoutes(server: RequestServer): readonly Route[] {
     method: "GET",
     path: "/v1/hot",
     operation: "getHot",
+    traits: traits.localRead,
     access: "token",
     summary: "Shows the keys and prefixes that clients ask for most",
     query: { limit: integerText(1, 100) },

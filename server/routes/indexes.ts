@@ -23,6 +23,7 @@ import { RequestError } from "../wire/errors.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { checkMachineIndexes } from "../http/machine.ts";
 import { boolean, readFields, schemaOf, text, unreadable, type ValuesOf } from "../wire/fields.ts";
 import { keyDetails, keyShown, keyText, prefixDetails } from "../wire/keys.ts";
@@ -90,6 +91,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       method: "GET",
       path,
       operation: "listIndexes",
+      traits: traits.dataRead,
       summary: "Lists the indexes with their state, size and last use",
       forms: ["json"],
       answer: objectSchema("Indexes", { indexes: listSchema(indexSchema) }),
@@ -105,6 +107,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       method: "PUT",
       path,
       operation: "createIndex",
+      traits: traits.dataAdmin,
       summary:
         "Declares an index. Returns a job that follows its build, or the index if it is ready",
       query: nameParameters,
@@ -153,6 +156,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       method: "DELETE",
       path,
       operation: "dropIndex",
+      traits: traits.dataAdmin,
       summary: "Drops an index, also one that is being built",
       query: nameParameters,
       forms: ["json"],
@@ -170,6 +174,7 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       method: "POST",
       path: `${path}/check`,
       operation: "startIndexCheck",
+      traits: traits.dataAdmin,
       summary:
         "Starts to compare indexes and keys in the shards of a node, or returns the running job",
       forms: ["json"],

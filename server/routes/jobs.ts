@@ -20,6 +20,7 @@ import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Proxy } from "../forwarding/proxy.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { checkMachine } from "../http/machine.ts";
 import { described, listSchema, nullable, objectSchema } from "../wire/schemas.ts";
 
@@ -191,6 +192,7 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       method: "POST",
       path: "/v1/admin/check",
       operation: "startCheck",
+      traits: traits.dataAdmin,
       summary: "Starts to read every byte on disk, or returns the running check",
       isAboutNode: true,
       forms: ["json"],
@@ -207,6 +209,7 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       method: "GET",
       path: "/v1/admin/jobs",
       operation: "listJobs",
+      traits: traits.localRead,
       summary: "Lists the jobs of all nodes that answer, without their results",
       isAboutNode: true,
       forms: ["json"],
@@ -220,6 +223,7 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       method: "GET",
       path: "/v1/admin/jobs/{id}",
       operation: "getJob",
+      traits: traits.localRead,
       summary: "Shows a job of any node",
       isAboutNode: true,
       forms: ["json"],

@@ -21,6 +21,7 @@ import {
   type Route,
   route,
 } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { contentType as typeField, parseType } from "../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../wire/etags.ts";
 import { moment, ruleBroken, ttl, unreadable } from "../wire/fields.ts";
@@ -41,6 +42,14 @@ export const keyRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/kv/{key}",
     operation: "getKey",
+    traits: {
+      ...traits.dataRead,
+      servedBy: "replica",
+      hasKeyInPath: true,
+      isLongPoll: true,
+      isLatencyProbe: true,
+      latencySeries: ["read"],
+    },
     workload: "read",
     access: "token",
     summary: "Reads a value",
@@ -73,6 +82,7 @@ export const keyRoutes: readonly Route[] = [
     method: "PUT",
     path: "/v1/kv/{key}",
     operation: "putKey",
+    traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
     summary: "Writes a value",
@@ -92,6 +102,7 @@ export const keyRoutes: readonly Route[] = [
     method: "DELETE",
     path: "/v1/kv/{key}",
     operation: "deleteKey",
+    traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
     summary: "Deletes a key",

@@ -17,6 +17,7 @@ import {
   route,
   writeProblems,
 } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import {
   integer,
   list,
@@ -113,6 +114,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       method: kind === "remove" ? "DELETE" : "POST",
       path: kind === "remove" ? `${path}/{name}` : `${path}/{name}/${kind}`,
       operation: `${kind}Link`,
+      traits: traits.localAdmin,
       summary,
       forms: jsonOrMsgpack,
       answer: objectSchema("LinkDone", { done: { const: true } }),
@@ -128,6 +130,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       method: "GET",
       path,
       operation: "getLinks",
+      traits: traits.localRead,
       summary: "Shows the links to other clusters, and how far each is",
       forms: jsonOrMsgpack,
       answer: objectSchema("Links", {
@@ -145,6 +148,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       method: "GET",
       path: `${path}/{name}`,
       operation: "getLink",
+      traits: traits.localRead,
       summary: "Shows one link",
       forms: jsonOrMsgpack,
       answer: linkSchema,
@@ -157,6 +161,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       method: "PUT",
       path: `${path}/{name}`,
       operation: "putLink",
+      traits: traits.localAdmin,
       summary: "Links this cluster with another, or changes address, token, certificate or rate",
       body: { title: "LinkWish", ...schemaOf(linkFields) },
       forms: jsonOrMsgpack,
@@ -187,6 +192,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       method: "POST",
       path: `${path}/{name}/check`,
       operation: "checkLink",
+      traits: traits.localAdmin,
       summary: "Starts to compare both sides of a link, or returns the running comparison",
       forms: ["json"],
       status: 202,
@@ -209,6 +215,7 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       method: "POST",
       path: "/v1/link",
       operation: "answerLink",
+      traits: { ...traits.localAdmin, auditLevel: "all" },
       summary: "Answers a message of a linked cluster. Not for clients",
       body: "bytes",
       forms: ["msgpack"],

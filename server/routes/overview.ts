@@ -13,6 +13,7 @@ import { archiverOf } from "../forwarding/archivers.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import { type Load, loadColumns, LoadSeries } from "../telemetry/load_series.ts";
 import { word } from "../wire/fields.ts";
@@ -30,10 +31,6 @@ const diskMs = 10_000;
 /** The meta group, in events. */
 const metaGroupId = 1;
 const leadKinds: readonly string[] = ["election", "transfer", "failover"];
-const readOperations = ["getKey", "listKeys", "getHistory", "readKv", "runBatch"];
-const writeOperations = [
-  ...["putKey", "deleteKey", "deleteRange", "revertKey", "runTransaction", "writeKv", "runBatch"],
-];
 const windows = {
   "5m": { stepMs: 2_000, stepCount: 150 },
   "1h": { stepMs: 15_000, stepCount: 240 },
@@ -112,6 +109,7 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       method: "GET",
       path: "/v1/overview",
       operation: "getOverview",
+      traits: traits.localRead,
       access: "token",
       summary:
         "Tells in one answer if all is well: nodes, shards, archives, and what needs somebody",
@@ -169,6 +167,7 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       method: "GET",
       path: "/v1/series",
       operation: "getSeries",
+      traits: traits.localRead,
       access: "token",
       summary: "Returns reads, writes and their durations over time, of the whole cluster",
       isAboutNode: true,
@@ -221,8 +220,8 @@ function seriesOf(server: RequestServer): Readonly<Record<WindowName, LoadSeries
     const { user, system } = process.cpuUsage();
     return {
       ...server.dataCounts,
-      readTimes: server.timesOf(readOperations),
-      writeTimes: server.timesOf(writeOperations),
+      readTimes: server.timesOf("read"),
+      writeTimes: server.timesOf("write"),
       cpuMs: (user + system) / 1_000,
     };
   };

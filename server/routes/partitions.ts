@@ -17,6 +17,7 @@ import {
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { timeSlices } from "../middleware/time_slice.ts";
 import {
   duration,
@@ -82,6 +83,7 @@ export const partitionRoutes: readonly Route[] = [
     method: "GET",
     path,
     operation: "listPartitions",
+    traits: traits.dataRead,
     summary: "Lists the rules of partitions, each with the partitions that have keys",
     query: {
       ...ruleParameter,
@@ -107,6 +109,7 @@ export const partitionRoutes: readonly Route[] = [
     method: "PUT",
     path,
     operation: "setPartitions",
+    traits: traits.dataAdmin,
     summary: "Cuts the keys under a prefix into partitions, and sets how long those are kept",
     query: ruleParameter,
     body: { title: "PartitionTerms", ...schemaOf(ruleFields) },
@@ -128,6 +131,7 @@ export const partitionRoutes: readonly Route[] = [
     method: "DELETE",
     path,
     operation: "removePartitions",
+    traits: traits.dataAdmin,
     summary: "Removes the rule of a prefix. Its keys stay",
     query: ruleParameter,
     forms: ["json"],
@@ -147,6 +151,7 @@ export const partitionRoutes: readonly Route[] = [
     method: "POST",
     path,
     operation: "dropPartition",
+    traits: traits.dataAdmin,
     summary: "Deletes all keys of a partition, in one commit",
     query: ruleParameter,
     headers: ["Idempotency-Key"],

@@ -8,6 +8,7 @@ import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { contentJson, contentObject, type EntryShape } from "../wire/entries.ts";
 import { flag, time } from "../wire/fields.ts";
 import { checkKey } from "../wire/keys.ts";
@@ -58,6 +59,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       method: "POST",
       path: "/v1/queue/{queue}",
       operation: "putItem",
+      traits: traits.dataWrite,
       workload: "write",
       access: "token",
       summary: "Puts an item at the end of a queue",
@@ -97,6 +99,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       method: "POST",
       path: "/v1/queue/{queue}/take",
       operation: "takeItem",
+      traits: { ...traits.dataWrite, isLongPoll: true },
       workload: "queue",
       access: "token",
       summary: "Gives the next item to one worker, for some time",
@@ -143,6 +146,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       method: "PUT",
       path: "/v1/queue/{queue}",
       operation: "keepItem",
+      traits: traits.dataWrite,
       workload: "write",
       access: "token",
       summary: "Gives a worker more time for the item whose id follows the queue and a slash",
@@ -174,6 +178,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       // The name in braces stands for the rest of the path.
       path: "/v1/queue/{queue}",
       operation: "endItem",
+      traits: traits.dataWrite,
       workload: "write",
       access: "token",
       summary: "Ends the item whose id follows the queue and a slash",

@@ -9,6 +9,7 @@ import { parseSize } from "../config/values.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { integer, readFields, required, schemaOf, text, unreadable } from "../wire/fields.ts";
 import { prefixDetails } from "../wire/keys.ts";
 import { described, listSchema, objectSchema, prefixProperties } from "../wire/schemas.ts";
@@ -38,6 +39,7 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       method: "GET",
       path,
       operation: "listQuotas",
+      traits: traits.dataRead,
       access: "token",
       summary: "Shows the quotas of all prefixes that the token may read",
       query: { prefix: text },
@@ -55,6 +57,7 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       method: "PUT",
       path,
       operation: "setQuota",
+      traits: traits.dataAdmin,
       summary: "Bounds the bytes that the keys under a prefix take on disk",
       query: { prefix: text },
       body: { title: "QuotaBound", ...schemaOf(quotaFields) },
@@ -75,6 +78,7 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       method: "DELETE",
       path,
       operation: "removeQuota",
+      traits: traits.dataAdmin,
       summary: "Removes the quota of a prefix",
       query: { prefix: text },
       forms: jsonOrMsgpack,

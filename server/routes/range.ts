@@ -29,6 +29,7 @@ import {
   type Route,
   route,
 } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import type { Shares } from "../middleware/shares.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
 import {
@@ -142,6 +143,7 @@ export function rangeRoutes(
       method: "GET",
       path: "/v1/kv",
       operation: "listKeys",
+      traits: { ...traits.dataRead, servedBy: "replica", latencySeries: ["read"] },
       workload: (query) => unboundedPattern.test(query) ? "query" : "scan",
       summary:
         "Lists or queries a range of keys, page by page, as folders or as a stream, or counts them",
@@ -216,6 +218,7 @@ const deleteRange = route({
   method: "DELETE",
   path: "/v1/kv",
   operation: "deleteRange",
+  traits: { ...traits.dataWrite, latencySeries: ["write"] },
   workload: "rangeDelete",
   access: "token",
   summary: `Deletes the keys of a range in one step, up to ${rangeDeleteKeyCountMax}`,

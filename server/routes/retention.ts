@@ -12,6 +12,7 @@ import {
 } from "../node/mod.ts";
 import { latin1Bytes } from "../../storage/env/mod.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { duration, integer, readFields, schemaOf, text, unreadable } from "../wire/fields.ts";
 import { keyText, prefixDetails } from "../wire/keys.ts";
 import { ruleRetentionMsMax, ruleVersionCountMax } from "../wire/limits.ts";
@@ -54,6 +55,7 @@ export const retentionRoutes: readonly Route[] = [
     method: "GET",
     path,
     operation: "getRetention",
+    traits: traits.dataRead,
     summary: "Shows how long versions are kept",
     forms: jsonOrMsgpack,
     answer: retentionSchema,
@@ -76,6 +78,7 @@ export const retentionRoutes: readonly Route[] = [
     method: "PUT",
     path,
     operation: "setRetention",
+    traits: traits.dataAdmin,
     summary: "Sets how long the versions of keys with a prefix are kept: a duration or a number",
     query: { prefix: text },
     body: { title: "RetentionTerm", ...schemaOf(termFields) },
@@ -94,6 +97,7 @@ export const retentionRoutes: readonly Route[] = [
     method: "DELETE",
     path,
     operation: "removeRetention",
+    traits: traits.dataAdmin,
     summary: "Removes the retention rule of a prefix",
     query: { prefix: text },
     forms: jsonOrMsgpack,

@@ -5,6 +5,7 @@
  */
 import { shardStates, type ShardView } from "../node/mod.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { integerText, text, unreadable, word } from "../wire/fields.ts";
 import { checkKey } from "../wire/keys.ts";
 import { described, listSchema, objectSchema } from "../wire/schemas.ts";
@@ -56,6 +57,7 @@ export const shardRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/shards",
     operation: "getShards",
+    traits: traits.localRead,
     access: "token",
     summary: "Shows the shards: their hashes, leaders, copies and state",
     query: {
@@ -88,6 +90,7 @@ export const shardRoutes: readonly Route[] = [
     method: "GET",
     path: "/v1/shards/locate",
     operation: "locateKey",
+    traits: traits.localRead,
     access: "token",
     summary: "Tells the shard of a key, and its leader",
     query: { key: text },

@@ -8,6 +8,7 @@ import { pastName } from "../archive/archive_tasks.ts";
 import { RequestError, withTimes } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { boolean, moment, readFields, required, schemaOf, text } from "../wire/fields.ts";
 import {
   described,
@@ -39,6 +40,7 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       method: "GET",
       path: "/v1/admin/standby",
       operation: "getStandby",
+      traits: traits.dataRead,
       summary: "Shows the archive that the cluster takes its data from, and how far it is",
       forms: jsonOrMsgpack,
       answer: objectSchema("Standby", {
@@ -71,6 +73,7 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       method: "POST",
       path: "/v1/admin/standby",
       operation: "startRestore",
+      traits: traits.dataAdmin,
       summary: "Restores an empty cluster from an archive, to a moment or to the newest there is",
       body: { title: "Restore", ...schemaOf(restoreFields) },
       forms: ["json"],
@@ -100,6 +103,7 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       method: "POST",
       path: "/v1/admin/standby/promote",
       operation: "promoteStandby",
+      traits: traits.dataAdmin,
       summary: "Has a cluster that follows an archive go on by itself, with the data it has",
       forms: ["json"],
       status: 202,

@@ -10,6 +10,7 @@ import { latin1Bytes } from "../../storage/env/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { NodeQuestion } from "../forwarding/node_question.ts";
 import { readProblems, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { readFields, schemaOf, text } from "../wire/fields.ts";
 import { checkKey, encodedBytes, keyText, plainBytes, prefixDetails } from "../wire/keys.ts";
 import { timeoutMsMax } from "../wire/limits.ts";
@@ -46,6 +47,7 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
       method: "POST",
       path: "/v1/admin/analyze",
       operation: "startAnalyze",
+      traits: traits.dataAdmin,
       summary: "Starts to draw samples of a prefix on all nodes, or returns the running job",
       body: { title: "Analyze", ...schemaOf(analyzeFields) },
       forms: ["json"],
@@ -72,6 +74,7 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
       method: "GET",
       path: "/v1/admin/statistics",
       operation: "getStatistics",
+      traits: traits.dataRead,
       summary: "Shows the number of entries under a prefix, and the values of their fields",
       query: { prefix: text },
       forms: ["json"],

@@ -13,6 +13,7 @@ import {
 import type { AppContext, NodeView } from "../http/context.ts";
 import { archiverOf } from "../forwarding/archivers.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import type { RequestServer } from "../middleware/serve.ts";
 import { SharedBody } from "../middleware/shared_body.ts";
 import { metricsContentType, metricsText } from "../telemetry/metrics.ts";
@@ -41,6 +42,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
       method: "GET",
       path: "/v1/status",
       operation: "getStatus",
+      traits: traits.localRead,
       access: "token",
       summary: "Shows the state and the statistics of this node",
       isAboutNode: true,
@@ -142,6 +144,7 @@ export function statusRoutes(server: RequestServer): readonly Route[] {
       method: "GET",
       path: "/metrics",
       operation: "getMetrics",
+      traits: traits.localUnaudited,
       summary: "Returns all metrics in Prometheus' text format",
       access: "metrics",
       isAboutNode: true,

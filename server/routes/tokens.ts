@@ -26,6 +26,7 @@ import { forbidden } from "../access/rights.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import {
   type Field,
   flag,
@@ -128,6 +129,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       method: "GET",
       path: "/v1/token",
       operation: "getToken",
+      traits: traits.localRead,
       summary: "Shows who asks, and what it may do",
       isAboutNode: true,
       answer: tokenSchema,
@@ -153,6 +155,8 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       method: "GET",
       path,
       operation: "listTokens",
+      // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
+      traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
       summary: "Lists the made tokens whose rights lie where the caller has admin, oldest first",
       answer: objectSchema("Tokens", { tokens: listSchema(tokenSchema) }),
       problems: ["no_leader", "stopping", "deadline_exceeded"],
@@ -170,6 +174,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       method: "POST",
       path,
       operation: "createToken",
+      traits: traits.localAdmin,
       summary: "Makes a token, and shows its secret once",
       body: { title: "TokenOrder", ...schemaOf(createFields) },
       answer: secretSchema,
@@ -189,6 +194,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       method: "POST",
       path: `${path}/{id}/rotate`,
       operation: "rotateToken",
+      traits: traits.localAdmin,
       summary: "Gives a token a new secret, and shows it once",
       body: { title: "TokenRotation", ...schemaOf(rotateFields) },
       answer: secretSchema,
@@ -224,6 +230,8 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       method: "DELETE",
       path: `${path}/{id}`,
       operation: "revokeToken",
+      // A leaked token can exhaust its issuer's rate limit; the issuer must still revoke it.
+      traits: { ...traits.localAdmin, isRateLimited: false },
       summary: "Revokes a token; with made also those that it has made, and theirs",
       query: { made: flag },
       answer: objectSchema("TokensRevoked", { revoked: listSchema({ type: "string" }) }),

@@ -13,6 +13,7 @@ import {
   readLargeMessage,
 } from "../middleware/large_messages.ts";
 import { jsonOrMsgpack, keyWriteProblems, type Route, route } from "../middleware/route.ts";
+import { itemCountOf, traits } from "../middleware/route_traits.ts";
 import { entryJson, entryObject, readValue, valueFields } from "../wire/entries.ts";
 import {
   type Field,
@@ -81,6 +82,11 @@ export const transactionRoutes: readonly Route[] = [route({
   method: "POST",
   path: "/v1/txn",
   operation: "runTransaction",
+  traits: {
+    ...traits.dataWrite,
+    countOperations: async (_body, parsed) => itemCountOf(await parsed(), ["mutations", "reads"]),
+    latencySeries: ["write"],
+  },
   workload: "transaction",
   access: "token",
   summary: "Checks, changes and reads keys in one step, all or nothing",

@@ -10,6 +10,7 @@ import type { KeyRotation } from "../access/key_rotation.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { machineHolders, releaseOnMachine, reportMachine, vacuumMachine } from "../http/machine.ts";
 import {
   boolean,
@@ -80,6 +81,7 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
       method: "POST",
       path: "/v1/admin/vacuum",
       operation: "startVacuum",
+      traits: traits.dataAdmin,
       summary:
         "Starts a vacuum or a report of one, or returns the running one. With release, ends " +
         "a hold instead",
@@ -132,6 +134,7 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
       method: "GET",
       path: "/v1/admin/holders",
       operation: "getHolders",
+      traits: traits.dataRead,
       summary: "Shows what keeps old versions, the oldest version first",
       forms: jsonOrMsgpack,
       answer: objectSchema("Holders", {

@@ -12,6 +12,7 @@ import { cutRange, readsOf } from "../access/cut.ts";
 import type { AppContext } from "../http/context.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { readProblems, type Route, route } from "../middleware/route.ts";
+import { traits } from "../middleware/route_traits.ts";
 import { StreamPacer } from "../middleware/stream_pacer.ts";
 import type { Timeouts } from "../middleware/timeouts.ts";
 import {
@@ -48,6 +49,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
     method: "GET",
     path: "/v1/watch",
     operation: "watchKeys",
+    traits: traits.dataRead,
     summary: "Sends changes as server-sent events, from now on or after a version",
     access: "token",
     query: watchQuery,

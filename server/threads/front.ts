@@ -116,8 +116,8 @@ export class Front {
       ...batchRoutes,
       ...historyRoutes,
       ...watchRoutes(context, server.timeouts),
-      ...kvConnectRoutes(context, server.timeouts).filter(({ operation }) =>
-        operation !== "openKv"
+      ...kvConnectRoutes(context, server.timeouts).filter(({ traits }) =>
+        traits.servedBy !== "receiver"
       ),
     ];
     for (const route of [...holdsData ? dataRoutes : [], ...dashboardRoutes]) this.#add(route);
@@ -166,7 +166,7 @@ export class Front {
     const found = this.#routes.get(pattern)?.get(request.method);
     const isOwn = found !== undefined && !this.#port.isClosed &&
       (this.#setup.config.readPolicy === "local" ||
-        !isSpreadable(found.route.operation, { query }));
+        !isSpreadable(found.route.traits, { query }));
     if (isOwn) return found.handle(request, connection);
     const passing = this.#pass(request, connection).catch(answerFailure);
     this.#passing.add(passing);

@@ -8,6 +8,7 @@
  * @module
  */
 import type { Route } from "../../server/middleware/route.ts";
+import { traits } from "../../server/middleware/route_traits.ts";
 import { grant } from "../server/access/made_tokens.ts";
 import { harness } from "../server/harness.ts";
 import { runAuditPart } from "./audit_part.ts";
@@ -18,7 +19,14 @@ const requestCount = 2_000;
 const roundCount = 100;
 const decoder = new TextDecoder();
 const answer = new Response();
-const route = { method: "GET", path: "", operation: "get", summary: "", forms: [] } as const;
+const route = {
+  method: "GET",
+  path: "",
+  operation: "get",
+  traits: traits.dataRead,
+  summary: "",
+  forms: [],
+} as const;
 const unchecked: Route = { ...route, access: "open", handle: () => answer };
 const checked: Route = {
   ...route,

@@ -28,7 +28,7 @@ export const kvConnectBugs: readonly PlantedBug[] = [
   {
     name: "a commit of Deno KV has no name on its way to a node with data",
     file: "server/forwarding/proxy.ts",
-    find: '(operation === "writeKv" ? crypto.randomUUID() : undefined)',
+    find: '(traits.retry === "generated_key" ? crypto.randomUUID() : undefined)',
     replace: "undefined",
     tests: ["tests/server/forwarding/proxy_test.ts"],
   },

@@ -6,6 +6,7 @@ import { Forwarding } from "../forwarding/forwarding_fixture.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { grant } from "./made_tokens.ts";
+import type { RouteTraits } from "../../../server/middleware/route_traits.ts";
 
 type Token = Record<string, string>;
 
@@ -50,6 +51,10 @@ Deno.test("Rates lets the operations of one second through, and more as time pas
   equal(h.server.inWorkCount, 0);
 });
 
+function traitsOf(name: string): RouteTraits {
+  return harness().server.routes.filter(({ operation }) => operation === name)[0].traits;
+}
+
 Deno.test("Rates counts each operation, and a batch beyond a full bucket leaves a debt", async () => {
   const h = harness(config);
   const slow = await token(h, "slow", { requestsPerSecond: 10 });
@@ -67,9 +72,9 @@ Deno.test("Rates counts each operation, and a batch beyond a full bucket leaves 
   ] as const;
   for (const [operation, name, body] of calls) {
     equal((await h.send("POST", `/v2/${name}`, { body, headers: slow })).status, 200);
-    equal(await operationCountOf(operation, body, () => null), 2);
+    equal(await operationCountOf(traitsOf(operation), body, () => null), 2);
   }
-  equal(await operationCountOf("runTransaction", new Uint8Array(), () => commit), 3);
+  equal(await operationCountOf(traitsOf("runTransaction"), new Uint8Array(), () => commit), 3);
   equal(await drain(h, slow), 3);
   h.clock.advance(900);
   await problem(await h.post("/v1/batch", gets(50), slow), 429, "overloaded");
@@ -140,5 +145,5 @@ Deno.test("a router counts the operations of a large body without parsing it in 
   }
   ok(longest < large.length / 2, `${longest} characters in one step`);
   const range = message([1, textKey("a".repeat(40_000))], [2, textKey("b")], [3, 1]);
-  equal(await operationCountOf("readKv", message([1, range], [1, range]), () => null), 1);
+  equal(await operationCountOf(traitsOf("readKv"), message([1, range], [1, range]), () => null), 1);
 });

@@ -3,6 +3,7 @@
  */
 import { equal } from "node:assert/strict";
 import { patternFinder, route } from "../../../server/middleware/route.ts";
+import { traits } from "../../../server/middleware/route_traits.ts";
 
 const patternOf = patternFinder(
   [
@@ -21,6 +22,7 @@ const patternOf = patternFinder(
       method: "GET",
       path,
       operation: "test",
+      traits: traits.dataRead,
       summary: "",
       forms: ["json"],
       handle: () => new Response(),
