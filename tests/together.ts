@@ -7,6 +7,7 @@
  * @module
  */
 import { crc32 } from "node:zlib";
+import { importTests } from "./attribution.ts";
 import { beginFile } from "./share.ts";
 
 const root = new URL("../", import.meta.url);
@@ -21,11 +22,11 @@ export function testFiles(folder: string): string[] {
   }).sort();
 }
 
-/** Declares the tests of files, as if they stood in the caller. */
+/** Registers the tests of several files in this isolate, each reported with its own path. */
 export async function loadTests(paths: readonly string[]): Promise<void> {
   for (const path of paths) {
     beginFile(path);
-    await import(new URL(path, root).href);
+    await importTests(new URL(path, root).href, path);
   }
 }
 

@@ -4,8 +4,8 @@
  *
  * @module
  */
+import { loadTests } from "../together.ts";
 import { ways } from "./harness.ts";
 
 ways.isShort = false;
-await import("./app_test.ts");
-await import("./routes/key_test.ts");
+await loadTests(["tests/server/app_test.ts", "tests/server/routes/key_test.ts"]);
