@@ -1,6 +1,9 @@
 /**
  * The lifecycle of an engine: it is open until it fails or is closed, and refuses all work from then on.
  *
+ * A failed sync must stop the installs of both background lanes: the next sync of the directory
+ * could succeed without making anything durable.
+ *
  * @module
  */
 import { StorageError } from "./errors.ts";

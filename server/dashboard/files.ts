@@ -5,6 +5,18 @@
  * them too. Modules and style sheets are joined when the node starts: each request costs a browser more than the
  * bytes in it.
  *
+ * Conventions:
+ * - Add new files to the list here. `core/` is testable without a browser, `parts/` has components,
+ *   `places/` has pages, and `style/tokens.css` has all colours and sizes. Browsers from 2024 on
+ *   are supported.
+ * - `deno fmt` would break the templates, so it skips `app.js`, `parts/` and `places/`.
+ * - All API calls use `core/ask.js`. Pages poll while the tab is visible, because a watch per tab
+ *   would use up the browser's six connections.
+ * - Values render as text, never as markup. Edits are conditional on the version that the user saw.
+ * - Unknown values show as "–", never 0. Colour indicates a problem, always together with a shape.
+ * - The token stays in `sessionStorage`, because a cookie would reach every port of the host.
+ * - Pages neither send forbidden requests nor repeat denied ones, since each denial is audited.
+ *
  * @module
  */
 import { hash } from "node:crypto";

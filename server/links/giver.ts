@@ -6,6 +6,16 @@
  *  1. The keys and the knowledge of a page are those at its version, which is that of a commit.
  *  2. The book says that a version may have been given before it is.
  *
+ * Writes of a third cluster that has its own link to the receiver are delayed up to 0.6 s, in case
+ * they arrive directly. The page ends before them, so two senders never wait for each other.
+ * Knowledge acquired without its writes is **doubted** and never justifies omitting a key: the
+ * receiver must get the chance to reject it. Policies and other clusters' knowledge travel only
+ * with a page that completes its commit, when all their dependencies have arrived.
+ *
+ * The sender of a one-way link never learns of conflicts, and forgets a delete once the receiver
+ * has seen it. A later resynchronization removes it there too, which uncovers a write that had lost
+ * to it.
+ *
  * @module
  */
 import { ByteReader, ByteWriter, type Clock } from "../../storage/env/mod.ts";

@@ -3,6 +3,9 @@
  *
  * A list has each prefix once, in order. A policy that was removed stays as `none`, or an older one would come back.
  *
+ * A policy is replicated with its full prefix, so it may cover keys of other links. One narrowed to
+ * the link would come back as a second policy, and could replace another for the longer prefix.
+ *
  * @module
  */
 import {

@@ -14,6 +14,16 @@
  * as if it knew no write, and gives nothing until then. After that it holds again all that it says it knows.
  * Two that wait only for each other give pages that remove nothing.
  *
+ * Limits:
+ * - A timeline started for a silent peer begins at the last commit 2 s before the start of the node
+ *   that first runs the links. If other nodes committed earlier, writes that only the silent peer
+ *   had can be lost.
+ * - A node that leads before anything was sent since its own start assumes a full restart. With a
+ *   silent peer, that costs a new identity and a resynchronization.
+ * - If a rolled-back cluster may have run concurrently with its lost commits, its clock is behind
+ *   them or its log is gone, the new timeline begins at its last page. A later write can then get
+ *   two IDs and reappear after a delete. Two clones that send to different peers can lose writes.
+ *
  * @module
  */
 import type { Clock, Random } from "../../storage/env/mod.ts";

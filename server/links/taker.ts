@@ -3,6 +3,13 @@
  *
  * Invariant: only a page that begins at the committed place is taken. So one that comes late or twice does nothing.
  *
+ * A resynchronization removes local keys that the sender has seen but does not list. Its page is
+ * discarded if another link has meanwhile delivered writes that the matching buckets may lack.
+ *
+ * A peer is trusted with the keys of its link and with its reports of what others know. Its
+ * messages cannot stop a replica or write other keys. A key whose writes together exceed one
+ * command stops the link and raises an event.
+ *
  * @module
  */
 import { ShardError } from "../../sharding/shard/model/errors.ts";

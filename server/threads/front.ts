@@ -8,6 +8,10 @@
  *
  * Of the cluster it knows only what the main thread tells it (`front_host.ts`).
  *
+ * A route that needs more must run on the main thread. That thread increments a shared counter when
+ * tokens or quotas change, and a worker delays requests until it has caught up. Workers report
+ * metrics as deltas, so no total decreases when one exits.
+ *
  * @module
  */
 import { type ClusterAdmin, ShardMap } from "../node/mod.ts";

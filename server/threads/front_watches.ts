@@ -13,6 +13,11 @@
  *  1. A member has been given, or has in its queue, all commits up to the position of its feed, and no other.
  *  2. A full queue takes no further batch.
  *
+ * Limits: `ankylo_watches_open` and `ankylo_watch_delivered_events_total` count feeds. A shared
+ * feed shows its first watch's owner, and releasing it ends all its watches. A joining watch may
+ * get an early progress event. A watch left behind is reset if its feed was idle for longer than
+ * the retention.
+ *
  * @module
  */
 import {

@@ -14,6 +14,10 @@
  * | an urgent merge that fails and holds up the lane | rejects with that failure |
  * | `close` | rejects with `closed` |
  *
+ * On completion, the range has no entry that was reclaimable at the durable horizons of the start.
+ * Each merge takes one table and its overlap in the next level, so VACUUM needs free space for a
+ * few tables only.
+ *
  * @module
  */
 import { isBearable, type WorkLane } from "../background.ts";

@@ -23,6 +23,9 @@
  * `CURRENT.tmp`, sync, rename it to `CURRENT`, sync the folder. A crash in between leaves the old
  * one in force.
  *
+ * Marks must not cover the unsynced empty frame, or a power failure between two edits would look
+ * like corruption. Recording the manifest's end in `CURRENT` instead would cost a rename per edit.
+ *
  * @module
  */
 import { crc32 } from "node:zlib";

@@ -9,6 +9,10 @@
  *
  * All lists of drops are in the order of their prefixes, then of their versions.
  *
+ * Tables are therefore valid only with the catalog of their own applied state. Copying individual
+ * entries needs care: a repair omits what the receiver's passed drops hide, and resharding sends
+ * the drops before each round.
+ *
  * @module
  */
 import type { Catalog, Drop } from "../catalog.ts";

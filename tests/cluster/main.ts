@@ -2,6 +2,14 @@
  * `deno task chaos`: chaos on real processes, run after run, until the time is up or one fails. The report is
  * written after each run.
  *
+ * Faults are in `chaos_nemesis.ts` and checks in `chaos_judge.ts`; `host_shim.ts` injects disk and
+ * clock faults. `--only REGEX` selects faults, `--source DIR` runs another checkout, and `--moments
+ * N` sets the number of point-in-time restores. `--all-features` adds threads, encryption, tokens,
+ * resharding, indexes, a link and a standby.
+ *
+ * Reported outages are longer on a busy machine, and with Docker, where a killed container drops
+ * connections silently. After all nodes were killed, checking the archive takes over a minute.
+ *
  * @module
  */
 import { Command, Option } from "commander";

@@ -2,6 +2,10 @@
  * The mistakes of the model of shards (`tests/models/shards/`), planted in the code. Dense runs of whole nodes have to
  * catch each by themselves: by what clients are told, or by an invariant that ends a node.
  *
+ * `scan_at_settled` and `scan_at_first` are left to unit tests: unlike in the model, a single-shard
+ * list gets an oracle version, so no client can observe them. `decision_by_request` and
+ * `moved_under_lock` each change two places, because the code has two guards.
+ *
  * @module
  */
 import type { Mistake } from "../models/shards/scenario.ts";

@@ -1,5 +1,33 @@
 /**
- * Histories by chance: a cluster, its archive and all work on it. Each ends with a restore to every version.
+ * A randomized model of backup and recovery (`server/backup/`), with the real segment names and
+ * chain selection. Jobs may be killed, delayed or duplicated between any two steps. Each history
+ * ends with a restore to every version. `main.ts 20000` runs more histories, and `main.ts mistakes
+ * 3000` shows which one detects each mutant.
+ *
+ * Properties:
+ * - Every restore and standby step yields the true state at its version, even with stale listings.
+ * - Everything from the first full backup to the position is restorable, except declared gaps and
+ *   expired data. So is everything that `keep` has copied.
+ * - A pending log is restorable immediately and yields its writer's history, whatever clones do.
+ * - VACUUM passes the position only after a declared gap or before a leader knows of the archive.
+ * - No timeline is abandoned needlessly, and log shipping always catches up.
+ *
+ * Assumed: Raft; a listing right after a claim is fresh; nothing happens between checking the log
+ * and the next put; a corrupt object is equivalent to a missing one; no clone's segment ends in the
+ * same microsecond as a gap. TTLs and encryption are omitted.
+ *
+ * The model shows that these rules are needed:
+ * - Every process claims and compares again. Rolled-back disks would otherwise mix two histories.
+ * - Only an accepted claim counts, or a process mistakes one from before its restart for its own.
+ * - A process advances no horizon before it knows the archive state, or VACUUM passes the position.
+ * - The position never decreases, even in a new timeline, because VACUUM may have reached it.
+ * - After a long pause the archiver checks the log, since a clone may have taken over the timeline.
+ *   It checks from its own last segment, or it would miss what others wrote into a gap.
+ * - After a full restart, older claims count only once a segment is uploaded. Otherwise a clone's
+ *   second archiver mistakes the original's segment for its own.
+ * - A full backup counts only once a later segment exists, or a clone's ends up in the original's
+ *   timeline.
+ * - A pin ended by a Raft snapshot is not a gap, or every snapshot would cost a full backup.
  *
  * @module
  */

@@ -1,6 +1,27 @@
 /**
  * Random histories of three or four clusters. In the end the links heal, and the oracle judges every key.
  *
+ * Conflict resolution and `server/links/knowledge.ts` are the real code; `cluster.ts` models the
+ * exchange and its mutants. Histories cover meshes, chains, rings and one-way trees; late, lost,
+ * duplicate and partial pages; resynchronization, clock skew, expiry, outages, restores, rollbacks
+ * and removed links. `stories.ts` has cases too rare to draw. The mutants named "rule: " in
+ * `tests/mutation/` change the real rule.
+ *
+ * `oracle.ts` knows only what each writer had observed, and checks that:
+ * - A client reads its acknowledged write, and that write resolves no conflict.
+ * - Idle clusters have equal values and conflicts, and transfer nothing.
+ * - Every write is visible or listed as a conflict exactly until someone who observed it replaces
+ *   it.
+ * - Each addition counts once, unless the winning write, or an equivalent set or delete, observed
+ *   it.
+ * - The later of two writes wins, and expiry uncovers no loser.
+ * - A delete is forgotten only when all clusters have seen it or one is unreachable.
+ *
+ * Shards, locks, encoding, rollback detection and clock comparison are left to the simulator.
+ * Convergence is always checked, but a sum's value is not if only a losing or replaced delete
+ * observed one of its additions, nor under expiry, outages or restores unless the key has only
+ * additions.
+ *
  * @module
  */
 import { deepStrictEqual as same, ok } from "node:assert/strict";

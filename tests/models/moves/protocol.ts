@@ -1,11 +1,33 @@
 /**
- * Moves of the replicas of one Raft group, as a machine of small steps. `README.md` tells what it leaves
- * out.
+ * A model of replica moves (`sharding/cluster/placement_state.ts`,
+ * `sharding/placement/admission.ts`), explored exhaustively. It includes joint consensus (`log.ts`)
+ * and nodes that wipe a replica and receive it again under the same ID. `scenarios.ts` has the
+ * scenarios and mutants.
  *
- * Views and messages have no state. In each step a node may go by any state that the meta group ever had,
- * from the revision in its `NODE` on. Any part of a leader's log may reach a follower at any later time,
- * also its next replica. An answer counts at once, as nobody has to act on it. Only the steps of the
- * present leader, and those by the newest view, are sure to come.
+ * Views and messages have no state. A node may act on any meta state from the revision in its
+ * `NODE` on. Any part of a leader's log may reach a follower, or its next replica, at any later
+ * time. Responses take effect immediately, since nobody has to act on them. Only the steps of the
+ * current leader, and those that use the newest view, are guaranteed to happen.
+ *
+ * Properties:
+ * - A term has at most one leader, and every later leader has all committed entries.
+ * - No node wipes its replica while in a membership that is or may yet be committed.
+ * - No heartbeat reports a commit beyond a replica's log, except in the term of its floor.
+ * - Two threads of a machine never vote in the same half of a membership.
+ * - Every run ends with exactly the desired nodes as voters, each with the complete log.
+ *
+ * Omitted: more than four nodes (the round before `placed` is one step, exact for three voters);
+ * Pre-Vote, leases, transfers, snapshots, witnesses and reads; unsynced writes; the delay between
+ * recording and performing a wipe; adding one node while moving another; several shards; node
+ * removal. A late acknowledgement from an earlier replica acts like `progress_kept`: the follower
+ * stalls, but nothing is lost.
+ *
+ * Two rules follow from the model:
+ * - A leader keeps sending to a removed follower, whose old log may extend beyond the floor. The
+ *   next replica must ignore those commit indexes throughout the floor's term, or it exits with
+ *   `lost_entries`.
+ * - A leader with a stale view may remove desired voters even after `placed`, so leaders must add
+ *   them back when no move is in progress too.
  *
  * @module
  */

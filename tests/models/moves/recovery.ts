@@ -1,8 +1,13 @@
 /**
- * The recovery of one Raft group from a lost majority, as a machine of small steps. The choice among the survivors is
- * that of the real code. `README.md` tells what it leaves out.
+ * A model of forced recovery from a lost quorum (`sharding/placement/shard_recovery.ts`). It
+ * selects the survivor with the real code. Recovery may start at any time, needed or not, and the
+ * lost nodes keep running and reach everyone.
  *
- * The order comes at any time, whether the group needs it or not. The lost nodes never stop, and reach everybody.
+ * The new leader must have every entry that a survivor knows to be committed, and all committed
+ * entries if the survivors are a majority. Every run ends with one log on all survivors.
+ *
+ * Witnesses, wiped replicas, crashes, a second recovery and deciding whether one is needed are left
+ * to `tests/sharding/placement/shard_recovery_test.ts`.
  *
  * @module
  */

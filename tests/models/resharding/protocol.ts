@@ -1,9 +1,23 @@
 /**
- * Splits and merges of shards as a machine of small steps. `README.md` tells what it leaves out.
+ * A model of shard splits and merges (`sharding/resharding/resharder.ts`), explored exhaustively.
+ * `scenarios.ts` has the scenarios and mutants.
  *
- * Nodes and messages have no state. Each request may go by any list that the meta group ever had, and a
- * message that was sent may arrive at any later time, again and again, or never. Only the steps of the
- * present worker, and those by the newest list, are sure to come.
+ * Nodes and messages have no state. A request may use any shard list that the meta group ever had,
+ * and a message may arrive late, repeatedly or never. Only the steps of the current worker, and
+ * those that use the newest list, are guaranteed to happen.
+ *
+ * Properties, for every key and every shard list that a node may have:
+ * - A shard that serves a read has every committed write, including parts of transactions.
+ * - At most one shard accepts writes, and no request runs twice.
+ * - Every run ends with all keys available: no job, lock or ceded shard remains.
+ *
+ * Omitted: Raft, leases and replica lag; chunks within a copy round; VACUUM, snapshot pins, expiry
+ * and oracle versions; multi-key, historical and stale reads; watches; a second transaction, and
+ * attempts that lock their home; `NODE`, restarts, removal of sources and forced recovery.
+ *
+ * A ceded shard must still report the outcome of attempts, except those whose home is newer than
+ * itself. Otherwise a merge deadlocks: `cede` waits for an orphaned lock whose home has already
+ * ceded.
  *
  * @module
  */

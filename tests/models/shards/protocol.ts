@@ -1,18 +1,51 @@
 /**
- * The protocol of shards as a machine of small steps: one oracle, a few groups, a few operations.
+ * A model of cross-shard transactions (`sharding/router/`, `sharding/shard/`): one timestamp
+ * oracle, a few groups and a few operations. `explore.ts` tries every interleaving, and `main.ts
+ * NAME` runs one scenario or mutant. `tests/mutation/mistake_bugs.ts` applies the same mutants to
+ * the real code.
  *
  * ```
- * oracle   hands out versions, each above all before; a new one begins above the last window
- * group    entries that have a version and are not applied ─▶ values, locks, decisions
- * crash    of a leader: any beginning of its entries survives, its memory does not
+ * oracle   issues increasing versions; a new one starts above the last window
+ * group    versioned, unapplied entries ─▶ values, locks, decisions
+ * crash    of a leader: any prefix of its entries survives, its memory does not
  * move     a range goes to another group: no new locks, cede, own
  * ```
  *
- * Raft is taken for granted: a group's log is agreed on and applied in order, and a leader that was
- * replaced commits nothing more.
+ * Operations start as late and return as early as possible, which constrains their order the most.
  *
- * An operation is called as late as possible and answered as early as possible. That asks most of the
- * order.
+ * Properties:
+ * - Client histories are strictly serializable, and versions agree with that order.
+ * - A transaction commits at one version in all its groups or in none. No acknowledged write is
+ *   lost, no request runs twice, and data read as settled never changes.
+ * - No entry commits at or below a closed version, and settled versions never decrease.
+ * - Every state can progress without a crash, and there are no cycles, so termination needs no
+ *   fairness.
+ *
+ * Raft is assumed: logs apply in order, and a deposed leader commits nothing. Horizons, range
+ * deletes, copying a moved range and the duration of the oracle's window are omitted. A command
+ * enters the log when it draws its version. The code may therefore reorder calls and queued
+ * proposals, but never a batch that has requested its versions.
+ *
+ * Each of these rules has a mutant that shows why it is needed:
+ * - A first attempt never waits for locks; retries lock in group order, home included. Otherwise
+ *   transactions deadlock.
+ * - Home decides even if a check failed elsewhere. Otherwise a retry sees its own first attempt and
+ *   reports that nothing happened.
+ * - A recorded rejection is not a commit. Otherwise half of a rejected transaction is written.
+ * - An attempt commits only in the term in which it began. Another leader may have released its
+ *   locks.
+ * - An attempt is tracked by its own ID, not its request's. Otherwise a retry waits forever for the
+ *   first attempt's locks.
+ * - A get reads the newest version, not the closed one, which a lock on another key can hold below
+ *   an acknowledged put.
+ * - A single-group list waits for existing locks, then reads at the version closed by then.
+ *   Otherwise it misses a put or the transaction that it waited for.
+ * - A deciding transaction does not queue behind the waiters for its keys, which would deadlock.
+ * - A leader closes a version only if it has led in one term since the request. Otherwise its
+ *   successor can commit below it.
+ *
+ * Known limit: values written by one transaction expire at one version in every list, but gets in
+ * different groups may disagree for some milliseconds.
  *
  * @module
  */

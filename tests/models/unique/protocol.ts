@@ -3,6 +3,21 @@
  *
  * Each key and each claim is in a shard of its own. Keys are capital letters, values and their claims small ones.
  *
+ * Properties, checked exhaustively for `scenarios.ts`:
+ * - A ready index has no duplicate value, even while commits are unsettled.
+ * - Unless the backfill has failed, every key that it has passed owns its claim.
+ * - A write is rejected, or a backfill fails, only if the commit would create a duplicate.
+ * - A rebuild after forced recovery fails only if the recovered keys contain a duplicate.
+ * - Every run and its backfill terminate.
+ *
+ * Omitted: lost leaders and messages and non-waiting attempts (see `../shards/`); resharding, where
+ * claims move like keys; arrays, versionstamped keys and several indexes. A drop is a delete here,
+ * and a declaration is one step.
+ *
+ * A key that the backfill has not reached must claim its values on every write, even unchanged
+ * ones. Its old value may expire before the commit settles, and a backfill that reads just then
+ * skips the key.
+ *
  * @module
  */
 import type { Model, Step } from "../shards/explore.ts";

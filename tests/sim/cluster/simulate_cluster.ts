@@ -9,6 +9,14 @@
  *    replicas and logs are the same.
  * 4. **Forced recovery**, with several shards: see `forced_recovery.ts`.
  *
+ * Disk loss, corruption and quorum loss relax no check: they are injected only where an intact copy
+ * survives. These faults do:
+ * - If all clocks jump or some drift, expiry times and version ages are not checked.
+ * - A Raft snapshot, or a leader that never learns of a snapshot pin, may end the pin. Its reads
+ *   are still checked.
+ * - If the archive store loses acknowledged tables, a restore may fail, but never returns wrong
+ *   data.
+ *
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
