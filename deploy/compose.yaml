@@ -1,15 +1,15 @@
-# Three data nodes on one machine, for trying and for tests. Start them in the root of the repository:
+# Three data nodes on one machine, for evaluation and tests. Start them from the repository root:
 #
 #   docker compose -f deploy/compose.yaml up --detach --wait
 #
-# They answer on http://127.0.0.1:4512, :4522 and :4532. Clients need the token:
+# They listen on http://127.0.0.1:4512, :4522 and :4532. Clients need the token:
 #
 #   docker compose -f deploy/compose.yaml exec -T node1 cat /etc/ankylo/tokens
 #
-# More, each by its profile:
+# Optional profiles:
 #
 #   --profile monitoring   Grafana on http://127.0.0.1:3000, Prometheus on :9090
-#   --profile archive      a store like S3 for backups. The nodes use it if ANKYLO_ARCHIVE=s3://backup
+#   --profile archive      an S3-compatible store for backups. The nodes use it if ANKYLO_ARCHIVE=s3://backup
 #                          is set in your shell, or in a file .env beside this one
 
 x-image: &image
@@ -28,7 +28,7 @@ x-node: &node
     keys:
       condition: service_completed_successfully
   restart: unless-stopped
-  # Running requests have 10 s, and other nodes take over first.
+  # Allows time to transfer leadership and finish running requests.
   stop_grace_period: 30s
 
 x-environment: &environment
@@ -36,14 +36,14 @@ x-environment: &environment
   ANKYLO_CLUSTER: node1=node1:4513,node2=node2:4513,node3=node3:4513
   ANKYLO_ACCESS_TOKEN_FILE: /etc/ankylo/tokens
   ANKYLO_CLUSTER_SECRET_FILE: /etc/ankylo/secret
-  # Without a value here, it is that of your shell, if there is one.
+  # Inherited from your shell, if set.
   ANKYLO_ARCHIVE:
   AWS_ACCESS_KEY_ID: &key_id ${AWS_ACCESS_KEY_ID:-ankylo}
   AWS_SECRET_ACCESS_KEY: &key ${AWS_SECRET_ACCESS_KEY:-only-for-the-store-in-this-file}
   AWS_ENDPOINT_URL: ${AWS_ENDPOINT_URL:-http://store:8333}
 
 services:
-  # Makes a token and a cluster secret at the first start.
+  # Generates a token and a cluster secret at the first start.
   keys:
     <<: *image
     entrypoint: [sh, -euc]
@@ -112,7 +112,7 @@ services:
     volumes: ["./prometheus:/etc/prometheus:ro", "prometheus:/prometheus"]
     command: --config.file=/etc/prometheus/prometheus.yaml --storage.tsdb.path=/prometheus
 
-  # Anybody on this machine may look, and nobody can log in.
+  # Anonymous read-only access from this machine; login is disabled.
   grafana:
     profiles: [monitoring]
     image: grafana/grafana:12.1.0

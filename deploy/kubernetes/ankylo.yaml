@@ -1,14 +1,14 @@
 # Three data nodes on Kubernetes 1.30 or later, with three machines or more. First push the image of
-# deploy/Dockerfile to your registry and name it below. Then make the secrets, and start:
+# deploy/Dockerfile to your registry and name it below. Then create the secrets and deploy:
 #
 #   kubectl create secret generic ankylo --from-literal=tokens=$(openssl rand -hex 32) \
 #     --from-literal=secret=$(openssl rand -hex 32)
 #   kubectl apply -f deploy/kubernetes/ankylo.yaml
 #
-# Clients use http://ankylo:4512 with a token. More replicas join by themselves. Before you take some away,
-# remove them: `kubectl exec ankylo-0 -- ankylo remove ankylo-4`.
+# Clients use http://ankylo:4512 with a token. Additional replicas join automatically. Before scaling down,
+# remove the members: `kubectl exec ankylo-0 -- ankylo remove ankylo-4`.
 
-# The nodes find each other by this service, also before they are ready.
+# Peer discovery, including pods that are not ready yet.
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,7 +36,7 @@ spec:
     - name: api
       port: 4512
 ---
-# Upgrades of machines take away one node at a time.
+# Machine maintenance evicts one pod at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -56,10 +56,10 @@ metadata:
 spec:
   replicas: 3
   serviceName: ankylo-peers
-  # A new cluster begins when all its first members are there.
+  # Bootstrap needs all initial members to be running.
   podManagementPolicy: Parallel
-  # A new pod has a new address, and the name servers remember the old one for 30 s. An upgrade goes on only
-  # when all members can have found it.
+  # A replaced pod has a new address, and DNS caches the old one for 30 s. A rolling upgrade waits until all
+  # members can resolve it.
   minReadySeconds: 30
   selector:
     matchLabels: *labels
@@ -70,7 +70,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "4512"
     spec:
-      # One node a machine, and in different zones if there are some.
+      # One pod per machine, in different zones where possible.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -90,7 +90,7 @@ spec:
         runAsUser: 1993
         runAsGroup: 1993
         fsGroup: 1993
-        # The node keeps its files to itself, and that stays so.
+        # Preserves the owner-only modes of the data files.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -119,7 +119,7 @@ spec:
               value: http://$(ANKYLO_NAME).ankylo-peers:4512
             - name: ANKYLO_PEER_ADVERTISE
               value: $(ANKYLO_NAME).ankylo-peers:4513
-            # Not the volume itself, which has files of its own.
+            # A subdirectory, because the volume's root can contain other files.
             - name: ANKYLO_DATA_DIR
               value: /data/node
             - name: ANKYLO_ACCESS_TOKEN_FILE
@@ -145,7 +145,7 @@ spec:
               port: api
             periodSeconds: 2
             timeoutSeconds: 2
-          # The service sends clients here for a moment after the pod is told to end.
+          # The service still routes requests here briefly after termination begins.
           lifecycle:
             preStop:
               sleep:

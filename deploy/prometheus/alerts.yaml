@@ -1,5 +1,5 @@
-# Alerts for a cluster. `runbook` names the page that says what to do, from the root of the repository.
-# Those with `severity: page` want somebody now, the others on the next working day.
+# Alert rules. `runbook` is a path relative to the repository root.
+# `severity: page` needs immediate attention; `ticket` can wait until the next working day.
 groups:
   - name: ankylo
     rules:
@@ -8,7 +8,7 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is down"
           runbook: docs/runbooks/replace_a_node.md
 
       - alert: AnkyloMemberLost
@@ -16,7 +16,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.member }} is cut off from another member"
+          summary: "{{ $labels.member }} is unreachable from another member"
           runbook: docs/runbooks/replace_a_node.md
 
       - alert: AnkyloNoLeader
@@ -24,7 +24,7 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: it cannot write, nor read what is newest"
+          summary: "{{ $labels.instance }} has no leader: writes and linearizable reads fail"
           runbook: docs/runbooks/lost_quorum.md
 
       - alert: AnkyloDataDamaged
@@ -32,8 +32,8 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "Data of {{ $labels.instance }} is damaged, and no other member has repaired it"
-          runbook: docs/runbooks/replace_a_node.md#damaged-data
+          summary: "Data on {{ $labels.instance }} is corrupt and has not been repaired from a replica"
+          runbook: docs/runbooks/replace_a_node.md#corrupt-data
 
       - alert: AnkyloDiskAlmostFull
         expr: |
@@ -51,7 +51,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Something keeps old versions on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
+          summary: "Old versions have been pinned on {{ $labels.instance }} for {{ $value | humanizeDuration }}"
           runbook: docs/runbooks/disk_full.md#old-versions
 
       - alert: AnkyloClockWrong
@@ -59,14 +59,14 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value }} s away from the others"
+          summary: "The clock of {{ $labels.instance }} is skewed by {{ $value }} s"
           runbook: docs/runbooks/wrong_clock.md
 
       - alert: AnkyloCertificateEnds
         expr: ankylo_certificate_end_time - time() < 14 * 86400
         labels: { severity: ticket }
         annotations:
-          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/runbooks/certificates.md#renew
 
       - alert: AnkyloDiskSlow
@@ -74,7 +74,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "One sync in a hundred takes {{ $value }} s on {{ $labels.instance }}"
+          summary: "p99 disk sync latency is {{ $value }} s on {{ $labels.instance }}"
           runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloOverloaded
@@ -98,28 +98,28 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "The thread {{ $labels.thread }} of {{ $labels.instance }} is full"
+          summary: "Thread {{ $labels.thread }} on {{ $labels.instance }} is saturated"
           runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloLeaderChangesOften
         expr: max by (group) (changes(ankylo_raft_term[15m])) > 5
         labels: { severity: ticket }
         annotations:
-          summary: "Another leader {{ $value }} times in 15 minutes"
+          summary: "{{ $value }} leader elections in 15 minutes"
           runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloRequestsFail
-        # Load balancers ask all nodes for the leader, and 503 is the answer of the others.
+        # Health checks are excluded: followers normally return 503 for /leader.
         expr: |
           sum by (instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLeader|getReplica|getReady"}[5m]))
             > 0.01 * sum by (instance) (rate(ankylo_http_requests_total[5m]))
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "More than one request in a hundred fails on {{ $labels.instance }}"
+          summary: "More than 1% of requests fail on {{ $labels.instance }}"
           runbook: docs/runbooks/slow_node.md
 
-  # Only the node that works for an archive has its metrics. Without an archive these are silent.
+  # Only the archiving node exports these metrics. Without an archive, the alerts never fire.
   - name: ankylo_archive
     rules:
       - alert: AnkyloArchiveLate
@@ -127,8 +127,8 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "If the cluster were lost now, {{ $value | humanizeDuration }} of writes would be gone"
-          runbook: docs/runbooks/restore.md#the-archive-is-late
+          summary: "Archiving lags: the last {{ $value | humanizeDuration }} of writes are unprotected"
+          runbook: docs/runbooks/restore.md#archiving-lags
 
       - alert: AnkyloArchiveNotProtected
         expr: |
@@ -137,25 +137,25 @@ groups:
         for: 1h
         labels: { severity: page }
         annotations:
-          summary: "The cluster cannot be restored from {{ $labels.target }}, or no node works for it"
-          runbook: docs/runbooks/restore.md#the-archive-is-late
+          summary: "The cluster cannot be restored from {{ $labels.target }}, or no node is archiving to it"
+          runbook: docs/runbooks/restore.md#archiving-lags
 
-      # By default there is one on Sundays.
+      # Assumes the default weekly schedule.
       - alert: AnkyloBackupMissing
         expr: time() - max by (target) (ankylo_archive_last_full_time) > 8 * 86400
         labels: { severity: ticket }
         annotations:
           summary: "The last full backup in {{ $labels.target }} is {{ $value | humanizeDuration }} old"
-          runbook: docs/runbooks/restore.md#the-archive-is-late
+          runbook: docs/runbooks/restore.md#archiving-lags
 
       - alert: AnkyloDrillFailed
         expr: max by (target) (ankylo_archive_drill_failed) == 1
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.target }} would not bring back what the cluster has"
+          summary: "The restore drill for {{ $labels.target }} failed"
           runbook: docs/runbooks/restore.md#a-drill-failed
 
-  # Every node has the metrics of all links. Without a link these are silent.
+  # Every node exports the metrics of all links. Without a link, the alerts never fire.
   - name: links
     rules:
       - alert: AnkyloLinkStopped
@@ -163,7 +163,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Nothing travels to or from {{ $labels.link }}"
+          summary: "Replication with {{ $labels.link }} has stopped"
           runbook: docs/runbooks/links.md
 
       - alert: AnkyloLinkLate
@@ -173,5 +173,5 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.link }} lacks the writes of {{ $value | humanizeDuration }}"
+          summary: "Replication to {{ $labels.link }} lags by {{ $value | humanizeDuration }}"
           runbook: docs/runbooks/links.md

@@ -1,4 +1,4 @@
-# Watches the cluster of deploy/compose.yaml. For another one, replace the targets.
+# Scrapes the cluster in deploy/compose.yaml. For another one, replace the targets.
 global:
   scrape_interval: 10s
 

@@ -1,5 +1,5 @@
 /**
- * The format of the audit's trail, and its check. docs/audit.md describes both for users.
+ * The format of the audit's trail, and its check. docs/security.md describes what the check proves.
  *
  * ```
  * audit/<number of its first line, 16 digits>.jsonl

@@ -1,5 +1,5 @@
 /**
- * Two clusters of real processes with a link: the story of the README, and among the long tests what may befall them.
+ * Two clusters of real processes with a link: the manual's walkthrough, and among the long tests what may befall them.
  *
  * @module
  */
@@ -121,10 +121,10 @@ async function cable(port: number) {
   };
 }
 
-/** Follows the README. @param isCable Cuts the way in place of `pause`. */
-async function followReadme(site: Site, isCable: boolean): Promise<void> {
-  const readme = Deno.readTextFileSync(new URL("../../README.md", import.meta.url));
-  const story = readme.split("## Two clusters")[1].split("```")[1];
+/** Follows the manual. @param isCable Cuts the way in place of `pause`. */
+async function followManual(site: Site, isCable: boolean): Promise<void> {
+  const manual = Deno.readTextFileSync(new URL("../../docs/replication.md", import.meta.url));
+  const story = manual.split("## Link two clusters")[1].split("```")[1];
   const [east, west] = await Promise.all([site.start("east"), site.start("west")]);
   await using way = await cable(west.setting.apiPort);
   const steps = [...story.matchAll(/^\$ ankylo (.*?)(?: +#.*)?\n(\{.*)?/gm)];
@@ -166,11 +166,11 @@ async function followReadme(site: Site, isCable: boolean): Promise<void> {
 }
 
 // Guarantee: REP-1
-Deno.test("two clusters go on alone and come to hold the same, as the README shows", () =>
-  withSite((site) => followReadme(site, true)));
+Deno.test("two clusters go on alone and come to hold the same, as the manual shows", () =>
+  withSite((site) => followManual(site, true)));
 
 const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
-  "the README with pause and resume": (site) => followReadme(site, false),
+  "the manual with pause and resume": (site) => followManual(site, false),
 
   async "a wrong certificate and a wrong token are told, and mended"(site) {
     if (!hasOpenssl) return;

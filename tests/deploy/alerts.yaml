@@ -24,8 +24,8 @@ tests:
             {
               exp_labels: { severity: page, target: t },
               exp_annotations: {
-                summary: "The cluster cannot be restored from t, or no node works for it",
-                runbook: "docs/runbooks/restore.md#the-archive-is-late",
+                summary: "The cluster cannot be restored from t, or no node is archiving to it",
+                runbook: "docs/runbooks/restore.md#archiving-lags",
               },
             },
           ],
@@ -37,7 +37,7 @@ tests:
             {
               exp_labels: { severity: ticket, instance: b },
               exp_annotations: {
-                summary: "Something keeps old versions on b for 1h 6m 40s",
+                summary: "Old versions have been pinned on b for 1h 6m 40s",
                 runbook: "docs/runbooks/disk_full.md#old-versions",
               },
             },
@@ -63,7 +63,7 @@ tests:
             {
               exp_labels: { severity: page, instance: a },
               exp_annotations: {
-                summary: "a knows no leader: it cannot write, nor read what is newest",
+                summary: "a has no leader: writes and linearizable reads fail",
                 runbook: "docs/runbooks/lost_quorum.md",
               },
             },

@@ -1,6 +1,6 @@
 /**
- * Checks of the files in `deploy/` that need no other program, but for the cases of the alerts: names in them
- * exist, and the command of the image starts a node.
+ * Checks of `deploy/`, the runbooks and the operator's manual: the names in them exist, and the image's command
+ * starts a node. Only the alert cases need another program.
  *
  * @module
  */
@@ -17,8 +17,10 @@ import { printed, secrets } from "../server/cli/printed_command.ts";
 import { brokenLinks } from "../lint/document_rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
+const manual: readonly string[] = ["operations", "scaling", "backup", "replication", "security"]
+  .map((name) => `docs/${name}.md`);
 const files = new Map(
-  ["deploy", "docs/runbooks"].flatMap(filesBelow).map((
+  [...["deploy", "docs/runbooks"].flatMap(filesBelow), ...manual].map((
     path,
   ) => [path, Deno.readTextFileSync(root + path)]),
 );
@@ -193,13 +195,11 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
 });
 
 Deno.test("--print-command prints what the documents show", async () => {
-  for (const path of ["README.md", "server/README.md", "deploy/README.md"]) {
-    const text = Deno.readTextFileSync(root + path).replaceAll(/ \\\n +/g, " ");
-    const shown = [...text.matchAll(/^\$ .*ankylo serve(.*) --print-command\n(.*)/gm)];
-    ok(shown.length > 0, path);
-    for (const [, flags, command] of shown) {
-      equal(command, (await printed(flags)).command.replaceAll(root, "/opt/ankylo/"), path);
-    }
+  const text = [...files.values()].join("\n").replaceAll(/ \\\n +/g, " ");
+  const shown = [...text.matchAll(/^\$ .*ankylo serve(.*) --print-command\n(.*)/gm)];
+  ok(shown.length > 0);
+  for (const [, flags, command] of shown) {
+    equal(command, (await printed(flags)).command.replaceAll(root, "/opt/ankylo/"));
   }
 });
 

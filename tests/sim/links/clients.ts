@@ -194,7 +194,7 @@ export class Clients {
   async #add(site: Site): Promise<void> {
     // Without a link an addition is a plain write.
     if (!this.#stage.isLinked) return;
-    // A known gap: it would go on from an older amount, and its lost additions would not count (docs/conflicts.md).
+    // A known gap: it would go on from an older amount, and its lost additions would not count (docs/replication.md).
     if (site.isSetBack) return;
     const key = this.#key("sum");
     const place = [...this.#slots.values()].find((slot) => slot.key === key)?.writeCount ?? 0;

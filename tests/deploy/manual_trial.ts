@@ -1,0 +1,43 @@
+/**
+ * Runs the shell blocks of the manual's walkthroughs as written, with this checkout as `ankylo`.
+ *
+ * @module
+ */
+import { equal, match } from "node:assert/strict";
+import { sh } from "../programs.ts";
+import { root, trial } from "./trials.ts";
+
+function blocksOf(page: string, heading: string): string[] {
+  const text = Deno.readTextFileSync(`${root}docs/${page}`);
+  const section = text.split(`\n## ${heading}\n`)[1].split("\n## ")[0];
+  return [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, block]) => block);
+}
+
+/** Runs blocks in one shell, which stops its nodes on exit. @returns The standard output. */
+function paste(folder: string, blocks: readonly string[]): Promise<string> {
+  const command = `#!/bin/sh\nexec ${Deno.execPath()} run -A ${root}server/main.ts "$@"\n`;
+  Deno.writeTextFileSync(`${folder}/ankylo`, command, { mode: 0o755 });
+  const cleanup = "trap 'kill $(jobs -p) || true; wait' EXIT\n";
+  Deno.writeTextFileSync(`${folder}/steps`, cleanup + blocks.join(""));
+  const env = { PATH: `${folder}:${Deno.env.get("PATH")}` };
+  return sh("timeout 180 bash -e steps", { cwd: folder, env });
+}
+
+trial(
+  "three nodes with TLS, restarted as in a rolling upgrade",
+  ["bash", "curl", "openssl"],
+  async ({ folder }) => {
+    const output = await paste(folder, [
+      ...blocksOf("operations.md", "Set up three nodes with TLS"),
+      // The first block installs the previous release, which needs the network.
+      ...blocksOf("operations.md", "Rehearse a rolling upgrade").slice(1),
+    ]);
+    equal(output.match(/"ready":true/g)?.length, 9, output);
+    match(output, /(voter.*){3}hello.*hello(.*voter){3}/s);
+  },
+);
+
+trial("point-in-time recovery, in place and into a new directory", ["bash"], async ({ folder }) => {
+  const output = await paste(folder, blocksOf("backup.md", "Restore to a point in time"));
+  equal(output.match(/^Ada/gm)?.length, 2, output);
+});
