@@ -4,7 +4,7 @@
  * @module
  */
 import type { ArchiveAdmin, ArchiveStatus } from "../node/mod.ts";
-import type { Clock, Logger, Timer } from "../../storage/env/mod.ts";
+import { type Clock, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 
 const lookMs = 1_000;
 /** Phases in which the node does not know yet what the archive has. */
@@ -26,26 +26,31 @@ export class ProtectionLog {
   readonly #config: ProtectionLogConfig;
   /** The last line about each archive. */
   readonly #told = new Map<string, string>();
-  #timer: Timer | undefined;
+  readonly #task: PeriodicTask;
 
   constructor(config: ProtectionLogConfig) {
     this.#config = config;
     this.#look();
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: lookMs,
+      run: () => this.#look(),
+    });
+    this.#task.start();
   }
 
   /** Ends the work. */
   close(): void {
-    this.#timer?.cancel();
+    this.#task.stop();
   }
 
   #look(): void {
-    const { archives, clock } = this.#config;
+    const { archives } = this.#config;
     for (const { target } of archives.states()) {
       const status = archives.status(target);
       if (status === undefined) this.#told.delete(target);
       else if (!unknownPhases.includes(status.phase)) this.#tell(target, status);
     }
-    this.#timer = clock.setTimer(lookMs, () => this.#look());
   }
 
   #tell(archive: string, { isProtected, waiting, job, state }: ArchiveStatus): void {

@@ -11,6 +11,7 @@
  *
  * @module
  */
+import { pause } from "../../sharding/shard/model/pause.ts";
 import {
   ConsensusError,
   type NodeId,
@@ -24,7 +25,6 @@ import {
   InvariantError,
   type Logger,
   type Random,
-  type Timer,
 } from "../../storage/env/mod.ts";
 import { crc32 } from "node:zlib";
 import { folderLayouts, listIfReadable, openScratch, removeFolder } from "../../storage/mod.ts";
@@ -205,7 +205,6 @@ export class Archiver {
   /** The member for whose upgrade the archive waits. */
   #olderName: string | undefined;
   readonly #stopping = new AbortController();
-  #pausing: { readonly timer: Timer; resolve(): void } | undefined;
   #running: Promise<void> | undefined;
   /** The revocations that this node writes in place of an older archiver. */
   readonly #revocations = new ConfigurationLog();
@@ -243,8 +242,6 @@ export class Archiver {
   async stop(): Promise<void> {
     this.#stopping.abort(stopped());
     this.#shift?.end.abort(this.#stopping.signal.reason);
-    this.#pausing?.timer.cancel();
-    this.#pausing?.resolve();
     await this.#running;
     await this.#revoking;
   }
@@ -282,11 +279,9 @@ export class Archiver {
         logger.log(level, "archiver_ended", { target, reason: String(error) });
       }
       if (signal.aborted) return;
-      const { promise, resolve } = Promise.withResolvers<void>();
       const isVacant = node.isStandby?.() !== true &&
         (this.#freeSinceMs < Infinity || node.machine.state.clusterId === "");
-      this.#pausing = { timer: clock.setTimer(isVacant ? vacantLookMs : lookMs, resolve), resolve };
-      await promise;
+      await pause(isVacant ? vacantLookMs : lookMs, { clock, signal });
     }
   }
 

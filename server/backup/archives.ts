@@ -6,8 +6,8 @@
  *
  * @module
  */
+import { PeriodicTask } from "../../storage/env/mod.ts";
 import { type ObjectStore, windowMicros } from "../../storage/mod.ts";
-import type { Timer } from "../../storage/env/mod.ts";
 import { archiveOf, type ArchiveState } from "../../sharding/cluster/archive_state.ts";
 import type { AdminOutcome } from "../../sharding/cluster/member.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
@@ -46,8 +46,8 @@ export class Archives implements ArchiveAdmin {
   readonly #config: ArchivesConfig;
   readonly #written: WrittenBytes;
   readonly #archivers: ReadonlyMap<string, { archiver: Archiver; store: ObjectStore }>;
-  #timer: Timer | undefined;
-  #looking: Promise<void> | undefined;
+  readonly #task: PeriodicTask;
+  #tidying: Promise<void> | undefined;
   readonly #stopping = new AbortController();
 
   constructor(config: ArchivesConfig) {
@@ -73,6 +73,12 @@ export class Archives implements ArchiveAdmin {
         { archiver: new Archiver({ ...shared, target }), store: target.store },
       ]),
     );
+    this.#task = new PeriodicTask({
+      clock,
+      periodMs: lookMs,
+      run: () => this.#look(),
+      continuesAfterError: true,
+    });
   }
 
   /** Begins to work for the archives. */
@@ -83,15 +89,15 @@ export class Archives implements ArchiveAdmin {
       for (const { archiver } of this.#archivers.values()) archiver.look();
     });
     for (const { archiver } of this.#archivers.values()) archiver.start();
-    this.#looking = this.#tidy().finally(() => this.#arm());
+    this.#tidying = this.#tidy().finally(() => this.#task.start());
   }
 
   /** Stops. Resolves within moments, whatever the stores do. */
   async stop(): Promise<void> {
     this.#stopping.abort();
-    this.#timer?.cancel();
+    this.#task.stop();
     await Promise.all([...this.#archivers.values()].map(({ archiver }) => archiver.stop()));
-    await this.#looking;
+    await (this.#task.running ?? this.#tidying);
   }
 
   states(): readonly ArchiveState[] {
@@ -216,13 +222,6 @@ export class Archives implements ArchiveAdmin {
       // The next start tries again.
       this.#config.logger.log("warn", "archive_folder_kept", { reason: String(error) });
     }
-  }
-
-  #arm(): void {
-    if (this.#stopping.signal.aborted) return;
-    this.#timer = this.#config.clock.setTimer(lookMs, () => {
-      this.#looking = this.#look().finally(() => this.#arm());
-    });
   }
 
   /** Forgets archives to which nobody ships, if they keep too much. Never rejects. */

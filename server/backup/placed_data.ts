@@ -14,7 +14,7 @@
  */
 import { crc32 } from "node:zlib";
 import type { NodeId } from "../../consensus/mod.ts";
-import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import {
   type ArchivedTable,
   type Backup,
@@ -286,7 +286,7 @@ export class LeasedTables {
   /** CRC-32 of the tables that the store has, by name. */
   readonly #checksums = new Map<string, number>();
   readonly #open: Set<TakenLease>;
-  #timer: Timer | undefined;
+  readonly #task: PeriodicTask;
 
   constructor(config: LeasedTablesConfig) {
     const { piece, ...facts } = config.facts;
@@ -295,7 +295,12 @@ export class LeasedTables {
     const changes = joinedChanges(config.leases.map((lease) => lease.changes));
     this.#backup = { ...facts, changes, tables: tablesOf(config.leases) };
     this.#open = new Set(config.leases);
-    this.#arm();
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: renewMs,
+      run: () => this.#renew(),
+    });
+    this.#task.start();
   }
 
   /** The facts as in the manifest. */
@@ -362,7 +367,7 @@ export class LeasedTables {
 
   /** Ends all leases. */
   close(): void {
-    this.#timer?.cancel();
+    this.#task.stop();
     for (const lease of this.#open) this.#end(lease);
   }
 
@@ -375,11 +380,8 @@ export class LeasedTables {
     if (this.#open.delete(lease)) this.#config.ask(lease, { isEnd: true }).catch(() => {});
   }
 
-  #arm(): void {
-    this.#timer = this.#config.clock.setTimer(renewMs, () => {
-      // If that fails for long, the next read does.
-      for (const lease of this.#open) this.#config.ask(lease, {}).catch(() => {});
-      this.#arm();
-    });
+  #renew(): void {
+    // If that fails for long, the next read does.
+    for (const lease of this.#open) this.#config.ask(lease, {}).catch(() => {});
   }
 }

@@ -5,8 +5,8 @@
  *
  * @module
  */
+import { PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import type { NodeId } from "../../consensus/mod.ts";
-import type { Timer } from "../../storage/env/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import {
@@ -95,12 +95,16 @@ export class Links implements LinkAdmin {
   readonly #pending = new Set<Promise<unknown>>();
   #observed: { readonly group: GroupView | undefined; readonly stop?: () => void } | undefined;
   #working: { readonly orders: Orders; readonly ending: AbortController } | undefined;
-  #timer: Timer | undefined;
+  readonly #task: PeriodicTask;
   #lookCount = 0;
-  #isStopped = false;
 
   constructor(config: NodeLinksConfig) {
     this.#config = config;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: lookMs,
+      run: () => this.#tick(),
+    });
     const isLeading = () => this.#isLeading;
     this.#group = {
       groupId: 0,
@@ -123,8 +127,18 @@ export class Links implements LinkAdmin {
 
   /** Begins or ends the work, as this node leads the first shard or not. */
   look(): void {
-    const { first, hasLinks, clock, standbyReason } = this.#config;
-    const group = this.#isStopped ? undefined : first();
+    if (this.#reconcile()) this.#task.start();
+  }
+
+  #tick(): RunResult {
+    this.#lookCount--;
+    if (!this.#reconcile()) return "idle";
+  }
+
+  /** Returns true if the state must be checked again. */
+  #reconcile(): boolean {
+    const { first, hasLinks, standbyReason } = this.#config;
+    const group = this.#task.isStopped ? undefined : first();
     if (this.#observed?.group !== group) {
       this.#observed?.stop?.();
       const roleChanged = () => {
@@ -139,19 +153,12 @@ export class Links implements LinkAdmin {
       this.#working?.ending.abort();
       this.#working = undefined;
     } else if (this.#config.hasCaller && hasLinks()) this.#begin();
-    const isLooking = !this.#isStopped && (hasLinks() || (isWanted && this.#lookCount > 0));
-    if (!isLooking) return;
-    this.#timer ??= clock.setTimer(lookMs, () => {
-      this.#timer = undefined;
-      this.#lookCount--;
-      this.look();
-    });
+    return !this.#task.isStopped && (hasLinks() || (isWanted && this.#lookCount > 0));
   }
 
   /** Stops. Resolves once nothing is running, which may need the groups to close. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#task.stop();
     this.look();
     while (this.#pending.size > 0) await Promise.allSettled([...this.#pending]);
   }
@@ -186,7 +193,8 @@ export class Links implements LinkAdmin {
   }
 
   get #isLeading(): boolean {
-    return !this.#isStopped && this.#config.holdsData && this.#config.first()?.isLeader === true;
+    return !this.#task.isStopped && this.#config.holdsData &&
+      this.#config.first()?.isLeader === true;
   }
 
   async #order(question: Order, { deadlineMs }: LinkDeadline): Promise<unknown> {

@@ -25,7 +25,7 @@
  * @module
  */
 import { ConsensusError, type NodeId, PeerCallError, type RaftGroup } from "../../consensus/mod.ts";
-import type { Clock, Logger, Timer } from "../../storage/env/mod.ts";
+import { type Clock, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 import { isCorruption, StorageError } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { repairing } from "../../sharding/shard/model/failures.ts";
@@ -90,9 +90,7 @@ const unreadKeptMs = 10_000;
 /** Watches one replica for damage, and repairs it. */
 export class Repair {
   readonly #config: RepairConfig;
-  #timer: Timer | undefined;
-  #working: Promise<void> | undefined;
-  #isStopped = false;
+  readonly #task: PeriodicTask;
   /** Requests that wait for the repair, or to hear that there is none. */
   readonly #waiting = new Set<{ resolve(isRepaired: boolean): void; giveUp(): void }>();
   #damage: string | undefined;
@@ -110,6 +108,12 @@ export class Repair {
 
   constructor(config: RepairConfig) {
     this.#config = config;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: () => this.#damage === undefined ? lookMs : retryMs,
+      run: () => this.#look(),
+      continuesAfterError: true,
+    });
   }
 
   /** Starts to check the replica from time to time, and to answer other members. */
@@ -118,17 +122,16 @@ export class Repair {
     calls.handle(healthKind, group, () => Promise.resolve(this.health));
     content.start((error) => this.met(error));
     // The log may have met damage already.
-    this.#arm(0);
+    this.#task.startNow();
   }
 
   /** Stops. Resolves once no repair is running. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
+    this.#task.stop();
     this.#config.content.stop();
-    this.#timer?.cancel();
     for (const { giveUp } of this.#waiting) giveUp();
     this.#scrub?.aborter.abort();
-    await Promise.all([this.#working, this.#scrubbing]);
+    await Promise.all([this.#task.running, this.#scrubbing]);
   }
 
   /** True while all of the replica is being read. */
@@ -139,7 +142,7 @@ export class Repair {
   /** Tells whether all of the replica was read for an occasion, and has no damage now. If not, it may begin to. */
   isScrubbed(occasion: string, { mayBegin }: { readonly mayBegin: boolean }): boolean {
     const { scrub, treeDamage, logger } = this.#config;
-    if (this.#scrubbing !== undefined || this.#isStopped) return false;
+    if (this.#scrubbing !== undefined || this.#task.isStopped) return false;
     if (this.#scrub?.occasion === occasion) {
       return this.health.isSound && treeDamage() === undefined;
     }
@@ -150,7 +153,7 @@ export class Repair {
       () => void this.met(treeDamage()),
       (error) => {
         this.#scrub = undefined;
-        if (!this.#isStopped) logger.log("warn", "scrub_failed", { reason: String(error) });
+        if (!this.#task.isStopped) logger.log("warn", "scrub_failed", { reason: String(error) });
       },
     ).finally(() => this.#scrubbing = undefined);
     return false;
@@ -184,9 +187,9 @@ export class Repair {
   met(error: unknown): boolean {
     if (!isCorruption(error) && !this.#isUnreadable(error)) return false;
     // The same damage is met again and again, and a failed repair is not repeated at once.
-    if (this.#damage === undefined && this.#working === undefined) this.#arm(0);
+    if (this.#damage === undefined) this.#task.startNow();
     this.#note(error.message);
-    return this.#hasHope && this.#others().length > 0 && !this.#isStopped;
+    return this.#hasHope && this.#others().length > 0 && !this.#task.isStopped;
   }
 
   /**
@@ -245,17 +248,6 @@ export class Repair {
     this.#counts.damageCount++;
     this.#config.logger.log("error", "replica_damaged", { reason: what });
     this.#config.onChange(what);
-  }
-
-  #arm(delayMs: number): void {
-    if (this.#isStopped) return;
-    this.#timer?.cancel();
-    this.#timer = this.#config.clock.setTimer(delayMs, () => {
-      this.#working = this.#look().finally(() => {
-        this.#working = undefined;
-        this.#arm(this.#damage === undefined ? lookMs : retryMs);
-      });
-    });
   }
 
   async #look(): Promise<void> {
@@ -369,7 +361,7 @@ export class Repair {
       .filter(([, { isSound, appliedIndex }]) => isSound && appliedIndex >= group.appliedIndex)
       .map(([nodeId]) => nodeId);
     for (const source of this.#leaderLast(sources)) {
-      if (this.#isStopped || group.role === "leader") return undefined;
+      if (this.#task.isStopped || group.role === "leader") return undefined;
       try {
         await group.repair(source);
         return source;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { type Clock, PeriodicTask } from "../../storage/env/mod.ts";
 import type { ApplyCounts } from "../../sharding/shard/commands/apply.ts";
 
 /** Dependencies of {@linkcode WriteRates}. */
@@ -32,12 +32,17 @@ export class WriteRates {
   readonly #config: WriteRatesConfig;
   #before: Sample;
   #last: Sample;
-  #timer: Timer;
+  readonly #task: PeriodicTask;
 
   constructor(config: WriteRatesConfig) {
     this.#config = config;
     this.#before = this.#last = this.#sample();
-    this.#timer = this.#arm();
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: sampleMs,
+      run: () => this.#tick(),
+    });
+    this.#task.start();
   }
 
   /** Returns the writes per second of a shard. */
@@ -48,15 +53,12 @@ export class WriteRates {
   }
 
   stop(): void {
-    this.#timer.cancel();
+    this.#task.stop();
   }
 
-  #arm(): Timer {
-    return this.#config.clock.setTimer(sampleMs, () => {
-      this.#before = this.#last;
-      this.#last = this.#sample();
-      this.#timer = this.#arm();
-    });
+  #tick(): void {
+    this.#before = this.#last;
+    this.#last = this.#sample();
   }
 
   #sample(): Sample {

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { type Clock, durationBoundsMs, type Timer } from "../../storage/env/mod.ts";
+import { type Clock, durationBoundsMs, PeriodicTask } from "../../storage/env/mod.ts";
 
 /** Counts since the start of the process. */
 export interface LoadCounts {
@@ -47,12 +47,17 @@ export class LoadSeries {
   readonly #config: LoadSeriesConfig;
   readonly #steps: Load[] = [];
   #before: { readonly atMs: number; readonly counts: LoadCounts };
-  #timer: Timer;
+  readonly #task: PeriodicTask;
 
   constructor(config: LoadSeriesConfig) {
     this.#config = config;
     this.#before = this.#sample();
-    this.#timer = this.#arm();
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: () => this.#untilNextStepMs(),
+      run: () => this.#endStep(),
+    });
+    this.#task.start();
   }
 
   /** The steps that have ended, oldest first. Some may be missing. */
@@ -62,16 +67,12 @@ export class LoadSeries {
 
   /** Stops the timer. */
   close(): void {
-    this.#timer.cancel();
+    this.#task.stop();
   }
 
-  #arm(): Timer {
+  #untilNextStepMs(): number {
     const { clock, stepMs } = this.#config;
-    const restMs = stepMs - clock.wallMicros() / 1_000 % stepMs;
-    return clock.setTimer(Math.max(1, restMs), () => {
-      this.#endStep();
-      this.#timer = this.#arm();
-    });
+    return Math.max(1, stepMs - clock.wallMicros() / 1_000 % stepMs);
   }
 
   #endStep(): void {

@@ -13,7 +13,7 @@ import {
   type Clock,
   DurationHistogram,
   type DurationStatistics,
-  type Timer,
+  PeriodicTask,
 } from "../../storage/env/mod.ts";
 
 const samplePeriodMs = 500;
@@ -23,14 +23,15 @@ export class ProcessSampler {
   readonly #clock: Clock;
   readonly #garbage = new GarbageMeter();
   readonly #delays = new DurationHistogram();
-  #timer: Timer;
+  readonly #task: PeriodicTask;
   #dueMs: number;
   #delayMsMax = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
     this.#dueMs = clock.monotonicMs() + samplePeriodMs;
-    this.#timer = clock.setTimer(samplePeriodMs, () => this.#tick());
+    this.#task = new PeriodicTask({ clock, periodMs: samplePeriodMs, run: () => this.#tick() });
+    this.#task.start();
   }
 
   /** Returns the statistics since the start. Each call begins a new longest delay. */
@@ -52,7 +53,7 @@ export class ProcessSampler {
 
   /** Stops the timer and the profiler. */
   close(): void {
-    this.#timer.cancel();
+    this.#task.stop();
     this.#garbage.close();
   }
 
@@ -62,7 +63,6 @@ export class ProcessSampler {
     this.#delayMsMax = Math.max(this.#delayMsMax, now - this.#dueMs);
     this.#dueMs = now + samplePeriodMs;
     this.#garbage.collect();
-    this.#timer = this.#clock.setTimer(samplePeriodMs, () => this.#tick());
   }
 }
 

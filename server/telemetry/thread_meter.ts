@@ -6,7 +6,7 @@
  * @module
  */
 import process from "node:process";
-import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { type Clock, PeriodicTask } from "../../storage/env/mod.ts";
 
 /** The figures of a thread. Plain data. */
 export interface ThreadLoad {
@@ -39,13 +39,16 @@ export class ThreadMeter {
   /** The starts of the span before, and of this one. */
   #older;
   #newer;
-  #timer: Timer;
+  #dueMs: number;
+  readonly #task: PeriodicTask;
 
   constructor(clock: Clock, readCpu: () => CpuTimes = hostCpu) {
     this.#clock = clock;
     this.#readCpu = readCpu;
     this.#older = this.#newer = this.#mark();
-    this.#timer = this.#arm();
+    this.#dueMs = clock.monotonicMs() + tickMs;
+    this.#task = new PeriodicTask({ clock, periodMs: tickMs, run: () => this.#tick() });
+    this.#task.start();
   }
 
   load(): ThreadLoad {
@@ -60,7 +63,7 @@ export class ThreadMeter {
   }
 
   close(): void {
-    this.#timer.cancel();
+    this.#task.stop();
   }
 
   #recent(part: keyof CpuTimes): number {
@@ -76,16 +79,13 @@ export class ThreadMeter {
     return { ...this.#cpu, atMs: this.#clock.monotonicMs(), delayMs: 0 };
   }
 
-  #arm(): Timer {
-    const dueMs = this.#clock.monotonicMs() + tickMs;
-    return this.#clock.setTimer(tickMs, () => {
-      const nowMs = this.#clock.monotonicMs();
-      this.#newer.delayMs = Math.max(this.#newer.delayMs, nowMs - dueMs);
-      if (nowMs - this.#newer.atMs >= spanMs) {
-        [this.#older, this.#newer] = [this.#newer, this.#mark()];
-      }
-      this.#timer = this.#arm();
-    });
+  #tick(): void {
+    const nowMs = this.#clock.monotonicMs();
+    this.#newer.delayMs = Math.max(this.#newer.delayMs, nowMs - this.#dueMs);
+    if (nowMs - this.#newer.atMs >= spanMs) {
+      [this.#older, this.#newer] = [this.#newer, this.#mark()];
+    }
+    this.#dueMs = this.#clock.monotonicMs() + tickMs;
   }
 }
 

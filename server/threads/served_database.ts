@@ -26,7 +26,12 @@ import {
   ShardError,
   type Standings,
 } from "../node/mod.ts";
-import type { ByteReader, ByteWriter, Clock, Timer } from "../../storage/env/mod.ts";
+import {
+  type ByteReader,
+  type ByteWriter,
+  type Clock,
+  PeriodicTask,
+} from "../../storage/env/mod.ts";
 import { readData, writeData } from "../wire/data_codec.ts";
 import { errorOf, hotCodeMin, type PlainError, plainError, type Port } from "../wire/port.ts";
 import { type HeldVersion, serveHolds, serveWatches } from "./served_watches.ts";
@@ -110,13 +115,13 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     const state = { ...time(), retention: database.retention(), standings: config.standings?.() };
     port.note("database_state", state satisfies DatabaseState);
   };
-  let timer: Timer;
   const tellOften = () => {
     if (!port.isFull) tell();
-    timer = clock.setTimer(tellEveryMs, tellOften);
   };
   tellOften();
-  port.onClose(() => timer.cancel());
+  const task = new PeriodicTask({ clock, periodMs: tellEveryMs, run: tellOften });
+  task.start();
+  port.onClose(() => task.stop());
 
   /** Refuses the answer to a read. A front counts only those that have reached it. */
   const checkRoom = () => {

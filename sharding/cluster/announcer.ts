@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { pause } from "../shard/model/pause.ts";
 import type { ClusterParts } from "./parts.ts";
 import { toShardError } from "../shard/model/failures.ts";
 import { ShardError } from "../shard/model/errors.ts";
@@ -27,8 +28,7 @@ const refusedRetryMs = 10_000;
 /** Announces this node until the table is right. */
 export class Announcer {
   readonly #config: AnnouncerConfig;
-  #isStopped = false;
-  #wake: () => void = () => {};
+  readonly #stopping = new AbortController();
 
   constructor(config: AnnouncerConfig) {
     this.#config = config;
@@ -37,17 +37,19 @@ export class Announcer {
   /** Resolves once the table is right, or after `stop`. */
   async run(): Promise<void> {
     const { parts } = this.#config;
-    while (!this.#isStopped && !this.#isAnnounced()) {
+    const { signal } = this.#stopping;
+    while (!signal.aborted && !this.#isAnnounced()) {
       // The table is empty until the cluster is created.
       const isRefused = parts.machine.state.clusterId !== "" && !await this.#announce();
-      if (!this.#isAnnounced()) await this.#nap(isRefused ? refusedRetryMs : retryMs);
+      if (!this.#isAnnounced()) {
+        await pause(isRefused ? refusedRetryMs : retryMs, { clock: parts.clock, signal });
+      }
     }
   }
 
   /** Ends it. */
   stop(): void {
-    this.#isStopped = true;
-    this.#wake();
+    this.#stopping.abort();
   }
 
   /** @returns `true` if the leader has accepted the addresses. */
@@ -72,17 +74,5 @@ export class Announcer {
     const known = memberOfId(machine.state, identity.nodeId);
     return known !== undefined && known.peerAddress === who.peerAddress &&
       known.apiUrl === who.apiUrl && known.zone === who.zone && known.logEnd === logEnds.atStart;
-  }
-
-  /** Waits, unless the node is closing. */
-  #nap(durationMs: number): Promise<void> {
-    if (this.#isStopped) return Promise.resolve();
-    return new Promise((resolve) => {
-      const timer = this.#config.parts.clock.setTimer(durationMs, resolve);
-      this.#wake = () => {
-        timer.cancel();
-        resolve();
-      };
-    });
   }
 }

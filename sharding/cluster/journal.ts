@@ -15,7 +15,7 @@
  * @module
  */
 import type { NodeId } from "../../consensus/mod.ts";
-import type { LogLevel, Timer } from "../../storage/env/mod.ts";
+import { type LogLevel, PeriodicTask } from "../../storage/env/mod.ts";
 import { groupTitle } from "./data_folder.ts";
 import { machineCount } from "./machines.ts";
 import type { ClusterEvent } from "./member.ts";
@@ -54,41 +54,40 @@ export class ClusterJournal {
   readonly #lost = new Map<NodeId, Trouble>();
   #leaderless: Trouble | undefined;
   #toldSequence: number;
-  #timer: Timer | undefined;
-  #isStopped = false;
+  readonly #task: PeriodicTask;
 
   constructor(parts: ClusterParts, isRemoved: () => boolean) {
     this.#parts = parts;
     this.#isRemoved = isRemoved;
     this.#startMicros = parts.clock.wallMicros();
     this.#toldSequence = parts.machine.state.nextSequence - 1;
+    this.#task = new PeriodicTask({
+      clock: parts.clock,
+      periodMs: lookMs,
+      run: () => this.#tick(),
+    });
   }
 
   start(): void {
     this.#parts.machine.observe(() => this.#tellEvents());
-    this.#arm();
+    this.#task.start();
   }
 
   stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#task.stop();
   }
 
-  #arm(): void {
-    this.#timer = this.#parts.clock.setTimer(lookMs, () => {
-      if (!this.#isRemoved()) {
-        this.#lookAtMembers();
-        this.#lookAtLeader();
-      }
-      this.#arm();
-    });
+  #tick(): void {
+    if (this.#isRemoved()) return;
+    this.#lookAtMembers();
+    this.#lookAtLeader();
   }
 
   #tellEvents(): void {
     const { identity, machine, logger } = this.#parts;
     const { events, members } = machine.state;
     for (const event of events) {
-      if (event.sequence <= this.#toldSequence || this.#isStopped) continue;
+      if (event.sequence <= this.#toldSequence || this.#task.isStopped) continue;
       this.#toldSequence = event.sequence;
       if (event.atMicros < this.#startMicros - eventAgeMicrosMax) continue;
       const { kind, node, groupId, term, reason } = event;

@@ -32,7 +32,8 @@ import {
   ByteWriter,
   type Clock,
   invariant,
-  type Timer,
+  PeriodicTask,
+  type RunResult,
 } from "../../storage/env/mod.ts";
 import { checkDeadline, noLeader } from "../shard/model/failures.ts";
 import { givenWindowMicros, type VersionGiver } from "../shard/replica/given_versions.ts";
@@ -129,12 +130,16 @@ export class Oracle implements VersionGiver {
   #next: Gathering | undefined;
   #asking: Promise<void> | undefined;
   #wantedAtMs = -Infinity;
-  #timer: Timer | undefined;
-  #isStopped = false;
+  readonly #task: PeriodicTask;
   #counts = { givenCount: 0, askedCount: 0, windowCount: 0 };
 
   constructor(config: OracleConfig) {
     this.#config = config;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: renewMs,
+      run: () => this.#renew(),
+    });
   }
 
   /** Begins to give versions, and to ask for them. */
@@ -163,8 +168,7 @@ export class Oracle implements VersionGiver {
   }
 
   stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#task.stop();
   }
 
   draw(
@@ -210,7 +214,7 @@ export class Oracle implements VersionGiver {
       this.#resumeAtMs = clock.monotonicMs() + (aheadMs <= extensionMsMax ? aheadMs : 0);
     }
     this.#wantedAtMs = clock.monotonicMs();
-    this.#arm(meta);
+    this.#task.start();
     if (this.#wantedAtMs < this.#resumeAtMs) return undefined;
     const base = this.#nextAbove(above);
     if (base + count - 1 > meta.windowEnd()) return undefined;
@@ -242,19 +246,16 @@ export class Oracle implements VersionGiver {
   }
 
   /** Renews the window while versions are asked for. */
-  #arm(meta: OracleGroup): void {
-    if (this.#timer !== undefined || this.#isStopped) return;
+  #renew(): RunResult {
     const { clock } = this.#config;
-    this.#timer = clock.setTimer(renewMs, () => {
-      this.#timer = undefined;
-      const extension = extensionMicros(meta);
-      const isWanted = clock.monotonicMs() - this.#wantedAtMs <= wantedMs + extension / 1_000;
-      if (!meta.group.isLeader || !isWanted) return;
-      this.#arm(meta);
-      if (meta.windowEnd() - this.#nextAbove(0) > givenWindowMicros / 2 + extension) return;
-      // If that fails, the next question waits for another window.
-      this.#commitWindow(meta, { count: 1, above: 0 }).catch(() => {});
-    });
+    const meta = this.#meta;
+    if (meta === undefined) return "idle";
+    const extension = extensionMicros(meta);
+    const isWanted = clock.monotonicMs() - this.#wantedAtMs <= wantedMs + extension / 1_000;
+    if (!meta.group.isLeader || !isWanted) return "idle";
+    if (meta.windowEnd() - this.#nextAbove(0) > givenWindowMicros / 2 + extension) return;
+    // If that fails, the next question waits for another window.
+    this.#commitWindow(meta, { count: 1, above: 0 }).catch(() => {});
   }
 
   #ask(meta: OracleGroup, { count, above }: VersionQuestion): Promise<number> {

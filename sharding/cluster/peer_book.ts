@@ -19,7 +19,7 @@
  * @module
  */
 import { ConsensusError, type NodeId, PeerCallError } from "../../consensus/mod.ts";
-import { DiskError, type Timer } from "../../storage/env/mod.ts";
+import { DiskError, PeriodicTask, type RunResult } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import type { WhoAnswer } from "./introduction.ts";
@@ -50,13 +50,17 @@ export class PeerBook {
   #removal: string | undefined;
   /** Removed members that are still connected. */
   #leavingIds: readonly NodeId[] = [];
-  #timer: Timer | undefined;
-  #asking: Promise<void> | undefined;
+  readonly #task: PeriodicTask;
   #flushing: Promise<void> | undefined;
-  #isStopped = false;
 
   constructor(parts: ClusterParts) {
     this.#parts = parts;
+    this.#task = new PeriodicTask({
+      clock: parts.clock,
+      periodMs: lookMs,
+      run: () => this.#tick(),
+      continuesAfterError: true,
+    });
   }
 
   /** Gives the channel its peers, and starts to answer the ask `members`. */
@@ -67,7 +71,7 @@ export class PeerBook {
     this.#members = machine.state.members;
     this.#seals = machine.state.access?.seals;
     this.#tellChannel();
-    this.#arm();
+    this.#task.start();
   }
 
   /** The reason if this node was removed from the cluster. */
@@ -77,9 +81,8 @@ export class PeerBook {
 
   /** Stops. Resolves once no work is running. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-    await this.#asking;
+    this.#task.stop();
+    await this.#task.running;
     await this.#flushing;
   }
 
@@ -131,7 +134,7 @@ export class PeerBook {
   #changed(): void {
     const { machine } = this.#parts;
     // The group applies entries until it closes, which is later. Then no flush would be waited for.
-    if (this.#isStopped) return;
+    if (this.#task.isStopped) return;
     const { members, access } = machine.state;
     const isOther = members !== this.#members;
     // The audit of a closed folder is checked against the seals in the file.
@@ -182,24 +185,15 @@ export class PeerBook {
       .filter((nodeId) => isCounted(this.#parts, nodeId));
   }
 
-  #arm(): void {
-    if (this.#isStopped || this.#removal !== undefined) return;
-    this.#timer = this.#parts.clock.setTimer(lookMs, () => {
-      const { channel, clock, logEnds } = this.#parts;
-      logEnds.refresh();
-      const isConnected = (nodeId: NodeId) => channel.isConnected(nodeId);
-      const isPruned = this.#moved.prune(isConnected, clock.monotonicMs());
-      const isChanged = this.#countedIds().join() !== this.#leavingIds.join();
-      if (isPruned || isChanged) this.#tellChannel();
-      if (!this.#isLost()) {
-        this.#learnt.clear();
-        return this.#arm();
-      }
-      this.#asking = this.#ask().finally(() => {
-        this.#asking = undefined;
-        this.#arm();
-      });
-    });
+  #tick(): RunResult | Promise<RunResult> {
+    const { channel, clock, logEnds } = this.#parts;
+    logEnds.refresh();
+    const isConnected = (nodeId: NodeId) => channel.isConnected(nodeId);
+    const isPruned = this.#moved.prune(isConnected, clock.monotonicMs());
+    const isChanged = this.#countedIds().join() !== this.#leavingIds.join();
+    if (isPruned || isChanged) this.#tellChannel();
+    if (!this.#isLost()) return this.#learnt.clear();
+    return this.#ask().then(() => this.#removal === undefined ? undefined : "idle");
   }
 
   /** True if no leader sends news to this node. */
@@ -222,7 +216,7 @@ export class PeerBook {
     const answers = await Promise.all(
       [...addresses].map((address) => askMembers(channel, address, { question, deadlineMs })),
     );
-    if (this.#isStopped) return;
+    if (this.#task.isStopped) return;
     for (const answer of answers) {
       if (typeof answer === "string") return await this.#leave(answer);
       if (answer !== undefined) this.#learn(answer);

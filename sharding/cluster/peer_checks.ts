@@ -8,7 +8,13 @@
  * @module
  */
 import { ConsensusError, PeerCallError, type PeerChannel } from "../../consensus/mod.ts";
-import type { Clock, Disk, Logger, Timer } from "../../storage/env/mod.ts";
+import {
+  type Clock,
+  type Disk,
+  type Logger,
+  PeriodicTask,
+  type RunResult,
+} from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/mod.ts";
 import { packBody, unpackBody } from "../shard/rpc/group_calls.ts";
 import { groupDirectory, metaGroupId } from "./data_folder.ts";
@@ -106,31 +112,27 @@ export function watchConfiguredPeers(
   const { clock, logger, addresses } = config;
   const isAlone = () =>
     identity.isFounder && machineCount(members().length > 0 ? members() : identity.founders) <= 1;
-  let timer: Timer | undefined;
-  let running = Promise.resolve();
-  let isStopped = false;
-  const schedule = () => timer = clock.setTimer(repeatMs, () => running = probe());
-  const probe = async () => {
+  const probe = async (): Promise<RunResult> => {
     const peers = await foreignPeers(config, identity);
-    if (isStopped) return;
+    if (task.isStopped) return;
     if (peers !== "") {
       const advice =
         "these nodes do not share their data with this one: correct --cluster or --join, or keep one cluster and let the other nodes join it with empty data folders";
       logger.log("error", "peer_in_another_cluster", { peers, advice });
     }
-    if (isAlone()) schedule();
+    if (!isAlone()) return "idle";
   };
+  const task = new PeriodicTask({ clock, periodMs: repeatMs, run: probe });
   if (addresses.length > 0) {
-    schedule();
+    task.start();
     if (isAlone()) {
       const advice = "this node accepts writes alone until the others join with empty data folders";
       logger.log("warn", "peers_not_members", { addresses: addresses.join(", "), advice });
     }
   }
   return () => {
-    isStopped = true;
-    timer?.cancel();
-    return running;
+    task.stop();
+    return task.running ?? Promise.resolve();
   };
 }
 

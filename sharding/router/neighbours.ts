@@ -15,7 +15,7 @@
  */
 import type { Membership, NodeId, PeerChannel } from "../../consensus/mod.ts";
 import { ConsensusError } from "../../consensus/mod.ts";
-import type { Clock, Timer } from "../../storage/env/mod.ts";
+import { type Clock, PeriodicTask, type Timer } from "../../storage/env/mod.ts";
 import type { Horizons } from "../../storage/mod.ts";
 import type { AbandonedSpan } from "../shard/model/abandoned_span.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../shard/rpc/group_calls.ts";
@@ -97,13 +97,17 @@ export class Neighbours {
   #ownVersion = 0;
   #newestVersion = 0;
   #toldVersion = 0;
-  #timer: Timer | undefined;
+  readonly #task: PeriodicTask;
   #newsTimer: Timer | undefined;
-  #isStopped = false;
 
   /** Hears the others from now on: they may know of the placement sooner. */
   constructor(config: NeighboursConfig) {
     this.#config = config;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: tellMs,
+      run: () => this.#tick(),
+    });
     config.calls.handle(tellKind, config.metaGroup, (tell) => Promise.resolve(this.#hear(tell)));
   }
 
@@ -133,12 +137,11 @@ export class Neighbours {
   start(): void {
     this.#startedMs = this.#config.clock.monotonicMs();
     this.#reviewHolds();
-    this.#arm();
+    this.#task.start();
   }
 
   stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#task.stop();
     this.#newsTimer?.cancel();
     const stopped = new ConsensusError("stopped", "Cannot go on: the node is closing");
     for (const giveUp of this.#waits.keys()) giveUp(stopped);
@@ -164,7 +167,7 @@ export class Neighbours {
 
   /** Tells all nodes the state of this one, now. */
   tell(): void {
-    if (this.#startedMs === undefined || this.#isStopped) return;
+    if (this.#startedMs === undefined || this.#task.isStopped) return;
     this.#send(this.#config.dataNodes(), this.#config.report());
   }
 
@@ -177,7 +180,7 @@ export class Neighbours {
 
   #tellNews(): void {
     const isDue = this.#newsTimer === undefined && this.#ownVersion > this.#toldVersion;
-    if (!isDue || this.#isStopped) return;
+    if (!isDue || this.#task.isStopped) return;
     const watched = [...this.#heard].filter(([, { report }]) => report.isWatched);
     if (watched.length === 0) return;
     this.#toldVersion = this.#ownVersion;
@@ -201,7 +204,7 @@ export class Neighbours {
 
   #hear({ nodeId, newestVersion, report }: Tell): void {
     const { clock, onLed } = this.#config;
-    if (this.#isStopped) return;
+    if (this.#task.isStopped) return;
     if (report !== undefined) {
       const before = this.#heard.get(nodeId);
       const more = report.writtenBytes - (before?.report.writtenBytes ?? Infinity);
@@ -219,14 +222,10 @@ export class Neighbours {
     this.#config.onNews();
   }
 
-  #arm(): void {
-    if (this.#isStopped) return;
-    this.#timer = this.#config.clock.setTimer(tellMs, () => {
-      this.tell();
-      this.#reviewHolds();
-      this.#reviewSilence();
-      this.#arm();
-    });
+  #tick(): void {
+    this.tell();
+    this.#reviewHolds();
+    this.#reviewSilence();
   }
 
   #reviewHolds(): void {

@@ -43,8 +43,8 @@ import {
   invariant,
   latin1Decode,
   type Logger,
+  PeriodicTask,
   type Random,
-  type Timer,
 } from "../../storage/env/mod.ts";
 import { ConsensusError, protocolSince } from "../../consensus/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
@@ -198,13 +198,17 @@ export class Transactions implements AcrossShards {
    */
   readonly #seenAtMs = new Map<string, number>();
   readonly #background = new Set<Promise<void>>();
-  #timer: Timer | undefined;
-  #isStopped = false;
+  readonly #task: PeriodicTask;
   #counts = { committedCount: 0, givenUpCount: 0, orphanCount: 0 };
 
   constructor(config: TransactionsConfig) {
     this.#config = config;
     this.#map = config.map;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: orphanMs,
+      run: () => this.#lookAfterLocks(),
+    });
   }
 
   get counts(): TransactionCounts {
@@ -223,7 +227,7 @@ export class Transactions implements AcrossShards {
         (question, options) => this.#outcomeOf(shard, question, options.deadlineMs),
       );
     }
-    if (this.#timer === undefined) this.#arm();
+    this.#task.start();
   }
 
   /** Returns an identity for a command without one. Its decision is remembered under it. */
@@ -233,8 +237,7 @@ export class Transactions implements AcrossShards {
 
   /** Stops. Resolves once nothing is running. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#task.stop();
     await Promise.all(this.#background);
   }
 
@@ -516,7 +519,7 @@ export class Transactions implements AcrossShards {
 
   #inBackground(work: Promise<void>): void {
     const ended = work.catch((error) => {
-      if (this.#isStopped) return;
+      if (this.#task.isStopped) return;
       this.#config.logger.log("info", "transaction_left", { reason: String(error) });
     }).finally(() => this.#background.delete(ended));
     this.#background.add(ended);
@@ -544,14 +547,6 @@ export class Transactions implements AcrossShards {
     const treeKey = requestTreeKey(key, { id: Uint8Array.fromHex(requestId) });
     // Not the version of before: it may have been decided since.
     return commitOf(replica.store, { treeKey, attempt }, replica.newestVersion) ?? never;
-  }
-
-  #arm(): void {
-    if (this.#isStopped) return;
-    this.#timer = this.#config.clock.setTimer(orphanMs, () => {
-      this.#lookAfterLocks();
-      this.#arm();
-    });
   }
 
   /** Settles the attempts that hold keys in the shards of this node for too long. */

@@ -50,6 +50,7 @@ export {
   unitOverheadBytes,
 } from "./key_ring.ts";
 export { type LogFields, type Logger, type LogLevel, silentLogger } from "./logger.ts";
+export { PeriodicTask, type RunResult } from "./periodic_task.ts";
 export { type Random, SeededRandom } from "./random_seeded.ts";
 export { secureRandom } from "./random_system.ts";
 export {

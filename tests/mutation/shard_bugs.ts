@@ -134,8 +134,8 @@ export const shardBugs: readonly PlantedBug[] = [
   {
     ...transactions,
     name: "nobody asks what became of a lock",
-    find: "      this.#lookAfterLocks();\n",
-    replace: "",
+    find: "run: () => this.#lookAfterLocks(),",
+    replace: "run: () => {},",
   },
   {
     ...transactions,

@@ -32,7 +32,7 @@ import {
   type NodeId,
   slowSyncMs,
 } from "../../../consensus/mod.ts";
-import { buggify, type Timer } from "../../../storage/env/mod.ts";
+import { buggify, PeriodicTask } from "../../../storage/env/mod.ts";
 import { admit, isNewest, tellMoved } from "../../../sharding/placement/admission.ts";
 import { idsCalled, siblingsAmong } from "../../../sharding/cluster/machines.ts";
 import type { Member } from "../../../sharding/cluster/member.ts";
@@ -69,9 +69,7 @@ export interface Balancing {
 export class ClusterKeeper {
   readonly #parts: ClusterParts;
   readonly #balancer: Balancing | undefined;
-  #timer: Timer | undefined;
-  #working: Promise<void> | undefined;
-  #isStopped = false;
+  readonly #task: PeriodicTask;
   /** The time of the last connection to each lost member. */
   readonly #lostSinceMs = new Map<NodeId, number>();
   #apartSinceMs = Infinity;
@@ -80,27 +78,22 @@ export class ClusterKeeper {
   constructor(parts: ClusterParts, balancer?: Balancing) {
     this.#parts = parts;
     this.#balancer = balancer;
+    this.#task = new PeriodicTask({
+      clock: parts.clock,
+      periodMs: lookMs,
+      run: () => this.#look(),
+      continuesAfterError: true,
+    });
   }
 
   start(): void {
-    this.#arm();
+    this.#task.start();
   }
 
   /** Stops. Resolves once no work is running. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-    await this.#working;
-  }
-
-  #arm(): void {
-    if (this.#isStopped) return;
-    this.#timer = this.#parts.clock.setTimer(lookMs, () => {
-      this.#working = this.#look().finally(() => {
-        this.#working = undefined;
-        this.#arm();
-      });
-    });
+    this.#task.stop();
+    await this.#task.running;
   }
 
   async #look(): Promise<void> {
@@ -108,19 +101,21 @@ export class ClusterKeeper {
     this.#noteLost();
     if (buggify("keeper_idle")) return;
     for (const group of groupsOf(this.#parts)) {
-      if (!group.isLeader || this.#isStopped) continue;
+      if (!group.isLeader || this.#task.isStopped) continue;
       try {
         await this.#keep(group);
       } catch (error) {
-        if (this.#isStopped) return;
+        if (this.#task.isStopped) return;
         logger.log("info", "keeper_failed", { groupId: group.groupId, reason: String(error) });
       }
     }
     try {
       const deadlineMs = this.#parts.clock.monotonicMs() + workMsMax;
-      if (!this.#isStopped) await keepRecoveries(this.#parts, { deadlineMs });
-      if (metaGroup.isLeader && !this.#isStopped) await this.#replaceDead();
-      if (metaGroup.isLeader && !this.#isStopped) await this.#balancer?.look(this.#lostSinceMs);
+      if (!this.#task.isStopped) await keepRecoveries(this.#parts, { deadlineMs });
+      if (metaGroup.isLeader && !this.#task.isStopped) await this.#replaceDead();
+      if (metaGroup.isLeader && !this.#task.isStopped) {
+        await this.#balancer?.look(this.#lostSinceMs);
+      }
     } catch (error) {
       logger.log("info", "keeper_failed", { groupId: metaGroup.groupId, reason: String(error) });
     }

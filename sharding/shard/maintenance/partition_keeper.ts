@@ -10,7 +10,7 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Logger, type Timer } from "../../../storage/env/mod.ts";
+import { type Clock, InvariantError, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
 import type { Catalog, Partitioning } from "../../../storage/mod.ts";
 import type { Database } from "../api/database.ts";
 import { isTooOld } from "../model/declarations.ts";
@@ -34,40 +34,37 @@ const ruleMsMax = 30_000;
 /** Looks for old partitions until it is stopped. */
 export class PartitionKeeper {
   readonly #config: PartitionKeeperConfig;
-  #timer: Timer | undefined;
-  #isStopped = false;
+  readonly #task: PeriodicTask;
 
   constructor(config: PartitionKeeperConfig) {
     this.#config = config;
-    this.#arm();
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: config.everyMs,
+      run: () => this.#look(),
+    });
+    this.#task.start();
   }
 
   /** Stops. A call of the database that is under way ends with the node, as those of clients do. */
   stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-  }
-
-  #arm(): void {
-    const { clock, everyMs } = this.#config;
-    if (!this.#isStopped) this.#timer = clock.setTimer(everyMs, () => this.#look());
+    this.#task.stop();
   }
 
   /** Rejects only if we are wrong. */
   async #look(): Promise<void> {
     const { logger } = this.#config;
     for (const rule of this.#config.catalog()?.partitionings ?? []) {
-      if (rule.keepMicros === 0 || this.#isStopped) continue;
+      if (rule.keepMicros === 0 || this.#task.isStopped) continue;
       const prefix = userKeyOf(rule.prefix);
       try {
         await this.#dropOld({ ...rule, prefix });
       } catch (error) {
         if (error instanceof InvariantError) throw error;
-        if (this.#isStopped) return;
+        if (this.#task.isStopped) return;
         logger.log("warn", "partition_drop_failed", { prefix, error: String(error) });
       }
     }
-    this.#arm();
   }
 
   #isTooSoon(prefix: string): boolean {
@@ -84,7 +81,7 @@ export class PartitionKeeper {
     // The walk reads at later versions, so it finds nothing that was dropped up to this one.
     const foundAt = await database.fresh({ deadlineMs });
     for await (const partition of partitionsOf(database, rule, { deadlineMs })) {
-      if (this.#isStopped || !isTooOld(rule, partition, database.versionNow)) return;
+      if (this.#task.isStopped || !isTooOld(rule, partition, database.versionNow)) return;
       const { prefix } = partition;
       if (this.#isTooSoon(prefix)) continue;
       const declaration = { action: "drop", prefix, foundAt } as const;

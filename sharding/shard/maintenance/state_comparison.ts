@@ -19,7 +19,7 @@ import {
   type NodeId,
   PeerCallError,
 } from "../../../consensus/mod.ts";
-import type { Clock, Logger, Timer } from "../../../storage/env/mod.ts";
+import { type Clock, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { toShardError } from "../model/failures.ts";
 import { type GroupCalls, type GroupView, jsonKind } from "../rpc/group_calls.ts";
@@ -86,14 +86,18 @@ export class StateComparison {
   readonly #stopping = Promise.withResolvers<never>();
   /** Running reads of the tree. */
   readonly #hashes = new Set<Promise<StateHash>>();
-  #timer: Timer | undefined;
+  readonly #task: PeriodicTask;
   #isServing = false;
-  #isStopped = false;
   #counts = { comparedCount: 0, differenceCount: 0, missedCount: 0 };
 
   constructor(config: StateComparisonConfig) {
     this.#config = config;
     this.#stopping.promise.catch(() => {});
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: config.everyMs,
+      run: () => this.#compareInTurn(),
+    });
   }
 
   get counts(): ComparisonCounts {
@@ -104,13 +108,12 @@ export class StateComparison {
   start(): void {
     const { calls, group } = this.#config;
     calls.handle(stateHashKind, group, (question, options) => this.#serve(question, options));
-    this.#arm();
+    if (this.#config.everyMs !== 0) this.#task.start();
   }
 
   /** Stops. Resolves once no read of the tree is running. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#task.stop();
     this.#stopping.reject(new ShardError("stopped", "Cannot compare: the node is closing"));
     await Promise.allSettled(this.#hashes);
   }
@@ -207,7 +210,7 @@ export class StateComparison {
       version,
       deadlineMs,
       pauseMs,
-      isWanted: () => !this.#isStopped,
+      isWanted: () => !this.#task.isStopped,
       hold: () => replica.hold({ kind: "read", owner: "state comparison" }, { version }),
     });
     this.#hashes.add(hashing);
@@ -216,12 +219,6 @@ export class StateComparison {
     } finally {
       this.#hashes.delete(hashing);
     }
-  }
-
-  #arm(): void {
-    const { clock, everyMs } = this.#config;
-    if (this.#isStopped || everyMs === 0) return;
-    this.#timer = clock.setTimer(everyMs, () => void this.#compareInTurn());
   }
 
   /** Never rejects for what the world does. */
@@ -234,6 +231,5 @@ export class StateComparison {
       if (!(error instanceof ShardError)) throw error;
       logger.log("info", "comparison_failed", { reason: error.message });
     }
-    this.#arm();
   }
 }

@@ -23,7 +23,13 @@
  *
  * @module
  */
-import type { ByteWriter, Clock, Logger, Timer } from "../../../storage/env/mod.ts";
+import {
+  type ByteWriter,
+  type Clock,
+  type Logger,
+  PeriodicTask,
+  type Timer,
+} from "../../../storage/env/mod.ts";
 import { type Engine, type Horizons, isPassed, standingDrops } from "../../../storage/mod.ts";
 import { ShardError } from "../model/errors.ts";
 import { encodeCommand, type UpkeepCommand } from "../commands/command.ts";
@@ -87,9 +93,8 @@ export class Upkeep {
   /** The earliest expiry that no entry has passed; `Infinity` if there is none. */
   #nextDue = Infinity;
   #expiryTimer: Timer | undefined;
-  #upkeepTimer: Timer | undefined;
+  readonly #horizonTask: PeriodicTask;
   #expiring: Promise<void> | undefined;
-  #advancing: Promise<void> | undefined;
   /** The pause after the next failure. */
   #retryMs = retryMsMin;
   #flushedIndex = 0;
@@ -101,12 +106,17 @@ export class Upkeep {
 
   constructor(config: UpkeepConfig) {
     this.#config = config;
+    this.#horizonTask = new PeriodicTask({
+      clock: config.clock,
+      periodMs: config.upkeepMs,
+      run: () => this.#moveHorizons(),
+    });
   }
 
   /** Starts, once the log is applied. */
   start(): void {
     this.#expiring = this.#expire();
-    this.#armUpkeep();
+    this.#horizonTask.start();
   }
 
   /** Looks for expiries again, because this replica leads now. */
@@ -123,9 +133,9 @@ export class Upkeep {
     const stopped = new ShardError("stopped", "Cannot go on: the node is closing");
     for (const stopWait of this.#stopWaits) stopWait(stopped);
     this.#expiryTimer?.cancel();
-    this.#upkeepTimer?.cancel();
+    this.#horizonTask.stop();
     await this.#expiring;
-    await this.#advancing;
+    await this.#horizonTask.running;
   }
 
   /** Takes note of a new value that expires at `due`. */
@@ -184,14 +194,6 @@ export class Upkeep {
     this.#armExpiry(pauseMs);
   }
 
-  #armUpkeep(): void {
-    if (this.#isStopped) return;
-    const { clock, upkeepMs } = this.#config;
-    this.#upkeepTimer = clock.setTimer(upkeepMs, () => {
-      this.#advancing = this.#moveHorizons();
-    });
-  }
-
   /** Raises the horizons if that helps. Never rejects. */
   async #moveHorizons(): Promise<void> {
     const { engine, replica, logger } = this.#config;
@@ -202,8 +204,6 @@ export class Upkeep {
     } catch (error) {
       if (!this.#isStopped) logger.log("warn", "upkeep_failed", { error: String(error) });
     }
-    this.#advancing = undefined;
-    this.#armUpkeep();
   }
 
   /** Asks for a version that the leader's clock has passed, even if this node's clock is ahead. */

@@ -13,7 +13,12 @@
  *
  * @module
  */
-import { type Clock, InvariantError, type Timer } from "../../../storage/env/mod.ts";
+import {
+  type Clock,
+  InvariantError,
+  PeriodicTask,
+  type RunResult,
+} from "../../../storage/env/mod.ts";
 import type { WatchRequest } from "../api/database.ts";
 import type { ReadGate } from "../replica/read_gate.ts";
 
@@ -55,21 +60,24 @@ export class StalenessMonitor {
   readonly #config: StalenessMonitorConfig;
   readonly #states = new Map<ProbedShard, ProbeState>();
   #tick = 0;
-  #timer: Timer | undefined;
-  #isStopped = false;
+  readonly #task: PeriodicTask;
 
   constructor(config: StalenessMonitorConfig) {
     this.#config = config;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: tickMs,
+      run: () => this.#onTick(),
+    });
   }
 
   /** Starts probing. It stops by itself once no watch is open and all shards are confirmed. */
   start(): void {
-    if (!this.#isStopped) this.#timer ??= this.#config.clock.setTimer(tickMs, () => this.#onTick());
+    this.#task.start();
   }
 
   stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#task.stop();
   }
 
   /** Returns true if a watch depends on a stale shard. */
@@ -77,9 +85,8 @@ export class StalenessMonitor {
     return this.#config.shardsOf(scope).some((shard) => this.#states.get(shard)?.isStale);
   }
 
-  #onTick(): void {
+  #onTick(): RunResult {
     const { shardsOf, watches, onStale } = this.#config;
-    this.#timer = undefined;
     const previousTick = this.#tick++;
     const all = new Set(shardsOf({ range: {} }));
     for (const [shard, { confirmedTick }] of this.#states) {
@@ -101,7 +108,7 @@ export class StalenessMonitor {
       this.#probe(shard, state).catch(this.#config.onFatal);
     }
     if (hasNewStale) onStale();
-    if (this.#states.size > 0) this.start();
+    if (this.#states.size === 0) return "idle";
   }
 
   async #probe(shard: ProbedShard, state: ProbeState): Promise<void> {
