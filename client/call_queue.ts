@@ -200,7 +200,7 @@ export class CallQueue {
 /** Tells whether a call that waits is still wanted. Rejects it if not. */
 function goesOn({ signal, endsAt, reject }: KeyCall, time: number): boolean {
   const isOver = signal?.aborted || endsAt < time;
-  if (isOver) reject(new AnkyloError("unavailable", "Cannot call in time"));
+  if (isOver) reject(new AnkyloError("unavailable", "Request timed out in the client queue"));
   return !isOver;
 }
 
@@ -218,7 +218,9 @@ function settle(
   const overtaken = overtakenOf(calls, results);
   const open = calls.filter(({ isWrite, resolve, reject }, at) => {
     const result = results[at];
-    if (overtaken.has(at)) return reject(new AnkyloError("unknown", "Cannot write in order"));
+    if (overtaken.has(at)) {
+      return reject(new AnkyloError("unknown", "Cannot preserve the order of writes"));
+    }
     if (result.status === 200 || result.code === "key_not_found") return resolve(result);
     const error = errorOf(result, isWrite);
     // An earlier try may have come before the quota was reached.

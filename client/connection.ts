@@ -94,7 +94,10 @@ export class Connection {
 
   constructor(urls: readonly string[], options: ConnectOptions) {
     if (urls.length === 0 || urls.some((url) => !/^(https?:\/\/|\/|$)/.test(url))) {
-      throw new AnkyloError("invalid", "Cannot connect: a URL begins with http:// or https://");
+      throw new AnkyloError(
+        "invalid",
+        "Cannot connect: the URL must begin with http:// or https://",
+      );
     }
     this.#urls = urls.map((url) => url.replace(/\/$/, ""));
     this.#options = options;

@@ -39,7 +39,7 @@ export async function holdLock<T>(
       // After a late answer the lease may be over, or would be before its first renewal.
       if (now() - heldFrom <= leaseMs / 2) version = taken;
       else if (++lateCount > lateCountMax) {
-        throw new AnkyloError("unavailable", "Cannot lock: answers take too long for the lease");
+        throw new AnkyloError("unavailable", "Cannot lock: responses are too slow for the lease");
       }
     } catch (error) {
       taken = null;

@@ -28,7 +28,7 @@ export function memory({ loseAnswers = 0 }: MemoryOptions = {}): typeof fetch {
     const answer = store.answer(request, body, signal);
     if (Math.random() >= loseAnswers) return answer;
     await answer.body?.cancel();
-    throw new TypeError("The connection broke before the answer came");
+    throw new TypeError("The connection closed before the response arrived");
   };
 }
 
@@ -118,7 +118,7 @@ class MemoryStore {
       case "POST /v1/txn":
         return this.#transact(JSON.parse(body));
       default:
-        throw new RefusalError(404, "not_found", `Cannot answer ${route} from memory`);
+        throw new RefusalError(404, "not_found", `The in-memory client does not support ${route}`);
     }
   }
 
@@ -127,13 +127,14 @@ class MemoryStore {
       name in query
     );
     if (parameter !== undefined) {
-      const detail = `Cannot answer ${parameter} from memory: test queries with openServer()`;
+      const detail =
+        `The in-memory client does not support ${parameter}: test queries with openServer()`;
       throw new RefusalError(400, "invalid_request", detail, { parameter });
     }
     const versionstamp = this.#version;
     const rest = this.#rests.get(String(query.cursor));
     if (query.cursor !== undefined && rest === undefined) {
-      throw new RefusalError(410, "cursor_expired", "Cannot go on: the cursor is too old");
+      throw new RefusalError(410, "cursor_expired", "Cannot continue: the cursor is too old");
     }
     const keys = this.#keysIn(query);
     if (query.count_only !== undefined) return { count: keys.length, versionstamp };

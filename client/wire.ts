@@ -54,9 +54,11 @@ export function pathOf(
   { schema: _, maxStaleness, ...fields }: Record<string, unknown>,
 ): string {
   // The letters of a text that was spread in place of a range.
-  if (0 in fields) throw new AnkyloError("invalid", "Cannot read a range: it is like { prefix }");
+  if (0 in fields) {
+    throw new AnkyloError("invalid", "Invalid range: expected an object such as { prefix }");
+  }
   if (Object.values(fields).some((value) => /\p{Cs}/u.test(`${value}`))) {
-    throw new AnkyloError("invalid", "Cannot use a text with half of a surrogate pair");
+    throw new AnkyloError("invalid", "Cannot use a string with an unpaired surrogate");
   }
   const query = Object.entries({
     ...fields,

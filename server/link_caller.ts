@@ -113,7 +113,7 @@ export class HttpLinkCaller implements LinkCaller {
       if (!isMessage) throw refusalOf(call, response.status, body);
       if (body !== undefined) return body;
       const found = `it has more than ${linkMessageSizeBytesMax} bytes`;
-      throw new LinkError("invalid", `Cannot take the answer of ${url}: ${found}`, "message");
+      throw new LinkError("invalid", `Invalid response from ${url}: ${found}`, "message");
     } catch (error) {
       if (error instanceof LinkError) throw error;
       if (!signal.aborted) {
@@ -122,7 +122,7 @@ export class HttpLinkCaller implements LinkCaller {
         way.client = undefined;
       }
       throw ending.signal.aborted
-        ? new LinkError("unreachable", `Cannot reach ${url}: no answer came in time`, "timeout")
+        ? new LinkError("unreachable", `Cannot reach ${url}: the request timed out`, "timeout")
         : failureOf(call, error);
     } finally {
       timer.cancel();
@@ -156,38 +156,43 @@ function refusalOf(peer: LinkPeer, status: number, body: Uint8Array | undefined)
   const failure = (kind: LinkError["code"], word: unknown, advice = "") =>
     new LinkError(
       kind,
-      `Cannot link with ${peer.url}: it answers ${said}${advice}`,
+      `Cannot link with ${peer.url}: it responded with ${said}${advice}`,
       typeof word === "string" && /^[a-z_]{1,40}$/.test(word) ? withoutToken(word, peer) : kind,
     );
   if (status === 401 || status === 403) {
-    return failure("denied", "token", "; give a token by `ankylo link set --peer-token-file`");
+    return failure("denied", "token", "; set a token with `ankylo link set --peer-token-file`");
   }
   if (status >= 300 && status < 400) {
-    return failure("denied", "redirect", "; a link follows no redirect");
+    return failure("denied", "redirect", "; links do not follow redirects");
   }
   if (code === "invalid_request" || status === 413) return failure("invalid", "message");
   if (code === "refused") return failure("refused", reason);
   const isPassing = status === 408 || status === 429 || (status >= 500 && status !== 501);
   if (isPassing) return failure("unreachable", code);
-  return failure("denied", "no_links", "; it is no Ankylo, or one without links");
+  return failure("denied", "no_links", "; it is not an Ankylo server, or does not support links");
 }
 
 /** Returns the meaning of an error of the runtime, whose texts these are. */
 function failureOf(peer: LinkPeer, error: unknown): LinkError {
   const lead = `Cannot reach ${peer.url}`;
   if (error instanceof Deno.errors.NotCapable) {
-    const advice = "start its nodes by `deno task ankylo serve`, or add " +
-      `${new URL(peer.url).host} to --allow-net of deno`;
-    return new LinkError("denied", `${lead}: this process may not; ${advice}`, "not_permitted");
+    const advice =
+      `start its nodes with \`deno task ankylo serve\`, or add ${new URL(peer.url).host} ` +
+      "to --allow-net of deno";
+    return new LinkError(
+      "denied",
+      `${lead}: this process lacks network permission; ${advice}`,
+      "not_permitted",
+    );
   }
   const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
   const text = cause instanceof Error ? cause.message : String(cause);
   const found = `${lead}: ${wordsOf(peer, text.replace(/^error sending .*?\): /, ""))}`;
   if (/invalid peer certificate|InvalidContentType/.test(text)) {
     const advice = text.includes("UnknownIssuer")
-      ? "; give the authority by `ankylo link set --ca`"
+      ? "; set the CA certificate with `ankylo link set --ca`"
       : text.includes("InvalidContentType")
-      ? "; it may speak no TLS"
+      ? "; it may not be using TLS"
       : "";
     return new LinkError("denied", found + advice, "certificate");
   }

@@ -105,7 +105,7 @@ class NodeServer implements Server {
   #assembly: Assembly | undefined;
   #listener: ApiListener | Fronts | undefined;
   /** Reason why the node does not answer yet. */
-  #waiting = "it opens its data";
+  #waiting = "opening the data directory";
   /** Set once the listeners are those that stay. */
   #handle: Assembly["handle"] | undefined;
   #isFatal = false;
@@ -125,7 +125,7 @@ class NodeServer implements Server {
 
   get url(): string {
     if (this.#listener === undefined) {
-      throw new TypeError("Cannot tell the URL: it does not listen");
+      throw new TypeError("Cannot get the URL: the server is not listening");
     }
     const { hostname, port } = this.#listener.address;
     const scheme = this.#options.config.text("tlsCert") === undefined ? "http" : "https";
@@ -184,11 +184,11 @@ class NodeServer implements Server {
       logger.log("info", "reloaded", changed);
     }
     if (isChanged("clusterSecret")) {
-      const reason = "a new cluster secret counts after a restart";
+      const reason = "a new cluster secret takes effect after a restart";
       logger.log("warn", "cluster_secret_kept", { reason });
     }
     if (this.#options.config.text("encryptionKeyFile") !== undefined) {
-      const reason = "a new first key encrypts after a restart";
+      const reason = "a new primary encryption key takes effect after a restart";
       logger.log("info", "encryption_keys_kept", { reason });
     }
     for (const error of failures) {
@@ -235,7 +235,7 @@ class NodeServer implements Server {
     const isUseless = isAuto && !server.context.cluster.holdsData;
     const fronts = isUseless ? 0 : frontCount;
     if (listener instanceof Fronts && host !== undefined) {
-      this.#waiting = "it starts its fronts";
+      this.#waiting = "starting the HTTP worker threads";
       // The first worker serves while this thread, on the same port, still refuses requests.
       host.whileStarting = (request) =>
         healthPaths.includes(splitUrl(request.url).path)
@@ -276,7 +276,7 @@ class NodeServer implements Server {
     const { config } = this.#options;
     const listen = config.word("listen");
     const address = parseHostPort(listen);
-    if (address === undefined) throw new TypeError(`Cannot read ${listen}`);
+    if (address === undefined) throw new TypeError(`Invalid listen address ${listen}`);
     try {
       return new (frontCount === 0 ? ApiListener : Fronts)({
         hostname: address.host,
@@ -357,7 +357,7 @@ class NodeServer implements Server {
 function answerStarting({ method, url }: Request, why: string): Response {
   const isProbe = method === "GET" || method === "HEAD";
   if (isProbe && splitUrl(url).path === "/livez") return Response.json({ live: true });
-  const detail = `Cannot answer yet: the node is starting: ${why}`;
+  const detail = `Not ready: the node is starting: ${why}`;
   const headers = { "content-type": "application/problem+json", "retry-after": "1" };
   return new Response(JSON.stringify(problemBody("no_leader", detail)), { status: 503, headers });
 }

@@ -109,9 +109,8 @@ function checkReserve({ disk, directory, options }: Tree, { failure }: WorkLane)
   const freeBytes = disk.freeSpaceBytes(directory);
   const reservedBytes = reservedMemtableCount * options.memtableSizeBytesMax;
   if (freeBytes === undefined || freeBytes >= reservedBytes) return;
-  const message =
-    `Cannot write: the last ${reservedBytes} bytes are kept for deletes and VACUUM, ` +
-    `${freeBytes} are free; ${failure.message}`;
+  const message = `Cannot write: the last ${reservedBytes} bytes are reserved for deletes and ` +
+    `VACUUM, ${freeBytes} are free; ${failure.message}`;
   throw new StorageError("disk_full", message, { cause: failure });
 }
 

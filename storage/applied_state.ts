@@ -108,7 +108,7 @@ export function decodeAppliedState(reader: ByteReader): AppliedState {
   const horizons = decodeHorizons(reader);
   const sizeBytes = reader.varint();
   if (sizeBytes > machineSizeBytesMax) {
-    throw new MalformedBytesError(`A machine of ${sizeBytes} bytes is too large`);
+    throw new MalformedBytesError(`A state machine record of ${sizeBytes} bytes is too large`);
   }
   return { index, term, lastVersion, horizons, machine: reader.bytes(sizeBytes).slice() };
 }
@@ -130,7 +130,7 @@ export function decodeHorizons(reader: ByteReader): Horizons {
     const rule = decodeRule(reader, head);
     const isOrdered = rules.length === 0 || rules[rules.length - 1].prefix < rule.prefix;
     if (!isOrdered || rule.prefix[0] !== userSpace) {
-      throw new MalformedBytesError(`A rule is out of place: ${JSON.stringify(rule.prefix)}`);
+      throw new MalformedBytesError(`A rule is out of order: ${JSON.stringify(rule.prefix)}`);
     }
     rules.push(rule);
   }
@@ -153,13 +153,15 @@ function decodeRule(
       return { ...nothing, retentionMicros: reader.varint() };
     case formCounting: {
       const rule = { ...nothing, versionCount: reader.varint(), countedFrom: reader.varint() };
-      if (rule.versionCount === 0) throw new MalformedBytesError("A rule counts to 0");
+      if (rule.versionCount === 0) {
+        throw new MalformedBytesError("A retention rule has a version count of 0");
+      }
       return rule;
     }
     case formRetired:
       return { ...nothing, isRetired: true };
     default:
-      throw new UnknownFormatError(`A rule has form ${form}, which only a later version knows`);
+      throw new UnknownFormatError(`A rule has form ${form}, which requires a newer release`);
   }
 }
 

@@ -157,7 +157,7 @@ export function decodePartitionUnit(reader: ByteReader): Partitioning["unit"] {
   const code = reader.u8();
   const unit = partitionUnits.at(code);
   if (unit !== undefined) return unit;
-  throw new UnknownFormatError(`Partitions have unit ${code}, which only a later version knows`);
+  throw new UnknownFormatError(`Partitions have unit ${code}, which requires a newer release`);
 }
 
 function decodeIndex(reader: ByteReader): DeclaredIndex {

@@ -91,7 +91,7 @@ export class DiskHeadroom {
     if (freeBytes >= keptBytes) return undefined;
     return new StorageError(
       "disk_full",
-      `Cannot write: ${keptBytes} bytes are wanted as headroom for deletes and VACUUM, ${freeBytes} are free`,
+      `Cannot write: ${keptBytes} bytes are needed as headroom for deletes and VACUUM, ${freeBytes} are free`,
     );
   }
 }

@@ -116,16 +116,16 @@ export function decodeHead(bytes: Uint8Array): SnapshotHead {
     if (reader.u32() !== crc32(covered)) throw new MalformedBytesError("The checksum is wrong");
     reader.expectEnd();
     if (!edit.isFull || edit.applied === undefined) {
-      throw new MalformedBytesError("It does not stand alone");
+      throw new MalformedBytesError("It is not self-contained");
     }
     const numbers = new Set(edit.added.map(({ meta }) => meta.number));
-    if (numbers.size < edit.added.length) throw new MalformedBytesError("A table is there twice");
+    if (numbers.size < edit.added.length) throw new MalformedBytesError("A table is listed twice");
     const [overlap] = findOverlaps(edit.added);
     if (overlap !== undefined) throw new MalformedBytesError(overlap.message);
     return { applied: edit.applied, tables: edit.added };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    throw new StorageError("corruption", `Cannot read a snapshot's head: ${error.message}`, {
+    throw new StorageError("corruption", `Cannot read a snapshot header: ${error.message}`, {
       cause: error,
     });
   }

@@ -73,7 +73,7 @@ export function asStorageError(error: unknown): unknown {
 /** Adds to the error of a full disk how much room a job wants. Returns any other error as it is. */
 export function withWanted(error: unknown, job: string, wantedBytes: number): unknown {
   if (!(error instanceof StorageError) || error.code !== "disk_full") return error;
-  const message = `Cannot ${job}: up to ${wantedBytes} bytes are wanted; ${error.message}`;
+  const message = `Cannot ${job}: up to ${wantedBytes} bytes are needed; ${error.message}`;
   return new StorageError("disk_full", message, { cause: error });
 }
 

@@ -61,7 +61,8 @@ export function checkGiver(
   if (durableIndex <= index && index <= applied.index) return;
   throw new StorageError(
     "version_vacuumed",
-    `Cannot give the content as of entry ${index}: it is known from ${durableIndex} to ${applied.index}`,
+    `Cannot serve the content as of entry ${index}: it is available from ` +
+      `${durableIndex} to ${applied.index}`,
   );
 }
 
@@ -118,7 +119,9 @@ export function decodePiece(
   try {
     const reader = new ByteReader(bytes, 0, Math.max(0, bytes.length - 4));
     const checksum = new ByteReader(bytes, Math.max(0, bytes.length - 4)).u32();
-    if (crc32(bytes.subarray(0, -4)) !== checksum) throw new MalformedBytesError("its checksum");
+    if (crc32(bytes.subarray(0, -4)) !== checksum) {
+      throw new MalformedBytesError("its checksum is wrong");
+    }
     const isLast = reader.u8() === 1;
     const entries: ContentEntry[] = [];
     let next = request;

@@ -84,7 +84,9 @@ export class IncomingPart {
       throw asStorageError(error);
     }
     if (receivedBytes === sizeBytes) await this.#finish(this.#file);
-    if (!isWanted()) throw new StorageError("closed", `Cannot add to ${this.path}: given up`);
+    if (!isWanted()) {
+      throw new StorageError("closed", `Cannot add to ${this.path}: the transfer was aborted`);
+    }
     this.#receivedBytes = receivedBytes;
   }
 

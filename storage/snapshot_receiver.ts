@@ -157,7 +157,8 @@ export class SnapshotReceiver {
     return this.#enqueue(async () => {
       lifecycle.check();
       if (incoming.state !== "open") {
-        const message = "Cannot go on with a snapshot: it was given up or installed";
+        const message =
+          "Cannot continue the snapshot transfer: it was aborted or already installed";
         throw new StorageError("closed", message);
       }
       try {

@@ -130,7 +130,7 @@ export class TreeFiles {
     if (table === undefined) return undefined;
     const { meta, damage, damagedBlocks, index } = table;
     const message = `Cannot read ${this.pathOf(meta.number)}: ${damagedBlocks.size} of its ` +
-      `${index.blockCount} blocks are damaged`;
+      `${index.blockCount} blocks are corrupt`;
     return damage ?? new StorageError("corruption", message);
   }
 

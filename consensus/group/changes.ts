@@ -61,7 +61,7 @@ export class GroupChanges {
     const refusal = this.#refusal();
     if (refusal !== undefined) return Promise.reject(refusal);
     if (this.#membership !== undefined) {
-      return Promise.reject(refused("another change is under way"));
+      return Promise.reject(refused("another change is in progress"));
     }
     const answer = node.changeMembership(target, clock.monotonicMs());
     if ("refused" in answer) return Promise.reject(refused(answer.refused));
@@ -81,7 +81,7 @@ export class GroupChanges {
     if (node.role !== "leader") return Promise.reject(notLeader());
     if (target === nodeId) return Promise.resolve();
     if (this.#transfer !== undefined) {
-      return Promise.reject(refused("another transfer is under way"));
+      return Promise.reject(refused("another transfer is in progress"));
     }
     const answer = node.transfer(target, clock.monotonicMs());
     if (answer !== undefined) return Promise.reject(refused(answer.refused));
@@ -180,7 +180,7 @@ export class GroupChanges {
   #reasonToLeave(health: LeaderHealth): string | undefined {
     const { applyFailure } = health;
     const isStuck = applyFailure !== undefined && applyFailure.code !== "corruption";
-    if (isStuck) return "its machine takes nothing";
+    if (isStuck) return "its state machine cannot apply entries";
     if (buggify("leadership_given_up")) return "a simulation wants it";
     return undefined;
   }
@@ -250,7 +250,7 @@ export class GroupChanges {
 }
 
 function notLeader(): ConsensusError {
-  return new ConsensusError("not_leader", "Cannot change the group: this member does not lead it");
+  return new ConsensusError("not_leader", "Cannot change the group: this member is not the leader");
 }
 
 function refused(why: string): ConsensusError {
@@ -258,5 +258,5 @@ function refused(why: string): ConsensusError {
 }
 
 function outcomeUnknown(why: string): ConsensusError {
-  return new ConsensusError("outcome_unknown", `Cannot tell what became of the change: ${why}`);
+  return new ConsensusError("outcome_unknown", `The outcome of the change is unknown: ${why}`);
 }

@@ -110,7 +110,7 @@ function checkTogether(log: NodeLog, groupId: number, appliedIndex: number): voi
   const fail = (found: string) =>
     new ConsensusError(
       "corruption",
-      `Cannot open group ${groupId}: its data stands at index ${appliedIndex}, ${found}`,
+      `Cannot open group ${groupId}: its applied index is ${appliedIndex}, ${found}`,
     );
   if (hardState === undefined && appliedIndex > 0) {
     throw fail("and the log has no hard state of it");

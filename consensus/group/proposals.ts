@@ -102,7 +102,7 @@ export class GroupProposals<Result> {
     if (this.#stop !== undefined) return this.#refuse("stopped", "the group is closed");
     if (!isLeading) {
       const { leaderId } = node;
-      const who = leaderId === undefined ? "nobody leads the group" : `node ${leaderId} leads`;
+      const who = leaderId === undefined ? "the group has no leader" : `node ${leaderId} leads`;
       return this.#refuse("not_leader", who);
     }
     const isUpkeep = options.isUpkeep === true;
@@ -125,7 +125,7 @@ export class GroupProposals<Result> {
     const isTooMuch = this.waitingBytes > 0 && waitingBytes > waitingBytesMax;
     if (isTooMuch || (!isUpkeep && buggify("proposal_refused"))) {
       batch.discard();
-      return this.#refuse("overloaded", `${this.waitingBytes} bytes wait already`);
+      return this.#refuse("overloaded", `${this.waitingBytes} bytes are already queued`);
     }
     const { share = 0 } = options;
     const isFull = batch.sizeBytes > limits.entrySizeBytesMax || batch.share + share > 1;
@@ -222,7 +222,9 @@ export class GroupProposals<Result> {
   passed(index: number): void {
     while ((this.#inFlight.at(0)?.entry?.index ?? Infinity) <= index) {
       const batch = this.#inFlight.shift();
-      if (batch !== undefined) this.#reject(batch, outcomeUnknown("a raft snapshot went past it"));
+      if (batch !== undefined) {
+        this.#reject(batch, outcomeUnknown("a raft snapshot superseded the entry"));
+      }
     }
   }
 
@@ -448,7 +450,7 @@ export class GroupProposals<Result> {
     if (entry === undefined) {
       machine.abandon?.();
       this.refusedCount += batch.count;
-      const message = "Cannot propose: this member is no voter of the group any more";
+      const message = "Cannot propose: this member is no longer a voter";
       return this.#reject(batch, new ConsensusError("not_leader", message));
     }
     const before = this.#inFlight.at(-1)?.entry?.index ?? 0;
@@ -528,7 +530,7 @@ function machineRefusal(error: unknown): ConsensusError | undefined {
 /** The members with room on their disks are no quorum. @param own Shortage of this member, if it has one. */
 function membersFull(own: Error | undefined): ConsensusError {
   const why = own?.message ??
-    "too few members have room on their disks; those that are away are needed";
+    "too few reachable members have free disk space to form a quorum";
   return new ConsensusError("disk_full", `Cannot propose: ${why}`, { cause: own });
 }
 
@@ -544,7 +546,11 @@ function dropped(): ConsensusError {
 }
 
 function outcomeUnknown(cause: unknown): ConsensusError {
-  return new ConsensusError("outcome_unknown", `Cannot tell what became of it: ${String(cause)}`, {
-    cause,
-  });
+  return new ConsensusError(
+    "outcome_unknown",
+    `The outcome of the proposal is unknown: ${String(cause)}`,
+    {
+      cause,
+    },
+  );
 }

@@ -440,7 +440,7 @@ export class RaftGroup<Result> implements Ticked {
     const { log, options: { electionTimeoutMs } } = this.#group;
     const { handOverMs = electionTimeoutMs } = options;
     if (this.isLeader) await this.#changes.handOver(handOverMs);
-    const error = new ConsensusError("stopped", "Cannot go on: the group is closed");
+    const error = new ConsensusError("stopped", "Cannot continue: the group is closed");
     this.#proposals.stop(error);
     await this.#proposals.whenDecided(handOverMs);
     this.#isClosing = true;
@@ -628,7 +628,7 @@ export class RaftGroup<Result> implements Ticked {
     this.#isStopped = true;
     const error = cause instanceof ConsensusError && cause.code === "stopped"
       ? cause
-      : new ConsensusError("stopped", `Cannot go on: ${String(cause)}`, { cause });
+      : new ConsensusError("stopped", `Cannot continue: ${String(cause)}`, { cause });
     this.#shared.ticker.remove(this);
     this.#deadlineTimer?.cancel();
     this.#apply.stop();

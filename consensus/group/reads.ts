@@ -177,5 +177,5 @@ export class GroupReads {
 }
 
 function notLeader(): ConsensusError {
-  return new ConsensusError("not_leader", "Cannot read: this member does not lead the group");
+  return new ConsensusError("not_leader", "Cannot read: this member is not the leader");
 }

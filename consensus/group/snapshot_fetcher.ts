@@ -145,7 +145,7 @@ export class SnapshotFetcher {
       try {
         const bytes = decodeChunk(await this.#call(task, "snapshot_read", request));
         if (bytes !== undefined) return bytes;
-        await this.#failed(task, new Error("a chunk is not what was sent"));
+        await this.#failed(task, new Error("a chunk was corrupted in transit"));
       } catch (error) {
         if (isRefusal(error)) {
           if (error.code === "corruption") throw damaged(task, error);
@@ -230,7 +230,7 @@ function isRefusal(error: unknown): error is PeerCallError {
 }
 
 function damaged({ wish }: FetchTask, cause: PeerCallError): ConsensusError {
-  const why = `the data of node ${wish.source} is damaged as well: ${cause.message}`;
+  const why = `the data of node ${wish.source} is corrupt as well: ${cause.message}`;
   return refused(why, { cause });
 }
 

@@ -62,7 +62,7 @@ export function encodeSnapshotRequest(request: SnapshotRequest): Uint8Array {
 export function decodeSnapshotRequest(body: Uint8Array): SnapshotRequest {
   const reader = new ByteReader(body);
   const version = reader.u8();
-  if (version !== versionNow) throw new MalformedBytesError(`Not a version known: ${version}`);
+  if (version !== versionNow) throw new MalformedBytesError(`Unsupported version: ${version}`);
   const groupId = reader.varint();
   const indexMin = reader.varint();
   const isWitness = reader.u8() === 1;

@@ -94,7 +94,7 @@ export class GroupSnapshots {
     const { node, machine } = this.#group;
     const { apply } = this.#parts;
     if (node.role === "leader") throw refused("this member leads");
-    if (this.#isClosed || this.isInstalling) throw refused("another is under way");
+    if (this.#isClosed || this.isInstalling) throw refused("another is in progress");
     this.#fetching?.abort.abort();
     // Else entries applied meanwhile would overtake every raft snapshot, for as long as others write.
     await apply.pause();
@@ -112,7 +112,9 @@ export class GroupSnapshots {
    */
   async serve({ indexMin, isWitness }: SnapshotRequest): Promise<GroupSnapshotSource> {
     const { machine } = this.#group;
-    if (this.#isClosed || this.isInstalling) throw refused("the group has none now");
+    if (this.#isClosed || this.isInstalling) {
+      throw refused("the group is closed or installing a snapshot");
+    }
     if (isWitness) return this.#witnessSource();
     if (this.#group.isWitness) throw refused("a witness has no data");
     if (machine.durableIndex < indexMin) await machine.flush();
@@ -202,7 +204,7 @@ export class GroupSnapshots {
     try {
       if (signal.aborted || fetched.index < machine.appliedIndex || node.role === "leader") {
         await fetched.sink.abort();
-        throw refused(`the raft snapshot ends at ${fetched.index}, which is passed`);
+        throw refused(`the raft snapshot ends at ${fetched.index}, which is out of date`);
       }
       await this.#install(fetched);
     } finally {

@@ -155,7 +155,7 @@ export class GroupLog implements StoredLog {
         const { file, cipher } = this.#segments.get(fileNumber);
         const content = frame && cipher ? cipher.decrypt(frame.body, position) : frame?.body;
         if (content === undefined) {
-          const message = `Cannot read the frame at ${position} of ${file.path}: it is damaged`;
+          const message = `Cannot read the frame at ${position} of ${file.path}: it is corrupt`;
           throw new ConsensusError("corruption", message);
         }
         body = content;

@@ -601,7 +601,11 @@ export class NodeLog {
 }
 
 function outcomeUnknown(cause: unknown): ConsensusError {
-  return new ConsensusError("outcome_unknown", `Cannot tell what became of it: ${String(cause)}`, {
-    cause,
-  });
+  return new ConsensusError(
+    "outcome_unknown",
+    `The outcome of the proposal is unknown: ${String(cause)}`,
+    {
+      cause,
+    },
+  );
 }

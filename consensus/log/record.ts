@@ -221,7 +221,7 @@ export function* readRecords(body: Uint8Array): Generator<PlacedRecord, void, un
       const membership = decodeMembership(reader.bytesPrefixed());
       yield { kind: "base", groupId, term, index, membership };
     } else {
-      throw new MalformedBytesError(`Not a record: kind ${code}`);
+      throw new MalformedBytesError(`Invalid record: kind ${code}`);
     }
   }
 }
@@ -237,7 +237,7 @@ export function writeSegmentHeader(out: ByteWriter, header: SegmentHeader): void
 export function readSegmentHeader(body: Uint8Array): SegmentHeader {
   const reader = new ByteReader(body);
   const kind = reader.u8();
-  if (kind !== kindSegmentHeader) throw new MalformedBytesError(`Not a segment header: ${kind}`);
+  if (kind !== kindSegmentHeader) throw new MalformedBytesError(`Invalid segment header: ${kind}`);
   const formatVersion = reader.u32();
   return { formatVersion, number: reader.u64(), sizeBytes: reader.u64() };
 }

@@ -122,7 +122,7 @@ export async function createSegment(
   if (freeBytes !== undefined && freeBytes < sizeBytes) {
     throw new DiskError(
       "disk_full",
-      `Cannot make ${path}: ${sizeBytes} bytes are wanted, ${freeBytes} are free`,
+      `Cannot create ${path}: ${sizeBytes} bytes are needed, ${freeBytes} are free`,
     );
   }
   const cipher = disk.keys?.newCipher(segmentName(number));
@@ -140,7 +140,7 @@ export async function createSegment(
       writer.append(stamp, logMarkNone);
     }
     for (let at = layout.start; at < layout.end; at += zeros.length) {
-      if (options.isCancelled?.()) throw new DiskError("io", `Cannot make ${path}: cancelled`);
+      if (options.isCancelled?.()) throw new DiskError("io", `Cannot create ${path}: cancelled`);
       await file.write(zeros.subarray(0, Math.min(zeros.length, layout.end - at)), at);
       // Piece by piece: the log's own sync waits behind whatever the disk has to write just then.
       // The disk may turn out to be full only now.
@@ -150,7 +150,7 @@ export async function createSegment(
     file.close();
     removeQuietly(disk, temporary);
     if (!(error instanceof DiskError) || error.code !== "disk_full") throw error;
-    const message = `Cannot make ${path}: ${sizeBytes} bytes are wanted; ${error.message}`;
+    const message = `Cannot create ${path}: ${sizeBytes} bytes are needed; ${error.message}`;
     throw new DiskError("disk_full", message, { cause: error });
   }
   file.close();
@@ -402,7 +402,7 @@ function readHead<Content>(
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
   }
-  throw new ConsensusError("corruption", `Cannot read ${file.path}: its header is damaged`);
+  throw new ConsensusError("corruption", `Cannot read ${file.path}: its header is corrupt`);
 }
 
 function removeQuietly(disk: Disk, path: string): void {

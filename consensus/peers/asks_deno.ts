@@ -28,7 +28,10 @@ export async function askOver(
     connection.send(question);
     const answer = await connection.next().catch(() => undefined);
     if (answer !== undefined) return answer.slice();
-    throw new ConsensusError("outcome_unknown", `Cannot tell what ${address} did: no answer`);
+    throw new ConsensusError(
+      "outcome_unknown",
+      `No response from ${address}: the outcome is unknown`,
+    );
   } finally {
     clearTimeout(timer);
     connection.close();

@@ -107,7 +107,7 @@ export class SentCalls {
       for (const [target, { open }] of this.#targets) {
         for (const [number, { deadlineMs }] of open) {
           if (deadlineMs <= nowMs) {
-            this.fail(target, number, "outcome_unknown", "it did not answer before the deadline");
+            this.fail(target, number, "outcome_unknown", "it did not respond before the deadline");
           }
         }
         openCount += open.size;
@@ -206,7 +206,7 @@ export function decodeCallError(bytes: Uint8Array): PeerCallError {
   const details: unknown = parse(decoder.decode(reader.bytesPrefixed()));
   reader.expectEnd();
   if (typeof details !== "object" || details === null) {
-    throw new MalformedBytesError("Not a failure: its details are no object");
+    throw new MalformedBytesError("Invalid error response: its details are not an object");
   }
   return new PeerCallError(code, text, { ...details });
 }
@@ -215,6 +215,6 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    throw new MalformedBytesError("Not a failure: its details are not JSON");
+    throw new MalformedBytesError("Invalid error response: its details are not JSON");
   }
 }

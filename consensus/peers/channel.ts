@@ -304,7 +304,9 @@ export class PeerChannel {
     const nowMs = this.#clock.monotonicMs();
     this.#counts.callCount++;
     if (this.#isClosed) return this.#notSent("stopped", "the channel is closed");
-    if (options.deadlineMs <= nowMs) return this.#notSent("deadline_exceeded", "it is too late");
+    if (options.deadlineMs <= nowMs) {
+      return this.#notSent("deadline_exceeded", "the deadline has passed");
+    }
     if (!this.#connected.has(target)) {
       return this.#notSent("unreachable", `node ${target} is not connected`);
     }
@@ -343,7 +345,9 @@ export class PeerChannel {
       throw decodeCallError(answer.subarray(1));
     } catch (error) {
       if (!(error instanceof MalformedBytesError)) throw error;
-      throw new ConsensusError("refused", `Cannot read the answer of ${address}`, { cause: error });
+      throw new ConsensusError("refused", `Cannot read the response of ${address}`, {
+        cause: error,
+      });
     }
   }
 
@@ -418,7 +422,9 @@ export class PeerChannel {
         const groupId = reader.varint();
         const message = decodeMessage(reader.bytes(reader.remaining), version);
         if (message.from !== source) {
-          throw new MalformedBytesError(`A message of node ${message.from} from node ${source}`);
+          throw new MalformedBytesError(
+            `Received a message of node ${message.from} on the connection of node ${source}`,
+          );
         }
         checkMessage(message);
         return this.#onRaft(source, groupId, message);
@@ -545,7 +551,7 @@ export class PeerChannel {
   #handlerOf<Handler>(handlers: ReadonlyMap<string, Handler>, kind: string): Handler {
     const handler = handlers.get(kind);
     if (handler !== undefined) return handler;
-    throw new PeerCallError("not_implemented", `Cannot answer: no handler for ${kind}`);
+    throw new PeerCallError("not_implemented", `Cannot serve the request: no handler for ${kind}`);
   }
 
   #up(nodeId: NodeId): void {

@@ -324,11 +324,13 @@ function problemOf(
 ): string | undefined {
   switch (state) {
     case "off":
-      return `the clock of this node is ${formatOffset(offsetMs)} most others, so it does not lead`;
+      return `the clock of this node is ${
+        formatOffset(offsetMs)
+      } most others, so it will not act as leader`;
     case "disputed":
       return "the clocks of the voters differ, and no majority agrees";
     case "apart":
-      return `the time of versions is ${
+      return `the commit timestamp is ${
         formatOffset(timeOffsetMs)
       } the clock, which was wrong or jumped`;
     case "good":

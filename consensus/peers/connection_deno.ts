@@ -85,9 +85,11 @@ export class PeerConnection {
     const sizeBytes = view.getUint32(0, true);
     const checksum = view.getUint32(4, true);
     if (sizeBytes === httpStart) {
-      throw new RangeError("It answers in HTTP: give the peer address, by default the next port");
+      throw new RangeError("The port serves HTTP: use the peer address, by default the next port");
     }
-    if (sizeBytes > this.frameSizeBytesMax) throw new RangeError(`A frame of ${sizeBytes} bytes`);
+    if (sizeBytes > this.frameSizeBytesMax) {
+      throw new RangeError(`Invalid frame size: ${sizeBytes} bytes`);
+    }
     if (!await this.#fill(headSizeBytes + sizeBytes)) return undefined;
     const start = this.#inputStart + headSizeBytes;
     const body = this.#input.subarray(start, start + sizeBytes);

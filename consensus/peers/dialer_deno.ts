@@ -72,7 +72,7 @@ export class PeerDialer {
       const why = error instanceof Error ? error.message : String(error);
       throw new ConsensusError(
         isRefusal ? "refused" : "unreachable",
-        `Cannot talk to ${address}: ${why}`,
+        `Cannot connect to ${address}: ${why}`,
         { cause: error },
       );
     } finally {
@@ -125,7 +125,7 @@ export class PeerDialer {
       const isRefusal = error instanceof HandshakeRefusedError;
       if (isRefusal) this.#config.onRefused(error, address);
       const why = isRefusal
-        ? `Cannot talk to ${address}: ${error.message}`
+        ? `Cannot connect to ${address}: ${error.message}`
         : `Cannot reach ${address}: ${String(error)}`;
       throw new ConsensusError(isRefusal ? "refused" : "unreachable", why, { cause: error });
     }

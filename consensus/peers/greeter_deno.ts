@@ -91,7 +91,7 @@ export class PeerGreeter {
     connection.send(encodeHello(hello));
     const challenge = decodeChallenge(await received(connection));
     if (challenge.version < protocolVersionMin || challenge.version > this.#config.versionMax) {
-      throw new HandshakeRefusedError(`it speaks version ${challenge.version}`);
+      throw new HandshakeRefusedError(`it uses protocol version ${challenge.version}`);
     }
     const { nodeId, clusterId } = challenge;
     const isWanted = nodeId === wantedId && clusterId === identity.clusterId;
@@ -122,14 +122,14 @@ export class PeerGreeter {
       max: this.#config.versionMax,
     });
     if (version === undefined) {
-      const theirs = `versions ${hello.versionMin} to ${hello.versionMax} of the peers' protocol`;
+      const theirs = `peer protocol versions ${hello.versionMin} to ${hello.versionMax}`;
       const own = `${protocolVersionMin} to ${this.#config.versionMax}`;
-      refuse(connection, `node ${hello.nodeId} speaks ${theirs}, and this node ${own}`);
+      refuse(connection, `node ${hello.nodeId} supports ${theirs}, but this node supports ${own}`);
     }
     if (identity.nodeId === 0 && hello.purpose !== "ask") {
-      refuse(connection, "this node is in no cluster yet", { isPassing: true });
+      refuse(connection, "this node has not joined a cluster yet", { isPassing: true });
     }
-    if (!isSameCluster(hello, identity)) refuse(connection, "it is of another cluster");
+    if (!isSameCluster(hello, identity)) refuse(connection, "it belongs to another cluster");
     const standing = hello.purpose === "ask" ? "member" : options.standingOf(hello.nodeId);
     if (standing === "removed") refuse(connection, `node ${hello.nodeId} was removed`);
     if (standing === "unknown") {

@@ -76,7 +76,7 @@ export function decodeHello(bytes: Uint8Array): Hello {
   const reader = new ByteReader(bytes);
   if (reader.latin1(magic.length) !== magic) throw new MalformedBytesError("Not a peer");
   const purpose = purposes[reader.u8()];
-  if (purpose === undefined) throw new MalformedBytesError("Not a hello: its purpose");
+  if (purpose === undefined) throw new MalformedBytesError("Invalid handshake: unknown purpose");
   const versionMin = reader.u8();
   const versionMax = reader.u8();
   const nodeId = reader.varint();
@@ -123,7 +123,7 @@ export function encodeWelcome(proof: Uint8Array): Uint8Array {
 export function decodeWelcome(bytes: Uint8Array): Uint8Array {
   throwRefusal(bytes);
   const reader = new ByteReader(bytes);
-  if (reader.u8() !== welcomed) throw new MalformedBytesError("Not a welcome");
+  if (reader.u8() !== welcomed) throw new MalformedBytesError("Invalid handshake response");
   const proof = reader.bytes(nonceSizeBytes).slice();
   reader.expectEnd();
   return proof;
@@ -188,7 +188,7 @@ function throwRefusal(bytes: Uint8Array): void {
   if (bytes.length === 0 || bytes[0] !== refused) return;
   const reader = new ByteReader(bytes, 1);
   const why = reader.latin1(Math.min(reader.remaining, refusalSizeMax));
-  throw new HandshakeRefusedError(`it says: ${why}`);
+  throw new HandshakeRefusedError(`the peer refused: ${why}`);
 }
 
 function readClusterId(reader: ByteReader): string {

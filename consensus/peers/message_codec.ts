@@ -94,7 +94,7 @@ export function encodeMessage(out: ByteWriter, message: Message, version: number
 export function decodeMessage(bytes: Uint8Array, version: number): Message {
   const reader = new ByteReader(bytes);
   const kind = kinds[reader.u8()];
-  if (kind === undefined) throw new MalformedBytesError("Not a message: its kind is not known");
+  if (kind === undefined) throw new MalformedBytesError("Invalid message: unknown kind");
   const head = { from: reader.varint(), to: reader.varint(), term: reader.varint() };
   const message = readBody(reader, { kind, head, version });
   reader.expectEnd();
@@ -108,7 +108,7 @@ export function checkMessage(message: Message): void {
   for (const entry of message.entries) {
     const { index, term, kind, payload } = entry;
     if (index !== before.index + 1 || term < before.term || term > message.term) {
-      throw new MalformedBytesError(`Not an append: entry ${index} of term ${term} in its place`);
+      throw new MalformedBytesError(`Invalid append: unexpected entry ${index} of term ${term}`);
     }
     if (kind === "membership") decodeMembership(payload);
     before = entry;
@@ -136,7 +136,7 @@ function readBody(
       return readAppend(reader, head);
     case "appendResponse": {
       const flags = reader.u8();
-      if (flags > 3) throw new MalformedBytesError(`Not an answer: flags ${flags}`);
+      if (flags > 3) throw new MalformedBytesError(`Invalid response: flags ${flags}`);
       return {
         kind,
         from,
@@ -175,7 +175,7 @@ function readBody(
       const indexTerm = reader.varint();
       const sizeBytes = reader.varint();
       if (sizeBytes > membershipSizeBytesMax) {
-        throw new MalformedBytesError(`Not a membership: ${sizeBytes} bytes`);
+        throw new MalformedBytesError(`Invalid membership: ${sizeBytes} bytes`);
       }
       const membership = decodeMembership(reader.bytes(sizeBytes));
       return { kind, from, to, term, index, indexTerm, membership };
@@ -215,7 +215,7 @@ function encodeEntry(out: ByteWriter, entry: Entry): void {
 
 function decodeEntry(reader: ByteReader): Entry {
   const kind = entryKinds[reader.u8()];
-  if (kind === undefined) throw new MalformedBytesError("Not an entry: its kind is not known");
+  if (kind === undefined) throw new MalformedBytesError("Invalid entry: unknown kind");
   const index = reader.varint();
   const term = reader.varint();
   return { kind, index, term, payload: reader.bytesPrefixed().slice() };
@@ -223,6 +223,6 @@ function decodeEntry(reader: ByteReader): Entry {
 
 function readFlag(reader: ByteReader): boolean {
   const flag = reader.u8();
-  if (flag > 1) throw new MalformedBytesError(`Not yes or no: ${flag}`);
+  if (flag > 1) throw new MalformedBytesError(`Invalid boolean: ${flag}`);
   return flag === 1;
 }

@@ -342,7 +342,7 @@ function within<T>(
     let isLate = false;
     const timer = setTimeout(() => {
       isLate = true;
-      reject(new Error(`Nobody answered for ${timeoutMs} ms`));
+      reject(new Error(`No response for ${timeoutMs} ms`));
     }, timeoutMs);
     work.then((value) => {
       clearTimeout(timer);

@@ -105,7 +105,7 @@ export class TcpTransport implements Transport {
 
   /** Its address, with the chosen port. @throws {TypeError} before `start`. */
   get address(): string {
-    if (this.#listener === undefined) throw new TypeError("Cannot tell the address: not started");
+    if (this.#listener === undefined) throw new TypeError("Cannot get the address: not started");
     return this.#listener.address;
   }
 
@@ -328,7 +328,7 @@ export class TcpTransport implements Transport {
     } else if (error instanceof MalformedBytesError || error instanceof RangeError) {
       this.#counts.malformedCount++;
       // One text for all: strangers must not fill the log.
-      const refusal = new HandshakeRefusedError("it does not speak the protocol of peers");
+      const refusal = new HandshakeRefusedError("it does not use the peer protocol");
       this.#refusals.note(refusal, from, performance.now());
     } else if (!(error instanceof ConnectionEndedError)) {
       throw error;

@@ -81,8 +81,9 @@ export function handleHeartbeat(core: RaftState, heartbeat: Heartbeat): void {
   if (commitIndex > log.lastIndex) {
     throw new ConsensusError(
       "lost_entries",
-      `Cannot go on with the log of node ${id}: it ends at ${log.lastIndex}, and had ${commitIndex}. Its ` +
-        "last entries are lost, or its folder is an older copy. At the next start it is fetched anew",
+      `Cannot use the log of node ${id}: it ends at ${log.lastIndex}, but previously ` +
+        `reached ${commitIndex}. Its last entries are lost, or its data directory is an ` +
+        "older copy. The node will resynchronize at the next start",
     );
   }
   core.commitTo(commitIndex);

@@ -32,10 +32,10 @@ export function tickLeader(core: RaftState, leader: LeaderState): void {
   leader.tickedAtMs = nowMs;
   const silenceMsMax = electionTimeoutMs + core.timing.toleranceMs(nowMs);
   if (quorumValue(core.membership, leader.heardAtOf) < nowMs - silenceMsMax) {
-    return stepDown(core, "check-quorum: no quorum was heard");
+    return stepDown(core, "check-quorum: no response from a quorum");
   }
   if (isWitness && nowMs >= leader.sinceMs + witnessElectionTimeouts * transferTimeoutMs(core)) {
-    return stepDown(core, "a witness that could not hand over");
+    return stepDown(core, "a witness could not transfer leadership");
   }
   // The log may have had no room for the entry that opens the term.
   if (core.log.lastIndex < leader.startIndex) openTerm(core, leader);

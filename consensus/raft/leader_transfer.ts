@@ -35,13 +35,13 @@ export function transferTimeoutMs(core: RaftState, target?: NodeId): number {
 /** Begins a transfer, or returns why it cannot. */
 export function startTransfer(core: RaftState, target: NodeId): { refused: string } | undefined {
   const { leader, membership } = core;
-  if (leader === undefined) return { refused: "this member does not lead" };
+  if (leader === undefined) return { refused: "this member is not the leader" };
   if (leader.transfer !== undefined) {
-    return { refused: `a transfer to node ${leader.transfer.target} is under way` };
+    return { refused: `a transfer to node ${leader.transfer.target} is in progress` };
   }
-  if (target === core.id) return { refused: "this member leads already" };
-  if (!mayLead(core, target)) return { refused: `node ${target} is no voter` };
-  if (isWitness(membership, target)) return { refused: `node ${target} keeps no data` };
+  if (target === core.id) return { refused: "this member is already the leader" };
+  if (!mayLead(core, target)) return { refused: `node ${target} is not a voter` };
+  if (isWitness(membership, target)) return { refused: `node ${target} stores no data` };
   const deadlineMs = core.nowMs + transferTimeoutMs(core, target);
   leader.transfer = { target, deadlineMs, isSent: false };
   reviewTransfer(core, leader);

@@ -119,19 +119,19 @@ export function initialMembership(target: MembershipTarget): Membership {
 /** Returns why a membership cannot become another one; undefined if it can. */
 export function refusalOf(current: Membership, target: MembershipTarget): string | undefined {
   const { voters, learners, witnesses } = initialMembership(target);
-  if (voters.length === 0) return "a group has at least one voter";
+  if (voters.length === 0) return "a group needs at least one voter";
   const both = voters.find((id) => learners.includes(id));
   if (both !== undefined) return `node ${both} cannot be voter and learner`;
   const stray = witnesses.find((id) => !voters.includes(id));
   if (stray !== undefined) return `node ${stray} cannot be a witness without being a voter`;
-  if (witnesses.length === voters.length) return "at least one voter keeps data";
+  if (witnesses.length === voters.length) return "at least one voter must store data";
   const turned = voters.find((id) =>
     isVoter(current, id) && isWitness(current, id) !== witnesses.includes(id)
   );
   if (turned === undefined) return undefined;
   return isWitness(current, turned)
-    ? `node ${turned} is a witness and keeps no data: it is removed first`
-    : `node ${turned} keeps data: it is removed before it comes as a witness`;
+    ? `node ${turned} is a witness and stores no data: remove it first`
+    : `node ${turned} stores data: remove it before adding it as a witness`;
 }
 
 /**
@@ -170,13 +170,13 @@ export function encodeMembership(membership: Membership): Uint8Array {
 export function decodeMembership(bytes: Uint8Array): Membership {
   const reader = new ByteReader(bytes);
   const found = reader.u8();
-  if (found !== version) throw new MalformedBytesError(`Not a membership: version ${found}`);
+  if (found !== version) throw new MalformedBytesError(`Invalid membership: version ${found}`);
   const voters = readList(reader);
   const votersOutgoing = readList(reader);
   const learners = readList(reader);
   const witnesses = readList(reader);
   if (reader.remaining > 0) {
-    throw new MalformedBytesError(`Not a membership: ${reader.remaining} bytes behind it`);
+    throw new MalformedBytesError(`Invalid membership: ${reader.remaining} trailing bytes`);
   }
   return { voters, votersOutgoing, learners, witnesses };
 }
@@ -188,12 +188,12 @@ function listsOf(membership: Membership): (readonly NodeId[])[] {
 
 function readList(reader: ByteReader): NodeId[] {
   const count = reader.varint();
-  if (count > memberCountMax) throw new MalformedBytesError(`Not a membership: ${count} members`);
+  if (count > memberCountMax) throw new MalformedBytesError(`Invalid membership: ${count} members`);
   const list: NodeId[] = [];
   for (let place = 0; place < count; place++) {
     const id = reader.varint();
     if (id < 1 || (place > 0 && id <= list[place - 1])) {
-      throw new MalformedBytesError(`Not a membership: ${id} at place ${place}`);
+      throw new MalformedBytesError(`Invalid membership: ${id} at position ${place}`);
     }
     list.push(id);
   }

@@ -40,10 +40,12 @@ export function changeMembership(
   target: MembershipTarget,
 ): EntryId | { refused: string } {
   const { leader, membership } = core;
-  if (leader === undefined) return { refused: "this member does not lead" };
-  if (core.isWitness) return { refused: "a witness leads only to hand over" };
-  if (leader.transfer !== undefined) return { refused: "the leadership is being handed over" };
-  if (isChanging(core)) return { refused: "another change is under way" };
+  if (leader === undefined) return { refused: "this member is not the leader" };
+  if (core.isWitness) {
+    return { refused: "the leader is a witness and is about to transfer leadership" };
+  }
+  if (leader.transfer !== undefined) return { refused: "a leadership transfer is in progress" };
+  if (isChanging(core)) return { refused: "another change is in progress" };
   if (core.commitIndex < leader.startIndex) return { refused: "the leader is not ready yet" };
   const refused = refusalOf(membership, target);
   if (refused !== undefined) return { refused };
@@ -55,7 +57,9 @@ export function changeMembership(
     const late = dataVotersOf(next).find((id) =>
       !isVoter(membership, id) && leader.matchOf(id) < droppedIndex
     );
-    if (late !== undefined) return { refused: `node ${late} lacks what a witness keeps no more` };
+    if (late !== undefined) {
+      return { refused: `node ${late} needs entries that a witness has discarded` };
+    }
   }
   return appendMembership(core, leader, next);
 }

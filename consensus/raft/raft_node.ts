@@ -364,7 +364,7 @@ export class RaftNode {
     if (leader === undefined) {
       tellFull(core);
     } else if (leader.followers.length > 0) {
-      stepDown(core, "no room on disk");
+      stepDown(core, "out of disk space");
     } else {
       leader.syncFollowers(core);
     }

@@ -275,5 +275,5 @@ function leaveIfRemoved(core: RaftState, leader: LeaderState): void {
   if (best !== undefined && best.matchIndex === log.lastIndex) {
     tellToCampaign(core, leader, best.nodeId);
   }
-  stepDown(core, "no voter any more");
+  stepDown(core, "no longer a voter");
 }

@@ -59,7 +59,7 @@ export function fence(core: RaftState, term: number): boolean {
 /** Appends the entry that has the floor. Does nothing if the floor is another, or the log has it. */
 export function takeOver(core: RaftState, term: number, membership: Membership): void {
   if (term !== core.floor.term || core.hasFloor(core.log)) return;
-  const why = "goes on without the lost majority";
+  const why = "forced recovery after quorum loss";
   becomeFollower(core, { term: Math.max(core.term, term), leaderId: undefined, why });
   const payload = encodeMembership(membership);
   core.log.append({ index: core.log.lastIndex + 1, term, kind: "membership", payload });

@@ -190,13 +190,16 @@ export async function verifyTrail(
   for (const first of files) {
     const bytes = readTrailFile(place, first);
     if (bytes === undefined) {
-      if (trailFiles(place).includes(first)) return report(first, "its name leads to no file");
+      if (trailFiles(place).includes(first)) return report(first, "the file does not exist");
       // The node has dropped it since the list was made.
       last = undefined;
       continue;
     }
     if (last !== undefined && first !== last.line + 1) {
-      return report(first, `it should be line ${last.line + 1} of the trail, and is line ${first}`);
+      return report(
+        first,
+        `it should be line ${last.line + 1} of the audit log, but is line ${first}`,
+      );
     }
     let [line, start, end] = [first - 1, 0, 0];
     for (const text of linesOf(bytes)) {
@@ -228,7 +231,7 @@ export async function verifyTrail(
   }
   const oldest = last?.oldest ?? 1;
   if (files[0] > oldest) {
-    return report(files[0], `the lines ${oldest} to ${files[0] - 1} before it are gone`);
+    return report(files[0], `the preceding lines ${oldest} to ${files[0] - 1} are missing`);
   }
   const lacking = own.find((kept) =>
     missing.has(kept.digest) && !isFormer(kept) &&
@@ -236,12 +239,15 @@ export async function verifyTrail(
     (kept.nodeId === place.nodeId || kept.line >= oldest)
   );
   if (lacking === undefined) return report();
-  const [end, reason] = [last?.line ?? 0, `the cluster has seen line ${lacking.line} of the trail`];
+  const [end, reason] = [
+    last?.line ?? 0,
+    `the cluster has recorded line ${lacking.line} of the audit log`,
+  ];
   if (lacking.line > end) return report(end + 1, `the sealed lines end here, but ${reason}`);
   if (lacking.line < oldest) {
-    return report(files[0], `nothing ties it to the cluster: ${reason} last`);
+    return report(files[0], `it cannot be verified: ${reason} and nothing later`);
   }
-  return report(files[0], `it or a later one was written anew: ${reason} with another seal`);
+  return report(files[0], `it or a later one was rewritten: ${reason} with another seal`);
 }
 
 /** Tells whether a trail that fits has all its lines from a time on. Any seal can claim that older ones had to go. */
@@ -262,7 +268,7 @@ function changedLine(seal: Seal, lines: Uint8Array, from: number): [number, stri
   // The seal before is none any more.
   const sealedFrom = seal.line - (kept.length >> 1);
   if (sealedFrom > from) {
-    return [Math.min(sealedFrom - 1, from + marks.length / 2), "a seal was changed or taken out"];
+    return [Math.min(sealedFrom - 1, from + marks.length / 2), "a seal was changed or removed"];
   }
   for (let at = 0; at < Math.max(marks.length, kept.length); at++) {
     if (marks[at] !== kept[at]) return [from + (at >> 1), "it is not the line that was sealed"];

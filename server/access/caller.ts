@@ -24,7 +24,7 @@ export interface Caller {
 
 /** Returns the error for a request whose secret has ended while it was in work. */
 export function tokenEnded(): RequestError {
-  return new RequestError("unauthorized", "Cannot go on: the access token does not count any more");
+  return new RequestError("unauthorized", "The access token is no longer valid");
 }
 
 /** The caller of an API that is open. */

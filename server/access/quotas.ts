@@ -162,7 +162,8 @@ function keysAddedTo(command: Command): readonly string[] {
 }
 
 function exceeded({ prefix, sizeBytesMax: limit }: Quota): RequestError {
-  const message = `Cannot write: the prefix ${keyShown(prefix)} takes more than its quota of ` +
-    `${formatSize(limit)}; deletes free room only after the retention, once VACUUM has run`;
+  const message = `Cannot write: the prefix ${keyShown(prefix)} exceeds its quota of ` +
+    `${formatSize(limit)}; deletes free space only after the retention period, once ` +
+    "VACUUM has run";
   return new RequestError("quota_exceeded", message, { ...prefixDetails(prefix), limit });
 }

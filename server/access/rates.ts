@@ -64,7 +64,7 @@ export class Rates {
     }
     if (limit !== undefined) {
       this.refusedCount++;
-      const message = `Cannot take the request: the token may do ${limit} operations a second`;
+      const message = `Rate limit exceeded: the token is limited to ${limit} operations per second`;
       throw new RequestError("overloaded", message, {
         limit,
         retryAfter: Math.ceil(waitMs / 1_000),

@@ -77,7 +77,7 @@ export class Rights {
       this.#spans[level].find((span) =>
         span.start <= start && span.end !== undefined && start < span.end
       )?.end ?? start;
-    throw forbidden(level, `the whole range, also on ${keyShown(first)}`, keyDetails(first));
+    throw forbidden(level, `the entire range, including ${keyShown(first)}`, keyDetails(first));
   }
 
   /** Checks all keys under a prefix. @throws {RequestError} `forbidden` with `prefix` and `needs`. */
@@ -90,7 +90,7 @@ export class Rights {
 
 /** Returns the error for a right that a token lacks. */
 export function forbidden(needs: RightLevel, subject: string, details: object = {}): RequestError {
-  const message = `Cannot answer: the access token needs the right ${needs} on ${subject}`;
+  const message = `Permission denied: the access token needs ${needs} permission on ${subject}`;
   return new RequestError("forbidden", message, { ...details, needs });
 }
 

@@ -34,7 +34,7 @@ const pastPattern = /^\.*[\w-][\w.-]*(?:\/kept\/\w[\w.-]*)?$/;
 
 /** The name of a past, or of a moment that is kept in it. */
 export const pastName = textField(
-  "a past of the archive, as `ankylo backup` names it",
+  "a timeline of the archive, as listed by `ankylo backup`",
   (given) => pastPattern.test(given) ? given : undefined,
 );
 
@@ -111,7 +111,7 @@ export async function runArchiveTask(
         return { isDryRun, ...await dropPast({ store, clock, past: dropped, isDryRun }) };
       }
       const { keep: keepMs = tools.terms?.keepMs, keep_full: count } = given;
-      if (keepMs === undefined) throw missing("keep", "the time for which moments are kept");
+      if (keepMs === undefined) throw missing("keep", "the length of the recovery window");
       const request = {
         store,
         clock,
@@ -156,6 +156,6 @@ function timeOrNull(version: number | undefined): string | null {
 }
 
 function missing(parameter: string, meaning: string): RequestError {
-  const message = `Cannot begin: ${parameter} is missing, ${meaning}`;
+  const message = `Missing parameter ${parameter}: ${meaning}`;
   return new RequestError("invalid_request", message, { parameter });
 }

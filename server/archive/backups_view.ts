@@ -84,21 +84,30 @@ const keptPattern = /^(.*\/)kept\/([^/]+)\/$/;
 const spanSchema = objectSchema("Span", { from: time, to: time });
 const nullableTime = { anyOf: [time, { type: "null" }] };
 const pastProperties = {
-  past: described("string", "Folder in the archive; a restore or a loss begins a new one"),
-  from: described(nullableTime, "Oldest moment that can be restored; null if there is none"),
-  to: described(nullableTime, "Newest moment that can be restored; null if there is none"),
-  gaps: described(listSchema(spanSchema), "Moments in between that cannot be restored"),
+  past: described(
+    "string",
+    "Timeline directory in the archive; a restore or data loss starts a new one",
+  ),
+  from: described(nullableTime, "Earliest restorable time; null if there is none"),
+  to: described(nullableTime, "Latest restorable time; null if there is none"),
+  gaps: described(listSchema(spanSchema), "Intervals in between that cannot be restored"),
   backups: listSchema(objectSchema("Backup", {
     name: "string",
     type: { type: "string", enum: ["full", "incremental", "differential"] },
-    time: described(time, "Moment to which it leads"),
+    time: described(time, "Point in time that the backup restores"),
     versionstamp,
-    from: described(nullableTime, "Moment from which it leads there; null for a full backup"),
+    from: described(
+      nullableTime,
+      "Point in time on which the backup is based; null for a full backup",
+    ),
     tookMs: "number|null",
     sizeBytes: "integer",
-    verified: described("boolean", "True once every byte was read back"),
+    verified: described("boolean", "True once the entire backup has been verified"),
     flaw: described("string|null", "Reason why it cannot be used"),
-    restorable: described("boolean", "True if its moment can be restored, this way or another"),
+    restorable: described(
+      "boolean",
+      "True if its point in time can be restored, from this backup or otherwise",
+    ),
   })),
   logSizeBytes: "integer",
   points: listSchema(objectSchema("RestorePoint", { name: "string", time })),

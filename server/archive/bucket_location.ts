@@ -32,18 +32,20 @@ export function locateBucket(
   const region = searchParams.get("region") ??
     (environment("AWS_REGION") || environment("AWS_DEFAULT_REGION") || "us-east-1");
   // It becomes a part of a host name.
-  if (!/^[\w-]*$/.test(region)) return "a region has letters, digits and dashes";
+  if (!/^[\w-]*$/.test(region)) return "the region may contain only letters, digits and dashes";
   const addressing = searchParams.get("addressing");
-  if (![null, "path", "virtual"].includes(addressing)) return "addressing is path or virtual";
+  if (![null, "path", "virtual"].includes(addressing)) return "addressing must be path or virtual";
   const custom = searchParams.get("endpoint") ??
     (environment("AWS_ENDPOINT_URL_S3") || environment("AWS_ENDPOINT_URL") || undefined);
   const url = URL.parse(custom ?? awsEndpoint("s3", region));
   if (url === null || !/^https?:$/.test(url.protocol)) {
-    return "an endpoint begins with https:// or http://";
+    return "the endpoint must begin with https:// or http://";
   }
   // A standby shows its URL to clients.
-  if (url.username !== "" || url.password !== "") return "an endpoint has no secrets";
-  if (url.search !== "") return "an endpoint has no query; separate parameters with &";
+  if (url.username !== "" || url.password !== "") {
+    return "the endpoint must not contain credentials";
+  }
+  if (url.search !== "") return "the endpoint must not have a query; separate parameters with &";
   // The wildcard certificate of AWS does not cover bucket names with a dot.
   const isInPath = addressing === null
     ? custom !== undefined || bucket.includes(".")

@@ -105,7 +105,10 @@ function openFolder(url: string, { directory = "." }: StoreAccess): Opened {
   const path = /^file:(?:\/\/(?=\/))?([^?#]+)$/.exec(url)?.[1];
   if (path === undefined) throw refused(url, forms);
   if (path.startsWith("//")) {
-    throw refused(url, `a folder has no host: write file:///${path.slice(2)} or file:FOLDER`);
+    throw refused(
+      url,
+      `a file URL must not have a host: write file:///${path.slice(2)} or file:FOLDER`,
+    );
   }
   const { root, past } = splitPast(resolve(directory, decodedPath(url, path)));
   const options = { writer: crypto.randomUUID().slice(0, 8), clock: new SystemClock() };
@@ -127,13 +130,13 @@ function openBucket(url: string, { environment }: StoreAccess): Opened {
   if (parsed === null || parsed.hostname === "") throw refused(url, forms);
   const { hostname: bucket, pathname, username, password } = parsed;
   if (username !== "" || password !== "") {
-    const message = "Cannot open an archive: secrets do not belong into its URL; " +
-      "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+    const message = "Cannot open an archive: its URL must not contain credentials; set " +
+      "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
     throw new ArchiveError("invalid_archive", message);
   }
   const { root, past } = splitPast(pathname.replace(/\/+$/, ""));
   if (!/^(\/[A-Za-z0-9._-]+)*$/.test(root)) {
-    throw refused(url, "a prefix has letters, digits, dots, dashes and underscores");
+    throw refused(url, "the prefix may contain only letters, digits, dots, dashes and underscores");
   }
   const location = locateBucket(parsed, environment);
   if (typeof location === "string") throw refused(url, location);

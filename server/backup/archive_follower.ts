@@ -196,7 +196,7 @@ export class ArchiveFollower {
       if (isAtEnd && await this.#config.selectPendingLog?.(position)) return;
       if (isAtEnd) return await this.#release(position);
       if (!hasMoved && until < Infinity) {
-        const reason = `The archive does not lead on from ${versionName(position)} any more`;
+        const reason = `The archive no longer continues from ${versionName(position)}`;
         throw new ArchiveError("not_covered", reason);
       }
       const isGoal = isEnding || until < Infinity;
@@ -234,7 +234,7 @@ export class ArchiveFollower {
     const span = released && { from: released.after, to: released.before - 1 };
     const catalog = span && this.#releasedCatalog(span.from);
     await this.#end("release", { span: span ?? nothing, feeds: this.#followers(), catalog });
-    if (span === undefined) await end("it has keys of its own, and follows no archive");
+    if (span === undefined) await end("it already contains keys and is not a standby");
     else await this.#finish(span.from);
     return false;
   }
@@ -251,7 +251,7 @@ export class ArchiveFollower {
     const places = this.#config.shards.map(({ replica }) => replica.following)
       .filter((following): following is Following => following !== undefined);
     if (places.length < this.#feeds.length) {
-      throw new ShardError("standby", "Cannot go on: a shard does not follow any more");
+      throw new ShardError("standby", "Cannot continue: a shard is no longer in standby mode");
     }
     const position = Math.min(...places.map((place) => place.position));
     const target = Math.max(...places.map((place) => place.target));
@@ -373,8 +373,8 @@ export class ArchiveFollower {
     );
     if (older !== undefined) {
       const lack = hasLinks(changes) ? "links" : "indexes and partitions";
-      const found = `${older} runs an older version, which knows no ${lack}`;
-      throw new ShardError("upgrading", `Cannot go on: ${found}`);
+      const found = `${older} runs an older version, which does not support ${lack}`;
+      throw new ShardError("upgrading", `Cannot continue: ${found}`);
     }
     // The worker before may have brought later ones.
     const before = isAnew ? [] : this.#journal.filter(({ version }) => version <= from);
@@ -551,13 +551,13 @@ export class ArchiveFollower {
     const isBuilding = ({ replica: { horizons } }: FollowingShard) =>
       horizons.catalog?.indexes.some(isBeingBuilt) === true;
     while (shards.some(isBuilding)) {
-      onAttempt("it builds its indexes");
+      onAttempt("indexes are being built");
       await pause(builtLookMs, { clock, signal });
       signal.throwIfAborted();
     }
     await end(
       [
-        "the cluster is on its own",
+        "the cluster no longer follows an archive",
         ...this.#pausedAt(position).map(pausedText),
         ...indexWarnings(shards[0].replica.horizons.catalog),
       ].join("; "),
@@ -579,7 +579,7 @@ export class ArchiveFollower {
   async #answer<Result>(answer: Promise<Result>): Promise<Result> {
     const late = Promise.withResolvers<never>();
     const timer = this.#config.clock.setTimer(answerMsMax, () => {
-      const message = `The archive has not answered for ${answerMsMax / 1_000} s`;
+      const message = `The archive has not responded for ${answerMsMax / 1_000} s`;
       late.reject(new ArchiveError("store_unavailable", message));
     });
     try {

@@ -247,7 +247,7 @@ export class ArchiveJobs {
       known.isSure = true;
       // A gap that the cluster has made itself was told then.
       if (version === 0 || !await this.#work.isProtected()) return;
-      const reason = `the archive has lost a part: nothing after ${
+      const reason = `part of the archive is missing: nothing after ${
         timeOf(version)
       } can be restored`;
       this.#tell("backup_failed", reason);
@@ -341,8 +341,8 @@ export class ArchiveJobs {
           `${report.keyCount} keys, RPO ${rpoMs} ms, RTO ${rtoMs} ms`,
           ...report.warnings ?? [],
         ].join("; ");
-        if (isPassed) this.#tell("drill", `the archive gave the state back: ${figures}`);
-        else this.#tell("drill_failed", `the archive did not give the state back: ${reason}`);
+        if (isPassed) this.#tell("drill", `the test restore passed: ${figures}`);
+        else this.#tell("drill_failed", `the test restore failed: ${reason}`);
         return report;
       }
     }
@@ -366,7 +366,7 @@ export class ArchiveJobs {
     if (this.#damaged.has(what)) return;
     this.#damaged.add(what);
     this.#isLogDamaged = true;
-    this.#tell("backup_failed", `a piece of the log is damaged: ${what}`);
+    this.#tell("backup_failed", `an archive segment is corrupt: ${what}`);
   }
 
   /** Makes a backup out of the archive; a full one of the cluster where that is not possible or no smaller. */
@@ -435,8 +435,8 @@ const titles: Readonly<Record<JobKind, string>> = {
   full: "the full backup",
   incremental: "the incremental backup",
   differential: "the differential backup",
-  verify: "reading a backup back",
+  verify: "backup verification",
   expire: "deleting old backups",
-  gather: "gathering the log",
-  drill: "the drill",
+  gather: "merging archive segments",
+  drill: "the test restore",
 };

@@ -93,10 +93,10 @@ export async function readConfiguration(
   const issuedLater = [...current.values()]
     .filter((token) => isLive(token) && !existedIds.has(token.id));
   const refusal = withoutTokens ??
-    (damaged && `${damaged.name} is damaged, so they may have been revoked or rotated`);
+    (damaged && `${damaged.name} is corrupt, so they may have been revoked or rotated`);
   const missing = target === undefined
     ? "the archive has no record of them at that time"
-    : `${target.name} is damaged`;
+    : `${target.name} is corrupt`;
   const notRestored = then === undefined
     ? [`quotas, cluster settings and API tokens: ${missing}`]
     : [

@@ -81,7 +81,7 @@ export async function* archivedKeys(
     if (route.reached < to) {
       throw new ArchiveError(
         "not_covered",
-        `Cannot read ${versionName(to)}: the archive leads to ${versionName(route.reached)}`,
+        `Cannot read ${versionName(to)}: the archive ends at ${versionName(route.reached)}`,
       );
     }
     const range = treeRange(

@@ -26,7 +26,8 @@ export function foundStore(store: ObjectStore, { target, knownPast }: WantedArch
       const advice =
         "is its disk mounted here? All nodes need the same one. If it was emptied on purpose, start " +
         "all nodes without it, and run ankylo archive forget";
-      const message = `${target} is there, but the archive of this cluster is not in it: ${advice}`;
+      const message =
+        `${target} exists, but does not contain the archive of this cluster: ${advice}`;
       throw new ArchiveError("store_unavailable", message);
     }
     try {

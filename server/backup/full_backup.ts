@@ -84,7 +84,7 @@ export async function backUpFull(
     await work.archived(kept.piece.to + 1);
     if (!await leadsToNow(work, kept)) {
       const reason =
-        `Cannot end the full backup as of ${kept.piece.to}: a gap in the log has passed it`;
+        `Cannot finish the full backup as of ${kept.piece.to}: the archived log has a gap past that point`;
       throw new ArchiveError("not_covered", reason);
     }
     const name = `${pieceName(kept.piece)}manifest.json`;
@@ -136,7 +136,8 @@ async function keepTables(work: ArchiveWork, place: KeptPlace): Promise<Tables> 
     await syncFolders(work);
     return kept;
   }
-  const message = `Cannot back up: VACUUM has passed ${versionCountMax} versions in a row`;
+  const message =
+    `Cannot back up: VACUUM removed the backup's snapshot ${versionCountMax} times in a row`;
   throw new ShardError("version_vacuumed", message);
 }
 
@@ -269,7 +270,7 @@ function checkRoom({ scratch, shards }: ArchiveWork, kept: Tables): void {
   if (deadBytes <= freeBytes) return;
   throw new StorageError(
     "disk_full",
-    `Cannot go on with the full backup: it holds ${deadBytes} bytes that the trees have dropped, and ` +
-      `${freeBytes} are free`,
+    `Cannot continue the full backup: it pins ${deadBytes} bytes of obsolete tables, ` +
+      `and only ${freeBytes} are free`,
   );
 }

@@ -133,7 +133,7 @@ export class ImportFeed {
     };
     try {
       const result = await leader.runStep(offer, { deadlineMs: clock.monotonicMs() + importMsMax });
-      if (result.outcome === "blocked") return "the time has not come to its versions yet";
+      if (result.outcome === "blocked") return "its versions are ahead of the local clock";
       if (result.outcome === "committed") return undefined;
       invariant(
         result.outcome === "condition_failed",
@@ -146,7 +146,7 @@ export class ImportFeed {
     }
     throw new ShardError(
       "standby",
-      "Cannot import: the shard has keys of clients, or another worker",
+      "Cannot import: the shard contains client keys, or another worker is importing",
     );
   }
 }

@@ -42,12 +42,12 @@ export async function compareLog(
 ): Promise<number | string> {
   const to = pieces.reduce((end, piece) => Math.max(end, piece.to), from);
   const { steps, reached } = findRoute(pieces, { from, to });
-  if (reached < to) return `lacks a piece of the log after ${timeOf(reached)}`;
+  if (reached < to) return `is missing a log segment after ${timeOf(reached)}`;
   try {
     await work.reach(to);
   } catch (error) {
     if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
-    return `has commits up to ${timeOf(to)}, which is still to come here`;
+    return `has commits up to ${timeOf(to)}, which is ahead of this cluster's clock`;
   }
   let after = from;
   for (const piece of steps) {
@@ -77,7 +77,9 @@ async function differenceIn(
       after: from,
       through: piece.to,
     });
-    if (part === undefined) return `has commits after ${timeOf(from)} that VACUUM has passed here`;
+    if (part === undefined) {
+      return `has commits after ${timeOf(from)} that VACUUM has already removed here`;
+    }
     if (part.through === from) return "cannot be compared while the data of this node is replaced";
     for (const { key, version, value } of part.writes) {
       here.add({ key, version, source: value, valueStart: 0, valueEnd: value.length });
@@ -87,7 +89,7 @@ async function differenceIn(
   }
   const isSame = here.hash.keyCount === there.hash.keyCount && here.hash.sum === there.hash.sum;
   if (isSame) return undefined;
-  return `has other commits than the cluster between ${timeOf(after)} and ${timeOf(piece.to)}`;
+  return `diverges from the cluster between ${timeOf(after)} and ${timeOf(piece.to)}`;
 }
 
 /** Adds up the writes and the changes of a piece above a version. */

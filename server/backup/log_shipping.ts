@@ -81,7 +81,7 @@ class PastEndedError extends Error {
   readonly next: ArchiveState;
 
   constructor(next: ArchiveState) {
-    super(`The past ${next.past} begins`);
+    super(`Timeline ${next.past} is starting`);
     this.next = next;
   }
 }
@@ -249,12 +249,12 @@ export class LogShipping {
   #waitingIn(phase: ArchivePhase): string | undefined {
     switch (phase) {
       case "watching":
-        return "after a start of all nodes it watches the archive for 70 s, for clones of the disks, " +
+        return "after a full cluster restart, the archiver checks for cloned clusters for 70 s " +
           "and writes a pending log meanwhile";
       case "comparing":
-        return "it compares the end of the archive with the cluster";
+        return "comparing the end of the archive with the cluster";
       case "waiting":
-        return `the store does not take it: ${this.#store.lastError}`;
+        return `writes to the archive are failing: ${this.#store.lastError}`;
       case "shipping":
         return undefined;
     }
@@ -424,7 +424,7 @@ export class LogShipping {
     if (through <= after) return false;
     await this.#checkBacklog();
     let part = await readLog(this.#reading, { after, through });
-    if (part === undefined) return await this.#letGo("VACUUM had passed it");
+    if (part === undefined) return await this.#letGo("VACUUM had already removed those versions");
     if (part.through === after) return false;
     if (part.through === through) await this.#pending?.stop();
     part = this.#pending?.aligned(part, after) ?? part;
@@ -580,9 +580,9 @@ export class LogShipping {
     // Writes alone are no reason: a gap would follow the other, and no full backup would ever end.
     const answeredBytesMax = Math.max(archive.backlogBytesMax, answeredBytesMin);
     const backlogBytesMax = this.#store.isAway ? archive.backlogBytesMax : answeredBytesMax;
-    if (backlogBytes > backlogBytesMax) return `${size} were written since`;
+    if (backlogBytes > backlogBytesMax) return `the backlog reached ${size}`;
     if (backlogBytes > Math.max(roomBytes(), backlogBytesMin)) {
-      return `${size} were written since, and the data disk has no room for as much`;
+      return `the backlog reached ${size}, which is too much for the free disk space`;
     }
     const nowMs = clock.monotonicMs();
     const isFull = isAnyFull(this.#config.work);
@@ -600,14 +600,15 @@ export class LogShipping {
     const from = this.#shipped;
     if (!isCompared) {
       const reason =
-        `was not compared, or got nothing since, before its log had to be let go: ${why}`;
+        "was not compared with the cluster, or not written since, before its backlog had " +
+        `to be discarded: ${why}`;
       await this.#beginPast("commits_lost", `${target} ${reason}`);
     }
     // Not the newest version: what is on its way below that could still be written.
     const to = await present();
     // At its beginning, nobody has relied on the past yet. But an archiver before may have been beyond the position.
     const isTold = from > began.at || !this.#config.isNew;
-    const text = `${target} will never have ${timeOf(from)} to ${timeOf(to)}: ${why}`;
+    const text = `${target} has a permanent gap from ${timeOf(from)} to ${timeOf(to)}: ${why}`;
     await this.#change({ position: to }, isTold ? eventOf("archive_gap", text) : undefined);
     if (isTold) {
       this.#gaps = [...this.#gaps, { from, to, reason: why }].slice(-gapCountMax);
@@ -626,7 +627,7 @@ export class LogShipping {
   }
 
   #endAsClone(): Promise<never> {
-    const text = `another cluster ships to ${this.#state.target} as well, on copies of these disks`;
+    const text = `a clone of this cluster also archives to ${this.#state.target}`;
     return this.#beginPast("cloned", text);
   }
 
@@ -648,8 +649,9 @@ export class LogShipping {
     const { work: { present, random, replica } } = this.#config;
     const at = await present();
     const past = newPastName(replica.versionNow, random);
-    const text = `${why}. ${past} begins at ${timeOf(at)}, with a full backup; before it was ` +
-      `${this.#state.past}, up to ${timeOf(this.#shipped)}`;
+    const text =
+      `${why}. Timeline ${past} starts at ${timeOf(at)} with a full backup; the previous ` +
+      `timeline was ${this.#state.past}, up to ${timeOf(this.#shipped)}`;
     const began = { at, reason, origin: this.#state.past };
     const kind = reason === "cloned" ? "archive_cloned" : "commits_lost";
     const set = { past, began, position: at, isCompared: true };
@@ -734,6 +736,9 @@ function lastingRules(rules: readonly RetentionRule[]): readonly RetentionRule[]
 }
 
 function letGoFailure(version: number, { from, to, reason }: ArchiveGap): ArchiveError {
-  const gap = `${timeOf(from)} to ${timeOf(to)} were let go: ${reason}`;
-  return new ArchiveError("not_covered", `The archive will never have ${timeOf(version)}: ${gap}`);
+  const gap = `the log from ${timeOf(from)} to ${timeOf(to)} was discarded: ${reason}`;
+  return new ArchiveError(
+    "not_covered",
+    `The archive has a permanent gap at ${timeOf(version)}: ${gap}`,
+  );
 }

@@ -85,7 +85,7 @@ export class PatientStore {
   async #inTime<Result>(call: () => Promise<Result>): Promise<Result> {
     const late = Promise.withResolvers<never>();
     const timer = this.#config.clock.setTimer(callMsMax, () => {
-      const message = `The store has not answered for ${callMsMax / 1_000} s`;
+      const message = `The store has not responded for ${callMsMax / 1_000} s`;
       late.reject(new ArchiveError("store_unavailable", message));
     });
     try {
@@ -101,7 +101,7 @@ export class PatientStore {
     this.#sinceMs = undefined;
     if (!this.#isTold) return;
     this.#isTold = false;
-    tell(eventOf("archive_back", `${target} answers again, after ${seconds} s`));
+    tell(eventOf("archive_back", `${target} is reachable again after ${seconds} s`));
   }
 
   #tellLate(): void {

@@ -36,11 +36,11 @@ export function isRestoring(disk: Disk, directory: string): boolean {
     new ArchiveError("invalid_archive", `Cannot restore into ${directory}: ${found}`);
   const entries = disk.list(directory);
   if (entries.some(({ name }) => name === identityName)) {
-    throw occupied("the data of a node is in it");
+    throw occupied("it already contains a node's data");
   }
   const mark = entries.find(({ name }) => name === restoreMarkName);
   if (mark?.isDirectory === false && isMark(disk, `${directory}/${mark.name}`)) return true;
-  if (mark !== undefined) throw occupied(`a restore needs the name ${mark.name}`);
+  if (mark !== undefined) throw occupied(`the name ${mark.name} is reserved for the restore`);
   const [leftover] = [
     ...pathsIn(disk, directory, nodeStatePattern),
     ...pathsIn(disk, threadsDirectory(directory), /^\d+$/),

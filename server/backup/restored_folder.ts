@@ -129,7 +129,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
   const prefix = request.prefix ? treeKeyOf(request.prefix) : undefined;
   const { cluster, reached, totalBytes } = await planRoute({ ...request, prefix, from: 0 });
   if (reached < to || cluster === undefined) {
-    const message = `Cannot restore ${versionName(to)}: the archive leads to ${
+    const message = `Cannot restore ${versionName(to)}: the archive ends at ${
       versionName(reached)
     }`;
     throw new ArchiveError("not_covered", message);
@@ -180,7 +180,7 @@ export async function restoreFolder(request: RestoreRequest): Promise<RestoreRep
     cluster: layout,
   });
   removeFolderSync({ disk, directory: scratchDirectory });
-  const reason = `with the state of ${new Date(to / 1_000).toISOString()}, out of ${folder}`;
+  const reason = `from a restore to ${new Date(to / 1_000).toISOString()} of timeline ${folder}`;
   await MetaMachine.begin(
     { disk, directory: groupDirectory(dataDirectory, metaGroupId), clock },
     restoredMetaState(
@@ -219,8 +219,8 @@ function checkRoom(disk: Disk, dataDirectory: string, neededBytes: number): void
   }
   const freeBytes = disk.freeSpaceBytes(directory) ?? Infinity;
   if (freeBytes >= neededBytes) return;
-  const message = `Cannot restore into ${directory}: it needs room for ${neededBytes} bytes, and ` +
-    `${freeBytes} are free`;
+  const message =
+    `Cannot restore into ${directory}: it needs ${neededBytes} bytes, and ${freeBytes} are free`;
   throw new StorageError("disk_full", message);
 }
 

@@ -190,11 +190,11 @@ export class Standby {
     const { machine: { state: { standby } }, follow } = this.#config;
     if (isStandby(standby)) {
       return standby.until === undefined
-        ? `the cluster follows ${standby.from}, until somebody runs: ankylo promote-standby`
+        ? `the cluster is a standby of ${standby.from}; to promote it, run: ankylo promote-standby`
         : `the cluster is being restored from ${standby.from}`;
     }
     return this.#isToFollow
-      ? `the cluster is to follow ${follow?.url}, and has not begun yet`
+      ? `the cluster is configured as a standby of ${follow?.url}, but has not started replicating`
       : undefined;
   }
 
@@ -248,13 +248,15 @@ export class Standby {
         "Shards were split, merged or moved: only a new cluster can follow",
       );
     }
-    if (shards.length === 0) return refused("unsupported", "A further thread has no shard yet");
+    if (shards.length === 0) {
+      return refused("unsupported", "An additional data thread has no shard yet");
+    }
     // It may lack the newest writes.
     await catchUp(this.#config, options);
     if (shards.some(({ replica: { following } }) => following === undefined)) {
       return refused(
         "not_empty",
-        "The cluster has keys, or had some: only a new one can take its data from an archive",
+        "The cluster has or had keys: only a new cluster can load its data from an archive",
       );
     }
     const { renewsTtl = false, withTokens = false } = request;
@@ -263,7 +265,7 @@ export class Standby {
     }
     const older = olderMember(this.#config, renewsTtl ? protocolSince.ttlRenewal : undefined);
     if (older !== undefined) {
-      const lack = renewsTtl ? "cannot renew times to live" : "knows no archives";
+      const lack = renewsTtl ? "cannot renew TTLs" : "does not support archives";
       return refused("older_version", `${older.name} runs an older version, which ${lack}`);
     }
     try {
@@ -306,7 +308,9 @@ export class Standby {
   async ended(onProgress: (progress: FollowerProgress) => void): Promise<StandbyView> {
     const { clock, replica } = this.#config;
     for (;;) {
-      if (this.#isStopped) throw new ShardError("stopped", "Cannot wait: the node is closing");
+      if (this.#isStopped) {
+        throw new ShardError("stopped", "Cannot wait: the node is shutting down");
+      }
       // This node may not have applied the request yet, and the work outlasts a change of leader.
       const view = await this.view({ deadlineMs: clock.monotonicMs() + proposalMsMax }).catch(
         (error) => {
@@ -470,8 +474,8 @@ export class Standby {
     const { until: reached = 0 } = found;
     if (until === versionMax && ambiguous.some(({ end }) => end > reached)) {
       return notCovered(
-        'Pending logs of several clusters could be meant: set "pendingLog" to "none", ' +
-          "or to a name that ankylo restore --dry-run lists",
+        'Pending logs of several clusters match: set "pendingLog" to "none", or to a ' +
+          "name that ankylo restore --dry-run lists",
       );
     }
     const log = selected.find(({ past, base }) => past === found.past && base < reached);
@@ -484,7 +488,7 @@ export class Standby {
     { past = named, until }: { readonly past?: string; readonly until?: number },
   ): Promise<Pick<FollowRequest, "past" | "until"> | { code: string; reason: string }> {
     const names = past === undefined ? (await pasts(store)).map(({ name }) => name) : [past];
-    if (names.length === 0) return notCovered("There is no archive of a cluster yet");
+    if (names.length === 0) return notCovered("The archive contains no cluster yet");
     if (until === undefined) {
       const [name] = names;
       if (names.length === 1) return { past: name };
@@ -508,8 +512,8 @@ export class Standby {
     }
     return notCovered(
       newest === 0
-        ? "The archive has no full backup to begin with"
-        : `The archive does not lead to that moment: the last one before it is ${
+        ? "The archive has no full backup to start from"
+        : `The archive does not cover that time: the closest earlier restorable time is ${
           versionName(newest)
         }`,
     );
@@ -540,8 +544,8 @@ function notCovered(reason: string): { code: string; reason: string } {
 
 function severalTimelines(names: readonly string[]): { code: string; reason: string } {
   return notCovered(
-    "Several timelines could be meant: append one to the path of the archive's URL, " +
-      `or set "past" to ${names.join(" or ")}`,
+    "Several timelines match: append one to the path of the archive's URL, or set " +
+      `"past" to ${names.join(" or ")}`,
   );
 }
 

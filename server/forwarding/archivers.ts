@@ -40,8 +40,11 @@ export class Archivers {
     const name = archiverOf(context, archive) ?? "a removed node";
     const passed = await this.#proxy.forwardTo(name, exchange);
     if (passed !== undefined) return passed;
-    const found = `${name}, which works for ${archive.target}, is not there`;
-    throw new RequestError("no_leader", `Cannot answer: ${found}; another node takes over soon`);
+    const found = `${name}, the archiver for ${archive.target}, is unreachable`;
+    throw new RequestError(
+      "no_leader",
+      `Cannot serve the request: ${found}; another node will take over soon`,
+    );
   }
 
   /**
@@ -90,12 +93,12 @@ function chosen({ node }: AppContext, target: string | undefined): ArchiveState 
   if (target !== undefined) {
     const found = states.find((archive) => archive.target === target);
     if (found !== undefined) return found;
-    const known = names === "" ? "there is none" : `there is ${names}`;
+    const known = names === "" ? "none is configured" : `the cluster has ${names}`;
     throw new RequestError("not_found", `Cannot find the archive ${target}: ${known}`);
   }
   if (states.length === 1) return states[0];
   if (states.length > 1) {
-    const message = `Cannot choose an archive: there are several; the target is one of ${names}`;
+    const message = `Cannot choose an archive: there are several; set target to one of ${names}`;
     throw new RequestError("invalid_request", message, { parameter: "target" });
   }
   const advice = "start the data nodes with --archive URL";

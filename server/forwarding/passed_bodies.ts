@@ -138,7 +138,7 @@ export class PassedBodies {
         if (answer?.[0] === pieceState) return controller.enqueue(answer.subarray(1));
         end();
         if (answer?.[0] === endState) controller.close();
-        else controller.error(new Error("The body was broken off"));
+        else controller.error(new Error("The body was interrupted"));
       },
       cancel: end,
     }, { highWaterMark: 0 });

@@ -111,7 +111,7 @@ export class Proxy {
     if (exchange.header(forwardedHeader) !== null) {
       throw new RequestError(
         "no_leader",
-        "Cannot answer: this node holds no data, and another one has passed the request on",
+        "Cannot serve the request: this node holds no data, and the request was already forwarded",
       );
     }
     const limits = { sizeBytesMax: batchSizeBytesMax, code: "request_too_large" } as const;
@@ -166,7 +166,10 @@ export class Proxy {
       return await requests.send(member.nodeId, exchange);
     } catch (error) {
       this.#counts.failedCount++;
-      throw new RequestError("no_leader", `Cannot ask ${name}, which knows it: ${reasonOf(error)}`);
+      throw new RequestError(
+        "no_leader",
+        `Cannot forward the request to ${name}: ${reasonOf(error)}`,
+      );
     }
   }
 
@@ -203,7 +206,9 @@ export class Proxy {
     const node = chosen?.machine !== undefined && exchange.path.startsWith("/v1/admin/")
       ? cluster.members().find(({ name }) => name === chosen.machine)
       : chosen;
-    if (node === undefined) throw new ShardError("no_leader", "Cannot answer: no node has data");
+    if (node === undefined) {
+      throw new ShardError("no_leader", "Cannot serve the request: no node has data");
+    }
     if (node.name === nodeName) return undefined;
     const onEnd = this.#nodes.begin(node);
     const sentAtMs = clock.monotonicMs();
@@ -223,7 +228,7 @@ export class Proxy {
       if (traits.isLongPoll) {
         passed.isLeaderless = (await answer.json().catch(() => undefined))?.code === "no_leader";
       }
-      throw new ShardError("no_leader", "it cannot answer now");
+      throw new ShardError("no_leader", "it is temporarily unavailable");
     } catch (error) {
       onEnd();
       passed.isInDoubt ||= effect !== "read" && isUncertain(error);
@@ -269,11 +274,11 @@ function problemOf(error: unknown, { troubles }: Passed): unknown {
   if (!(error instanceof ShardError)) return error;
   const found = troubles.size === 0 ? "" : ` (${[...troubles].join("; ")})`;
   if (error.code === "outcome_unknown") {
-    const message = "Cannot tell whether it was applied: the node that was asked did not answer";
+    const message = "The outcome is unknown: no response to the forwarded request";
     return new RequestError("outcome_unknown", message + found);
   }
   if (error.code !== "no_leader") return error;
-  const message = "Cannot answer: no node that holds data did before the deadline";
+  const message = "Cannot serve the request: no data node responded before the deadline";
   return new RequestError("no_leader", message + found);
 }
 

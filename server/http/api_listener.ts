@@ -137,7 +137,7 @@ export class ApiListener {
     const again = () => {
       if (this.#server !== server || this.#isRenewing || this.#isStopping) return;
       this.#drop();
-      this.#tell("they had taken all file descriptors");
+      this.#tell("connections had exhausted the file descriptors");
       this.#replace(server);
     };
     server.finished.then(again, again);

@@ -109,7 +109,7 @@ export async function machineState(context: Context) {
     shortage: states.find(({ shortage }) => shortage)?.shortage,
     slowSyncMs: states.find(({ slowSyncMs }) => slowSyncMs)?.slowSyncMs,
     encryption: { keyId: own.encryption.keyId, bytesByKeyId: sumByKeyId(sizes) },
-    absence: absent.map(({ name, waiting = "it does not answer" }) => `${name}: ${waiting}`)
+    absence: absent.map(({ name, waiting = "it does not respond" }) => `${name}: ${waiting}`)
       .join("; "),
   };
 }
@@ -199,5 +199,5 @@ function unlessEmpty(error: unknown): undefined {
 function withShards<Result>(told: ReadonlyMap<string, Result | undefined>): Result[] {
   const results = [...told.values()].filter((result) => result !== undefined);
   if (results.length > 0) return results;
-  throw new ShardError("no_shard", "Cannot vacuum: this node holds no shard; ask one that does");
+  throw new ShardError("no_shard", "Cannot vacuum: this node holds no shard; use a node that does");
 }

@@ -97,7 +97,7 @@ export class Dialer {
   check(isWanted: () => boolean): Promise<LinkCheck> {
     return runCheck(this.#peer.link, this.#config, (ask) => {
       if (isWanted()) return this.#call({ wish: "compare", ask });
-      throw new ShardError("deadline_exceeded", "Cannot finish the check: its time is over");
+      throw new ShardError("deadline_exceeded", "Cannot finish the check: it timed out");
     });
   }
 
@@ -161,7 +161,7 @@ export class Dialer {
     if (body.wish !== undefined) this.#retry.pauseMs = retryMs.min;
     if (isInStep && head.checkId !== undefined) this.#checkFor(head.checkId);
     if (!isInStep && body.wish === "compare") {
-      throw new LinkError("unreachable", `Cannot compare: the link to ${peer.name} begins anew`);
+      throw new LinkError("unreachable", `Cannot compare: the link to ${peer.name} is restarting`);
     }
     return isInStep ? answer : {};
   }

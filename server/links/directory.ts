@@ -175,7 +175,10 @@ export function checkJoining(
         const others = (name: string) =>
           edgesOf(rows, name, prefix).filter((one) => name !== from || one.name !== to);
         if (direction === "both" || !reached(from, others).has(to)) continue;
-        throw refusal("one_way_ring", `the one-way link of ${from} and ${to} would lie in a ring`);
+        throw refusal(
+          "one_way_ring",
+          `the one-way link of ${from} and ${to} would be part of a cycle`,
+        );
       }
     }
   }

@@ -245,7 +245,9 @@ export class Giver {
     const { states, reads } = this.#config;
     return states.change(() => {
       const link = states.find(peer.name);
-      if (link === undefined) throw new ShardError("contended", "Cannot give: the link is gone");
+      if (link === undefined) {
+        throw new ShardError("contended", "Cannot send: the link no longer exists");
+      }
       const givenAt = Math.max(reads.versionNow, reads.newestVersion, through, states.book.givenAt);
       return states.commit({ book: { ...states.with({ ...link, givenAt, heldAt }), givenAt } });
     });

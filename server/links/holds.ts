@@ -125,15 +125,17 @@ export class LinkHolds {
   ): string | undefined {
     const { replica, roomBytes, isFull } = this.#config;
     const ageMicros = replica.versionNow - position;
-    const size = `${Math.round(sizeBytes / 1_048_576)} MiB were written since`;
+    const size = `the backlog reached ${Math.round(sizeBytes / 1_048_576)} MiB`;
     if (ageMicros >= fullMicros && isFull()) return "the data disk is full";
     if (sizeBytes > sizeBytesMin && sizeBytes > roomBytes()) {
-      return `${size}, and the data disk has no room for as much`;
+      return `${size}, which is too much for the free disk space`;
     }
     // Also if VACUUM was quicker than this: then it stops, and the next attempt finds its version.
     if (isCopy) return undefined;
     if (sizeBytes > logSizeBytesMax) return size;
-    if (!isRunning && ageMicros > awayMs * 1_000) return "the peer has been away for too long";
-    return position < replica.watermark ? "VACUUM has passed it" : undefined;
+    if (!isRunning && ageMicros > awayMs * 1_000) {
+      return "the peer has been unreachable for too long";
+    }
+    return position < replica.watermark ? "VACUUM has already removed those versions" : undefined;
   }
 }

@@ -278,18 +278,18 @@ export function decodeMessage(bytes: Uint8Array): Message {
   return checking(() => {
     const reader = new ByteReader(bytes);
     const numberAfter = (tag: number) => {
-      is.need(reader.u8() === tag, "another format");
+      is.need(reader.u8() === tag, "an unsupported format");
       return Buffer.from(reader.bytes(4)).readUInt32BE();
     };
-    is.need(reader.u8() === 0x94 && reader.u8() === 0xd9, "another format");
+    is.need(reader.u8() === 0x94 && reader.u8() === 0xd9, "an unsupported format");
     reader.bytes(reader.u8());
     const json = reader.bytes(numberAfter(0xdb));
     const keys = new ByteReader(reader.bytes(numberAfter(0xc6)));
     is.need(crc32(bytes.subarray(0, reader.position)) === numberAfter(0xce), "a wrong checksum");
     reader.expectEnd();
-    is.need(json.length <= headSizeBytesMax, "too large a head");
+    is.need(json.length <= headSizeBytesMax, "an oversized header");
     const message = is.parsed(json, messageShape);
-    is.need((message.head === undefined) !== (message.refusal === undefined), "no head");
+    is.need((message.head === undefined) !== (message.refusal === undefined), "no header");
     const { root = 1, identity = 1, id = 1 } = message.head?.from ?? {};
     is.need(root > 0 && identity > 0 && id > 0, "no sender");
     return { ...message, keys: decodeKeys(keys) };
@@ -341,7 +341,7 @@ function decodeKeys(reader: ByteReader): PageKey[] {
     const writeCount = known.length + fresh.length;
     const isEachOnce = writeCount < 2 ||
       new Set([...known, ...fresh].map(nameText)).size === writeCount;
-    is.need(isEachOnce, "a write twice");
+    is.need(isEachOnce, "a duplicate write");
     keys.push({ key, isTold: (flags & 1) > 0, isDead: (flags & 2) > 0, known, fresh });
     last = key;
   }

@@ -79,7 +79,7 @@ export class Orders implements LinkAdmin {
     await states.ready(options);
     const as = checked("as", is.name, wish.as ?? states.links?.name);
     if (as !== (states.links?.name ?? as)) {
-      throw invalid("as", `this cluster is named ${states.links?.name}, and stays so`);
+      throw invalid("as", `this cluster is named ${states.links?.name} and cannot be renamed`);
     }
     const ownUrl = checked("ownUrl", is.maybe(is.text(2_048)), wish.ownUrl);
     const url = checked("url", is.maybe(is.text(2_048)), wish.url);
@@ -101,12 +101,14 @@ export class Orders implements LinkAdmin {
       if (field !== undefined) throw invalid(field, "remove the link to change that");
       const { token = link.address?.token, ca = link.address?.ca } = wish;
       const to = url ?? link.address?.url;
-      if (to === undefined && (token || ca)) throw invalid("url", `${name} calls this cluster`);
+      if (to === undefined && (token || ca)) {
+        throw invalid("url", `the connection is initiated by ${name}`);
+      }
       const before = link.address?.url.split(",");
       if (
         token && wish.token === undefined && to?.split(",").some((one) => !before?.includes(one))
       ) {
-        throw invalid("token", "a new address needs the token again");
+        throw invalid("token", "changing the address requires the token again");
       }
       const address = to === undefined ? undefined : { url: to, token, ca };
       const terms = this.#turned(link, { rateBytes: rateBytes ?? link.terms.rateBytes });
@@ -284,11 +286,11 @@ export class Orders implements LinkAdmin {
     const as = states.links?.name ?? [...this.#asking].at(0)?.as ?? to.name;
     const old = states.find(from.name);
     if (from.root === this.#rowsAs(as)[0].root) {
-      throw refusal("same_cluster", "the address is one of this cluster");
+      throw refusal("same_cluster", "the address belongs to this cluster");
     }
     if (as !== to.name) throw refusal("name_taken", `the peer is named ${as}, not ${to.name}`);
     const isNamed = rows[0]?.name === from.name && rows[0].root === from.root;
-    checking(() => is.need(isNamed, "no row of its sender"));
+    checking(() => is.need(isNamed, "no directory entry for its sender"));
     if ((old?.peer.root || from.root) !== from.root) {
       throw refusal("name_taken", `another cluster is linked to ${as} as ${from.name}`);
     }
@@ -323,7 +325,7 @@ export class Orders implements LinkAdmin {
       const other = prefixes.find((prefix) => prefix !== one && overlaps(prefix, one));
       if (other === undefined) continue;
       const both = `${JSON.stringify(other)} and ${JSON.stringify(one)}`;
-      throw refusal("scope_overlaps", `on ${as} the prefixes ${both} are neither equal nor apart`);
+      throw refusal("scope_overlaps", `on ${as} the prefixes ${both} overlap but are not equal`);
     }
     const mine = this.#rowsAs(as);
     // Links that no peer has agreed to count too.
@@ -410,6 +412,6 @@ function checked<Value>(field: string, shape: is.Shape<Value>, value: unknown): 
     return shape(value);
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
-    throw invalid(field, `"${field}" is ${value === undefined ? "missing" : "not allowed so"}`);
+    throw invalid(field, `"${field}" is ${value === undefined ? "missing" : "invalid"}`);
   }
 }

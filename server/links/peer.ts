@@ -242,7 +242,7 @@ export class Peer {
       const atMs = this.#config.clock.monotonicMs();
       const own = this.#config.states.links?.name;
       const [giver, taker] = way === "to" ? [own, this.name] : [this.name, own];
-      const detail = `No page of ${giver} reaches ${taker}. ${(error as Error).message}`
+      const detail = `Replication from ${giver} to ${taker} is failing. ${(error as Error).message}`
         .replace(/[^ -~]/g, "?").slice(0, 1_024);
       this.#failing.set(way, { sinceMs: atMs, ...this.#failing.get(way), atMs, detail });
       throw error;
@@ -266,8 +266,8 @@ export class Peer {
     if (setbacks.isRecovered || (link.identity !== states.identity && states.isLender(link))) {
       const detail = `This cluster was recovered, and ${name} may hold writes that it has lost. ` +
         (link.direction === "out"
-          ? "Remove the link. Add it both ways to get them back, or one way to give them up"
-          : "Resume the link to get them back");
+          ? "Remove the link. Add it as a two-way link to recover them, or as a one-way link to discard them"
+          : "Resume the link to recover them");
       return { state: "paused", reason: "recovered", detail };
     }
     if (link.identity !== states.identity) {
@@ -276,7 +276,7 @@ export class Peer {
     }
     if (setbacks.isSetBack || heard?.head.isSetBack) {
       const who = setbacks.isSetBack ? states.settings.name : name;
-      const detail = `${who} was set back without a restore. Resume the link on ${who}`;
+      const detail = `${who} was rolled back without a restore. Resume the link on ${who}`;
       return { state: "refused", reason: "peer_rolled_back", detail };
     }
     if (link.terms.isPaused) {
@@ -291,7 +291,7 @@ export class Peer {
       }
     }
     if (!isHeard && nowMs - this.#beganMs >= silentMs && (link.address === undefined || !heard)) {
-      return { state: "down", reason: "silent", detail: `Nothing is heard of ${name}` };
+      return { state: "down", reason: "silent", detail: `No contact with ${name}` };
     }
     // The node that has worked before knew more.
     const isOver = link.status.state === "paused" && link.status.reason !== "peer_restored";
@@ -301,13 +301,15 @@ export class Peer {
       return { state: "down", reason: "pages_fail", detail: withoutToken(stuck, link.address) };
     }
     if (setbacks.isOutOfPasts && setbacks.missed.length > 0 && link.direction !== "in") {
-      const detail = `Nothing is given until ${
+      const detail = `Sending is suspended until ${
         setbacks.missed.join(", ")
-      } has spoken or is removed`;
+      } reconnects or is removed`;
       return { state: "down", reason: "start_unconfirmed", detail };
     }
     if (setbacks.awaited.length > 0) {
-      const detail = `Nothing is given until ${setbacks.awaited.join(", ")} has been copied from`;
+      const detail = `Sending is suspended until the copy from ${
+        setbacks.awaited.join(", ")
+      } completes`;
       return { state: "copying", reason: "recovered", detail };
     }
     return { state: this.copies.length > 0 ? "copying" : "running" };

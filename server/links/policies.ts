@@ -97,9 +97,11 @@ export function changedPolicies(
     new LinkError("invalid", `Cannot set the policy: ${why}`, field);
   const { countMax, prefixSizeBytesMax } = policyLimits;
   if (!isText(prefix, prefixSizeBytesMax)) {
-    throw invalid("prefix", `a prefix has up to ${prefixSizeBytesMax} bytes`);
+    throw invalid("prefix", `a prefix is limited to ${prefixSizeBytesMax} bytes`);
   }
-  if (!isKeep(keepMicros)) throw invalid("keep", "lost writes are kept for 1h to 3650d");
+  if (!isKeep(keepMicros)) {
+    throw invalid("keep", "the retention of losing writes must be 1h to 3650d");
+  }
   const known: readonly KnownCluster[] = [...clusters, { name }];
   const cluster = kind === "home" ? known.find((one) => home && one.name === home) : undefined;
   if (kind === "home" && cluster === undefined) {
@@ -113,7 +115,7 @@ export function changedPolicies(
       throw new LinkError("not_found", "Cannot remove the policy: the prefix has none");
     }
     if (standing.length >= countMax) {
-      throw invalid("prefix", `${countMax} prefixes have one already`);
+      throw invalid("prefix", `the limit of ${countMax} policies is reached`);
     }
   }
   if (ruling?.kind === "home" && ruling.home !== name && isForced !== true) {

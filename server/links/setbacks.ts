@@ -162,7 +162,11 @@ export class Setbacks {
       const givenAt = Math.max(reads.versionNow, book.givenAt);
       // The book comes first: then the next node finishes it, and no link waits for an operator.
       await states.commit({ book: { ...book, links, unconfirmed, givenAt } });
-      tell(`the links copy: nothing was heard of ${missed.join(", ")} since this cluster's start`);
+      tell(
+        `the links are resynchronizing: no contact with ${
+          missed.join(", ")
+        } since this cluster started`,
+      );
       await this.noteRecoveries();
     });
   }
@@ -244,7 +248,9 @@ export class Setbacks {
       await this.#declareUnconfirmed();
       if (!isShown()) return;
       await states.commit({ book: { ...states.book, unconfirmed: left() } });
-      tell(`this cluster was set back without a restore. ${head.from.name} knows of lost commits`);
+      tell(
+        `this cluster was rolled back without a restore. ${head.from.name} knows of lost commits`,
+      );
     });
   }
 

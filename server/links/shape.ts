@@ -21,19 +21,22 @@ export function need(isSound: boolean, what: string): asserts isSound {
 }
 
 export const whole = (min: number, max: number): Shape<number> => (value) => {
-  need(Number.isInteger(value) && Number(value) >= min && Number(value) <= max, "a wrong number");
+  need(
+    Number.isInteger(value) && Number(value) >= min && Number(value) <= max,
+    "an invalid number",
+  );
   return Number(value);
 };
 
 /** One character a byte. */
 export const text = (lengthMax: number): Shape<string> => (value) => {
-  need(typeof value === "string" && value.length <= lengthMax, "a wrong text");
-  need(!/[\u0100-\uffff]/.test(value), "a wrong character");
+  need(typeof value === "string" && value.length <= lengthMax, "an invalid string");
+  need(!/[\u0100-\uffff]/.test(value), "an invalid character");
   return value;
 };
 
 export const oneOf = <const Value>(...all: Value[]): Shape<Value> => (value) => {
-  need(all.includes(value as Value), "an unknown word");
+  need(all.includes(value as Value), "an unknown enum value");
   return value as Value;
 };
 
@@ -42,7 +45,7 @@ export const maybe = <Value>(shape: Shape<Value>): Shape<Value | undefined> => (
 
 export const list =
   <Value>(shape: Shape<Value>, countMax: number): Shape<readonly Value[]> => (value) => {
-    need(Array.isArray(value) && value.length <= countMax, "a wrong list");
+    need(Array.isArray(value) && value.length <= countMax, "an invalid list");
     return value.map((one) => shape(one));
   };
 
@@ -52,7 +55,7 @@ export function object<Value>(
 ): Shape<Value> {
   const all = Object.entries<Shape<unknown>>(shapes);
   return (value) => {
-    need(typeof value === "object" && value !== null, "a part too few");
+    need(typeof value === "object" && value !== null, "a missing field");
     const given = value as Record<string, unknown>;
     return Object.fromEntries(all.map(([name, shape]) => [name, shape(given[name])])) as Value;
   };
@@ -66,7 +69,7 @@ export const key: Shape<string> = text(keySizeBytesMax);
 
 /** As the API takes it: else no operator could name the link. */
 export const name: Shape<string> = (value) => {
-  need(/^[A-Za-z0-9][\w.-]*$/.test(text(63)(value)), "a wrong name");
+  need(/^[A-Za-z0-9][\w.-]*$/.test(text(63)(value)), "an invalid name");
   return String(value);
 };
 
@@ -107,7 +110,7 @@ export function parsed<Value>(bytes: Uint8Array, shape: Shape<Value>): Value {
   try {
     return shape(JSON.parse(new TextDecoder().decode(bytes)));
   } catch (error) {
-    need(!(error instanceof SyntaxError), "no JSON");
+    need(!(error instanceof SyntaxError), "invalid JSON");
     throw error;
   }
 }

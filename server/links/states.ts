@@ -210,7 +210,7 @@ export class States {
 
   /** @throws {ShardError} `no_leader` once the work has ended. */
   checkWorking(): void {
-    if (this.isEnded) throw new ShardError("no_leader", "Cannot work for links any more");
+    if (this.isEnded) throw new ShardError("no_leader", "This node no longer runs the links");
   }
 
   /** The end of a step that begins now. */

@@ -108,7 +108,7 @@ export class Sweep {
     const atMs = this.#config.clock.monotonicMs();
     if (count === 0 || atMs - this.#told.atMs < tellMs) return;
     this.#told = { count: this.droppedCount, atMs };
-    const reason = `${count} lost writes were dropped, because their keys had too many`;
+    const reason = `${count} losing writes were dropped, because their keys had too many`;
     this.#config.tell(eventOf("conflicts_dropped", reason));
   }
 }

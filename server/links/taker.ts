@@ -115,7 +115,7 @@ export class Taker {
     let changes = checking(() => {
       const isOnward = version > position && version === (piece?.version ?? version) &&
         (page.end === undefined || page.end > (piece?.start ?? ""));
-      is.need(version === 0 || isOnward, "a page that leads nowhere");
+      is.need(version === 0 || isOnward, "a page that makes no progress");
       return keys.map((one) => this.#changeOf(one, { mine, theirs }));
     });
     let { end } = page;
@@ -175,10 +175,10 @@ export class Taker {
     is.need(seen !== undefined, "a key outside its link or its page");
     const own = seenOf(mine, key);
     const rankMax = this.#config.reads.versionNow + aheadMicrosMax;
-    is.need(known.every((name) => covers(own, name)), "a new write without its bytes");
-    is.need(known.every((name) => name.version < is.versionEnd), "a wrong name");
-    is.need(fresh.every((write) => covers(seen, write)), "a write that its giver does not know");
-    is.need(fresh.every(({ rank }) => rank <= rankMax), "a rank too far ahead");
+    is.need(known.every((name) => covers(own, name)), "a new write without its value");
+    is.need(known.every((name) => name.version < is.versionEnd), "an invalid name");
+    is.need(fresh.every((write) => covers(seen, write)), "a write that its sender does not know");
+    is.need(fresh.every(({ rank }) => rank <= rankMax), "a timestamp too far in the future");
     if (!fresh.some((write) => covers(own, write))) return [key, { known, fresh, seen, isTold }];
     const parts = Object.groupBy(fresh, (write) => covers(own, write) ? "old" : "new");
     return [key, { known: [...known, ...parts.old ?? []], fresh: parts.new ?? [], seen, isTold }];
@@ -236,7 +236,7 @@ export function withMets(
 /** Leaves room for the own identities, so that other peers still take what this cluster knows. */
 function checkSize(knowledge: Knowledge): void {
   const isSmall = knowledge.length <= 1_024 && knowledge.every(({ seen }) => seen.size <= 512);
-  is.need(isSmall, "too much knowledge");
+  is.need(isSmall, "too much causal history");
 }
 
 /**

@@ -143,7 +143,9 @@ export class Work {
       if (!isOff && jsonOf(scope.prefixes) === jsonOf(prefixes)) return;
       await states.declare({ ...scope, correctionMicros });
       if (!isOff) return;
-      const reason = `writes now rank by this cluster's clock and ${secondsOf(correctionMicros)}`;
+      const reason = `conflict timestamps now use this cluster's clock with an offset of ${
+        secondsOf(correctionMicros)
+      }`;
       this.#shared.tell("clock_skew", reason);
     });
   }
@@ -197,7 +199,7 @@ export class Work {
     if (isNew) this.#shared.tell("link", `the link to ${name} is ${state}${why}`);
     if (movedMicros <= skewMicros) return;
     const ahead = secondsOf(aheadMicros ?? 0);
-    this.#shared.tell("clock_skew", `the clock of ${name} shows this cluster's time and ${ahead}`);
+    this.#shared.tell("clock_skew", `the clock of ${name} differs from this cluster's by ${ahead}`);
   }
 
   async #keepHolds(): Promise<void> {
@@ -211,7 +213,10 @@ export class Work {
     this.#letGo = await this.config.holds.keep(wanted, { ...this.config, ...states.soon });
     for (const [name, why] of this.#letGo) {
       if (before.has(name)) continue;
-      this.#shared.tell("link", `the log is no longer held for ${name}, which may copy: ${why}`);
+      this.#shared.tell(
+        "link",
+        `the log is no longer retained for ${name}, which may need a full copy: ${why}`,
+      );
     }
   }
 

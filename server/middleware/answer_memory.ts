@@ -56,7 +56,7 @@ export class AnswerMemory {
    */
   admit(client: string, sizeBytes = 0): void {
     if (this.#memory.hasRoom(client, sizeBytes) && this.#overdrawn.usedBy(client) === 0) return;
-    throw new RequestError("overloaded", "Cannot answer: too many answers wait to be read");
+    throw new RequestError("overloaded", "Response buffers are full; retry later");
   }
 
   /** Returns a body as a stream, compressed by `gzip` if given, and counts it until the client has read it. */
@@ -68,7 +68,7 @@ export class AnswerMemory {
     const { clock, config } = this.#context;
     // Writes that came at once were all admitted. Their client loses the answer, and may repeat them.
     if (this.#overdrawn.usedBy(client) > config.answerSizeBytesInFlightMax) {
-      const error = new Error("Too many answers wait to be read");
+      const error = new Error("Too many responses are waiting to be read");
       return new ReadableStream({ start: (controller) => controller.error(error) });
     }
     const timeouts = this.#timeouts;
@@ -89,7 +89,7 @@ export class AnswerMemory {
       onTimeout: () => {
         end();
         // The client sees a body that is shorter than its length.
-        controller?.error(new Error("The client did not read for too long"));
+        controller?.error(new Error("Timed out waiting for the client to read"));
       },
     };
     memory.take(client, bytes.length);

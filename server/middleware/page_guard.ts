@@ -53,7 +53,7 @@ export class PageGuard {
     if (isOwn || (page !== "" && page === this.#pageOrigin)) return;
     throw new RequestError(
       "forbidden",
-      "Cannot answer a page of another site, or a link on it: this node has no access tokens",
+      "Cross-site requests and links are rejected because this node has no access tokens",
     );
   }
 
@@ -61,8 +61,8 @@ export class PageGuard {
     if (isLoopback(host) || (host !== "" && host === this.#advertisedHost)) return;
     throw new RequestError(
       "forbidden",
-      `Cannot answer for the host ${host.slice(0, 255)}: without access tokens this node answers ` +
-        "for loopback addresses and the host of --advertise",
+      `The host ${host.slice(0, 255)} is not allowed: without access tokens this node ` +
+        "accepts only loopback addresses and the host of --advertise",
     );
   }
 }

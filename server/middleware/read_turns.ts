@@ -83,7 +83,9 @@ export class ReadTurns {
     return new Promise((begin, reject) => {
       const timer = clock.setTimer(Math.max(0, leftMs / 2, leftMs - workMs), () => {
         line.waiters.delete(waiter);
-        reject(new RequestError("overloaded", "Cannot read in time: too many reads are in work"));
+        reject(
+          new RequestError("overloaded", "Read timed out in the queue: too many reads are running"),
+        );
         this.#wake(line);
       });
       const waiter = { sizeBytes, timer, begin };

@@ -198,7 +198,7 @@ export function openLog(
 /** Locks a closed folder. @throws {StorageError} `io` if a process has it open. @throws {DiskError} */
 export function lockForCheck(disk: Disk, dataDirectory: string): DiskLock {
   if (!disk.exists(dataDirectory)) {
-    throw new DiskError("not_found", `Cannot check ${dataDirectory}: there is no such folder`);
+    throw new DiskError("not_found", `Cannot check ${dataDirectory}: there is no such directory`);
   }
   try {
     return disk.lock(`${dataDirectory}/LOCK`);
@@ -217,7 +217,7 @@ async function checkLogFolder(
   const { disk, clock } = request;
   const directory = logDirectory(request.dataDirectory);
   if (segmentsIn({ disk, directory }).length === 0) {
-    found.problems.push({ file: "log", message: "There is no segment in it" });
+    found.problems.push({ file: "log", message: "It contains no log segment" });
     return;
   }
   try {
@@ -383,5 +383,5 @@ class CheckFile implements DiskFile {
 }
 
 function readOnly(action: string, path: string): DiskError {
-  return new DiskError("io", `Cannot ${action} ${path}: a check changes nothing`);
+  return new DiskError("io", `Cannot ${action} ${path}: a check is read-only`);
 }

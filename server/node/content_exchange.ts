@@ -77,7 +77,9 @@ export class ContentExchange {
     const { calls, group, clock } = this.#config;
     let failure: unknown = new ShardError("no_leader", "Cannot repair: there is no other member");
     for (const nodeId of [...order]) {
-      if (this.#isStopped) throw new ShardError("stopped", "Cannot repair: the node is closing");
+      if (this.#isStopped) {
+        throw new ShardError("stopped", "Cannot repair: the node is shutting down");
+      }
       const deadlineMs = clock.monotonicMs() + pieceMsMax;
       try {
         const call = { kind: contentKind, group, question };

@@ -136,30 +136,30 @@ export async function giveDataUp(
   // A copy of the folder of a running member is no reason to replace that member.
   if (identity !== undefined) await checkReturn(node, identity);
   const why = identity === undefined
-    ? `no member answers that knows ${nodeName}`
+    ? `no reachable member knows ${nodeName}`
     : await askToBeSpared(node, identity, options);
   if (identity === undefined || why !== undefined) {
     // A thread has to ask even on a lone machine: it may hold no shard.
     const advice = node.machine === undefined
-      ? "Start a majority of the other members first; if they are lost for good, this may be the last copy"
-      : "If other machines have this thread's shards, start them first. If not, put back what is " +
-        "missing or damaged, or restore a backup";
+      ? "Start a majority of the other members first; if they are permanently lost, this may be the last copy"
+      : "If other machines have this thread's shards, start them first. If not, put back " +
+        "what is missing or corrupt, or restore a backup";
     throw new ConsensusError(
       "corruption",
-      `Cannot replace the damaged data of ${dataDirectory}: ${why}. ${advice}. ${damage.message}`,
+      `Cannot replace the corrupt data of ${dataDirectory}: ${why}. ${advice}. ${damage.message}`,
       { cause: damage },
     );
   }
   const keptAs = await setDataAside(node, identity);
   logger.log("warn", "damaged_data_put_aside", { dataDirectory, keptAs });
-  return `${damage.message}; kept as ${keptAs}, and fetched anew`;
+  return `${damage.message}; kept as ${keptAs}, and resynchronized from other members`;
 }
 
 /** Returns the error of a damaged folder that no other member can replace, with the ways out. */
 export function withAdvice(damage: ConsensusError | StorageError): Error {
-  const message =
-    `${damage.message}. No other member is known that has this data. Put back what is ` +
-    "missing or damaged, or start with an empty folder: then all of it is lost";
+  const message = `${damage.message}. No other member is known to have this data. Put back the ` +
+    "missing or corrupt files, or start with an empty data directory, which loses all " +
+    "of the data";
   return new ConsensusError("corruption", message, { cause: damage });
 }
 
@@ -194,7 +194,7 @@ async function askWhoThisIs(
       return identityOf({ ...member, ...layout, clusterId, founders, isFounder: false }, member);
     }
     if (closing?.aborted === true) {
-      throw new ConsensusError("stopped", "Cannot go on: the node is stopping");
+      throw new ConsensusError("stopped", "Cannot continue: the node is stopping");
     }
     await clock.sleep(pauseMs);
   }

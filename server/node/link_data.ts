@@ -87,7 +87,7 @@ export function openLinks(
     mayHaveLinks: () =>
       !holdsData || hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     catchUp: async (options) => await local()?.gate.version(options),
-    standbyReason: () => standby?.isActive ? standby.reason ?? "it follows an archive" : undefined,
+    standbyReason: () => standby?.isActive ? standby.reason ?? "it is a standby" : undefined,
     tell(told) {
       const event = { ...told, node: identity.nodeName, reason: told.reason.slice(0, 1_024) };
       const deadlineMs = clock.monotonicMs() + eventMsMax;

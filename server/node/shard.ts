@@ -197,7 +197,7 @@ function openIndexWork(
       probe: () => {},
       isRemembered: false,
     }, { deadlineMs: clock.monotonicMs() + claimMsMax });
-    if (outcome !== "committed") throw new Error(`Cannot claim: the shard answers ${outcome}`);
+    if (outcome !== "committed") throw new Error(`Cannot claim: the shard returned ${outcome}`);
   };
   // All shards together take as much of the thread as one.
   const shared = { replica, claim, clock, logger, pauseMs: options.buildPauseMs * shardCount };

@@ -122,7 +122,7 @@ const restPrefix = "…other";
 /** Checks that there is something to vacuum. @throws {ShardError} `no_shard`. */
 export function checkAny(shards: readonly unknown[]): void {
   if (shards.length > 0) return;
-  throw new ShardError("no_shard", "Cannot vacuum: this node holds no shard; ask one that does");
+  throw new ShardError("no_shard", "Cannot vacuum: this node holds no shard; use a node that does");
 }
 
 function rangeOf(prefix: string | undefined): Partial<ReturnType<typeof treeRange>> {

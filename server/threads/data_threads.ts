@@ -67,7 +67,7 @@ export class DataThreads {
     if (count > 1 && isAlone === true) {
       throw new ConfigError(
         "invalid_config",
-        "Cannot start data threads: the node listens nowhere",
+        "Cannot start data threads: the node has no peer listener",
       );
     }
     checkThreadCount(given, config.word("name"), count);
@@ -87,13 +87,13 @@ export class DataThreads {
     for (const member of cluster.members()) {
       const isOwn = this.#threads.some((thread) => thread.name === member.name);
       const found = isOwn && member.machine !== name
-        ? `another member is called ${member.name}`
+        ? `another member is named ${member.name}`
         : member.name === name && member.role !== "data" && this.#threads.length > 0
-        ? `${name} is ${member.role}, and only the role data has them`
+        ? `${name} has the role ${member.role}, and only data nodes support them`
         : undefined;
       if (found !== undefined) throw new Error(`Cannot start data threads: ${found}`);
       if (isOwn || member.machine !== name) continue;
-      const advice = `put its folder back, or run: ankylo remove ${member.name}`;
+      const advice = `put its directory back, or run: ankylo remove ${member.name}`;
       logger.log("warn", "data_thread_missing", { member: member.name, advice });
     }
     const stop = () => this.#threads.forEach(({ port }) => port.note("closing"));
@@ -144,7 +144,13 @@ export class DataThreads {
       fail(event);
     };
     worker.postMessage({ end: far, number, settings: config.settings } satisfies ThreadStart);
-    return { name, number, worker, port: new Port(near, onFatal), waiting: "it opens its data" };
+    return {
+      name,
+      number,
+      worker,
+      port: new Port(near, onFatal),
+      waiting: "opening the data directory",
+    };
   }
 
   #open(thread: DataThread, first: ThreadOpening & { readonly address: string }): Promise<void> {
@@ -190,7 +196,7 @@ function checkPermission(): void {
   if (entry.protocol !== "file:") return;
   const path = fileURLToPath(entry);
   if (Deno.permissions.querySync({ name: "read", path }).state === "granted") return;
-  const advice = "`serve --print-command` tells the permissions";
+  const advice = "`serve --print-command` prints the required permissions";
   const message = `Cannot start data threads: the process may not read ${path}; ${advice}`;
   throw new ConfigError("invalid_config", message);
 }

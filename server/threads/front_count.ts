@@ -44,7 +44,9 @@ export function frontCountOf(config: ServerConfig): number {
 }
 
 function lackForFronts(): string | undefined {
-  if (Deno.build.os !== "linux") return "only Linux spreads the clients of a port over threads";
+  if (Deno.build.os !== "linux") {
+    return "only Linux balances the connections of a port across threads";
+  }
   // Without the flag the runtime ends the process at the first shared port.
   if (!("listenDatagram" in Deno)) return "give deno --unstable-net";
   const closed = frontSources()

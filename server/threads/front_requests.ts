@@ -151,7 +151,7 @@ class PortBodies {
 
   async #read(id: number): Promise<Bytes | undefined> {
     const body = this.#offered.get(id);
-    if (body === undefined) throw new Error("The body was broken off");
+    if (body === undefined) throw new Error("The body was interrupted");
     let piece: Bytes | undefined;
     try {
       return piece = (await (body.reader ??= body.stream.getReader()).read()).value;

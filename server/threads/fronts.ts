@@ -132,7 +132,7 @@ export class Fronts {
     const { setup } = config.host.add(port, number);
     const startMs = clock.monotonicMs();
     const worker = new Worker(frontModule, { type: "module", name: `front ${number}` });
-    let reason = "its port was closed";
+    let reason = "its channel was closed";
     this.#running.add(running);
     port.handle("failed", (told: string) => reason = told);
     worker.onerror = (event) => {
@@ -162,7 +162,7 @@ export class Fronts {
     } catch (error) {
       if (!port.isClosed) reason = error instanceof Error ? error.message : String(error);
       port.close();
-      throw new Error(`Cannot start front ${number}: ${reason}`);
+      throw new Error(`Cannot start HTTP worker ${number}: ${reason}`);
     }
     running.isListening = true;
     config.host.tell();
@@ -233,7 +233,9 @@ export class Fronts {
         () => {},
       );
       if (++running.silentCount <= silentCountMax) continue;
-      server.context.onFatal(new Error(`A front has hung for ${silentCountMax} seconds`));
+      server.context.onFatal(
+        new Error(`An HTTP worker has been unresponsive for ${silentCountMax} seconds`),
+      );
     }
   }
 

@@ -185,7 +185,7 @@ function changedTokens(
   if (known.digest === change.digest) return tokens;
   if (change.by !== undefined && !tokens.some(({ id }) => id === change.by)) return makerGone;
   if (known.digest !== change.from) {
-    return { code: "changing", reason: "Another order has rotated the token meanwhile" };
+    return { code: "changing", reason: "The token was rotated concurrently" };
   }
   const old = { digest: known.digest, untilMicros: atMicros + change.keepOldMicros };
   const rotated = {
@@ -198,7 +198,7 @@ function changedTokens(
 
 const makerGone: AccessRefusal = {
   code: "unknown_maker",
-  reason: "The token that asks was revoked, or has expired",
+  reason: "The requesting token was revoked, or has expired",
 };
 
 function withToken(
@@ -209,10 +209,10 @@ function withToken(
   if (tokens.some(({ id }) => id === token.id)) return tokens;
   if (makers.length > 1 && !tokens.some(({ id }) => id === makers[0])) return makerGone;
   if (tokens.some((other) => other.name === name)) {
-    return { code: "name_taken", reason: `A token is called ${name} already` };
+    return { code: "name_taken", reason: `A token named ${name} already exists` };
   }
   if (tokens.length >= accessLimits.tokenCount) {
-    return { code: "too_many_tokens", reason: `There are ${tokens.length} tokens already` };
+    return { code: "too_many_tokens", reason: `The limit of ${tokens.length} tokens is reached` };
   }
   // A tenant is one maker: else its tokens would make more of them.
   const made = tokens.filter((other) =>
@@ -221,7 +221,10 @@ function withToken(
       : other.tenant === tenant && other.id !== tenant
   );
   if (made.length >= accessLimits.madeCount) {
-    return { code: "too_many_made", reason: `Its maker has made ${made.length} tokens already` };
+    return {
+      code: "too_many_made",
+      reason: `The issuer has reached its limit of ${made.length} tokens`,
+    };
   }
   const maker = tenant === token.id ? undefined : tokens.find(({ id }) => id === makers[0]);
   const makerRates = maker === undefined ? [] : ratesOf(maker);
@@ -245,7 +248,9 @@ function withSeal(
 ): AccessState | AccessRefusal {
   const own = state.seals.filter(({ nodeId }) => nodeId === seal.nodeId);
   const last = own.find((kept) => kept.isBroken !== true);
-  if (last?.digest !== after) return { code: "changing", reason: "The cluster has another seal" };
+  if (last?.digest !== after) {
+    return { code: "changing", reason: "The cluster has a different audit seal" };
+  }
   // Only the first break of a member is kept: later ones must not push it out.
   const broken = isBroken && last !== undefined && own.length === 1
     ? [{ ...last, isBroken, endedAtMicros: atMicros }]
@@ -265,7 +270,7 @@ function withQuota(
   const quotas = state.quotas.filter((quota) => quota.prefix !== prefix);
   if (sizeBytesMax === undefined) return { ...state, quotas };
   if (quotas.length >= accessLimits.quotaCount) {
-    return { code: "too_many_quotas", reason: `${quotas.length} prefixes have a quota already` };
+    return { code: "too_many_quotas", reason: `The limit of ${quotas.length} quotas is reached` };
   }
   quotas.push({ prefix, sizeBytesMax });
   return { ...state, quotas: quotas.sort((left, right) => left.prefix < right.prefix ? -1 : 1) };

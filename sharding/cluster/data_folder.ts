@@ -107,7 +107,7 @@ export async function lockDataFolder(
     disk.createDirectory(dataDirectory);
     const isSynced = await syncParent(disk, dataDirectory);
     if (isNew && !isSynced) {
-      const advice = "run sync once: this process may not sync the folder above";
+      const advice = "run sync once: this process lacks permission to sync the parent directory";
       logger.log("info", "data_folder_created", { directory: dataDirectory, advice });
     }
   }

@@ -174,9 +174,11 @@ async function claimPlace(
     if (config.clock.monotonicMs() >= nextLogMs) {
       nextLogMs = config.clock.monotonicMs() + logEveryMs;
       const missing = (answered?.missing ?? [sorted[0].name]).map((name) =>
-        `${name} (${silent.get(name) ?? "it is there, and has not claimed its place yet"})`
+        `${name} (${
+          silent.get(name) ?? "it is reachable, but has not registered for bootstrap yet"
+        })`
       ).join(", ");
-      config.onWaiting?.(`the first members are not all there, missing is ${missing}`);
+      config.onWaiting?.(`waiting for the initial members: ${missing}`);
       config.logger.log("info", "waiting_for_founders", { missing });
     }
     await config.clock.sleep(pauseMs);
@@ -232,8 +234,8 @@ async function findMember(
       const { nodeId, names } = unpackBody<WhoAnswer>(body);
       if (nodeId === 0) continue;
       if (names?.includes(who.name) !== false) return { member: address, silent };
-      const found = `${address} is in a cluster that knows no ${who.name}`;
-      silent.set(name, `${found}; to be a member there, use --join in place of --cluster`);
+      const found = `${address} is in a cluster that has no member ${who.name}`;
+      silent.set(name, `${found}; to join it, use --join in place of --cluster`);
     } catch (error) {
       if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
       silent.set(name, error.message);
@@ -255,7 +257,7 @@ async function joinThrough(
     const joined = await askJoin(config, address, who);
     if (!(joined instanceof Error)) return await keep(config, joined, who);
     patience.failed(address, joined);
-    config.onWaiting?.(`${address}, which it is to join, does not take it: ${joined.message}`);
+    config.onWaiting?.(`the join through ${address} has not succeeded: ${joined.message}`);
     await config.clock.sleep(pauseMs);
   }
 }
@@ -322,7 +324,7 @@ class Coordinator {
     if (claim.founders !== this.#list) {
       throw new PeerCallError(
         "other_founders",
-        `Cannot make a cluster: here it is of ${this.#list}, there of ${claim.founders}`,
+        `Cannot bootstrap the cluster: the initial members are ${this.#list} here, but ${claim.founders} there`,
       );
     }
     const layout = layoutFrom(this.#config.layout);
@@ -330,12 +332,15 @@ class Coordinator {
     if (claimed !== layoutText(layout)) {
       throw new PeerCallError(
         "other_founders",
-        `Cannot make a cluster: ${this.#config.who.name} is to make ${layoutText(layout)}, ` +
-          `${who.name} ${claimed}`,
+        `Cannot bootstrap the cluster: ${this.#config.who.name} is configured for ` +
+          `${layoutText(layout)}, ${who.name} for ${claimed}`,
       );
     }
     if (this.#hasGivenUp) {
-      throw new PeerCallError("lost_data", `${this.#config.who.name} is no coordinator any more`);
+      throw new PeerCallError(
+        "lost_data",
+        `${this.#config.who.name} is no longer the bootstrap coordinator`,
+      );
     }
     if (this.#making === undefined) this.#claims.set(who.name, who);
     const missing = this.#names.filter((name) => !this.#claims.has(name));
@@ -343,7 +348,7 @@ class Coordinator {
     if (![...this.#claims.values()].some(({ role }) => role === "data")) {
       throw new PeerCallError(
         "other_founders",
-        `Cannot make a cluster: none of ${this.#names.join(", ")} holds data and votes`,
+        `Cannot bootstrap the cluster: none of ${this.#names.join(", ")} is a voting data node`,
       );
     }
     this.#making ??= this.#make();
@@ -418,7 +423,10 @@ function answerClaim(
 }
 
 function lostData({ name }: MemberIntroduction): PeerCallError {
-  return new PeerCallError("lost_data", `${name} comes with another folder: it has to join`);
+  return new PeerCallError(
+    "lost_data",
+    `${name} has a different data directory now: it must use --join`,
+  );
 }
 
 /** Grants a founder its place. @throws {PeerCallError} `lost_data` if its nonce is another. */
@@ -440,7 +448,7 @@ function answerWho({ channel }: FoundingConfig, answer: () => WhoAnswer): void {
 
 function throwIfStopping({ closing }: FoundingConfig): void {
   if (closing?.aborted === true) {
-    throw new ConsensusError("stopped", "Cannot go on: the node is stopping");
+    throw new ConsensusError("stopped", "Cannot continue: the node is stopping");
   }
 }
 

@@ -260,8 +260,7 @@ export function readIdentity(disk: Disk, directory: string): NodeIdentity | unde
   if (!disk.exists(path)) {
     if (disk.exists(`${directory}/${restoreMarkName}`)) {
       const message =
-        `Cannot open ${directory}: a restore into it was broken off; run it again, or ` +
-        "remove the folder";
+        `Cannot open ${directory}: a restore into it was interrupted; run it again, or remove the directory`;
       throw new StorageError("io", message);
     }
     if (hasLogOrGroups(disk, directory)) {
@@ -309,7 +308,7 @@ export function readIdentityFile(disk: Disk, path: string): NodeIdentity {
   ) {
     throw new StorageError(
       "unsupported_format",
-      `Cannot open ${path}: it has format ${String(format)}, known is ${identityFormat}`,
+      `Cannot open ${path}: it has format ${String(format)}, expected ${identityFormat}`,
     );
   }
   if (typeof clusterId !== "string" || typeof nodeName !== "string") {

@@ -61,7 +61,7 @@ export function checkIntroduction(who: MemberIntroduction): MemberIntroduction {
     [zone, peerAddress, apiUrl].every((text) => typeof text === "string" && text.length <= 1_024) &&
     (machine === undefined || (typeof machine === "string" && machine !== name)) &&
     typeof nonce === "string" && /^[0-9a-f]{32}$/.test(nonce);
-  if (!isRight) throw new PeerCallError("invalid", "Cannot take the node: a field is not right");
+  if (!isRight) throw new PeerCallError("invalid", "Cannot admit the node: a field is invalid");
   return { name, role, zone, peerAddress, apiUrl, nonce, ...machine !== undefined && { machine } };
 }
 

@@ -98,10 +98,9 @@ export class LogEnds {
 
 /** Returns the error of a node whose folder is an older copy. */
 export function olderCopy(code: "lost_entries" | "corruption"): ConsensusError {
-  const found =
-    "Cannot go on with this data folder: it is an older copy. The other members know of entries " +
-    "that its log does not have";
+  const found = "Cannot use this data directory: it is an older copy. The other members know of " +
+    "entries that its log does not have";
   const isRunning = code === "lost_entries";
-  const next = isRunning ? ". At the next start the node fetches everything anew" : "";
+  const next = isRunning ? ". The node will resynchronize at the next start" : "";
   return new ConsensusError(code, found + next);
 }

@@ -299,7 +299,7 @@ function parse(text: string, path: string, keys?: KeyRing): MetaFile {
   if (format !== fileFormat && format !== closedFormat) {
     throw new StorageError(
       "unsupported_format",
-      `Cannot read ${path}: it has format ${String(format)}, known is ${encryptedFormat}`,
+      `Cannot read ${path}: it has format ${String(format)}, expected ${encryptedFormat}`,
     );
   }
   const found = crc32(`${String(index)} ${String(term)} ${JSON.stringify(state)}`);
@@ -335,7 +335,7 @@ async function synced(sync: () => Promise<void>, { isNew = false } = {}): Promis
     await sync();
   } catch (error) {
     if (!(error instanceof DiskError) || (isNew && error.code === "disk_full")) throw error;
-    const message = `Cannot make it durable: ${error.message}`;
+    const message = `Cannot persist the cluster metadata: ${error.message}`;
     throw new StorageError("sync_failed", message, { cause: error });
   }
 }

@@ -273,7 +273,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done({ ...state, access });
     }
     case "shards": {
-      if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
+      if (isStandby(state.standby)) refused("standby", "The cluster is a standby");
       if (state.reconciliation?.phase === "reconciling") {
         refused("changing", "The shards are being reconciled after a forced recovery: try again");
       }
@@ -284,7 +284,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return done(withEvent({ ...state, shards }, text(kind, "", reason), atMicros));
     }
     case "place": {
-      if (isStandby(state.standby)) refused("standby", "The cluster follows an archive");
+      if (isStandby(state.standby)) refused("standby", "The cluster is a standby");
       const changed = withPlacementChange(state, command.change);
       if ("code" in changed) refused(changed.code, changed.reason);
       const { shards, groupId, reason } = changed;
@@ -343,7 +343,7 @@ function applied(state: MetaState, command: MetaCommand, atMicros: number): Meta
       return replace(state, command, atMicros);
     default: {
       const { kind } = command as { readonly kind: string };
-      throw new UnknownFormatError(`A command has kind ${kind}, which only a later version knows`);
+      throw new UnknownFormatError(`A command has kind ${kind}, which requires a newer release`);
     }
   }
 }
@@ -400,7 +400,7 @@ function join(
   if (known !== undefined && !known.isExpected) {
     if (isPlaceOf(known, who)) return done(state, known.nodeId);
     if (known.nodeId !== replacedId || known.machine !== who.machine) {
-      refused("already_there", `A member of the name ${who.name} is there already`);
+      refused("already_there", `A member named ${who.name} already exists`);
     }
   }
   refuseTaken(state, { who, goneIds });
@@ -438,11 +438,14 @@ function firstThreadOf(state: MetaState, { name, role, machine = "" }: MemberInt
     refused("unknown_member", `${name} is a thread of ${machine}, and no such node is a member`);
   }
   if (first.role !== "data" || role !== "data") {
-    refused("invalid", `${machine} is ${first.role}: only the role data has further threads`);
+    refused(
+      "invalid",
+      `${machine} has the role ${first.role}: only data nodes support additional data threads`,
+    );
   }
   const known = memberOfName(state, name);
   if (known !== undefined && known.machine !== machine) {
-    refused("already_there", `A member of the name ${name} is there already`);
+    refused("already_there", `A member named ${name} already exists`);
   }
   return first;
 }
@@ -453,7 +456,7 @@ function announce(
 ): MetaApplied {
   const known = memberOfId(state, nodeId);
   if (known === undefined || known.nonce !== who.nonce) {
-    refused("unknown_member", `Node ${nodeId} is no member`);
+    refused("unknown_member", `Node ${nodeId} is not a member`);
   }
   refuseTaken(state, { who: { ...who, name: known.name }, goneIds });
   const { zone, peerAddress, apiUrl } = who;
@@ -463,7 +466,7 @@ function announce(
 
 function expect(state: MetaState, { who, goneIds }: Arrival, atMicros: number): MetaApplied {
   if (memberOfName(state, who.name) !== undefined) {
-    refused("already_there", `A member of the name ${who.name} is there already`);
+    refused("already_there", `A member named ${who.name} already exists`);
   }
   refuseTaken(state, { who, goneIds });
   const nodeId = state.nextNodeId;
@@ -484,7 +487,7 @@ function refuseTaken(state: MetaState, { who, goneIds }: Arrival): void {
     goneIds?.includes(nodeId) === false
   );
   if (holder === undefined) return;
-  refused("address_taken", `${holder.name} is at the peer address ${who.peerAddress} already`);
+  refused("address_taken", `${holder.name} already uses the peer address ${who.peerAddress}`);
 }
 
 function changeMember(
@@ -494,7 +497,7 @@ function changeMember(
 ): MetaApplied {
   const member = memberOfId(state, command.nodeId);
   if (member === undefined) {
-    refused("unknown_member", `Node ${command.nodeId} is no member`);
+    refused("unknown_member", `Node ${command.nodeId} is not a member`);
   }
   const { name, nodeId } = member;
   switch (command.kind) {
@@ -508,7 +511,10 @@ function changeMember(
     }
     case "promote": {
       if (member.role !== "learner") {
-        refused("already_there", `${name} is ${member.role}, and only a learner is promoted`);
+        refused(
+          "already_there",
+          `${name} has the role ${member.role}, and only a learner can be promoted`,
+        );
       }
       const promoted = withPromoted(state, member, "data");
       return done(withEvent(promoted, text("promote", name, command.reason), atMicros), nodeId);
@@ -518,7 +524,7 @@ function changeMember(
       const drained = membersCalled(state.members, name).map(({ isEmptying: _, ...kept }) => (
         { ...kept, isDraining, ...isEmptying && { isEmptying } }
       ));
-      const reason = `asked by an operator${isEmptying ? ", with its shards" : ""}`;
+      const reason = `requested by an operator${isEmptying ? ", with its shards" : ""}`;
       const event = text(isDraining ? "drain" : "undrain", name, reason);
       return done(withEvent(drained.reduce(withMember, state), event, atMicros), nodeId);
     }
@@ -533,7 +539,10 @@ function replace(
   const dead = memberOfId(state, nodeId);
   const spare = memberOfId(state, spareId);
   if (dead === undefined || spare?.role !== "learner") {
-    refused("unknown_member", `Node ${nodeId} is no member, or node ${spareId} no learner`);
+    refused(
+      "unknown_member",
+      `Node ${nodeId} is not a member, or node ${spareId} is not a learner`,
+    );
   }
   const replaced = withPromoted(withoutMember(state, dead), spare, dead.role);
   return done(withEvent(replaced, text("replace", dead.name, reason), atMicros), spareId);
@@ -606,7 +615,7 @@ function inherit(
   const { members, shards: known } = state;
   const { recovery } = known?.current.find((one) => one.groupId === groupId)?.placement ?? {};
   if (known === undefined || recovery?.term !== term || recovery.heir !== undefined) {
-    refused("changing", "The recovery has gone on meanwhile");
+    refused("changing", "The recovery has advanced meanwhile");
   }
   const shards = withRecovery({ members, shards: known }, [groupId], { term, heir });
   const event = { ...text("recovered", "", reason), groupId, term };

@@ -196,7 +196,7 @@ export function whyUnknown(
     !isExpected && nodeId !== identity.nodeId && channel.protocolOf(nodeId) < version
   );
   if (unknown === undefined) return undefined;
-  const found = channel.isConnected(unknown.nodeId) ? "runs an older version" : "is away";
+  const found = channel.isConnected(unknown.nodeId) ? "runs an older version" : "is unreachable";
   return `${unknown.name} ${found}`;
 }
 

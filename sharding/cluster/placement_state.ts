@@ -232,7 +232,7 @@ function withMoves(
   const isCopied = ({ groupId }: ShardNodes) =>
     job !== undefined && job.targets.length > 0 && job.sources.includes(groupId);
   if (moves.some(isCopied) || (job !== undefined && state.replicaCount === undefined)) {
-    return { code: "resharding", reason: "A split or a merge is not over yet" };
+    return { code: "resharding", reason: "A split or merge is still in progress" };
   }
   if (moves.some(({ nodes }) => nodes.length === 0 || nodes.some((id) => !dataIds.includes(id)))) {
     return changing;
@@ -241,8 +241,10 @@ function withMoves(
     const single = oneOnEach(members, nodes);
     const twin = members.find(({ nodeId }) => nodes.includes(nodeId) && !single.includes(nodeId));
     if (twin === undefined) continue;
-    const found = `The machine ${machineOf(twin)} has or gets shard ${shardIdOf(groupId)}`;
-    return { code: "already_there", reason: `${found}, and takes one copy only` };
+    const found = `The machine ${machineOf(twin)} already has or is receiving shard ${
+      shardIdOf(groupId)
+    }`;
+    return { code: "already_there", reason: `${found}, and can hold only one replica` };
   }
   const first = state.replicaCountBefore ?? state.replicaCount ?? firstIds.length;
   const replicaCountBefore = first === replicaCount ? undefined : first;

@@ -128,11 +128,13 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
   const { disk, clock, dataDirectory, random, isConfirmed } = request;
   const identity = readIdentity(disk, dataDirectory);
   if (identity === undefined || identity.role === "witness" || identity.role === "router") {
-    const found = identity === undefined ? "there is no node in it" : `it is a ${identity.role}'s`;
-    throw new StorageError("io", `Cannot recover ${dataDirectory}: ${found}, it holds no data`);
+    const found = identity === undefined
+      ? "it is not a node's data directory"
+      : `it belongs to a ${identity.role}`;
+    throw new StorageError("io", `Cannot recover ${dataDirectory}: ${found}, so it holds no data`);
   }
   if (machineIn(identity) !== undefined) {
-    const found = "it is that of a further thread; name the data folder of its node";
+    const found = "it belongs to an additional data thread; specify the data directory of its node";
     throw new StorageError("io", `Cannot recover ${dataDirectory}: ${found}`);
   }
   const { nodeName, nodeId, clusterId, founders } = identity;
@@ -186,18 +188,16 @@ export async function recoverQuorum(request: RecoverRequest): Promise<RecoverRep
     throw new StorageError(
       "io",
       `Cannot recover ${dataDirectory}: it lacks the shards ` +
-        `${idsOf(lacking).map(shardIdOf).join(", ")}; take a survivor with all, such as a ` +
-        "learner, or restore from an archive",
+        `${idsOf(lacking).map(shardIdOf).join(", ")}; use a survivor that has all shards, ` +
+        "such as a learner, or restore from an archive",
     );
   }
   if (newGroupIds.length > 0 && request.isForced !== true) {
     throw new StorageError(
       "io",
-      `Cannot recover ${dataDirectory}: it was just getting the new shards ` +
-        `${
-          newGroupIds.map(shardIdOf).join(", ")
-        }, and may lose what was written to them; take another ` +
-        "survivor, restore from an archive, or force it",
+      `Cannot recover ${dataDirectory}: it was still receiving the new shards ` +
+        `${newGroupIds.map(shardIdOf).join(", ")}, and may lose writes to them; use ` +
+        "another survivor, restore from an archive, or force the recovery",
     );
   }
   const newClusterId = random.bytes(clusterIdSizeBytes).toHex();

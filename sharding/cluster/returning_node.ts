@@ -70,8 +70,9 @@ export async function checkReturn(
     if (clock.monotonicMs() >= deadlineMs) {
       throw new ConsensusError(
         "refused",
-        `Cannot open ${directory}: another process takes part as ${identity.nodeName}, so this folder is a ` +
-          "copy. Start it with an empty folder and another name, or stop the other process",
+        `Cannot open ${directory}: another process is running as ${identity.nodeName}, so ` +
+          "this directory is a copy. Start it with an empty directory and another name, or " +
+          "stop the other process",
       );
     }
     await clock.sleep(pauseMs);
@@ -81,8 +82,8 @@ export async function checkReturn(
 function removed(directory: string, reason: string): ConsensusError {
   return new ConsensusError(
     "refused",
-    `Cannot open ${directory}: ${reason}; to come back as a new member, ` +
-      "start it with an empty data folder and --join",
+    `Cannot open ${directory}: ${reason}; to rejoin as a new member, start it with an ` +
+      "empty data directory and --join",
   );
 }
 

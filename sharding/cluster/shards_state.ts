@@ -181,8 +181,8 @@ export function planSplit(
   const border = at ?? Math.floor((start + end) / 2);
   if (border <= start || border >= end) {
     const hex = (hash: number) => hash.toString(16).padStart(8, "0");
-    const reason = `Shard ${shard} has the hashes ${hex(start)}-${hex(end - 1)}: ` +
-      `at ${hex(border)} one of the two would have none`;
+    const reason = `Shard ${shard} covers the hashes ${hex(start)}-${hex(end - 1)}: a split at ` +
+      `${hex(border)} would leave one side empty`;
     return { code: "outside", reason };
   }
   return { sources: [groupId], ranges: [{ start, end: border }, { start: border, end }] };
@@ -196,7 +196,7 @@ export function planMerge(
   const places = shards.map((id) => current.findIndex(({ groupId }) => shardIdOf(groupId) === id));
   if (places.includes(-1)) return unknownShard(shards[places.indexOf(-1)], current);
   if (Math.abs(places[0] - places[1]) !== 1) {
-    const reason = `The shards ${shards.join(" and ")} are no neighbours; ${orderOf(current)}`;
+    const reason = `The shards ${shards.join(" and ")} are not adjacent; ${orderOf(current)}`;
     return { code: "no_neighbours", reason };
   }
   const [left, right] = current.slice(Math.min(...places));
@@ -213,7 +213,7 @@ export function withShardsChange(
 ): ShardsChanged | ShardsRefusal {
   const state = known ?? (change.step === "begin" ? firstShards(change.layout) : undefined);
   if (change.step === "begin" && state?.job !== undefined) {
-    return { code: "resharding", reason: `The ${titleOf(state.job)} is not over yet` };
+    return { code: "resharding", reason: `The ${titleOf(state.job)} is still in progress` };
   }
   const job = change.step !== "begin" ? state?.job : {
     sources: change.sources,
@@ -234,7 +234,7 @@ export function withShardsChange(
   });
   switch (change.step) {
     case "begin":
-      return changed({ job }, "is asked for");
+      return changed({ job }, "was requested");
     case "claim": {
       const { founders } = change;
       const { placement } = state.current.find(({ groupId }) => groupId === job.sources[0]) ?? {};
@@ -244,7 +244,7 @@ export function withShardsChange(
       }
       const attemptCount = job.attemptCount + 1;
       if (change.resumes === true) {
-        const what = `goes on, into ${namesOf(idsOf(job.targets))}`;
+        const what = `continues, into ${namesOf(idsOf(job.targets))}`;
         return changed({ job: { ...job, attemptCount } }, what);
       }
       const targets = job.ranges.map((range, place) => ({
@@ -257,7 +257,7 @@ export function withShardsChange(
       }));
       return changed(
         { nextGroupId: state.nextGroupId + targets.length, job: { ...job, targets, attemptCount } },
-        `${attemptCount === 1 ? "begins" : "begins anew"}, into ${namesOf(idsOf(targets))}`,
+        `${attemptCount === 1 ? "begins" : "restarts"}, into ${namesOf(idsOf(targets))}`,
       );
     }
     case "end":
@@ -325,5 +325,5 @@ export function unknownShard(shard: number, current: readonly ShardRecord[]): Sh
 }
 
 function orderOf(current: readonly ShardRecord[]): string {
-  return `in order there are ${idsOf(current).map(shardIdOf).join(", ")}`;
+  return `the shards in hash order are ${idsOf(current).map(shardIdOf).join(", ")}`;
 }

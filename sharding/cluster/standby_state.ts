@@ -69,16 +69,16 @@ export function withStandby(
       standby.withTokens === request.withTokens &&
       (standby.renewMicros === undefined) === (request.renewMicros === undefined);
     if (isSame) return { standby };
-    const reason = `The cluster takes its data from ${standby.from} already`;
+    const reason = `The cluster already loads its data from ${standby.from}`;
     return { code: "already_there", reason };
   }
   if (standby === undefined) {
-    return { code: "no_standby", reason: "The cluster does not follow an archive" };
+    return { code: "no_standby", reason: "The cluster is not a standby" };
   }
   if (standby.end !== undefined) return { standby };
   if (change.step === "promote") {
     if (standby.isEnding) return { standby };
-    return { standby: { ...standby, isEnding: true }, event: "its promotion was asked for" };
+    return { standby: { ...standby, isEnding: true }, event: "promotion was requested" };
   }
   const { reason, notRestored } = change;
   return { standby: { ...standby, end: reason, ...notRestored && { notRestored } }, event: reason };

@@ -61,7 +61,7 @@ export const gatheringName = "GATHERING";
 /** Refuses a folder that would go on with a part of its shards. @throws {StorageError} `io`. */
 export function checkGathered({ disk, dataDirectory }: MachineFolder): void {
   if (!disk.exists(`${dataDirectory}/${gatheringName}`)) return;
-  const found = "`ankylo recover-quorum` was broken off in it; run it again";
+  const found = "`ankylo recover-quorum` was interrupted in it; run it again";
   throw new StorageError("io", `Cannot open ${dataDirectory}: ${found}`);
 }
 
@@ -75,7 +75,7 @@ export function checkThreadCount(folder: MachineFolder, name: string, count: num
     if (isRemoved(folder, directory, identity)) continue;
     if (identity !== undefined && identity.nodeName !== own) {
       const found =
-        `it belongs to ${identity.nodeName}, and a node with data threads keeps its name`;
+        `it belongs to ${identity.nodeName}, and a node with data threads cannot be renamed`;
       throw new StorageError("io", `Cannot open ${directory}: ${found}`);
     }
     if (number <= count) continue;
@@ -104,7 +104,7 @@ export async function tidyThread(
   if (!isRemoved(folder, directory, identity)) {
     if (identity.clusterId === identityIn(disk, dataDirectory)?.clusterId) return false;
     const found = `it belongs to another cluster than ${dataDirectory}`;
-    const advice = "put back what that folder has lost, or move this one away";
+    const advice = "restore the missing files of that directory, or move this one elsewhere";
     throw new StorageError("io", `Cannot open ${directory}: ${found}; ${advice}`);
   }
   // After a removal by force it may have the last copy.

@@ -52,7 +52,7 @@ export function serveAdmission(parts: ClusterParts): void {
     const [neededBytes, freeBytes] = [2 * sizeBytes, parts.freeBytes() ?? Infinity];
     return Promise.resolve(
       freeBytes < neededBytes
-        ? `it takes up to ${neededBytes} bytes, and ${identity.nodeName} has ${freeBytes} free`
+        ? `it needs up to ${neededBytes} bytes, and ${identity.nodeName} has ${freeBytes} free`
         : parts.keepsReplica?.(groupId, step) === true,
     );
   });

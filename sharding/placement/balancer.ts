@@ -97,7 +97,7 @@ export class Balancer {
       this.#repairedAtMs = nowMs;
       if (await this.#isToPlace(options)) return await this.#place(options);
       const awayMsOf = (nodeId: NodeId) => nowMs - (lostSinceMs.get(nodeId) ?? nowMs);
-      const why = "nodes have come or gone";
+      const why = "nodes were added or removed";
       const isDue = this.#unrest !== undefined && shardsOf(this.#parts).job === undefined;
       if (await this.#move({ extent: isDue ? "even" : "needed", awayMsOf, why }, options)) return;
       if (isDue) this.#unrest = undefined;
@@ -139,7 +139,7 @@ export class Balancer {
     const replicaCount = given ?? Math.max(replicaCountDefault, firstHolders(members).length);
     const shards = planMoves(this.#parts, { replicaCount, extent: "even" });
     const why = members.some(isThread)
-      ? "the cluster has further data threads"
+      ? "the cluster has additional data threads"
       : `the cluster has more data nodes than the ${replicaCount} replicas of a shard`;
     this.#isDone(await beginMoves(this.#parts, { shards, replicaCount, why }, options));
   }
@@ -161,7 +161,7 @@ export class Balancer {
     const shards = await this.#shards(options);
     const large = most(shards, ({ sizeBytes }) => sizeBytes, sizeBytesMax);
     if (large !== undefined && await this.#split(large, "size", options)) return;
-    if (await this.#move({ extent: "even", why: "the nodes were not even" }, options)) return;
+    if (await this.#move({ extent: "even", why: "the nodes were unbalanced" }, options)) return;
     const move = planLeaderMove(shards, names);
     if (move !== undefined) return await this.#lead(move, options);
     const hot = most(shards, ({ writesPerSecond }) => writesPerSecond, writesMax);
@@ -200,7 +200,7 @@ export class Balancer {
       layout: layoutFrom(parts.identity),
       groupId: dataGroupId + shard - 1,
       leaderId: memberOfName(parts.machine.state, to)?.nodeId,
-      reason: `${to} is to lead shard ${shard}: ${from} leads too many writes`,
+      reason: `${to} takes over as leader of shard ${shard}: ${from} has too much write load`,
     } as const;
     this.#isDone(await proposeMeta(parts, { kind: "place", change }, options));
   }

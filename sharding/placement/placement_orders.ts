@@ -73,7 +73,7 @@ export function cancelMoves(
   if (shards.length === 0) {
     const reason = job === undefined
       ? "No shard is being split, merged or moved"
-      : "No shard moves; `split --cancel` gives up the split or merge";
+      : "No shard is being moved; `split --cancel` cancels the split or merge";
     return Promise.resolve({ isDone: false, code: "not_resharding", reason });
   }
   const why = "an operator has cancelled the moves";
@@ -166,24 +166,24 @@ function planMove(
   }
   const [giver, taker] = [memberOfName(state, from), memberOfName(state, to)];
   if (giver === undefined || taker === undefined) {
-    return { code: "unknown_member", reason: `${giver === undefined ? from : to} is no member` };
+    return { code: "unknown_member", reason: `${giver === undefined ? from : to} is not a member` };
   }
   const nodes = nodesOf(parts, record);
   const refused = (code: string, reason: string) => ({ code, reason });
   if (giver.role !== "data" || taker.role !== "data") {
-    return refused("no_target", "Shards move between nodes of the role data");
+    return refused("no_target", "Shards can move only between data nodes");
   }
   if (!nodes.includes(giver.nodeId)) return refused("not_there", `${from} has no shard ${shard}`);
   if (nodes.includes(taker.nodeId)) {
-    return refused("already_there", `${to} has or gets shard ${shard}`);
+    return refused("already_there", `${to} already has or is receiving shard ${shard}`);
   }
-  if (taker.isDraining) return refused("draining", `${to} is draining, and takes no shard`);
+  if (taker.isDraining) return refused("draining", `${to} is draining and accepts no shards`);
   if (taker.nodeId !== identity.nodeId && !channel.isConnected(taker.nodeId)) {
     return refused("no_target", `${to} is not connected`);
   }
   const moved = nodes.map((nodeId) => nodeId === giver.nodeId ? taker.nodeId : nodeId);
   const shards = [{ groupId: record.groupId, nodes: moved }];
-  return { shards, replicaCount, pins: "these", why: "asked by an operator" };
+  return { shards, replicaCount, pins: "these", why: "requested by an operator" };
 }
 
 function planRebalance(
@@ -194,24 +194,27 @@ function planRebalance(
   const { replicaCount = known } = command;
   if (replicaCount === undefined) return notPlaced;
   if (!Number.isSafeInteger(replicaCount) || replicaCount < 1) {
-    return { code: "invalid", reason: "A shard has one replica or more" };
+    return { code: "invalid", reason: "A shard needs at least one replica" };
   }
   if (parts.identity.shardCount === 1 && current[0].groupId === dataGroupId) {
-    const reason = "The cluster has its first and only shard, on all nodes: split it first";
+    const reason = "The cluster has only its initial shard, which is on all nodes: split it first";
     return { code: "one_shard", reason };
   }
   const unknown = known === undefined ? whyUnknown(parts, protocolSince.placement) : undefined;
   if (unknown !== undefined) {
-    return { code: "member_missing", reason: `${unknown}, and all members must know placements` };
+    return {
+      code: "member_missing",
+      reason: `${unknown}, and all members must support shard placement`,
+    };
   }
   const shards = planMoves(parts, { replicaCount, extent: "all" });
-  const why = `an operator has the cluster rebalanced, with ${replicaCount} replicas`;
+  const why = `an operator requested a rebalance with ${replicaCount} replicas`;
   return { shards, replicaCount, pins: "none", why };
 }
 
 const notPlaced: ShardsRefusal = {
   code: "not_placed",
-  reason: "All nodes with data hold all shards: place them first, by `rebalance --replicas N`",
+  reason: "All data nodes hold all shards: run `rebalance --replicas N` first",
 };
 
 /** Returns the nodes that are to have a shard now. */

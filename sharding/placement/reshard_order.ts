@@ -28,7 +28,7 @@ export async function reshard(
   if ("code" in job) return refused(job.code, job.reason);
   const unknown = whyUnknown(parts, protocolSince.resumableResharding);
   if (unknown !== undefined) {
-    return refused("member_missing", `${unknown}, and all members make new shards`);
+    return refused("member_missing", `${unknown}, and all members are needed to create shards`);
   }
   const lack = await whyNoRoom(parts, job.sources, options);
   if (lack !== undefined) return refused("no_room", lack);
@@ -70,7 +70,9 @@ async function whyNoRoom(
         ? lackOf(parts, sources)
         : calls.atNode(nodeId, call, options).catch(
           (error) =>
-            `${name} does not tell its room: ${error instanceof Error ? error.message : error}`,
+            `Cannot read the free disk space of ${name}: ${
+              error instanceof Error ? error.message : error
+            }`,
         )
     ),
   );
@@ -83,5 +85,5 @@ function lackOf(parts: ClusterParts, sources: readonly number[]): string | null 
   const neededBytes = 2 * sources.reduce((sum, id) => sum + parts.replicaFigures(id).sizeBytes, 0);
   const freeBytes = parts.freeBytes() ?? Infinity;
   if (freeBytes >= neededBytes) return null;
-  return `It takes up to ${neededBytes} bytes, and ${parts.identity.nodeName} has ${freeBytes} free`;
+  return `It needs up to ${neededBytes} bytes, and ${parts.identity.nodeName} has ${freeBytes} free`;
 }

@@ -69,13 +69,13 @@ export async function giveUp(
   const { state } = parts.machine;
   const refused = (code: string, reason: string) => ({ isDone: false, code, reason } as const);
   if (state.shards?.replicaCount === undefined) {
-    return refused("not_placed", "All nodes with data hold all shards: `remove` the lost ones");
+    return refused("not_placed", "All data nodes hold all shards: `remove` the lost ones");
   }
   // An order may be repeated, and may follow a `remove`.
   const wasRemoved = (name: string) =>
     [...state.leaving.map((member) => member.name), ...removedNames(state)].includes(name);
   const unknown = names.find((name) => !memberOfName(state, name) && !wasRemoved(name));
-  if (unknown !== undefined) return refused("unknown_member", `${unknown} is no member`);
+  if (unknown !== undefined) return refused("unknown_member", `${unknown} is not a member`);
   const named = state.members.filter(({ name, machine = name }) =>
     names.includes(name) || names.includes(machine)
   );
@@ -169,8 +169,8 @@ export async function keepRecoveries(parts: ClusterParts, options: Deadline): Pr
       groupId,
       term: placement?.recovery?.term ?? 0,
       heir: { nodeId: heirs.log.nodeId, membership: membershipOf(heirs) },
-      reason: `shard ${shardIdOf(groupId)} goes on from the copy on ${nameOf(state, nodeId)}; ` +
-        `its writes after ${time} may be lost`,
+      reason: `shard ${shardIdOf(groupId)} is recovered from the replica on ` +
+        `${nameOf(state, nodeId)}; its writes after ${time} may be lost`,
     }, options);
   }
 }
@@ -183,7 +183,7 @@ async function survey(
 ): Promise<readonly Report[] | ShardsRefusal> {
   const { machine: { state }, identity, calls, metaGroup: group, clock } = parts;
   if (but.includes(identity.nodeId)) {
-    return { code: "alive", reason: `${identity.nodeName} runs, and leads the members` };
+    return { code: "alive", reason: `${identity.nodeName} is running and is the cluster leader` };
   }
   const deadlineMs = Math.min(options.deadlineMs, clock.monotonicMs() + askMsMax);
   const call = { kind: replicasKind, group, question: { step } };
@@ -199,7 +199,7 @@ async function survey(
       if (!(error instanceof ConsensusError) && !(error instanceof PeerCallError)) throw error;
       if (error.code === "not_implemented") return `${name} runs an older version: upgrade it`;
       if (error.code === "refused") return `${name} is not ready: ${error.message}`;
-      return `${name} does not answer: start it, or give it up too`;
+      return `${name} is unreachable: start it, or include it in \`give-up\``;
     }
   }));
   const reason = answers.filter((answer) => typeof answer === "string").join("; ");
@@ -227,7 +227,7 @@ async function fence(parts: ClusterParts, step: number): Promise<void> {
   const { machine, identity } = parts;
   const notYet = (why: string) => new PeerCallError("refused", why);
   const { state } = machine;
-  if (stepOf(state.shards) < step) throw notYet("it has not heard of the recovery");
+  if (stepOf(state.shards) < step) throw notYet("it has not learned of the recovery yet");
   await machine.flush().catch((error) => {
     const isPassing = error instanceof StorageError && error.code !== "sync_failed";
     throw isPassing ? notYet(error.message) : error;
@@ -239,7 +239,7 @@ async function fence(parts: ClusterParts, step: number): Promise<void> {
     const group = groupOf(parts, record);
     group?.fence(recovery.term);
     if (group?.stand().isStored === true) continue;
-    throw notYet(`it still opens or writes shard ${shardIdOf(record.groupId)}`);
+    throw notYet(`it is still opening or writing shard ${shardIdOf(record.groupId)}`);
   }
 }
 
@@ -262,8 +262,8 @@ function survivorsOf(
 function whyNoHeirs({ groupId }: ShardRecord, code: "no_copy" | "witness_ahead"): string {
   const shard = shardIdOf(groupId);
   return code === "no_copy"
-    ? `No whole copy of shard ${shard} is left: bring one of its nodes back, or restore from an archive`
-    : `A witness is too far ahead of all copies of shard ${shard}: stop it, and give it up too`;
+    ? `No complete replica of shard ${shard} is left: bring one of its nodes back, or restore from an archive`
+    : `A witness is too far ahead of all replicas of shard ${shard}: stop it, and include it in \`give-up\``;
 }
 
 function removedNames({ events }: MetaState): string[] {

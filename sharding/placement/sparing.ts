@@ -67,7 +67,7 @@ export async function askToBeSpared(
       }
     }
     if (closing?.aborted === true) {
-      throw new ConsensusError("stopped", "Cannot go on: the node is stopping");
+      throw new ConsensusError("stopped", "Cannot continue: the node is stopping");
     }
     if (clock.monotonicMs() >= deadlineMs) return why;
     await clock.sleep(pauseMs);
@@ -83,10 +83,10 @@ export async function answerSpare(parts: ClusterParts, body: Uint8Array): Promis
     throw new PeerCallError("refused", `${identity.nodeName} is in another cluster`);
   }
   if (memberOfId(machine.state, nodeId) === undefined) {
-    throw new PeerCallError("refused", `Node ${nodeId} is no member any more`);
+    throw new PeerCallError("refused", `Node ${nodeId} is no longer a member`);
   }
   if (shardGroupsOf(parts).length === 0) {
-    throw new PeerCallError("refused", `${identity.nodeName} does not know who leads the data`);
+    throw new PeerCallError("refused", `${identity.nodeName} does not know the shard leader`);
   }
   const deadlineMs = clock.monotonicMs() + answerMsMax;
   // All at once: each may wait for a follower.
@@ -130,7 +130,7 @@ export async function confirmSpared(
   const index = group.statistics().commitIndex;
   while (!hasWithout(group, { nodeId, index, leaderId: identity.nodeId })) {
     if (!group.isLeader || clock.monotonicMs() >= options.deadlineMs) {
-      const why = `without node ${nodeId} no majority is known to have all that is committed`;
+      const why = `without node ${nodeId} no majority is known to have all committed entries`;
       throw new PeerCallError("refused", `Group ${group.groupId}: ${why}`);
     }
     await clock.sleep(pauseMs);

@@ -145,7 +145,7 @@ export class Resharder {
     const revision = placements[0]?.revision;
     try {
       const reason = job.canResume !== true
-        ? "an older version has begun it; ask again"
+        ? "an older version started it; request it again"
         : job.attemptCount >= attemptCountMax
         ? `${job.attemptCount} attempts have failed; ${this.#lastFailure}`
         : undefined;

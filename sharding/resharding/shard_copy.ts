@@ -183,7 +183,10 @@ class ShardCopy implements Disposable {
     }));
     const places = placesOf(targets);
     if (places === undefined) {
-      throw new ShardError("no_leader", "Cannot go on: the new shards have a part of a round");
+      throw new ShardError(
+        "no_leader",
+        "Cannot continue: the new shards hold an incomplete copy round",
+      );
     }
     const { after, through } = spanOf(places);
     this.#copied = after;
@@ -209,7 +212,10 @@ class ShardCopy implements Disposable {
       if (sizeBytes > gainingPart * before) stalledCount++;
       before = sizeBytes;
     }
-    throw new ShardError("overloaded", "Cannot catch up: clients write as fast as it copies");
+    throw new ShardError(
+      "overloaded",
+      "Cannot catch up: clients write as fast as the shard is copied",
+    );
   }
 
   /**
@@ -292,10 +298,13 @@ class ShardCopy implements Disposable {
     const { signal, sources, epoch } = this.#config;
     signal.throwIfAborted();
     if (sources.some(({ replica }) => replica.tenure.epoch > epoch)) {
-      throw new ShardError("no_leader", "Cannot go on: another attempt has begun");
+      throw new ShardError("no_leader", "Cannot continue: another attempt has begun");
     }
     if (this.#holds?.isEnded() === true) {
-      throw new ShardError("version_vacuumed", "Cannot go on: what was to be copied may be gone");
+      throw new ShardError(
+        "version_vacuumed",
+        "Cannot continue: the versions to copy may have been removed",
+      );
     }
   }
 
@@ -355,7 +364,7 @@ export async function runReshardStep(
   };
   const { outcome } = await leader.runStep(offer, options);
   if (outcome === "committed") return;
-  throw new ShardError("no_leader", `Cannot ${command.step}: the shard answers ${outcome}`);
+  throw new ShardError("no_leader", `Cannot ${command.step}: the shard returned ${outcome}`);
 }
 
 /** One version that is held in all sources. */

@@ -133,7 +133,7 @@ export class PlacedHolds implements ReplicaView {
       ),
     );
     if (version < oldestVersion) {
-      const message = `Cannot read at version ${version}: kept are those from ${oldestVersion} on`;
+      const message = `Cannot read at version ${version}: the oldest retained is ${oldestVersion}`;
       throw new ShardError("version_vacuumed", message, { oldestVersion });
     }
     const id = ++this.#lastId;

@@ -295,12 +295,15 @@ function complete(results: Results): readonly BatchOperationResult[] {
 }
 
 function answerFull(): ShardError {
-  return new ShardError("overloaded", "Cannot read the value: the answer is full, ask again");
+  return new ShardError(
+    "overloaded",
+    "Cannot read the value: the response size limit is reached; request it again",
+  );
 }
 
 function readsTooLarge(): ShardError {
   return new ShardError(
     "request_too_large",
-    `Cannot read: the gets of the batch come to more than ${readsSizeBytesMax} bytes`,
+    `Cannot read: the gets of the batch exceed ${readsSizeBytesMax} bytes`,
   );
 }

@@ -160,8 +160,8 @@ function surveyed(folder: string, job: JobParts, manifest: Backup | undefined): 
 }
 
 function flawOf(parts: ReadonlySet<string>, manifest: Backup | undefined): string | undefined {
-  if (!parts.has("manifest.json")) return "not finished: it is being made, or its job broke off";
-  if (manifest === undefined) return "its manifest is damaged";
+  if (!parts.has("manifest.json")) return "incomplete: it is still running, or was interrupted";
+  if (manifest === undefined) return "its manifest is corrupt";
   const missing = manifest.tables.filter(({ name }) => !parts.has(name));
   if (missing.length === 0) return undefined;
   return `${missing.length} of its ${manifest.tables.length} tables are missing`;

@@ -50,7 +50,8 @@ export interface ExpireOutcome {
   readonly reason: string | undefined;
 }
 
-const leapText = "time has leapt: for a day the window is counted from before that";
+const leapText =
+  "the clock has jumped: for one day, the recovery window is measured from before the jump";
 const callCountMax = 8;
 /** The archive of a cluster that runs has a newer piece: an idle one puts one a minute. */
 const liveMicros = 600_000_000;
@@ -101,10 +102,10 @@ export async function dropPast(
 ): Promise<{ readonly deletedCount: number; readonly deletedBytes: number }> {
   const { store, clock, past, isDryRun = false, signal } = request;
   const refuse = (why: string) =>
-    new ArchiveError("invalid_archive", `Cannot delete the past ${past}: ${why}`);
+    new ArchiveError("invalid_archive", `Cannot delete the timeline ${past}: ${why}`);
   const objects = (await store.list(`${past}/`))
     .filter(({ name }) => !name.startsWith(`${past}/kept/`));
-  if (objects.length === 0) throw refuse("there is no such one");
+  if (objects.length === 0) throw refuse("it does not exist");
   const newest = objects.map(({ name }) => parsePieceName(name)?.piece.to ?? 0)
     .concat((await listPendingLogs(store, past)).map(({ start, end }) => Math.max(start, end)))
     .reduce((newest, to) => Math.max(newest, to));
@@ -131,7 +132,7 @@ async function findStart(
   let backups = parsed.filter(({ part }) => part === "verified").map(({ piece }) => piece);
   const fullEnds = [...new Set(backups.filter(isFull).map(({ to }) => to))]
     .sort((left, right) => left - right);
-  if (fullEnds.length === 0) return "no full backup was read back yet: verify the archive";
+  if (fullEnds.length === 0) return "no full backup has been verified yet: verify the archive";
   const ends = [...log, ...backups].map(({ to }) => to);
   const newest = ends.reduce((newest, to) => Math.max(newest, to), 0);
   const seen = Math.min(newest, clock.wallMicros(), (store.answeredAtMs ?? Infinity) * 1_000);
@@ -142,7 +143,7 @@ async function findStart(
   for (;;) {
     const route = findRoute(backups, { from: 0, to });
     if (route.steps.length === 0) {
-      const reason = "no full backup that was read back is older than what must stay";
+      const reason = "no verified full backup is older than the data that must be retained";
       return hasLeapt ? `${reason}; ${leapText}` : reason;
     }
     const flawed = await findFlawed(route.steps, { store, listed });

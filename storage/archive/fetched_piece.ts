@@ -196,7 +196,7 @@ async function fetchLog(piece: Piece, options: Fetching): Promise<PieceNote> {
     const slices = options.clock && new Slices(options.clock);
     for (const _ of reader.verifyBlocks()) await slices?.next();
     const entry = reader.get(archiveSpace, versionMax) ?? reader.get(changesNoteKey, versionMax);
-    if (entry === undefined) throw new ArchiveError("object_damaged", `${name} has no note`);
+    if (entry === undefined) throw new ArchiveError("object_damaged", `${name} has no metadata`);
     const note = entry.source.subarray(entry.valueStart, entry.valueEnd);
     // Its checksum is right, so `LogPieceWriter` wrote it.
     return JSON.parse(new TextDecoder().decode(note)) as PieceNote;

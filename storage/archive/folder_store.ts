@@ -161,7 +161,10 @@ export class FolderStore implements ObjectStore {
   /** Names come from requests and manifests too. @throws {ArchiveError} `invalid_archive`. */
   #pathOf(name: string): string {
     if (!name.split("/").includes("..")) return `${this.#directory}/${name}`;
-    throw new ArchiveError("invalid_archive", `Cannot use ${name}: it leads out of the archive`);
+    throw new ArchiveError(
+      "invalid_archive",
+      `Cannot use ${name}: the path is outside the archive`,
+    );
   }
 
   #sizeOf(path: string): number {

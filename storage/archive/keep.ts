@@ -167,9 +167,9 @@ async function readUnlessDamaged(
 }
 
 function notCovered(version: number | undefined, reached: number): ArchiveError {
-  const wanted = version === undefined ? "a moment" : versionName(version);
+  const wanted = version === undefined ? "a point in time" : versionName(version);
   const found = reached === 0
-    ? "no full backup leads to it"
-    : `the newest moment before it is ${versionName(reached)}`;
+    ? "no full backup covers it"
+    : `the closest earlier restorable time is ${versionName(reached)}`;
   return new ArchiveError("not_covered", `Cannot keep ${wanted}: ${found}`);
 }

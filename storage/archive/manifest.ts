@@ -80,7 +80,7 @@ export function decodeManifest(name: string, bytes: Uint8Array): Backup {
   }
   const { format, checksum, backup } = fields;
   if (typeof format === "number" && format > manifestFormat) {
-    const message = `Cannot read ${name}: its format is ${format}, known is ${manifestFormat}`;
+    const message = `Cannot read ${name}: its format is ${format}, expected ${manifestFormat}`;
     throw new ArchiveError("invalid_archive", message);
   }
   const wanted = checksumText(name, JSON.stringify(backup) ?? "");

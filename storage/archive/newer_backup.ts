@@ -67,7 +67,7 @@ export async function backUpNewer(
     : findRoute(backups, { from: 0, to: position }).reached;
   const { steps, reached: to } = findRoute(past, { from, to: position });
   if (past.some((piece) => piece.to > to)) {
-    return { fullBecause: `the log has a gap behind ${versionName(to)}` };
+    return { fullBecause: `the log has a gap after ${versionName(to)}` };
   }
   if (to === from) return undefined;
   const sizeOf = (piece: Piece) => sizes.get(pieceName(piece)) ?? 0;
@@ -78,7 +78,7 @@ export async function backUpNewer(
   // What is fetched and what is made of it are on the disk at once, and the trees need room as well.
   const freeBytes = scratch.disk.freeSpaceBytes(scratch.directory) ?? Infinity;
   if (3 * totalBytes > freeBytes) {
-    return { fullBecause: "the disk has no room to merge the log since then" };
+    return { fullBecause: "there is not enough disk space to merge the log since then" };
   }
   const { cluster } = await fetchManifest(pieceName(full), store);
   const followed = await followRoute({ store, folder, from, to }, request);
@@ -87,9 +87,9 @@ export async function backUpNewer(
     const { reached, leftOut, note, changes } = followed;
     if (reached < to) {
       // Without damage, a piece was gone when its turn came.
-      const gap = `the log has a gap behind ${versionName(reached)}`;
+      const gap = `the log has a gap after ${versionName(reached)}`;
       return {
-        fullBecause: leftOut.length === 0 ? gap : `the log is damaged: ${leftOut.join("; ")}`,
+        fullBecause: leftOut.length === 0 ? gap : `the log is corrupt: ${leftOut.join("; ")}`,
       };
     }
     written = await newestWrites(followed, request);

@@ -47,7 +47,7 @@ export function decodeNote<Content>(name: string, bytes: Uint8Array): Content {
     if (!(error instanceof SyntaxError)) throw error;
     throw damaged("it is not JSON");
   }
-  if (!text.startsWith("{")) throw damaged("it is not an object of JSON");
+  if (!text.startsWith("{")) throw damaged("it is not a JSON object");
   const { checksum, ...content } = fields;
   const wanted = checksumText(name, JSON.stringify(content));
   if (checksum === undefined || checksum === wanted) return content as Content;

@@ -82,7 +82,10 @@ export async function putPoint(
   const found = await getPoint(store, folder, name);
   if (found?.version === version) return;
   if (found !== undefined) {
-    throw new ArchiveError("invalid_archive", `Cannot name a moment ${name}: the name is taken`);
+    throw new ArchiveError(
+      "invalid_archive",
+      `Cannot create the restore point ${name}: the name is taken`,
+    );
   }
   await putNote(store, `${folder}point/${name}`, point);
 }
@@ -124,7 +127,7 @@ export async function points(
 /** Refuses what cannot be a part of an object's name. @throws {ArchiveError} `invalid_archive`. */
 export function checkName(name: string): void {
   if (/^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$/.test(name)) return;
-  const allowed = "it has 1 to 100 letters, digits, dots, dashes and underscores";
+  const allowed = "it must have 1 to 100 letters, digits, dots, dashes and underscores";
   throw new ArchiveError("invalid_archive", `Cannot use the name ${name}: ${allowed}`);
 }
 

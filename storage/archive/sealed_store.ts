@@ -85,9 +85,9 @@ export class SealedStore implements ObjectStore {
     const isSealed = magic.every((byte, at) => bytes[at] === byte);
     if (isSealed) return await this.#unseal(name, bytes);
     if (this.#keys.size === 0) return bytes;
-    const advice = "an archive that began without a key takes none: begin another one, or say " +
+    const advice = "an unencrypted archive cannot be given a key: start a new archive, or set " +
       "--archive-key-file none (--key-file none on the command line)";
-    throw damaged(name, `it is not encrypted, or damaged; ${advice}`);
+    throw damaged(name, `it is not encrypted, or corrupt; ${advice}`);
   }
 
   /** Encrypts notes anew that are under an older key. Unlike backups they never expire, and would keep it in use. */
@@ -143,9 +143,9 @@ export class SealedStore implements ObjectStore {
   }
 
   async #unseal(name: string, sealed: Uint8Array): Promise<Uint8Array> {
-    if (sealed.length < headSizeBytes + tagSizeBytes) throw damaged(name, "it is cut off");
+    if (sealed.length < headSizeBytes + tagSizeBytes) throw damaged(name, "it is truncated");
     const wanted = viewOf(sealed).getUint32(headSizeBytes - 4, true);
-    if (checksumOfHead(sealed) !== wanted) throw damaged(name, "the checksum of its head is wrong");
+    if (checksumOfHead(sealed) !== wanted) throw damaged(name, "its header checksum is wrong");
     const saltStart = magic.length + idSizeBytes;
     const keyId = keyIdIn(sealed);
     const key = this.#keys.get(keyId);
@@ -175,7 +175,7 @@ export class SealedStore implements ObjectStore {
         bytes.set(chunk, filled);
         filled += chunk.length;
       } catch (error) {
-        throw damaged(name, `its bytes from ${at} on are not those that were written`, error);
+        throw damaged(name, `authentication of the data at offset ${at} failed`, error);
       }
       at = end;
     }

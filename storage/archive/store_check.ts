@@ -27,14 +27,19 @@ export async function checkStore(
   await store.delete(name);
   const isSame = read?.length === bytes.length && read.every((byte, at) => byte === bytes[at]);
   if (!isSame) {
-    throw new ArchiveError("object_damaged", `Cannot read ${name}: not what was put there`);
+    throw new ArchiveError(
+      "object_damaged",
+      `Cannot read ${name}: the content differs from what was written`,
+    );
   }
   if (await store.get(name) !== undefined) {
     throw new ArchiveError("store_refused", `Cannot delete ${name}: it is still there`);
   }
   const remarks = [...store.remarks ?? []];
   if (!found.some((object) => object.name === name)) {
-    remarks.push("Its listings are old: a restore may not find the newest moments for a while");
+    remarks.push(
+      "Its listings are eventually consistent: a restore may temporarily miss the latest writes",
+    );
   }
   return { tookMs: Math.round(clock.monotonicMs() - startMs), remarks };
 }

@@ -85,7 +85,7 @@ const staleTokenCodes = new Set(["ExpiredToken", "InvalidToken", "TokenRefreshRe
 
 /** Advice by the code of an answer. */
 const adviceOf: Readonly<Record<string, string | undefined>> = {
-  AccessDenied: "the credentials must allow to get, put, delete and list objects",
+  AccessDenied: "the credentials must allow getting, putting, deleting and listing objects",
   ExpiredToken: "the session token (AWS_SESSION_TOKEN, or that of the profile or role) has expired",
   InvalidAccessKeyId:
     "the store does not know the access key (AWS_ACCESS_KEY_ID, or that of the profile or role)",
@@ -114,14 +114,14 @@ export class S3Store implements ObjectStore {
     const { headers } = await this.#call(`write ${name}`, { method: "PUT", name, body: bytes });
     if (![null, "null"].includes(headers.get("x-amz-version-id"))) {
       this.remarks.add(
-        "The bucket may keep versions: if so, deleted objects stay and cost, until a lifecycle rule removes " +
-          "noncurrent versions",
+        "The bucket may have versioning enabled: if so, deleted objects are billed until a " +
+          "lifecycle rule removes noncurrent versions",
       );
     }
     const expiry = headers.get("x-amz-expiration");
     if (expiry !== null) {
       this.remarks.add(
-        `A lifecycle rule deletes objects that a restore may need: take it away (${expiry})`,
+        `A lifecycle rule deletes objects that a restore may need: remove it (${expiry})`,
       );
     }
   }
@@ -216,7 +216,7 @@ export class S3Store implements ObjectStore {
       }
       const advice = locationAdvice(answer, this.#options) ??
         (isStrange
-          ? "that is no answer of S3: look at the endpoint, and at proxies before it"
+          ? "this is not an S3 response: check the endpoint and any proxies in front of it"
           : adviceOf[code]);
       const found = status === 0
         ? new TextDecoder().decode(bytes)
@@ -245,7 +245,7 @@ export class S3Store implements ObjectStore {
     const control = new AbortController();
     const limit = (sizeBytes: number) => {
       const limitMs = (this.#options.answerMsMax ?? answerMsDefault) + sizeBytes / bytesPerMsMin;
-      const error = new Error(`no answer for ${Math.round(limitMs / 1_000)} s`);
+      const error = new Error(`no response for ${Math.round(limitMs / 1_000)} s`);
       return setTimeout(() => control.abort(error), limitMs);
     };
     const signer = this.#signers.get(credentials) ??
@@ -280,7 +280,7 @@ export class S3Store implements ObjectStore {
   /** Names come from manifests too. @throws {ArchiveError} `invalid_archive`. */
   #keyOf(name: string): string {
     if (isName(name)) return this.#options.prefix + name;
-    throw new ArchiveError("invalid_archive", `Cannot use ${name}: it is no name of an object`);
+    throw new ArchiveError("invalid_archive", `Cannot use ${name}: it is not a valid object name`);
   }
 
   async #digestOf(bytes: Uint8Array): Promise<string> {

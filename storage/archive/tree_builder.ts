@@ -138,9 +138,9 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
     const { steps, reached, note, changes, leftOut, readBytes } = followed;
     if (reached < to) {
       const found = reached === 0
-        ? "nothing before it can be had"
-        : `it leads to ${nameOf(reached)}`;
-      const why = leftOut.length === 0 ? "" : `; left out: ${leftOut.join("; ")}`;
+        ? "nothing before it is restorable"
+        : `the archive ends at ${nameOf(reached)}`;
+      const why = leftOut.length === 0 ? "" : `; skipped: ${leftOut.join("; ")}`;
       throw new ArchiveError("not_covered", `Cannot restore ${nameOf(to)}: ${found}${why}`);
     }
     const request = { ...given, drops: changes?.drops ?? [], entriesOf: given.derive?.(changes) };

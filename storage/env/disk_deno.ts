@@ -61,7 +61,7 @@ export class DenoDisk implements Disk {
 
   list(directory: string): DiskEntry[] {
     if (!isGranted({ name: "read", path: directory })) {
-      throw new DiskError("denied", `Cannot list ${directory}: the process may not read it`);
+      throw new DiskError("denied", `Cannot list ${directory}: the process lacks read permission`);
     }
     // A third of the time that `node:fs` takes: a folder of an archive may have ten thousand files.
     return attempt(`list ${directory}`, () => [...Deno.readDirSync(directory)])
@@ -202,7 +202,9 @@ class DenoDiskFile implements DiskFile {
       while (written < source.length) {
         const rest = source.length - written;
         const count = fs.writeSync(this.#descriptor, source, written, rest, position + written);
-        if (count === 0) throw new DiskError("io", `Cannot write ${this.path}: nothing was taken`);
+        if (count === 0) {
+          throw new DiskError("io", `Cannot write ${this.path}: no bytes were written`);
+        }
         written += count;
       }
     });
@@ -217,7 +219,9 @@ class DenoDiskFile implements DiskFile {
         `write ${this.path}`,
         (done) => fs.write(this.#descriptor, source, written, rest, position + written, done),
       );
-      if (count === 0) throw new DiskError("io", `Cannot write ${this.path}: nothing was taken`);
+      if (count === 0) {
+        throw new DiskError("io", `Cannot write ${this.path}: no bytes were written`);
+      }
       written += count;
     }
   }

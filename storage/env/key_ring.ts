@@ -123,14 +123,16 @@ export class KeyRing {
     const id = stamp.latin1(stamp.u8());
     const fingerprint = stamp.bytes(fingerprintSizeBytes).toHex();
     const salt = stamp.bytes(saltSizeBytes);
-    if (!isKeyId(id)) throw new MalformedBytesError("The stamp has no id of a key");
+    if (!isKeyId(id)) throw new MalformedBytesError("The encryption header has no key ID");
     const missing = (state: string) =>
       new MissingKeyError(id, `Cannot read ${path}: it is encrypted with the key ${id}, ${state}`);
     if (ring === undefined) throw missing("and no key is given");
     const key = ring.#find(id);
-    if (key === undefined) throw missing(`and the keys are ${ring.#keys.map(({ id }) => id)}`);
+    if (key === undefined) {
+      throw missing(`but the configured keys are ${ring.#keys.map(({ id }) => id)}`);
+    }
     if (fingerprintOf(key).toHex() !== fingerprint) {
-      throw missing("but that id has other bytes now");
+      throw missing("but the configured key with that ID is different");
     }
     return new FileCipher(key, { salt, name, random: ring.#random });
   }
@@ -214,7 +216,9 @@ export function decryptWhole(
   const reader = new ByteReader(bytes);
   const cipher = KeyRing.cipherOf(ring, reader, file);
   const content = cipher.decrypt(reader.bytes(reader.remaining), 0);
-  if (content === undefined) throw new MalformedBytesError("The bytes are not those written");
+  if (content === undefined) {
+    throw new MalformedBytesError("The encrypted data failed authentication");
+  }
   return { keyId: cipher.keyId, content };
 }
 

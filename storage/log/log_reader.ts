@@ -195,7 +195,9 @@ export function contentOf(
   cipher: FileCipher | undefined,
 ): Uint8Array {
   const content = cipher === undefined || body.length === 0 ? body : cipher.decrypt(body, position);
-  if (content === undefined) throw new MalformedBytesError("The tag of a frame is wrong");
+  if (content === undefined) {
+    throw new MalformedBytesError("The authentication tag of a frame is wrong");
+  }
   return content;
 }
 
@@ -211,8 +213,8 @@ export function checkLogReaches(
   if (log.end >= position) return;
   throw new StorageError(
     "corruption",
-    `Cannot read the frame at ${log.end} of ${log.path}: it is damaged, and the log was durable ` +
-      `up to ${position}`,
+    `Cannot read the frame at ${log.end} of ${log.path}: it is corrupt, and the log ` +
+      `was durable up to ${position}`,
   );
 }
 

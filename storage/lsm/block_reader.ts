@@ -303,7 +303,7 @@ export class BlockCursor implements Cursor {
       value += (byte & 0x7f) * factor;
       if (byte < 0x80) return value;
     }
-    throw this.#malformed(position, "a size does not end");
+    throw this.#malformed(position, "a size varint is unterminated");
   }
 
   /** Decodes the run before or around the offset `end`. Moves to its last entry before `end`. */

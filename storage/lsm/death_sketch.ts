@@ -193,17 +193,21 @@ export function encodeSketches(sketches: readonly DeathSketch[], out: ByteWriter
 /** Reads sketches. @throws {MalformedBytesError} */
 export function decodeSketches(reader: ByteReader): DeathSketch[] {
   const count = reader.varint();
-  if (count > 255) throw new MalformedBytesError(`${count} causes of death are too many`);
+  if (count > 255) throw new MalformedBytesError(`Too many causes in a garbage sketch: ${count}`);
   const sketches: DeathSketch[] = [];
   let lastCause = 0;
   for (let index = 0; index < count; index++) {
     const cause = reader.u8();
-    if (cause <= lastCause) throw new MalformedBytesError(`Causes rise: ${lastCause}, ${cause}`);
+    if (cause <= lastCause) {
+      throw new MalformedBytesError(
+        `Garbage sketch causes are out of order: ${lastCause}, ${cause}`,
+      );
+    }
     lastCause = cause;
     const [entryCount, sizeBytes, keyCount] = [reader.varint(), reader.varint(), reader.varint()];
     const points = decodePoints(reader);
     if (entryCount < 1 || keyCount < 1 || keyCount > entryCount) {
-      throw new MalformedBytesError(`${entryCount} deaths have ${keyCount} keys`);
+      throw new MalformedBytesError(`${entryCount} dead entries have ${keyCount} keys`);
     }
     sketches.push({ cause, entryCount, sizeBytes, keyCount, points });
   }
@@ -219,7 +223,7 @@ function decodePoints(reader: ByteReader): number[] {
   let last = 0;
   for (let index = 0; index < count; index++) {
     last += reader.varint();
-    if (last > Number.MAX_SAFE_INTEGER) throw new MalformedBytesError(`No version is ${last}`);
+    if (last > Number.MAX_SAFE_INTEGER) throw new MalformedBytesError(`Invalid version ${last}`);
     points.push(last);
   }
   return points;

@@ -98,7 +98,9 @@ export function readBlock(
   let storedSizeBytes = handle.sizeBytes - blockTrailerSizeBytes;
   if (cipher !== undefined) {
     const content = cipher.decrypt(bytes.subarray(0, -4), handle.offset);
-    if (content === undefined) throw corruptionAt(file.path, handle.offset, "its tag is wrong");
+    if (content === undefined) {
+      throw corruptionAt(file.path, handle.offset, "its authentication tag is wrong");
+    }
     bytes = content;
     storedSizeBytes -= unitOverheadBytes;
   }
@@ -149,13 +151,15 @@ export function checkStored(
 function decompress(stored: Uint8Array, code: number, sizeBytes: number): Uint8Array {
   const isKnown = code === compressionCodes.deflate || code === compressionCodes.zstd;
   if (!isKnown || sizeBytes === 0 || sizeBytes > compressedPayloadSizeBytesMax) {
-    throw new RangeError("the trailer is impossible");
+    throw new RangeError("the trailer is invalid");
   }
   const limit = { maxOutputLength: sizeBytes };
   const payload = code === compressionCodes.deflate
     ? zlib.inflateRawSync(stored, limit)
     : zlib.zstdDecompressSync(stored, limit);
-  if (payload.length !== sizeBytes) throw new RangeError(`${payload.length} bytes came out`);
+  if (payload.length !== sizeBytes) {
+    throw new RangeError(`it decompressed to ${payload.length} bytes`);
+  }
   // A plain array instead of a Buffer, so that readers always see the same kind of object.
   return new Uint8Array(payload.buffer, payload.byteOffset, payload.length);
 }

@@ -443,9 +443,9 @@ function problemOf(
   const { block, tally: { totals, lastVersion }, parts: { index, filter } } = table;
   const isRising = totals.entryCount === 0 || totals.largestKey < key ||
     (totals.largestKey === key && lastVersion > version);
-  if (!isRising) return "entries do not rise";
+  if (!isRising) return "entries are out of order";
   const isInPlace = index.isWithin(block, key, version) &&
     (block === 0 || !index.isWithin(block - 1, key, version));
   if (!isInPlace) return "an entry is outside its separators";
-  return filter.mayContain(key) ? undefined : "the filter denies a key";
+  return filter.mayContain(key) ? undefined : "the Bloom filter misses a stored key";
 }

@@ -333,7 +333,7 @@ export function decodeFooter(
   const version = tail.u32();
   const wanted = tail.u32();
   const foundMagic = tail.latin1(magic.length);
-  if (foundMagic !== magic) throw corruptionAt(path, offset, "the magic of an sstable is missing");
+  if (foundMagic !== magic) throw corruptionAt(path, offset, "the sstable magic number is missing");
   const covered = bytes.subarray(0, footerSizeBytes - checksumFromEnd);
   const found = zlib.crc32(covered, checksumSeed(tableNumber, offset));
   if (found !== wanted) {

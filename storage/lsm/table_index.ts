@@ -119,7 +119,7 @@ export class TableIndex {
       const key = latin1Decode(scratch, 0, keySize);
       const version = reader.u64();
       if (index > 0 && this.isWithin(index - 1, key, version)) {
-        throw new MalformedBytesError(`Separator ${index} does not rise`);
+        throw new MalformedBytesError(`Separator ${index} is out of order`);
       }
       this.#separators.keys.push(key);
       this.#separators.versions.push(version);

@@ -89,7 +89,7 @@ export function decodeEdit(source: Uint8Array): VersionEdit {
   const kind = reader.u8();
   if (kind < kindFull || kind > kindChangeSeeded) {
     throw new UnknownFormatError(
-      `A version edit has kind ${kind}, which only a later version knows`,
+      `A version edit has kind ${kind}, which requires a newer release`,
     );
   }
   const nextTableNumber = reader.varint();

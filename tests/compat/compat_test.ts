@@ -178,7 +178,7 @@ Deno.test("Node.open() leaves a folder unchanged while a peer speaks protocol 2"
   const disk = diskOf({ ...folder, key: "1a".repeat(32) });
   const clock = new SystemClock();
   const transport = new MemoryHub(clock).transport("new");
-  const refusal = "Cannot talk to old: it says: versions 3 to 14 are not spoken here";
+  const refusal = "Cannot connect to old: the peer refused: versions 3 to 14 are not spoken here";
   transport.ask = () => Promise.reject(new ConsensusError("refused", refusal));
   const introduction = () => ({ role: "data", zone: "", peerAddress: "new", apiUrl: "" }) as const;
   const opening = Node.open({

@@ -104,10 +104,10 @@ Deno.test({
         const { detail } = await response.json();
         if (response.status !== 507) continue;
         equal(response.headers.get("retry-after"), "10");
-        match(detail, /\d+ bytes are wanted/);
+        match(detail, /\d+ bytes are needed/);
         ({ warning } = await (await fetch(`${url}/readyz`)).json());
       }
-      match(warning, /\d+ bytes are wanted/);
+      match(warning, /\d+ bytes are needed/);
       await untilDone(async () => {
         const deleted = await fetch(`${url}/v1/kv?prefix=many/`, { method: "DELETE" });
         await deleted.body?.cancel();

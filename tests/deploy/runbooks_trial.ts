@@ -101,7 +101,7 @@ trial("two of five nodes are lost, with the majority of a shard", [], async (giv
     )
   );
   tell(await run("ankylo give-up node4 node5 --yes"));
-  match(await run("ankylo events"), /shard 1 goes on from/);
+  match(await run("ankylo events"), /shard 1 is recovered from/);
   await untilWhole(first);
   await eventually(async () => match(await run("ankylo index"), /user\/.* ready/));
   await third.kill();

@@ -55,7 +55,7 @@ const coreBugs: readonly PlantedBug[] = [
   {
     name: "a membership changes while another change is under way",
     file: core("membership_change"),
-    find: 'if (isChanging(core)) return { refused: "another change is under way" };',
+    find: 'if (isChanging(core)) return { refused: "another change is in progress" };',
     replace: "",
     tests: [scripts, random],
   },

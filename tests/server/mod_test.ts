@@ -259,7 +259,7 @@ Deno.test("a first member that waits for others is live and not ready, and names
     try {
       equal((await fetch(`${server.url}/livez`, { method: "HEAD" })).status, 200);
       let detail = "";
-      while (!/missing is b \(Cannot reach 127.0.0.1:10: .*refused/.test(detail)) {
+      while (!/initial members: b \(Cannot reach 127.0.0.1:10: .*refused/.test(detail)) {
         const ready = await fetch(`${server.url}/readyz`);
         equal(ready.status, 503);
         ({ detail } = await ready.json());
@@ -380,7 +380,7 @@ Deno.test(
       }
     };
     await using refused = await unstarted("1");
-    await rejects(refused.server.start(), /Cannot start front 1/);
+    await rejects(refused.server.start(), /Cannot start HTTP worker 1/);
     await using node = await unstarted("auto");
     await node.server.start();
     const put = await fetch(`${node.server.url}/v1/kv/a`, { method: "PUT", body: "1" });

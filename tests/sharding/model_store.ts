@@ -164,7 +164,7 @@ export class ModelStore implements ReplicaStore {
 
 function checkHorizon(version: number, oldestVersion: number): void {
   if (version >= oldestVersion) return;
-  const reason = `Cannot read at version ${version}: kept are those from ${oldestVersion} on`;
+  const reason = `Cannot read at version ${version}: the oldest retained is ${oldestVersion}`;
   throw new StorageError("version_vacuumed", reason, { oldestVersion });
 }
 

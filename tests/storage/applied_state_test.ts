@@ -55,7 +55,9 @@ Deno.test("encodeAppliedState() and decodeAppliedState() refuse a machine that i
   for (let field = 0; field < 7; field++) out.varint(1);
   out.varint(0);
   out.bytesPrefixed(machine);
-  throws(() => decodeAppliedState(new ByteReader(out.view())), { message: /machine of 65537/ });
+  throws(() => decodeAppliedState(new ByteReader(out.view())), {
+    message: /machine record of 65537/,
+  });
 });
 
 /** Rules as bytes: prefix, form, horizon, and what follows. */

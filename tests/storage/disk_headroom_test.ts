@@ -28,7 +28,7 @@ Deno.test("DiskHeadroom keeps space for the memtables and logs of all threads, a
   ) {
     const { state, headroom } = open(threadCount);
     Object.assign(state, { tableBytes, freeBytes: keptBytes - 1 });
-    match(String(headroom.shortage), new RegExp(`${keptBytes} bytes are wanted`));
+    match(String(headroom.shortage), new RegExp(`${keptBytes} bytes are needed`));
     Object.assign(state, { nowMs: 100, freeBytes: keptBytes });
     equal(headroom.shortage, undefined);
   }

@@ -79,7 +79,10 @@ Deno.test("a changed block with a mended checksum is found by its tag", async ()
   const checksum = crc32(bytes.subarray(0, end), checksumSeed(7, 0));
   new DataView(bytes.buffer).setUint32(end, checksum, true);
   writeAll(disk, "d/000007.sst", bytes);
-  throws(() => readTable(disk, meta, "d"), { code: "corruption", message: /its tag is wrong/ });
+  throws(() => readTable(disk, meta, "d"), {
+    code: "corruption",
+    message: /its authentication tag is wrong/,
+  });
 });
 
 Deno.test("every flipped byte of an encrypted manifest is corruption, or changes nothing", async () => {

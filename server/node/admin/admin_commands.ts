@@ -69,7 +69,7 @@ export async function runAdminCommand(
     case "set": {
       for (const [name, value] of Object.entries(command.settings)) {
         if (Number.isSafeInteger(value) && value >= 0) continue;
-        return refused("invalid", `${name} is a whole number from 0 on`);
+        return refused("invalid", `${name} must be a non-negative integer`);
       }
       return await proposeMeta(parts, command, options);
     }
@@ -98,7 +98,7 @@ export async function runAdminCommand(
     case "undrain": {
       const name = command.kind === "failover" ? command.to : command.name;
       const member = memberOfName(state, name);
-      if (member === undefined) return refused("unknown_member", `${name} is no member`);
+      if (member === undefined) return refused("unknown_member", `${name} is not a member`);
       return await onMember(context, { command, member }, options);
     }
   }
@@ -126,13 +126,13 @@ async function onMember(
         .map((id) => command.isForced ? whyLast(parts, id) : whyUnsafeToRemove(parts, id))
         .find(Boolean);
       if (why !== undefined) return why;
-      const reason = command.isForced ? "forced by an operator" : "asked by an operator";
+      const reason = command.isForced ? "forced by an operator" : "requested by an operator";
       return await proposeMeta(parts, { kind: "remove", nodeId, reason, behindId }, options);
     }
     case "promote":
       return await proposeMeta(
         parts,
-        { kind: "promote", nodeId, reason: "asked by an operator" },
+        { kind: "promote", nodeId, reason: "requested by an operator" },
         options,
       );
     case "drain":
@@ -159,17 +159,17 @@ async function transfer(
   const { machine, metaGroup, dataGroups } = parts;
   const named = to === undefined ? undefined : memberOfName(machine.state, to);
   if (to !== undefined && named === undefined) {
-    return refused("unknown_member", `${to} is no member`);
+    return refused("unknown_member", `${to} is not a member`);
   }
   if (named?.isDraining === true) {
-    return refused("draining", `${to} is draining, and would hand the leadership on at once`);
+    return refused("draining", `${to} is draining and cannot become leader`);
   }
   if (named !== undefined && !parts.time.isSound(named.nodeId)) {
-    return refused("clock_off", `The clock of ${to} is wrong, and it would hand the leadership on`);
+    return refused("clock_off", `The clock of ${to} is skewed, so it cannot become leader`);
   }
   const best = named?.nodeId ?? keeper.bestVoter(dataGroups.at(0) ?? metaGroup) ??
     keeper.bestVoter(metaGroup);
-  if (best === undefined) return refused("no_target", "No other voter could lead");
+  if (best === undefined) return refused("no_target", "No other voter can become leader");
   const found = memberOfId(machine.state, best);
   const target = (named ?? (found && memberOfName(machine.state, machineOf(found))))?.nodeId ??
     best;
@@ -177,7 +177,7 @@ async function transfer(
   const groups = groupsFor(parts, target);
   if (groups.length === 0) return refused("no_voter", `${to} has no shard`);
   if (groups.every(({ group, heir }) => group.leaderId === heir)) {
-    return refused("already_there", `${to ?? `Node ${target}`} leads already`);
+    return refused("already_there", `${to ?? `Node ${target}`} is already the leader`);
   }
   const moving = groups.filter(({ group: { leaderId }, heir }) =>
     leaderId !== heir && leaderId !== undefined
@@ -247,7 +247,7 @@ async function noteOrder(
   options: { readonly deadlineMs: number },
 ): Promise<void> {
   const node = memberOfId(parts.machine.state, nodeId)?.name ?? "";
-  const reason = `an operator has ${node} take the leadership`;
+  const reason = `an operator forced a failover to ${node}`;
   const event: EventText = { kind, node, groupId: 0, term: 0, reason };
   await proposeMeta(parts, { kind: "event", event }, options);
 }
@@ -272,7 +272,7 @@ function whyLast(parts: ClusterParts, nodeId: NodeId): AdminOutcome | undefined 
       )
     );
   return needy &&
-    refused("last_voter", `It is the last one that votes and holds data${inShard(parts, needy)}`);
+    refused("last_voter", `It is the last voter that holds data${inShard(parts, needy)}`);
 }
 
 /** Returns the words that name a placed shard; none for another group. */
@@ -292,16 +292,18 @@ export function whyUnsafeToRemove(parts: ClusterParts, nodeId: NodeId): AdminOut
     if (!voters.includes(nodeId)) continue;
     const leaving = voters.filter((voter) => memberOfId(machine.state, voter) === undefined);
     if (isChanging || leaving.length > 0) {
-      const who = leaving.length > 0 ? `node ${leaving.join(", ")} is leaving` : "voters change";
-      return refused("changing", `Another change is under way (${who}): try again in a moment`);
+      const who = leaving.length > 0
+        ? `node ${leaving.join(", ")} is leaving`
+        : "the voters are changing";
+      return refused("changing", `Another change is in progress (${who}): try again in a moment`);
     }
     const why = whyLast(parts, nodeId);
     if (why !== undefined) return why;
     const others = voters.filter((voter) => voter !== nodeId);
-    for (const [ids, who] of [[voters, "there are"], [others, "would be left"]] as const) {
+    for (const [ids, who] of [[voters, "are configured"], [others, "would remain"]] as const) {
       const aliveCount = ids.filter(isAlive).length;
       if (aliveCount * 2 > ids.length) continue;
-      const found = `Of the ${ids.length} voters that ${who} ${aliveCount} are alive`;
+      const found = `Of the ${ids.length} voters that ${who}, ${aliveCount} are alive`;
       const where = inShard(parts, group);
       const advice = where !== "" && ids === voters ? "; see `give-up` for lost nodes" : "";
       return refused("unsafe", `${found}: no majority${where}${advice}`);

@@ -317,7 +317,7 @@ export class ClusterControl implements ClusterAdmin {
     const ids = command.kind === "remove" ? idsCalled(this.members(), command.name) : [];
     const outcome = await calls.atLeader(call, { deadlineMs, effect });
     if (outcome === null) {
-      const reason = "The leader runs an older version, which does not know this order";
+      const reason = "The leader runs an older version, which does not support this operation";
       return { isDone: false, code: "member_missing", reason };
     }
     if (command.kind === "give_up" && command.isDry !== true && outcome.isDone) {
@@ -385,7 +385,7 @@ export class ClusterControl implements ClusterAdmin {
     const fields = { reason: problem, offsetMs, timeOffsetMs };
     if (problem === undefined) this.#parts.logger.log("info", "clock_right_again", fields);
     else this.#parts.logger.log("error", "clock_wrong", fields);
-    this.#noteEvent("clock", problem ?? "the clock is right again");
+    this.#noteEvent("clock", problem ?? "the clock is back in sync");
   }
 
   #noteEvent(kind: "damage" | "clock", reason: string): void {
@@ -466,11 +466,13 @@ export class ClusterControl implements ClusterAdmin {
       throw new PeerCallError("refused", message);
     }
     if (this.#parts.hasLinks?.() === true && (asked.protocolVersion ?? 0) < protocolSince.links) {
-      const message = `${who.name} runs an older version, which knows no links: upgrade it first`;
+      const message =
+        `${who.name} runs an older version, which does not support links: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
     if (machine.state.access !== undefined && (asked.protocolVersion ?? 0) < protocolSince.access) {
-      const message = `${who.name} runs an older version, which knows no rights: upgrade it first`;
+      const message =
+        `${who.name} runs an older version, which does not support permissions: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
     if (
@@ -497,7 +499,8 @@ export class ClusterControl implements ClusterAdmin {
       throw new PeerCallError("refused", message);
     }
     if (members.some(isThread) && (asked.protocolVersion ?? 0) < protocolSince.dataThreads) {
-      const message = `${who.name} runs an older version, which knows no threads: upgrade it first`;
+      const message =
+        `${who.name} runs an older version, which does not support data threads: upgrade it first`;
       throw new PeerCallError("refused", message);
     }
     const deadlineMs = clock.monotonicMs() + backgroundMsMax;
@@ -516,7 +519,7 @@ export class ClusterControl implements ClusterAdmin {
   #checkTable(): void {
     const { machine, identity } = this.#parts;
     if (machine.state.clusterId === identity.clusterId) return;
-    throw new ConsensusError("not_leader", "Cannot answer yet: the members table is not written");
+    throw new ConsensusError("not_leader", "Not ready: the cluster membership is not initialized");
   }
 
   /** Adds a node. @throws {PeerCallError} `refused` if a living member has its name. */
@@ -527,7 +530,7 @@ export class ClusterControl implements ClusterAdmin {
     const isFirstThread = isThread(who) && !machine.state.members.some(isThread);
     const unknown = isFirstThread ? whyUnknown(this.#parts, protocolSince.dataThreads) : undefined;
     if (unknown !== undefined) {
-      throw new PeerCallError("refused", `${unknown}, and all members must know data threads`);
+      throw new PeerCallError("refused", `${unknown}, and all members must support data threads`);
     }
     const known = memberOfName(machine.state, who.name);
     const keepsThreads = asked.hasThreads === true && who.role !== "witness" &&
@@ -539,14 +542,17 @@ export class ClusterControl implements ClusterAdmin {
       : idsCalled(machine.state.members, who.name);
     const isAlive = oldIds.some((id) => id === identity.nodeId || channel.isConnected(id));
     if (known !== undefined && !known.isExpected && !isPlaceOf(known, who) && isAlive) {
-      throw new PeerCallError("refused", `A living member is called ${who.name} already`);
+      throw new PeerCallError("refused", `A live member is already named ${who.name}`);
     }
     const replacedId = known === undefined || known.isExpected ? undefined : known.nodeId;
     const needing = known && !isPlaceOf(known, who) &&
       oldIds.map((id) => shardInNeedOf(this.#parts, id)).find(Boolean);
     if (needing) {
       const found = `Shard ${shardIdOf(needing.groupId)} has no majority without ${who.name}`;
-      throw new PeerCallError("refused", `${found}: start it on its folder, or take another name`);
+      throw new PeerCallError(
+        "refused",
+        `${found}: start it with its data directory, or choose another name`,
+      );
     }
     const goneIds = await goneFrom(this.#parts, who);
     // A promoted member may still be configured as a learner.

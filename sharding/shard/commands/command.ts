@@ -211,12 +211,12 @@ export function decodeHead(reader: ByteReader): {
 } {
   const version = reader.u8();
   if (version !== codecVersion) {
-    throw new UnknownFormatError(`A command has codec version ${version}, known is 1`);
+    throw new UnknownFormatError(`A command has codec version ${version}, expected 1`);
   }
   const head = reader.u8();
   const kind = kindsByCode[head & codeMask];
   if (kind === undefined) {
-    throw new UnknownFormatError(`A command begins with ${head}, which only a later version knows`);
+    throw new UnknownFormatError(`A command begins with ${head}, which requires a newer release`);
   }
   const request = (head & flagRequest) === 0 ? undefined : {
     id: reader.bytes(identitySizeBytes),

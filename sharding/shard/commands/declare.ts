@@ -175,7 +175,9 @@ export function refusalOfPrefixes(
 export function whyInvalid(declaration: Declaration): string | undefined {
   const isDrop = declaration.action === "drop" || declaration.action === "replay_drop";
   const sizeBytesMax = isDrop ? keySizeBytesMax : rulePrefixSizeBytesMax;
-  if (declaration.prefix.length > sizeBytesMax) return `a prefix has up to ${sizeBytesMax} bytes`;
+  if (declaration.prefix.length > sizeBytesMax) {
+    return `a prefix is limited to ${sizeBytesMax} bytes`;
+  }
   if (declaration.action === "set_partitions") {
     return isAmount(declaration.keepMicros, 0, durationMicrosMax)
       ? undefined

@@ -53,7 +53,7 @@ export function readEntryHeader(payload: Uint8Array): EntryHeader {
     throw new MalformedBytesError(`An entry of ${payload.length} bytes has no header`);
   }
   if (payload[0] !== headerFormat) {
-    throw new UnknownFormatError(`An entry has header format ${payload[0]}, known is 1`);
+    throw new UnknownFormatError(`An entry has header format ${payload[0]}, expected 1`);
   }
   const base = getU64(payload, 1);
   const windowEnd = getU64(payload, 9);

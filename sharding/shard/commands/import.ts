@@ -108,7 +108,7 @@ export const importing: CommandKind<Import> = {
     const to = reader.u64();
     const code = reader.u8();
     const end = ends[code & ~catalogFlag];
-    if (end === undefined) throw new MalformedBytesError("An import has an end that no import has");
+    if (end === undefined) throw new MalformedBytesError("An import has an invalid end marker");
     const given = (code & catalogFlag) !== 0 && { catalog: decodeCatalog(reader) };
     const writes: ImportedWrite[] = [];
     while (reader.remaining > 0) {
@@ -147,7 +147,7 @@ export function importedName(treeKey: string): Pick<ImportedWrite, "key" | "entr
   const key = carriedKeyOf(treeKey);
   if (treeKey[0] === linkSpace) return { key, entry: treeKey };
   if (treeKey[0] === userSpace && key !== "") return { key };
-  throw new MalformedBytesError("An import names a key that no archive has");
+  throw new MalformedBytesError("An import has a key that is not valid in an archive");
 }
 
 function take(

@@ -372,7 +372,7 @@ export class Locks {
 function checkedKind(code: number): LockKind {
   const kind = Object.values(LockKind).find((known) => known === code);
   if (kind === undefined) {
-    throw new UnknownFormatError(`A lock has kind ${code}, which only a later version knows`);
+    throw new UnknownFormatError(`A lock has kind ${code}, which requires a newer release`);
   }
   return kind;
 }
@@ -414,7 +414,7 @@ function decodeAttempt(name: string, reader: ByteReader): LockingAttempt {
   const writer = reader.latin1Prefixed();
   const form = reader.u8();
   if (form > 2) {
-    throw new UnknownFormatError(`A lock has range ${form}, which only a later version knows`);
+    throw new UnknownFormatError(`A lock has range ${form}, which requires a newer release`);
   }
   const range = form === 0 ? undefined : {
     start: reader.latin1Prefixed(),

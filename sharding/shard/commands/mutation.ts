@@ -139,7 +139,8 @@ export function mutationRefusal(
     case "set_stamped":
       // Any versionstamp has the same length.
       if (stampedKey(key, 0).length > keySizeBytesMax) {
-        const reason = `Cannot set a key of more than ${keySizeBytesMax} bytes, its end included`;
+        const reason =
+          `Cannot set a key of more than ${keySizeBytesMax} bytes, including its suffix`;
         return { outcome: "invalid", key, reason };
       }
       return valueRefusal(key, mutation.value, valueSizeBytesMax);
@@ -208,7 +209,7 @@ export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
     : code === operationCodes.kv_sum && (flag & ~sumFlags) === 0;
   if (flag !== 0 && !mayHaveFlag) {
     throw new UnknownFormatError(
-      `A mutation has operation ${first}, which only a later version knows`,
+      `A mutation has operation ${first}, which requires a newer release`,
     );
   }
   const key = decodeUserKey(reader);
@@ -241,7 +242,7 @@ export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
     }
     default:
       throw new UnknownFormatError(
-        `A mutation has operation ${code}, which only a later version knows`,
+        `A mutation has operation ${code}, which requires a newer release`,
       );
   }
 }
@@ -258,7 +259,7 @@ function decodeOperand(reader: ByteReader): number {
   const text = reader.latin1Prefixed();
   const operand = text === "" ? NaN : Number(text);
   if (!Number.isFinite(operand)) {
-    throw new MalformedBytesError(`A mutation has an operand of ${text.length} bytes, no number`);
+    throw new MalformedBytesError(`A mutation has a non-numeric operand of ${text.length} bytes`);
   }
   return operand;
 }

@@ -221,7 +221,7 @@ export function decodePart(reader: ByteReader): LoggedPart {
   if (code === outlastingCode) {
     return { ...rangeDeletion.decode(reader, false), outlastsExpiry: true };
   }
-  throw new MalformedBytesError(`A part has kind ${code}, which no part has`);
+  throw new MalformedBytesError(`A transaction part has the invalid kind ${code}`);
 }
 
 /** Returns a part, decoded if it is given as bytes. */
@@ -350,7 +350,7 @@ export function joinAnswers(
   }
   if (sizeBytes > rememberedReadsSizeBytesMax) {
     const reason =
-      `Cannot answer: the reads come to more than ${rememberedReadsSizeBytesMax} bytes`;
+      `Cannot serve the request: the reads exceed ${rememberedReadsSizeBytesMax} bytes`;
     return { outcome: "invalid", key: "", reason };
   }
   const committed = {

@@ -297,7 +297,7 @@ export function decodeLinkChange(bytes: Uint8Array): LinkChange {
   const code = reader.u8();
   if (code > tidyCode) {
     throw new UnknownFormatError(
-      `A linked key has change ${code}, which only a later version knows`,
+      `A linked key has change ${code}, which requires a newer release`,
     );
   }
   const seen = decodeSeen(reader);
@@ -317,7 +317,7 @@ export function decodeIntent(reader: ByteReader): Intent {
   const head = reader.u8();
   const kind = intentKinds.at(head & ~flagDelta);
   if (kind === undefined) {
-    throw new UnknownFormatError(`A lock has intent ${head}, which only a later version knows`);
+    throw new UnknownFormatError(`A lock has intent ${head}, which requires a newer release`);
   }
   return { kind, delta: (head & flagDelta) === 0 ? undefined : decodeNumber(reader) };
 }

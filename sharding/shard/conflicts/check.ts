@@ -25,7 +25,7 @@ const countMax = 1_024;
 export function checkWrite(write: Write): void {
   const { kind, envelope, noted, past, fields, birth = "", root = "" } = write;
   const need = (isSound: boolean, part: string) => {
-    if (!isSound) throw new MalformedBytesError(`A write has a wrong ${part}`);
+    if (!isSound) throw new MalformedBytesError(`A write has an invalid ${part}`);
   };
   need([write, ...fields?.stamps ?? []].every(isStamp), "name or rank");
   need(write.isAmount === (kind === "add"), "kind");

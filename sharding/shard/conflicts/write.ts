@@ -159,9 +159,9 @@ export function decodeWrite(reader: ByteReader): Write {
   const head = reader.u8();
   const kind = writeKinds.at(head & kindMask);
   if (kind === undefined) {
-    throw new UnknownFormatError(`A write begins with ${head}, which only a later version knows`);
+    throw new UnknownFormatError(`A write begins with ${head}, which requires a newer release`);
   }
-  if (isAmount !== (kind === "add")) throw new MalformedBytesError("A write has a wrong name");
+  if (isAmount !== (kind === "add")) throw new MalformedBytesError("A write has an invalid name");
   const rank = (head & flagRank) === 0 ? version : reader.varint();
   const noted = (head & flagNoted) === 0 ? undefined : new Map(decodeList(reader, decodeNote));
   const past = (head & flagPast) === 0 ? undefined : decodeSeen(reader);
@@ -216,7 +216,7 @@ export function decodeNumber(reader: ByteReader): Count {
   const text = reader.latin1Prefixed();
   if (/^\d{1,20}n$/.test(text)) return BigInt(text.slice(0, -1));
   const number = Number(text);
-  if (!Number.isFinite(number)) throw new MalformedBytesError("A write has a number that is none");
+  if (!Number.isFinite(number)) throw new MalformedBytesError("A write has an invalid number");
   return number;
 }
 

@@ -52,7 +52,7 @@ const escapes = Array.from(
 /** A longer bigint is absent: its digits would take long. */
 const bigintSizeBytesMax = 64;
 /** Made once: a list may have thousands of values that are no JSON, and an error takes long to make. */
-const noJson = new MalformedBytesError("It is no value that JSON can express");
+const noJson = new MalformedBytesError("The value cannot be represented as JSON");
 
 /** Returns a value of V8 as JSON on one line; undefined if JSON would change it, or if the bytes are no value. */
 export function jsonOfV8(bytes: Uint8Array): string | undefined {

@@ -144,7 +144,10 @@ class ShardCheck implements Disposable {
       hold: () => ({ ...held, release: () => {} }),
     }, (cursor) => {
       if (held.isEnded) {
-        throw new ShardError("version_vacuumed", "Cannot check the indexes: the hold was ended");
+        throw new ShardError(
+          "version_vacuumed",
+          "Cannot check the indexes: the snapshot was released",
+        );
       }
       visit(cursor);
       return true;

@@ -239,7 +239,7 @@ export class Sampler {
 
   #checkRoom(): void {
     if (this.#waitingCount < waitingCountMax * Math.max(1, this.#shards.size)) return;
-    throw new ShardError("overloaded", "Cannot draw a sample: too many wait for their turn");
+    throw new ShardError("overloaded", "The sampling queue is full; retry later");
   }
 
   #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {

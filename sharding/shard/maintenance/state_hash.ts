@@ -88,7 +88,9 @@ export async function hashState(options: StateHashOptions): Promise<StateHash> {
     monotonicMs: () => clock.monotonicMs(),
     yield: async () => {
       await (pauseMs > 0 ? clock.sleep(pauseMs) : clock.yield());
-      if (!options.isWanted()) throw new ShardError("stopped", "Cannot hash: the node is closing");
+      if (!options.isWanted()) {
+        throw new ShardError("stopped", "Cannot hash: the node is shutting down");
+      }
     },
   };
   const range = carriedKeys;

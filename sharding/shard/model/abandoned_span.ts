@@ -27,7 +27,7 @@ export function checkKept(span: AbandonedSpan | undefined, version: number): voi
   if (span === undefined || !isAbandoned(span, version)) return;
   throw new ShardError(
     "version_abandoned",
-    `Cannot use version ${version}: the cluster was restored to ${span.after}, and what came after ` +
-      `that is gone; begin anew without it`,
+    `Cannot use version ${version}: the cluster was restored to ${span.after}, and ` +
+      "later versions no longer exist; start again without it",
   );
 }

@@ -295,7 +295,7 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
     }
     default:
       throw new UnknownFormatError(
-        `A result has outcome ${outcome}, which only a later version knows`,
+        `A result has outcome ${outcome}, which requires a newer release`,
       );
   }
 }
@@ -307,7 +307,7 @@ function decodeFailure(reader: ByteReader): { readonly failure?: Declaration } {
 function decodeNumber(reader: ByteReader): number {
   const text = reader.latin1Prefixed();
   const number = text === "" ? NaN : Number(text);
-  if (!Number.isFinite(number)) throw new MalformedBytesError("A result has a number that is none");
+  if (!Number.isFinite(number)) throw new MalformedBytesError("A result has an invalid number");
   return number;
 }
 

@@ -121,7 +121,9 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
   const code = reader.u8();
   const action = actions.at(code);
   if (action === undefined) {
-    throw new UnknownFormatError(`A declaration has action ${code}, which a later version knows`);
+    throw new UnknownFormatError(
+      `A declaration has action ${code}, which requires a newer release`,
+    );
   }
   const prefix = userKeyOf(decodeTreePrefix(reader));
   switch (action) {

@@ -49,7 +49,7 @@ export function expiryTreeKey(due: number, key: string): string {
 export function parseExpiryKey(indexKey: string): { due: number; key: string } {
   const keyStart = expirySpace.length + versionSizeBytes;
   if (indexKey[0] !== expirySpace || indexKey.length <= keyStart) {
-    throw new MalformedBytesError(`No entry of the index of expiries: ${indexKey.length} bytes`);
+    throw new MalformedBytesError(`Invalid expiry index entry: ${indexKey.length} bytes`);
   }
   let due = 0;
   for (let index = expirySpace.length; index < keyStart; index++) {

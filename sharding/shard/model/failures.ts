@@ -142,14 +142,14 @@ export function checkDeadline(nowMs: number, deadlineMs: number): void {
 export function repairing(cause: unknown): ShardError {
   return new ShardError(
     "repairing",
-    "Cannot answer yet: the node's data is damaged, and is being fetched from another member",
+    "Not ready: the node's data is corrupt, and is being fetched from another member",
     { cause },
   );
 }
 
 /** Returns the failure of a request that no leader has answered before its deadline. */
 export function noLeader(cause?: unknown): ShardError {
-  const message = "Cannot answer: no leader was found before the deadline";
+  const message = "Cannot serve the request: no leader was found before the deadline";
   return new ShardError("no_leader", message, { cause });
 }
 
@@ -157,6 +157,6 @@ export function noLeader(cause?: unknown): ShardError {
 export function resharding(): ConsensusError {
   return new ConsensusError(
     "not_leader",
-    "Cannot answer: the shard is being split, merged or moved",
+    "Cannot serve the request: the shard is being split, merged or moved",
   );
 }

@@ -138,7 +138,7 @@ function decodeRecord(bytes: Uint8Array): {
   const reader = new ByteReader(bytes);
   const format = reader.u8();
   if (format !== recordFormat && format !== decisionFormat) {
-    throw new UnknownFormatError(`A remembered request has format ${format}, known are 1 and 2`);
+    throw new UnknownFormatError(`An idempotency record has format ${format}, expected 1 or 2`);
   }
   const fingerprint = reader.bytes(identitySizeBytes);
   const attempt = format === decisionFormat ? reader.latin1(identitySizeBytes) : undefined;

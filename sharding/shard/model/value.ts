@@ -150,7 +150,9 @@ export function valueExpiry(source: Uint8Array, start: number, end: number): num
   if ((source[start] & expiryFlag) === 0 || start >= end) return Infinity;
   if (end - start < 1 + expirySizeBytes) throw new MalformedBytesError("A value ends too early");
   const expiry = getU64(source, start + 1);
-  if (!Number.isSafeInteger(expiry)) throw new MalformedBytesError("An expiry is no safe integer");
+  if (!Number.isSafeInteger(expiry)) {
+    throw new MalformedBytesError("An expiry is not a safe integer");
+  }
   return expiry;
 }
 
@@ -227,14 +229,14 @@ function contentTypeStart(source: Uint8Array, start: number, end: number): numbe
       position = reader.position;
     }
   }
-  if (position > end) throw new MalformedBytesError("A value ends inside its head");
+  if (position > end) throw new MalformedBytesError("A value ends inside its header");
   return position;
 }
 
 function checkedCode(first: number): number {
   const code = first & codeMask;
   if (code >= contentTypes.length) {
-    throw new UnknownFormatError(`A value has code ${code}, which only a later version knows`);
+    throw new UnknownFormatError(`A value has code ${code}, which requires a newer release`);
   }
   return code;
 }
@@ -263,7 +265,7 @@ export function decodeTombstone(
   const cause = source[start];
   if (cause !== TombstoneCause.deleted && cause !== TombstoneCause.expired) {
     throw new UnknownFormatError(
-      `A tombstone has cause ${cause}, which only a later version knows`,
+      `A tombstone has cause ${cause}, which requires a newer release`,
     );
   }
   return {

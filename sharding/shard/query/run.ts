@@ -182,7 +182,7 @@ export class StepQueue {
   /** Runs a step in its turn. @throws {ShardError} `overloaded`, `deadline_exceeded`. */
   async run(deadlineMs: number, step: () => Promise<StepResult>): Promise<StepResult> {
     if (this.#waiting.length >= waitingCountMax) {
-      throw new ShardError("overloaded", "Cannot run the query: too many wait for their turn");
+      throw new ShardError("overloaded", "The query queue is full; retry later");
     }
     if (this.#runningCount < runningCountMax) this.#runningCount++;
     else await new Promise<void>((resolve) => this.#waiting.push(resolve));

@@ -475,7 +475,7 @@ export class Leader {
   #propose(offer: Proposal, deadlineMs: number, known?: Foreseen): Promise<AppliedResult> {
     const { across, replica, group } = this.#config;
     if (replica.isFollowing && hasKeys(offer.touched)) {
-      const message = "Cannot write: the cluster follows an archive";
+      const message = "Cannot write: the cluster is a read-only standby";
       return Promise.reject(new ShardError("standby", message));
     }
     // Only the map of a shard that serves here tells if a command spans others.
@@ -520,7 +520,9 @@ export class Leader {
         throw new ShardError("contended", `Cannot write yet: ${why}`);
       }
       await clock.sleep(fencedPauseMs);
-      if (!group.isLeader) throw new ConsensusError("not_leader", "Cannot run: another node leads");
+      if (!group.isLeader) {
+        throw new ConsensusError("not_leader", "Cannot run: another node is the leader");
+      }
     }
   }
 
@@ -599,7 +601,12 @@ export class Leader {
     const { group } = this.#config;
     if (this.#whyFenced(offer) !== undefined) return Promise.resolve(blocked);
     if (group.isLeader && group.term === term) return this.#offer(offer, deadlineMs);
-    return Promise.reject(new ConsensusError("not_leader", "Cannot decide: another leader may"));
+    return Promise.reject(
+      new ConsensusError(
+        "not_leader",
+        "Cannot decide the transaction: the leader may have changed",
+      ),
+    );
   }
 
   /** Waits until a transaction lets keys go, or for a while. @throws {ShardError} `contended`. */
@@ -607,9 +614,14 @@ export class Leader {
     const { replica, clock, group } = this.#config;
     const leftMs = deadlineMs - answerMsMax - clock.monotonicMs();
     if (leftMs <= 0) {
-      throw new ShardError("contended", "Cannot run: other transactions hold one of the keys");
+      throw new ShardError(
+        "contended",
+        "Cannot run: other transactions have locked one of the keys",
+      );
     }
-    if (!group.isLeader) throw new ConsensusError("not_leader", "Cannot run: another node leads");
+    if (!group.isLeader) {
+      throw new ConsensusError("not_leader", "Cannot run: another node is the leader");
+    }
     const { promise, resolve } = Promise.withResolvers<void>();
     const timer = clock.setTimer(Math.min(leftMs, waitMsMax), resolve);
     replica.locks.whenChanged().then(resolve, resolve);
@@ -680,7 +692,7 @@ export class Leader {
       if (version <= mark) return { mark, index };
       throw new ShardError(
         "version_to_come",
-        `Cannot read at version ${version}: the shard follows an archive, and is at ${mark}`,
+        `Cannot read at version ${version}: the shard is a standby, and is at ${mark}`,
       );
     }
     if (version === 0) {
@@ -703,7 +715,7 @@ export class Leader {
       if (version > replica.versionNow) {
         throw new ShardError(
           "version_to_come",
-          `Cannot read at version ${version}: it is ${replica.versionNow} now`,
+          `Cannot read at version ${version}: the current version is ${replica.versionNow}`,
         );
       }
       checkDeadline(clock.monotonicMs(), deadlineMs);

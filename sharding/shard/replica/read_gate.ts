@@ -301,5 +301,8 @@ export async function checkGiven(
   if (version <= oracle.known) return;
   const now = await oracle.draw(1, { deadlineMs });
   if (version <= now) return;
-  throw new ShardError("version_to_come", `Cannot read at version ${version}: it is ${now} now`);
+  throw new ShardError(
+    "version_to_come",
+    `Cannot read at version ${version}: the current version is ${now}`,
+  );
 }

@@ -56,8 +56,8 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
       if (clock.monotonicMs() + lookMs >= options.deadlineMs) {
         throw new ShardError(
           "version_to_come",
-          `Cannot read at version ${version}: the cluster follows an archive, and has ` +
-            `everything up to ${replica.closedVersion}`,
+          `Cannot read at version ${version}: the cluster is a standby, and has replicated ` +
+            `up to ${replica.closedVersion}`,
         );
       }
       await clock.sleep(lookMs);
@@ -80,7 +80,7 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
       await first.gate.version({ deadlineMs: options.deadlineMs }, key ?? "");
       if (!replica.isFollowing) return await gate.version(options, key);
       if (!first.replica.isFollowing) {
-        throw new ShardError("standby", "Cannot read yet: the cluster is just being promoted");
+        throw new ShardError("standby", "Cannot read yet: the cluster is being promoted");
       }
     }
     if (replica.closedVersion < sessionVersion) await this.reach(sessionVersion, options);
@@ -89,13 +89,13 @@ export class StandbyGate implements Pick<ReadGate, "version" | "versionNow" | "r
     if (closedVersion === 0) throw nothingYet();
     throw new ShardError(
       "standby",
-      `Cannot read yet: the cluster takes its data from an archive, and has it up to ` +
-        `${closedVersion}; it can be read from ${watermark} on`,
+      "Cannot read yet: the cluster is loading an archive and has reached " +
+        `${closedVersion}; it becomes readable at ${watermark}`,
     );
   }
 }
 
 function nothingYet(): ShardError {
-  const message = "Cannot read yet: the cluster takes its data from an archive, and has none yet";
+  const message = "Cannot read yet: the cluster is loading an archive and has no data yet";
   return new ShardError("standby", message);
 }

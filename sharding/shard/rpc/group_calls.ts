@@ -221,7 +221,7 @@ export class GroupCalls {
       return registered.handler as GroupCallHandler<Question, Answer>;
     }
     const reason = `this node does not lead group ${groupId}`;
-    throw new PeerCallError("not_leader", `Cannot answer ${name}: ${reason}`);
+    throw new PeerCallError("not_leader", `Cannot serve ${name}: ${reason}`);
   }
 }
 
@@ -278,6 +278,6 @@ export function unpackBody<Body>(bytes: Uint8Array): Body {
   try {
     return JSON.parse(decoder.decode(bytes)) as Body;
   } catch {
-    throw new PeerCallError("invalid", "Cannot read the question: it is not JSON");
+    throw new PeerCallError("invalid", "Cannot read the request: it is not JSON");
   }
 }

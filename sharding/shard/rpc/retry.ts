@@ -75,7 +75,9 @@ async function repeat<Answer>(
     if (!mayRepeat || isOver()) {
       if (isDoubtful) throw outcomeUnknown(error, clock.monotonicMs() >= deadlineMs);
       if (mayRepeat && options.isClosing()) {
-        throw new ShardError("stopped", "Cannot answer: the node is closing", { cause: error });
+        throw new ShardError("stopped", "Cannot serve the request: the node is shutting down", {
+          cause: error,
+        });
       }
       // The caller may have damage mended.
       if (error instanceof StorageError) throw error;
@@ -94,8 +96,8 @@ async function repeat<Answer>(
 
 function outcomeUnknown(cause: unknown, isLate: boolean): ShardError {
   const found = isLate
-    ? "the leader did not answer before the deadline"
-    : "the leader was lost while it was under way";
-  const message = `Cannot tell whether it was applied: ${found}`;
+    ? "the leader did not respond before the deadline"
+    : "the leader was lost while the request was in flight";
+  const message = `The outcome is unknown: ${found}`;
   return new ShardError("outcome_unknown", message, { cause });
 }

@@ -183,7 +183,7 @@ export class WatchHub {
     const { lastVersion } = replica;
     const { from = replica.closedVersion } = request;
     const closedVersion = this.#closedOver(request.range);
-    if (this.#isClosed) throw new ShardError("stopped", "Cannot watch: the node is closing");
+    if (this.#isClosed) throw new ShardError("stopped", "Cannot watch: the node is shutting down");
     if (this.#watches.size >= this.#options.watchCountMax) {
       throw new ShardError("overloaded", "Cannot watch: too many watches are open");
     }

@@ -76,7 +76,7 @@ Deno.test("ClusterTime of a lone node runs on when its clock jumps, and draws ne
     const { state, problem } = setting.time.view();
     equal(state, "apart");
     equal(setting.time.agreedMicros(), setting.clock.wallMicros());
-    ok(problem?.startsWith("the time of versions is 86399"), problem);
+    ok(problem?.startsWith("the commit timestamp is 86399"), problem);
     setting.clock.wallAheadMs -= jumpMs;
     setting.pass(200_000);
     equal(setting.aheadMs, 0);

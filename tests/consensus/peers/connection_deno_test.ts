@@ -108,7 +108,7 @@ Deno.test("PeerConnection.next() takes no frame longer than a stranger may send"
 Deno.test("PeerConnection.next() knows the port of an API by its answer", async () => {
   const bytes = new TextEncoder().encode("HTTP/1.1 400 Bad Request\r\n\r\n");
   const reader = new PeerConnection(new FakeStream([bytes]), options);
-  await rejects(reader.next(), { name: "RangeError", message: /HTTP: give the peer address/ });
+  await rejects(reader.next(), { name: "RangeError", message: /HTTP: use the peer address/ });
 });
 
 Deno.test("PeerConnection.send() gathers what comes while a write is under way", async () => {

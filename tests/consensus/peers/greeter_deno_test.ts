@@ -87,12 +87,12 @@ const refusals = [
   {
     name: "another cluster",
     dialer: { identity: { nodeId: 1, clusterId: "d" } },
-    want: /of another cluster/,
+    want: /belongs to another cluster/,
   },
   {
     name: "no common version",
     dialer: { versionMax: 2 },
-    want: /versions 3 to 2 .* this node 3 to 4/,
+    want: /versions 3 to 2, but this node supports 3 to 4/,
   },
   {
     name: "a node that is no member",
@@ -105,7 +105,7 @@ const refusals = [
     name: "a member while it is none itself",
     dialer: {},
     listener: { identity: { nodeId: 0, clusterId: "" } },
-    want: /this node is in no cluster yet/,
+    want: /this node has not joined a cluster yet/,
     isPassing: true,
   },
   {

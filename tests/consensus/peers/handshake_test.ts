@@ -41,9 +41,9 @@ Deno.test("decodeHello(), decodeChallenge() and decodeWelcome() read what was wr
 
 Deno.test("A refusal in the place of an answer is thrown with its text", () => {
   for (const decode of [decodeChallenge, decodeWelcome]) {
-    throws(() => decode(encodeRefusal("it is of another cluster")), (error) => {
+    throws(() => decode(encodeRefusal("it belongs to another cluster")), (error) => {
       ok(error instanceof HandshakeRefusedError);
-      return error.message === "it says: it is of another cluster";
+      return error.message === "the peer refused: it belongs to another cluster";
     });
   }
 });

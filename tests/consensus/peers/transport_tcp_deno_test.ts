@@ -101,7 +101,7 @@ Deno.test("TcpTransport refuses whoever does not know the secret, and both sides
   await rejects(asking, isError("refused", /does not know the cluster secret/));
   deepEqual([a.handler.events, b.handler.events], [[], []]);
   const reason = "node 1 does not know the cluster secret";
-  deepEqual(lines[0], [`peer_refused ${b.transport.address} it says: ${reason}`]);
+  deepEqual(lines[0], [`peer_refused ${b.transport.address} the peer refused: ${reason}`]);
   match(lines[1].join("\n"), new RegExp(`^peer_refused 127\\.0\\.0\\.1:\\d+ ${reason}$`));
   await a.transport.close();
 
@@ -173,7 +173,7 @@ Deno.test("TcpTransport logs once that a host sends garbage", async () => {
   }
   const count = Object.keys(hostile).length;
   await until(() => a.transport.statistics().malformedCount === count);
-  deepEqual(reasons, ["it does not speak the protocol of peers"]);
+  deepEqual(reasons, ["it does not use the peer protocol"]);
   await a.transport.close();
 });
 

@@ -24,7 +24,7 @@ Deno.test("tickLeader() steps down without a quorum for an election timeout", ()
   cluster.run(200);
   // The learners answer, and do not count.
   equal(cluster.node(1).role, "follower");
-  equal(cluster.node(1).why, "check-quorum: no quorum was heard");
+  equal(cluster.node(1).why, "check-quorum: no response from a quorum");
 });
 
 Deno.test("a quiet group sends nothing, wants no ticks, and keeps its leader", () => {

@@ -56,7 +56,7 @@ Deno.test("appendRefused() has a leader with others give way, and a lone one go 
   cluster.propose(1, "a");
   deepEqual(cluster.node(1).appendRefused(cluster.nowMs), [{ index: 2, term: 1 }]);
   equal(cluster.node(1).role, "follower");
-  equal(cluster.node(1).why, "no room on disk");
+  equal(cluster.node(1).why, "out of disk space");
   const lone = new RaftCluster({ membership: membership([1]) });
   lone.tick(1);
   lone.member(1).isHeld = true;

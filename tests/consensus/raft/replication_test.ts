@@ -232,7 +232,7 @@ Deno.test("a leader outside of the membership that it has committed follows nobo
   cluster.pump(1);
   cluster.settle();
   equal(cluster.node(1).role, "follower");
-  equal(cluster.node(1).why, "no voter any more");
+  equal(cluster.node(1).why, "no longer a voter");
   equal(cluster.leader?.id, 2);
   cluster.run(2_000);
   equal(cluster.node(1).role, "follower");

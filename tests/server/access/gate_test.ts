@@ -96,7 +96,7 @@ Deno.test("every route has the class that is written down for it", async () => {
       await h.send(method, path, { headers: token }),
     ];
     const refusal = known.status === 403 ? await known.text() : await known.body?.cancel();
-    const needs = refusal?.includes("admin on all keys") ? "admin" : refusal ?? "token";
+    const needs = refusal?.includes("admin permission on all keys") ? "admin" : refusal ?? "token";
     const found = stranger.status === 401 ? needs : "open";
     const wanted = Object.keys(classes).find((name) => classes[name].includes(route)) ??
       (path.startsWith("/v1/admin/") ? "admin" : "not written down");
@@ -460,7 +460,7 @@ Deno.test("a tenant uses the command line and Deno KV through a router, and sees
       }
       match(
         await usedByDeno(url, token),
-        /^shop\n.*needs the right read on the prefix "db\/other\/"/s,
+        /^shop\n.*needs read permission on the prefix "db\/other\/"/s,
       );
     }, { ...member, name: "router", role: "router", join });
   }, member);

@@ -48,8 +48,8 @@ Deno.test("openStore() says what is wrong with a URL, and shows no secret", () =
   refuses("s3://shop/a?secret=hidden", "secret is not a parameter");
   refuses("s3://shop/a?endpoint=minio:9000", "https://");
   refuses("s3://me:hidden/more@shop/a", "s3://shop/a");
-  refuses("s3://shop/a?endpoint=https://me:hidden@minio", "no secrets");
-  refuses("s3://shop/a?region=other.example/", "a region has");
+  refuses("s3://shop/a?endpoint=https://me:hidden@minio", "must not contain credentials");
+  refuses("s3://shop/a?region=other.example/", "the region may contain");
   refuses("file:///50%", "%25");
   refuses("s3://shop/a b", "letters");
 });

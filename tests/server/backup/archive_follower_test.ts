@@ -236,7 +236,7 @@ Deno.test("ArchiveFollower waits before a value that only a later version knows"
   const { scheduler, clock, soon } = member;
   await scheduler.until(clock.sleep(5_000));
   const view = await scheduler.until(standbyOf(member).view(soon));
-  match(view?.waiting ?? "", /later version/);
+  match(view?.waiting ?? "", /newer release/);
   equal(view?.position, position);
   deepEqual(member.fatal, []);
 });
@@ -328,7 +328,7 @@ Deno.test("ArchiveFollower ends a release that the worker before it goes on with
     },
   });
   await follower.run();
-  deepEqual(end, ["the cluster is on its own"]);
+  deepEqual(end, ["the cluster no longer follows an archive"]);
   const abandoned = { after: 100, before: 901 };
   deepEqual(shards.map((shard) => shard.abandoned), [abandoned, abandoned]);
 });
@@ -413,7 +413,7 @@ Deno.test(
         while (member.node.database.abandoned === undefined) await cluster.run(1);
         await restart();
       }
-      equal(await ended(member), "the cluster is on its own");
+      equal(await ended(member), "the cluster no longer follows an archive");
       await member.scheduler.until(hasMoment(member.node, history.last));
       deepEqual(member.fatal, []);
       member.kill();
@@ -474,7 +474,7 @@ Deno.test("ArchiveFollower ends a restore with whole indexes, and with rules tha
   const [member, { node, scheduler }] = members;
   done(await scheduler.until(standbyOf(member).follow({ from: url, until }, member.soon)));
   for (const one of members) {
-    match(String(await ended(one)), /own; old partitions of "e\/" stay .* 36500d$/);
+    match(String(await ended(one)), /an archive; old partitions of "e\/" stay .* 36500d$/);
   }
   await scheduler.until(hasMoment(node, paused(history.at(until))));
   for (const one of members) one.kill();
@@ -571,7 +571,7 @@ Deno.test("ArchiveFollower brings no links to a member that runs an older versio
   const [member] = members;
   await cluster.run(3_000);
   const view = await member.scheduler.until(standbyOf(member).view(member.soon));
-  match(String(view?.waiting), /knows no links/);
+  match(String(view?.waiting), /does not support links/);
   equal(view?.position, 0);
   for (const one of members) one.kill();
 });

@@ -265,7 +265,7 @@ Deno.test("a node finds that its store has lost a piece of the log, says so, and
   ok(Number(cluster.figures().rpoMs) >= 60_000);
   await cluster.run(1_000);
   const events = node.cluster.events({ limit: 100 });
-  equal(events.filter(({ reason }) => /has lost a part/.test(reason)).length, 1);
+  equal(events.filter(({ reason }) => /part of the archive is missing/.test(reason)).length, 1);
   held.resolve();
   await cluster.run(180_000);
   equal(cluster.figures().isProtected, true);

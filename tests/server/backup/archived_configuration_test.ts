@@ -48,6 +48,6 @@ Deno.test("readConfiguration() reports missing and damaged snapshots, and then r
     await request.store.put(configurationName("p/", 20), new TextEncoder().encode(text));
     const { tokens, quotas, notRestored } = await readConfiguration(request);
     deepEqual([tokens, quotas], [[], configurationOf(1).quotas]);
-    match(notRestored[0], /^API tokens a, b, c, d: .* is damaged/);
+    match(notRestored[0], /^API tokens a, b, c, d: .* is corrupt/);
   }
 });

@@ -92,6 +92,6 @@ Deno.test("Archives.run() says so if the store is away before the archive is com
   await scheduler.until(archives.claimed(soon));
   await rejects(
     scheduler.until(archives.run(target, "full"), 30_000),
-    /does not take it.*unplugged/,
+    /writes to the archive are failing.*unplugged/,
   );
 });

@@ -83,7 +83,7 @@ Deno.test("foundStore() waits with the reason if a node with keys has an archive
   await plain.put("past/a.json", new TextEncoder().encode("{}"));
   const options = { keys: [keyOf("k1")], random: new SeededRandom(1), clock: new SystemClock() };
   const store = foundStore(new SealedStore(plain, options), { target: "t", knownPast: () => "a" });
-  const refusal = { code: "store_refused", message: /began without a key/ };
+  const refusal = { code: "store_refused", message: /unencrypted archive cannot be given a key/ };
   await rejects(store.put("a/log/b.sst", Uint8Array.of(7)), refusal);
   equal((await plain.list("")).length, 1);
 });

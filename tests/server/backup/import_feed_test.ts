@@ -54,7 +54,7 @@ Deno.test("ImportFeed sends imports in order, and one again under its number if 
   deepEqual(failures.map((failure) => failure?.slice(0, 8) ?? ""), [
     "",
     "Lost",
-    "the time",
+    "its vers",
     "",
     "",
   ]);

@@ -43,15 +43,18 @@ Deno.test("compareLog() tells whether the cluster has what the log has, and just
   const from = ends[1];
   equal(await compareLog(work, { pieces, from }), ends[3]);
   equal(await compareLog(work, { pieces: [], from }), from);
-  match(String(await compareLog(work, { pieces: pieces.slice(1), from })), /^lacks a piece/);
+  match(
+    String(await compareLog(work, { pieces: pieces.slice(1), from })),
+    /^is missing a log segment/,
+  );
   const late = { folder, from, to: replica.closedVersion + 1_000_000, job: undefined };
-  match(String(await compareLog(work, { pieces: [late], from })), /still to come here$/);
+  match(String(await compareLog(work, { pieces: [late], from })), /ahead of this cluster's clock$/);
   // The same writes under a name that spans another one.
   const short = { folder, from, to: ends[3], job: undefined };
   match(String(await compareLog(work, { pieces: [short], from })), /^cannot be compared/);
   const note = { clusterId: "c", rules: [] };
   await store.put(pieceName(short), await writeLogPiece(short, [], { scratch, clock, note }));
-  match(String(await compareLog(work, { pieces: [short], from })), /^has other commits/);
+  match(String(await compareLog(work, { pieces: [short], from })), /^diverges from/);
 });
 
 Deno.test("compareLog() compares drops and declarations too", async () => {
@@ -79,6 +82,6 @@ Deno.test("compareLog() compares drops and declarations too", async () => {
     return await compareLog(work, { pieces: [piece], from });
   };
   equal(await compared({ drops, declarations }), piece.to);
-  match(String(await compared({ drops, declarations: [] })), /^has other commits/);
-  match(String(await compared({ drops: [], declarations })), /^has other commits/);
+  match(String(await compared({ drops, declarations: [] })), /^diverges from/);
+  match(String(await compared({ drops: [], declarations })), /^diverges from/);
 });

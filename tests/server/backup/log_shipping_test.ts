@@ -148,7 +148,7 @@ Deno.test("LogShipping lets a part of the log go once too much is written behind
   const { past } = cluster.state();
   const { gaps, gapCount } = cluster.figures();
   ok(gapCount > 0 && gapCount < 4, String(gapCount));
-  match(gaps[0].reason, /^0 MiB were written since$/);
+  match(gaps[0].reason, /^the backlog reached 0 MiB$/);
   const writes = await cluster.store.writes(past);
   deepEqual([writes[0], writes.at(-1)], [first, last]);
   // What was let go is in no piece that a restore could take for whole.

@@ -313,7 +313,7 @@ Deno.test("restoreFolder() leaves foreign files alone, and refuses a folder with
   used.createDirectory(`${dataDirectory}/audit`);
   await restore(archive, { to: start + 2, disk: used });
   equal(used.exists(`${dataDirectory}/audit`), true);
-  await rejects(restore(archive, { to: start + 2, disk: used }), { message: /data of a node/ });
+  await rejects(restore(archive, { to: start + 2, disk: used }), { message: /a node's data/ });
 });
 
 Deno.test("restoreFolder() refuses a disk without room before anything is written", async () => {
@@ -370,7 +370,7 @@ Deno.test("Another restore may begin where one was broken off, and none where on
     await restore(archive, other);
     return await list(...given);
   };
-  await rejects(restore(archive, { to: start + 2, disk }), { message: /data of a node/ });
+  await rejects(restore(archive, { to: start + 2, disk }), { message: /a node's data/ });
   await using node = await TestNode.openOn(disk, {});
   deepEqual(await content(node), [`a 2 ${start + 2}`, `c/1 3 ${start + 3}`]);
   equal(disk.list(`${dataDirectory}/groups`).length, 2);

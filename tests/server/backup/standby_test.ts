@@ -59,7 +59,7 @@ Deno.test("Standby.follow() restores an empty cluster to a moment, and lets it g
   const { scheduler } = member;
   const request = { from: url, until };
   done(await scheduler.until(standbyOf(member).follow(request, member.soon)));
-  equal(await ended(other), "the cluster is on its own");
+  equal(await ended(other), "the cluster no longer follows an archive");
   await has(other, pairs, until);
   await other.put("x", "1");
   // It has keys now.
@@ -133,7 +133,7 @@ Deno.test("Standby says that a restore gets no further, and goes on once it can"
   done(await scheduler.until(standbyOf(member).follow(request, member.soon)));
   await scheduler.until(clock.sleep(5_000));
   const view = await scheduler.until(standbyOf(member).view(member.soon));
-  match(view?.waiting ?? "", /does not lead on/);
+  match(view?.waiting ?? "", /no longer continues/);
   store.get = get;
   await ended(member);
   equal(member.node.database.abandoned?.after, pairs.position);

@@ -11,7 +11,7 @@ Deno.test("promote-standby ends `serve --follow`: writes are refused before, and
     await withNode(async (run) => {
       match(
         (await run(["put", "x", "1"])).stderr,
-        /^ankylo: standby: .*follow/,
+        /^ankylo: standby: .*standby/,
       );
       const clock = new SystemClock();
       // It has to have something first.
@@ -32,6 +32,6 @@ Deno.test("promote-standby says if the cluster follows no archive", async () => 
   await withNode(async (run) => {
     const { exitCode, stderr } = await run(["promote-standby"]);
     equal(exitCode, 1);
-    match(stderr, /does not follow an archive/);
+    match(stderr, /is not a standby/);
   });
 });

@@ -30,7 +30,7 @@ Deno.test("recover-quorum wants a folder, with a node in it", async () => {
   const { exitCode, stderr } = await cli(["recover-quorum", "--data-dir", folder]);
   await Deno.remove(folder, { recursive: true });
   equal(exitCode, 1);
-  match(stderr, /there is no node in it/);
+  match(stderr, /it is not a node's data directory/);
 });
 
 Deno.test("recover-quorum tells that a folder lacks shards, and refuses it even by force", async () => {

@@ -18,7 +18,7 @@ Deno.test("restoreIntoCluster() fills an empty cluster, which takes writes then"
     const [key, text] = first.split("=");
     equal((await run(["get", key])).stdout.trim(), text);
     equal((await run(["put", "x", "1"])).exitCode, 0);
-    await rejects(restoreIntoCluster(io, restore), /has keys/);
+    await rejects(restoreIntoCluster(io, restore), /has or had keys/);
   });
 });
 
@@ -27,7 +27,7 @@ Deno.test("restore without a folder or a prefix fills the running cluster", asyn
     await writeArchive(`${folder}/archive`);
     const args = ["restore", "--from", `file://${folder}/archive`, "--to", "latest"];
     match((await run(args)).stdout, /^restored to 2026-/);
-    match((await run(args)).stderr, /refused: .*has keys/);
+    match((await run(args)).stderr, /refused: .*has or had keys/);
   });
 });
 

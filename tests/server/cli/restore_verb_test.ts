@@ -54,7 +54,10 @@ Deno.test("restore fills a new folder, tells the moment with its offset, and how
     }
     const again = await restore("--to", time, "--data-dir", dataDir);
     deepEqual([again.exitCode, again.stdout], [1, ""]);
-    match(again.stderr, /invalid_archive: Cannot restore into .*: the data of a node is in it\n$/);
+    match(
+      again.stderr,
+      /invalid_archive: Cannot restore into .*: it already contains a node's data\n$/,
+    );
   });
 });
 

@@ -9,8 +9,11 @@ Deno.test("split and merge change the shards of a node that serves, and lose no 
     const split = await run(["split", "1", "--at", "40000000"]);
     equal(split.stdout, "done\nshard 2  00000000-3fffffff\nshard 3  40000000-ffffffff\n");
     match((await run(["locate", "a"])).stdout, /^shard 2, /);
-    match((await run(["split", "1"])).stderr, /There is no shard 1; in order there are 2, 3/);
-    match((await run(["merge", "2", "2"])).stderr, /no neighbours/);
+    match(
+      (await run(["split", "1"])).stderr,
+      /There is no shard 1; the shards in hash order are 2, 3/,
+    );
+    match((await run(["merge", "2", "2"])).stderr, /not adjacent/);
     match((await run(["split", "--cancel"])).stderr, /No shard is being split or merged/);
     equal((await run(["merge", "3", "2"])).stdout, "done\nshard 4  00000000-ffffffff\n");
     match((await run(["get", "a"])).stdout, /^1\n?$/);

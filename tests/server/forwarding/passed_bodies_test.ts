@@ -114,7 +114,7 @@ Deno.test("PassedBodies is read by the node that it is for", async () => {
   const id = sender.bodies.send(7, new ReadableStream());
   const body = reader.bodies.receive(2, id, { endsAtClosing: true }).getReader();
   const outcome = await scheduler.until(body.read().catch(({ message }) => message));
-  equal(outcome, "The body was broken off");
+  equal(outcome, "The body was interrupted");
 });
 
 Deno.test("PassedBodies ends a body within 7 s of losing its sender", async () => {
@@ -124,5 +124,5 @@ Deno.test("PassedBodies ends a body within 7 s of losing its sender", async () =
   const outcome = body.read().catch(({ message }) => message);
   await scheduler.run(100);
   await sender.channel.close();
-  equal(await scheduler.until(outcome, 7_000), "The body was broken off");
+  equal(await scheduler.until(outcome, 7_000), "The body was interrupted");
 });

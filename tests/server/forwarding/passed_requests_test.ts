@@ -179,7 +179,7 @@ Deno.test("a stream that breaks at the node that answers breaks for the client",
   const headers = { "content-type": "application/x-ndjson" };
   await using given = await Forwarding.open(() => new Response(broken(), { headers }));
   const response = await given.app.request("/v1/kv");
-  await rejects(response.text(), { message: "The body was broken off" });
+  await rejects(response.text(), { message: "The body was interrupted" });
 });
 
 Deno.test("a stream without an end is broken off when the server stops, a long value is not", async () => {

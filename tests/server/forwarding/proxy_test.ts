@@ -208,7 +208,7 @@ Deno.test("a job's node that does not answer is 503, with the reason", async () 
   await using forwarding = await given;
   const response = await forwarding.app.request("/v1/admin/jobs/node3-5");
   const { detail } = await problem(response, 503, "no_leader");
-  match(String(detail), /node3, which knows it: .*lost$/);
+  match(String(detail), /forward the request to node3: .*lost$/);
 });
 
 Deno.test("a request that no node has answered says why", async () => {

@@ -118,7 +118,7 @@ Deno.test("A giver whose log is gone takes the version of its own copy for no se
   await all.link("east", "west", { direction: "out" });
   await all.until("the copy", async () => "k" in await taker.texts());
   all.cut("east", "west");
-  await all.until("no hold", () => giver.events("link").join().includes("no longer held"));
+  await all.until("no hold", () => giver.events("link").join().includes("no longer retained"));
   await giver.put("k", "y");
   await all.clock.sleep(2_000);
   await giver.node.vacuum();

@@ -59,12 +59,12 @@ Deno.test("LinkHolds.keep() commits what is new, lower or gone at once, and what
 });
 
 const excesses: [string, Partial<ReturnType<typeof world>>, isCopyHeld: boolean][] = [
-  ["101 MiB were written since", { written: 101 * mebibyte }, true],
-  ["the peer has been away for too long", { versionNow: 25_000 * hourMs }, true],
-  ["VACUUM has passed it", { watermark: 101 }, true],
+  ["the backlog reached 101 MiB", { written: 101 * mebibyte }, true],
+  ["the peer has been unreachable for too long", { versionNow: 25_000 * hourMs }, true],
+  ["VACUUM has already removed those versions", { watermark: 101 }, true],
   ["the data disk is full", { isFull: true, versionNow: 61_000_000 }, false],
   [
-    "70 MiB were written since, and the data disk has no room for as much",
+    "the backlog reached 70 MiB, which is too much for the free disk space",
     { written: 70 * mebibyte, room: mebibyte },
     false,
   ],

@@ -268,7 +268,8 @@ Deno.test(
         await a.stop().then(() => a.start());
       }
       await all.until("c is given to", async () => "new" in await c.texts());
-      const toldCount = () => a.events("link").filter((text) => text.includes("set back")).length;
+      const toldCount = () =>
+        a.events("link").filter((text) => text.includes("rolled back")).length;
       equal(toldCount(), 0);
       all.heal();
       await all.settled();
@@ -316,7 +317,7 @@ Deno.test("A silent peer costs a new past only after a start of all nodes, and n
   all.heal();
   await all.settled();
   deepEqual([await pastCount(), "last" in await c.texts()], [16, true]);
-  deepEqual(a.events("link").filter((text) => text.includes("set back")), []);
+  deepEqual(a.events("link").filter((text) => text.includes("rolled back")), []);
 });
 
 Deno.test("A recovered first shard gets the links that were added and removed without it", {

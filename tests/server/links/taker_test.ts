@@ -71,7 +71,7 @@ Deno.test(
       await east.put("last", "x");
       await all.clock.sleep(2_000);
       await east.node.vacuum();
-      ok(east.events("link").some((text) => text.includes("no longer held")));
+      ok(east.events("link").some((text) => text.includes("no longer retained")));
       ok(Number((await east.view("west"))?.waitingKeyCount) > 500);
       all.heal();
       await all.until("half", async () => Object.keys(await west.texts()).length > 300);

@@ -35,7 +35,7 @@ Deno.test("A clock that is an hour off decides nothing, and policies follow a ch
 Deno.test("A link that runs keeps its hold, however short a peer may be away", async () => {
   await using all = await LinkedClusters.open({ a: { limits: { awayMs: 1_000 } }, b: {} });
   const a = all.site("a");
-  const isLetGo = () => a.events("link").some((text) => text.includes("no longer held"));
+  const isLetGo = () => a.events("link").some((text) => text.includes("no longer retained"));
   await all.link("a", "b");
   await all.clock.sleep(4_000);
   equal(isLetGo(), false);

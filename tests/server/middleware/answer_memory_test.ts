@@ -55,7 +55,7 @@ Deno.test("an answer that nobody reads is cut off with an error", async () => {
   equal(answers.sizeBytesInFlight, size);
   clock.advance(3_000);
   equal(answers.sizeBytesInFlight, 0);
-  await rejects(reader.read(), /did not read/);
+  await rejects(reader.read(), /waiting for the client to read/);
 });
 
 Deno.test("admit() keeps to the limit", () => {

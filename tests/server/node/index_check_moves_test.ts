@@ -16,7 +16,7 @@ function checkClosing({ isReplaced }: { readonly isReplaced: boolean }) {
       shards[0].replica.isServing = false;
       shards[0] = shardWith(() => Promise.resolve());
     }
-    return Promise.reject(new ConsensusError("stopped", "Cannot go on: the group is closed"));
+    return Promise.reject(new ConsensusError("stopped", "Cannot continue: the group is closed"));
   })];
   const parts = { shards, clock: new SystemClock() };
   return checkNodeIndexes(parts as unknown as Parameters<typeof checkNodeIndexes>[0]);

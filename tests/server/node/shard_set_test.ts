@@ -193,7 +193,7 @@ Deno.test("recoverQuorum() refuses a folder that has one new shard and lacks the
   await using cluster = await ledBySecond();
   using _ = starve(4);
   await splitWithoutFirst(cluster);
-  await rejects(recoverFromFirst(cluster), /was just getting the new shards 2, and may lose/);
+  await rejects(recoverFromFirst(cluster), /was still receiving the new shards 2, and may lose/);
 });
 
 Deno.test("A member that has not heard of a split shows no old value", async () => {

@@ -16,7 +16,7 @@ Deno.test("GET /v1/admin/backups shows what can be restored", async () => {
     404,
     "not_found",
   );
-  match(String(other.detail), /there is file:\/\/\/archive$/);
+  match(String(other.detail), /the cluster has file:\/\/\/archive$/);
 });
 
 Deno.test("Backups of a cluster without an archive are not found, and the answer says what to do", async () => {

@@ -148,7 +148,7 @@ Deno.test("a query is refused if the holder of a shard does not know queries", a
   await using cluster = await placedCluster();
   const send = clientOf(cluster);
   cluster.member("c").node.peers.handle("query", () => {
-    throw new PeerCallError("not_implemented", "Cannot answer: no handler for query");
+    throw new PeerCallError("not_implemented", "Cannot serve the request: no handler for query");
   });
   equal((await send("GET", "/v1/kv?where=a")).body.code, "upgrading");
   ok(Array.isArray((await send("GET", "/v1/kv")).body.entries));

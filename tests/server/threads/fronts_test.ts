@@ -101,7 +101,7 @@ test("Fronts end the process if one hangs", async (start) => {
   const node = start(["--fronts", "1"]);
   await ask(`${await urlOf(node)}/v1/kv/spin`);
   equal(await node.ended, 70);
-  match(node.lines.join(), /A front has hung/);
+  match(node.lines.join(), /An HTTP worker has been unresponsive/);
 }, !isWholeRun);
 
 test("Fronts all take a new certificate and new tokens", async (start, folder) => {

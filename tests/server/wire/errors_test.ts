@@ -55,11 +55,11 @@ Deno.test("problemOf() keeps the text of a route's error and hides that of an un
 });
 
 Deno.test("problemOf() names versions by their times", () => {
-  const text = "Cannot read at version 5: kept are those from 1790000000000001 on";
+  const text = "Cannot read at version 5: the oldest retained is 1790000000000001";
   const { problem } = problemOf(new ShardError("version_vacuumed", text));
   equal(
     problem.detail,
-    "Cannot read at version 5: kept are those from 2026-09-21T14:13:20.000001Z on",
+    "Cannot read at version 5: the oldest retained is 2026-09-21T14:13:20.000001Z",
   );
 });
 

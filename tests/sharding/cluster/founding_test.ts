@@ -80,7 +80,7 @@ Deno.test("Founders make a cluster only with the same shards, and each keeps the
   const other = world.start("b", undefined, { layout: { shardCount: 4 } });
   world.start("c", undefined, { layout });
   await world.run(settledMs);
-  match(String(other.failure), /a is to make 4 shards by whole, b 4 shards by tag/);
+  match(String(other.failure), /a is configured for 4 shards by whole, b for 4 shards by tag/);
   equal(world.node("a").identity, undefined, "it waits for the other one");
   other.kill();
   world.start("b", other.disk.image, { layout });
@@ -226,12 +226,12 @@ const unwelcome = [
   {
     why: "under the name of a living member",
     given: { name: "b", address: "x" },
-    want: /^Cannot join through a: A living member is called b already$/,
+    want: /^Cannot join through a: A live member is already named b$/,
   },
   {
     why: "at the address of a living member",
     given: { name: "x", address: "x", advertised: "b" },
-    want: /^Cannot join through a: b is at the peer address b already$/,
+    want: /^Cannot join through a: b already uses the peer address b$/,
   },
 ];
 for (const { why, given, want } of unwelcome) {
@@ -250,7 +250,7 @@ Deno.test("No cluster is made of founders of which none holds data and votes", a
   const world = new FoundingWorld(names3);
   for (const name of names3) world.start(name, undefined, { role: "witness" });
   await world.run(settledMs);
-  match(String(world.node("a").failure), /none of a, b, c holds data and votes/);
+  match(String(world.node("a").failure), /none of a, b, c is a voting data node/);
   deepEqual(world.all().map(({ identity }) => identity), [undefined, undefined, undefined]);
 });
 
@@ -321,7 +321,7 @@ Deno.test(
   }),
 );
 
-const refused = new PeerCallError("refused", "A living member is called n2 already");
+const refused = new PeerCallError("refused", "A live member is already named n2");
 const unreachable = new ConsensusError("unreachable", "Cannot reach it");
 
 Deno.test("JoinPatience bears with refusals for a while, and ends with the reason", async () => {
@@ -339,7 +339,7 @@ Deno.test("JoinPatience bears with refusals for a while, and ends with the reaso
     patience.failed("a", refused);
     await scheduler.run(500);
   }
-  const want = /^Cannot join through a: A living member is called n2 already$/;
+  const want = /^Cannot join through a: A live member is already named n2$/;
   throws(() => patience.failed("a", refused), { code: "refused", message: want });
   deepEqual(logged, [...Array(6).fill("join_not_answered"), ...Array(2).fill("join_refused")]);
 });

@@ -100,7 +100,7 @@ Deno.test("A copy of the folder of a running member is refused, and that member 
     const copy = SimMember.open(world, "c", image, { founders, address: "elsewhere" });
     await rejects(world.scheduler.until(copy), {
       code: "refused",
-      message: /another process takes part as c, so this folder is a copy/,
+      message: /another process is running as c, so this directory is a copy/,
     });
   }
   await world.scheduler.run(5_000);

@@ -79,7 +79,7 @@ Deno.test(
         ...{ disk, dataDirectory, clock: new SimClock(scheduler), random: new SeededRandom(1) },
         ...{ logger: silentLogger, isConfirmed: true },
       }));
-    await rejects(recover(`${dataDirectory}/threads/2`), /further thread/);
+    await rejects(recover(`${dataDirectory}/threads/2`), /additional data thread/);
     equal((await recover(dataDirectory)).groups.length, 4);
     equal(disk.exists(`${dataDirectory}/threads`), false);
     await start(cluster, [["a", disk.image.fork()]]);
@@ -149,7 +149,7 @@ Deno.test("No node takes the name of a further thread that is away", long, async
   cluster.kill("a.2");
   await cluster.run(3_000);
   const opening = SimMember.open(cluster.world, "a.2", undefined, { join: "a" });
-  await rejects(cluster.world.scheduler.until(opening), /name a\.2 is there already/);
+  await rejects(cluster.world.scheduler.until(opening), /named a\.2 already exists/);
 });
 
 Deno.test("A lone machine does not wait for its threads to replace damaged data", async () => {
@@ -157,7 +157,7 @@ Deno.test("A lone machine does not wait for its threads to replace damaged data"
   await cluster.run(500);
   const [[, image]] = kill(cluster, "a");
   new SimDisk(image).removeDirectory(`${dataDirectory}/log`);
-  await rejects(start(cluster, [["a", image]]), /No other member is known that has this data/);
+  await rejects(start(cluster, [["a", image]]), /No other member is known to have this data/);
 });
 
 Deno.test("A damaged thread with the only copy of a shard tells the ways out", long, async () => {
@@ -165,7 +165,7 @@ Deno.test("A damaged thread with the only copy of a shard tells the ways out", l
   await spread(cluster);
   const image = cluster.kill("a.2");
   new SimDisk(image).removeDirectory(`${dataDirectory}/log`);
-  await rejects(start(cluster, [["a.2", image]]), /If not, put back what is missing or damaged/);
+  await rejects(start(cluster, [["a.2", image]]), /If not, put back what is missing or corrupt/);
 });
 
 Deno.test("Orders for a machine cover its threads", async () => {
@@ -173,7 +173,10 @@ Deno.test("Orders for a machine cover its threads", async () => {
   await spread(cluster);
   deepEqual(copiesIn(cluster).sort(), ["a b c", "a b.2 c"]);
   const [shard] = servingAt(cluster, "b");
-  match(await refusalOf(cluster, { kind: "move", shard, from: "c", to: "b.2" }), /machine b has/);
+  match(
+    await refusalOf(cluster, { kind: "move", shard, from: "c", to: "b.2" }),
+    /machine b already has/,
+  );
   equal(await refusalOf(cluster, { kind: "transfer", to: "b" }), "done");
   deepEqual(leadersIn(cluster), ["b", "b.2"]);
   // The leader goes.
@@ -190,7 +193,7 @@ Deno.test("No thread joins beside an older member, or beside a witness", long, a
   await using cluster = await threadedCluster({ a: 1 });
   await start(cluster, [["w"]], { join: "a", role: "witness" });
   await cluster.run(1_000);
-  await rejects(start(cluster, [["w.2"]]), /only the role data has further threads/);
+  await rejects(start(cluster, [["w.2"]]), /only data nodes support additional data threads/);
   await start(cluster, [["b"]], { join: "a", protocolVersion: 12 });
   await cluster.run(1_000);
   await rejects(start(cluster, [["a.2"]]), /b runs an older version/);
@@ -204,7 +207,7 @@ Deno.test(
     await spread(cluster);
     const countMoves = () =>
       cluster.member().node.cluster.events({ limit: 1_000 })
-        .filter(({ reason }) => reason.includes("nodes have come")).length;
+        .filter(({ reason }) => reason.includes("nodes were added")).length;
     for (const name of ["b", "c"]) {
       const before = countMoves();
       await start(cluster, [[name]], { join: "a" });

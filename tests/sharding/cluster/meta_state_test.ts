@@ -63,7 +63,7 @@ Deno.test("applyMeta() takes in whoever joins, and gives no id twice", () => {
       {
         isDone: false,
         code: "already_there",
-        reason: "A member of the name n2 is there already",
+        reason: "A member named n2 already exists",
       },
       4,
     ],
@@ -130,7 +130,7 @@ const changes: readonly [MetaCommand, unknown, (state: MetaState) => unknown, un
     {
       isDone: false,
       code: "already_there",
-      reason: "n1 is data, and only a learner is promoted",
+      reason: "n1 has the role data, and only a learner can be promoted",
     },
     (state) => state,
     learning,
@@ -143,7 +143,7 @@ const changes: readonly [MetaCommand, unknown, (state: MetaState) => unknown, un
   ],
   [
     { kind: "remove", nodeId: 9, reason: "r" },
-    { isDone: false, code: "unknown_member", reason: "Node 9 is no member" },
+    { isDone: false, code: "unknown_member", reason: "Node 9 is not a member" },
     (state) => state,
     learning,
   ],
@@ -155,13 +155,13 @@ const changes: readonly [MetaCommand, unknown, (state: MetaState) => unknown, un
   ],
   [
     { kind: "announce", nodeId: 1, who: introduction("n1", { nonce: nonceOf(9) }) },
-    { isDone: false, code: "unknown_member", reason: "Node 1 is no member" },
+    { isDone: false, code: "unknown_member", reason: "Node 1 is not a member" },
     (state) => state,
     learning,
   ],
   [
     { kind: "announce", nodeId: 1, who: member(1, { peerAddress: "n2" }), goneIds: [] },
-    { isDone: false, code: "address_taken", reason: "n2 is at the peer address n2 already" },
+    { isDone: false, code: "address_taken", reason: "n2 already uses the peer address n2" },
     (state) => state,
     learning,
   ],
@@ -173,13 +173,13 @@ const changes: readonly [MetaCommand, unknown, (state: MetaState) => unknown, un
   ],
   [
     { kind: "expect", who: introduction("y", { peerAddress: "n2" }), goneIds: [3] },
-    { isDone: false, code: "address_taken", reason: "n2 is at the peer address n2 already" },
+    { isDone: false, code: "address_taken", reason: "n2 already uses the peer address n2" },
     (state) => state,
     learning,
   ],
   [
     { kind: "join", who: introduction("y", { peerAddress: "n2" }), goneIds: [] },
-    { isDone: false, code: "address_taken", reason: "n2 is at the peer address n2 already" },
+    { isDone: false, code: "address_taken", reason: "n2 already uses the peer address n2" },
     (state) => state,
     learning,
   ],
@@ -214,7 +214,7 @@ const changes: readonly [MetaCommand, unknown, (state: MetaState) => unknown, un
     {
       isDone: false,
       code: "unknown_member",
-      reason: "Node 2 is no member, or node 3 no learner",
+      reason: "Node 2 is not a member, or node 3 is not a learner",
     },
     (state) => state,
     learning,

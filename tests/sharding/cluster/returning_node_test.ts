@@ -5,7 +5,7 @@ import { openMembers, SimMember, simWorld } from "./sim_members.ts";
 const isRefused = {
   code: "refused",
   message:
-    /^Cannot open \/data: node 3 was removed from the cluster; .*empty data folder and --join$/,
+    /^Cannot open \/data: node 3 was removed from the cluster; .*empty data directory and --join$/,
 };
 
 Deno.test("A node that is removed learns of it, says so, and does not start again", async () => {

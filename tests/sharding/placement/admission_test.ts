@@ -89,7 +89,7 @@ Deno.test("serveAdmission() takes a replica that the node keeps, if it has room 
   const ask = (step: number, sizeBytes: number) =>
     cluster.channel.receive("takes_replica", 1, { groupId: 2, step, sizeBytes }, Infinity);
   deepEqual([await ask(7, 100), await ask(8, 100)], [true, false]);
-  equal(await ask(7, 101), "it takes up to 202 bytes, and n1 has 200 free");
+  equal(await ask(7, 101), "it needs up to 202 bytes, and n1 has 200 free");
 });
 
 const arrived = { voters: [1, 2, 4], votersOutgoing: [], learners: [5], witnesses: [] };

@@ -111,7 +111,7 @@ Deno.test("Balancer gives a shard of the busiest leader to another, before it sp
   await (await balancerOf(cluster, viewsOf(["n1", 900], ["n1", 800], ["n2", 100])))(60_000);
   const { current = [], job } = cluster.machine.state.shards ?? {};
   deepEqual([current.map(({ leaderId }) => leaderId), job], [[3, undefined, undefined], undefined]);
-  equal(lastReason(cluster), "n3 is to lead shard 1: n1 leads too many writes");
+  equal(lastReason(cluster), "n3 takes over as leader of shard 1: n1 has too much write load");
 });
 
 Deno.test("planLeaderMove() moves nothing for few writes, a small gain, or to who cannot lead", () => {

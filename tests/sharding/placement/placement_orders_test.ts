@@ -35,7 +35,7 @@ Deno.test("orderMoves() moves a replica and pins the shard, or only tells of it"
   deepEqual([nodesIn(cluster), placementOf(cluster, 1).isPinned], [["23", "12"], true]);
   const { kind, groupId, reason } = cluster.machine.state.events.at(-1) ?? {};
   deepEqual([kind, groupId], ["move", 2]);
-  equal(reason, "shard 1 moves from n1 to n3: asked by an operator");
+  equal(reason, "shard 1 moves from n1 to n3: requested by an operator");
 });
 
 Deno.test("orderMoves() places all shards evenly, and later by the same number of replicas", async () => {
@@ -78,7 +78,7 @@ Deno.test("orderMoves() begins a placement only with a number, several shards an
   equal(whyUnknown(cluster.parts, 9), "n3 runs an older version");
   equal(whyUnknown(cluster.parts, 8), undefined);
   cluster.channel.connected.delete(3);
-  equal(whyUnknown(cluster.parts, 8), "n3 is away");
+  equal(whyUnknown(cluster.parts, 8), "n3 is unreachable");
 });
 
 Deno.test("cancelMoves() has shards go back to where they were before all moves", async () => {

@@ -113,7 +113,10 @@ Deno.test("giveUp() has a shard go on from its last copy, and gives it new repli
   deepEqual(recoveryEvents(cluster), []);
   equal(told(await giveUp(cluster)), "1 c");
   deepEqual(await textsAt(cluster), all("0"));
-  match(recoveryEvents(cluster).join(), /recovered: 1,shard 1 goes on from the copy on c; its/);
+  match(
+    recoveryEvents(cluster).join(),
+    /recovered: 1,shard 1 is recovered from the replica on c; its/,
+  );
   equal(told(await giveUp(cluster)), "");
   equal(recoveryEvents(cluster).length, 2);
   await assertWhole(cluster);
@@ -269,7 +272,7 @@ Deno.test("A second order recovers a shard whose chosen copy is lost too", async
   const { node, soon } = cluster.member();
   node.cluster.run({ kind: "give_up", names: ["w", ...lost] }, soon).catch(() => {});
   await cluster.until(() => recoveryEvents(cluster).length === 2);
-  const [, name] = /copy on (.)/.exec(recoveryEvents(cluster)[1]) ?? [];
+  const [, name] = /replica on (.)/.exec(recoveryEvents(cluster)[1]) ?? [];
   await kill(cluster, [name]);
   match(told(await giveUp(cluster, [name])), new RegExp(`^1 ${name === "b" ? "c" : "b"}`));
   deepEqual(await textsAt(cluster), all("0"));

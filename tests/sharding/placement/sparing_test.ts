@@ -62,7 +62,7 @@ Deno.test("answerSpare() asks the leaders of both groups, wherever they are", as
   deepEqual(cluster.meta.told, ["confirm a read"]);
   deepEqual(cluster.channel.asked, [{ target: 2, kind: "spare", groupId: 2, question: 3 }]);
   await rejects(ask({ clusterId: "other" }), { code: "refused" });
-  await rejects(ask({ nodeId: 9 }), { code: "refused", message: /no member any more/ });
+  await rejects(ask({ nodeId: 9 }), { code: "refused", message: /no longer a member/ });
   cluster.channel.answer = () => {
     throw notLeader();
   };

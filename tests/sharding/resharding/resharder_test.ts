@@ -175,7 +175,7 @@ Deno.test("A split is refused while a member is away or older, and a dry run beg
     return outcome.reason;
   };
   const image = cluster.kill("c");
-  match(await reasonOf(), /^c is away/);
+  match(await reasonOf(), /^c is unreachable/);
   await cluster.start([["c", image]], { protocolVersion: 9 });
   match(await reasonOf(), /^c runs an older version/);
 });

@@ -143,5 +143,8 @@ Deno.test("A node without shards lets no older program join once something was d
   await askOlder("f", protocolSince.links);
   await commit(cluster, setLinks());
   await cluster.run(500);
-  await rejects(askOlder("e", protocolSince.links), { code: "refused", message: /knows no links/ });
+  await rejects(askOlder("e", protocolSince.links), {
+    code: "refused",
+    message: /does not support links/,
+  });
 });

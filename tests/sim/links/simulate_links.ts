@@ -100,7 +100,9 @@ export async function onStage(
     ...{ scheduler, random, plan, over: over.signal, wrongs: [] },
     note(who, what, fields) {
       const { reason = "" } = (fields ?? {}) as { reason?: string };
-      if (what === "cluster_event" && reason.startsWith("the links copy")) stage.mayCopy = true;
+      if (what === "cluster_event" && reason.startsWith("the links are resynchronizing")) {
+        stage.mayCopy = true;
+      }
       trace.note(who, what, fields);
     },
     count: (what, by = 1) => void counts.set(what, (counts.get(what) ?? 0) + by),

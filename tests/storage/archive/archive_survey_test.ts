@@ -57,8 +57,8 @@ Deno.test("surveyArchive() tells what each backup lacks, and what can be restore
     ]],
   );
   const flaws = past.backups.map(({ flaw }) => flaw ?? "");
-  deepEqual(flaws.slice(0, 3), ["", "1 of its 2 tables are missing", "its manifest is damaged"]);
-  match(flaws[3], /^not finished/);
+  deepEqual(flaws.slice(0, 3), ["", "1 of its 2 tables are missing", "its manifest is corrupt"]);
+  match(flaws[3], /^incomplete/);
   deepEqual(past.reach, [{ from: first, to: third }], "no way leads across the gap");
   deepEqual([past.folder, past.logCount, past.logSizeBytes], ["p/", 2, 20]);
 

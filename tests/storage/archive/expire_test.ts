@@ -90,7 +90,7 @@ Deno.test("expireArchive() keeps as many full backups as it is told", async () =
   const store = await storeWith([backup(0, 10), backup(0, 20), backup(0, 30), log(1, 40)]);
   match(
     (await expireArchive({ store, ...policy(0, 4) })).reason ?? "",
-    /is older than what must stay/,
+    /is older than the data that must be retained/,
   );
   await expireArchive({ store, ...policy(0, 2) });
   deepEqual(await left(store), ["0-20a1", "0-30a1", "1-40"]);
@@ -144,7 +144,7 @@ Deno.test("expireArchive() believes a leap of time only a day later", async () =
   const leap = [log(40 * day, 400 * day), backup(0, 400 * day)];
   const store = await storeWith([...before, ...leap]);
   equal((await expireArchive({ store, ...policy(30 * day) })).start, 5 * day);
-  match((await expireArchive({ store, ...policy(30 * day) })).reason ?? "", /time has leapt/);
+  match((await expireArchive({ store, ...policy(30 * day) })).reason ?? "", /the clock has jumped/);
   await putPieces(store, days(400, 401));
   equal((await expireArchive({ store, ...policy(30 * day) })).start, 20 * day);
 });
@@ -220,7 +220,7 @@ Deno.test("dropPast() deletes a past, but not what is kept of it, nor one that i
   ok(names.every((name) => name.startsWith(pieceName(kept))));
   await dropPast({ store, clock, past: `${past}/kept/year` });
   deepEqual(await store.list(""), []);
-  await rejects(dropPast({ store, clock, past }), /there is no such one/);
+  await rejects(dropPast({ store, clock, past }), /it does not exist/);
   const inUse = await storeWith([log(1, clock.wallMicros())]);
   await rejects(dropPast({ store: inUse, clock, past }), /last ten minutes/);
 });

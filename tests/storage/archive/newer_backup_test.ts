@@ -52,9 +52,9 @@ Deno.test("backUpNewer() says why a full backup is to be made", async () => {
   await archive.log(7, 9, all);
   match(await why(9), /gap/);
   await archive.store.put(pieceName(piece), new Uint8Array(9));
-  match(await why(5), /damaged/);
+  match(await why(5), /corrupt/);
   archive.disk.freeSpaceBytes = () => 20;
-  match(await why(5), /no room/);
+  match(await why(5), /not enough disk space/);
   deepEqual(archive.disk.list(archive.scratch.directory), []);
 });
 
@@ -91,5 +91,5 @@ Deno.test("backUpNewer() calls it a gap if a piece that was listed is gone", asy
     return await get(name);
   };
   const made = await backUp(archive, "incremental", { position: 5 });
-  match(made?.fullBecause ?? "", /^the log has a gap behind /);
+  match(made?.fullBecause ?? "", /^the log has a gap after /);
 });

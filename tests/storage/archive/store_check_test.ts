@@ -22,7 +22,7 @@ Deno.test("checkStore() leaves nothing, and passes on what the store's owner mus
 
 Deno.test("checkStore() finds a store that returns something else, or does not delete", async () => {
   const other = storeWith({ get: () => Promise.resolve(new Uint8Array(3)) });
-  await rejects(checkStore({ store: other, clock }), /not what was put/);
+  await rejects(checkStore({ store: other, clock }), /differs from what was written/);
   const keeping = storeWith({ delete: () => Promise.resolve() });
   await rejects(checkStore({ store: keeping, clock }), /still there/);
 });

@@ -147,7 +147,7 @@ Deno.test("S3Store makes a call again after answers that may pass, with growing 
 });
 
 Deno.test("S3Store takes no answer of a proxy for that of the store", async () => {
-  const isStrange = failsWith("store_unavailable", "no answer of S3");
+  const isStrange = failsWith("store_unavailable", "not an S3 response");
   const lost = () => new Response("404 page not found", { status: 404 });
   const page = () => new Response("<html>Please sign in</html>", { headers: { etag } });
   for (const answer of [lost, page, () => new Response()]) {
@@ -190,7 +190,7 @@ Deno.test("S3Store waits no longer than it may for a store that stalls", async (
     new Response(new ReadableStream({ start: (to) => to.enqueue(new Uint8Array(1)) }), { headers });
   const answers = [() => ended.promise, halfway];
   await withAnswers(answers, async (store, { sleptMs }) => {
-    await rejects(store.get("a"), failsWith("store_unavailable", "no answer for"));
+    await rejects(store.get("a"), failsWith("store_unavailable", "no response for"));
     // On a busy machine an attempt may end before the server has seen it.
     equal(sleptMs.length, 4);
     ended.resolve(new Response());
@@ -263,7 +263,7 @@ Deno.test("S3Store.put() sends the MD5 of the bytes, and remarks on versions and
   await withAnswers([answer], async (store) => {
     await store.put("a", bytes);
     const remarks = [...store.remarks].join();
-    ok(remarks.includes("may keep versions") && remarks.includes("tidy"), remarks);
+    ok(remarks.includes("may have versioning") && remarks.includes("tidy"), remarks);
   });
 });
 
@@ -274,7 +274,7 @@ Deno.test("S3Store neither lists nor asks for a name that a URL would turn into 
   const listing = () => new Response(`<ListBucketResult>${entries.join("")}</ListBucketResult>`);
   await withAnswers([listing], async (store, _clock, seen) => {
     deepEqual((await store.list("")).map(({ name }) => name), ["a/..b", "a/b.c_D-1"]);
-    const refusal = failsWith("invalid_archive", "no name of an object");
+    const refusal = failsWith("invalid_archive", "not a valid object name");
     for (const name of strange) {
       await rejects(store.get(name), refusal);
       await rejects(store.put(name, new Uint8Array(1)), refusal);

@@ -39,8 +39,8 @@ Deno.test("a key that is missing, or has other bytes, is named by its id", () =>
   for (
     const [ring, state] of [
       [undefined, "and no key is given"],
-      [ringOf("a", "b"), "and the keys are a,b"],
-      [forgedRing("old"), "but that id has other bytes now"],
+      [ringOf("a", "b"), "but the configured keys are a,b"],
+      [forgedRing("old"), "but the configured key with that ID is different"],
     ] as const
   ) {
     const message = `Cannot read d/STATE: it is encrypted with the key old, ${state}`;

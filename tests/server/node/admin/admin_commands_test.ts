@@ -341,7 +341,7 @@ Deno.test("whyUnsafeToRemove() keeps each holder of a single replica that moves,
   deepEqual(whyUnsafeToRemove(cluster.parts, 3), {
     isDone: false,
     code: "last_voter",
-    reason: "It is the last one that votes and holds data in shard 1",
+    reason: "It is the last voter that holds data in shard 1",
   });
   equal(whyUnsafeToRemove(cluster.parts, 4), undefined);
 });

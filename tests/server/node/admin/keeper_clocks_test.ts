@@ -81,7 +81,7 @@ Deno.test("a node with a wrong clock says so, and leads again once it is right",
   await a.scheduler.run(3_000);
   equal(
     a.node.cluster.clockProblem,
-    "the clock of this node is 3600 s ahead of most others, so it does not lead",
+    "the clock of this node is 3600 s ahead of most others, so it will not act as leader",
   );
   equal(Math.round(a.node.statistics().cluster.clockOffsetMs / 1_000), 3_600);
   const refused = await members[1].run({ kind: "transfer", to: "a" });

@@ -40,7 +40,7 @@ for (const [more, hex] of rows) {
 Deno.test("decodeWrite() refuses an unknown kind, a wrong name, and a field of nobody", () => {
   const read = (hex: string) => () => decodeWrite(new ByteReader(Uint8Array.fromHex(hex)));
   throws(read("01040f020231"), UnknownFormatError);
-  throws(read("010500020231"), /wrong name/);
+  throws(read("010500020231"), /invalid name/);
   throws(read("01040600010000020231"), /names no write/);
 });
 

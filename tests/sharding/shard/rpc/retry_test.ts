@@ -131,11 +131,11 @@ Deno.test("retry() never says that nothing was done behind an attempt that may h
 
 Deno.test("retry() tells of the deadline and of a lost leader apart", async () => {
   await rejects(retrying("once").run(() => Promise.reject(unknown)), {
-    message: /: the leader was lost while it was under way$/,
+    message: /: the leader was lost while the request was in flight$/,
   });
   const { run, clock } = retrying("once");
   const late = run(() => clock.sleep(1_000).then(() => Promise.reject(unknown)));
-  await rejects(late, { message: /: the leader did not answer before the deadline$/ });
+  await rejects(late, { message: /: the leader did not respond before the deadline$/ });
 });
 
 Deno.test("retry() repeats nothing on a node that is closing", async () => {
