@@ -28,7 +28,7 @@ export function trial(
 ): void {
   Deno.test({ name, sanitizeOps: false, sanitizeResources: false }, async () => {
     const missing = programs.filter((program) => findProgram(program) === undefined);
-    deepEqual(missing, [], `Cannot find ${missing}: tests/README.md names the packages`);
+    deepEqual(missing, [], `Cannot find ${missing}: docs/internals/testing.md names the packages`);
     await using stack = new AsyncDisposableStack();
     const folder = Deno.makeTempDirSync({ prefix: "ankylo_trial_" });
     stack.defer(() => Deno.remove(folder, { recursive: true }));
