@@ -1,36 +1,41 @@
 /**
- * Runs the examples of the client's README as one program, types included, over `memory()`.
+ * Runs the examples of docs/clients.md as one program against a real server.
+ * The comment after each `console.log` is its expected output. Long runs also check the types.
  *
  * @module
  */
-import { ok } from "node:assert/strict";
+import { deepEqual, ok } from "node:assert/strict";
+import { withServers } from "../server_process.ts";
+import { isLongRun } from "../share.ts";
 
 const root = new URL("../../", import.meta.url);
 
-Deno.test("the examples of the README run, and their types fit", async () => {
-  const text = await Deno.readTextFile(new URL("client/README.md", root));
-  const blocks = [...text.matchAll(/^```ts ignore\n([\s\S]*?)^```/gm)].map(([, code]) => code)
-    .filter((code) => !/new Keyv|openServer/.test(code));
-  ok(blocks.length >= 5, `${blocks.length} examples`);
-  const program = blocks.join("\n")
-    .replace('import { connect, keys } from "./client/mod.ts";', "")
-    .replace('connect("http://127.0.0.1:4512")', 'connect("http://test", { fetch: memory() })')
-    .replace('connect("http://127.0.0.1:4512", {', 'connect("http://test", { fetch: memory(),');
+Deno.test("the examples of docs/clients.md print what they show", async () => {
+  const text = await Deno.readTextFile(new URL("docs/clients.md", root));
+  const program = [...text.matchAll(/^```ts.*\n([\s\S]*?)^```/gm)].map(([, code]) => code)
+    .join("\n").replaceAll('from "./', `from "${root}`);
+  const shown = [...program.matchAll(/console\.log\(.*; \/\/ (.*)/g)].map(([, line]) => line);
+  ok(shown.length >= 10, `${shown.length} lines of output`);
   const folder = await Deno.makeTempDir();
   try {
-    const path = `${folder}/examples.ts`;
-    const imports = `import { AnkyloError, connect, keys } from "${root}client/mod.ts";\n` +
-      `import { memory } from "${root}client/memory.ts";\n` +
-      "const shown: string[] = [];\nconst show = (...words: string[]) => shown.push(...words);\n";
-    const end =
-      '\nif (!shown.includes("Grace") || !isAllowed || !wasThere || isNew) throw shown;\n' +
-      "if (ada?.role !== 'reader' || hits + page.length + userCount !== 7) throw shown;\n";
-    await Deno.writeTextFile(path, imports + program + end);
-    const config = new URL("deno.json", root).pathname;
-    const { success, stderr } = await new Deno.Command(Deno.execPath(), {
-      args: ["run", "--check", "--no-prompt", "--config", config, path],
-    }).output();
-    ok(success, new TextDecoder().decode(stderr));
+    await withServers([], async (start) => {
+      const { url } = await start();
+      const path = `${folder}/examples.ts`;
+      await Deno.writeTextFile(path, program.replaceAll("http://127.0.0.1:4512", url));
+      const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
+        args: [
+          ...["run", "--no-prompt", "--config", new URL("deno.json", root).pathname],
+          // The embedding example imports the whole server, which is slow to type-check.
+          isLongRun ? "--check" : "--no-check",
+          ...["--allow-net=127.0.0.1", "--allow-env", "--allow-read=.", "--allow-write=.", path],
+        ],
+        cwd: folder,
+        env: { DENO_KV_ACCESS_TOKEN: "any", NO_COLOR: "1" },
+      }).output();
+      const decoder = new TextDecoder();
+      ok(success, decoder.decode(stderr));
+      deepEqual(decoder.decode(stdout).trimEnd().split("\n"), shown);
+    });
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
