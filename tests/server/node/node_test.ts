@@ -64,6 +64,7 @@ Deno.test("Node.open() answers at the version of before, and keeps the watermark
   equal(after.watermark >= before.watermark, true);
 });
 
+// Guarantee: DUR-8
 Deno.test("Node.open() refuses a folder that another has open", async () => {
   await using test = await TestNode.open();
   const { disk, clock } = test;
