@@ -3,7 +3,7 @@ import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/log/mod.ts";
 import { GroupApply } from "../../../consensus/group/apply.ts";
 import type { Entry } from "../../../consensus/raft/types.ts";
-import { groupOf } from "../group_fixture.ts";
+import { groupOf } from "./group_fixture.ts";
 import { settle } from "../log_fixture.ts";
 
 /** Entries 1 to 9 are the digits; 5 is a noop. */

@@ -3,7 +3,7 @@ import { GroupChanges } from "../../../consensus/group/changes.ts";
 import type { Role } from "../../../consensus/raft/types.ts";
 import { StorageError } from "../../../storage/log/mod.ts";
 import { TestCluster } from "../cluster_fixture.ts";
-import { followerOf, groupOf, votersOf } from "../group_fixture.ts";
+import { followerOf, groupOf, votersOf } from "./group_fixture.ts";
 
 /** A leader with followers of which only node 3 may take over at once. */
 function openLeader() {

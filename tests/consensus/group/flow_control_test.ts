@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { FlowControl } from "../../../consensus/group/flow_control.ts";
 import { TestCluster } from "../cluster_fixture.ts";
-import { followerOf } from "../group_fixture.ts";
+import { followerOf } from "./group_fixture.ts";
 
 /** Returns the pause after each sample, for a leader that commits 100 entries a sample. */
 function pauses(follower: { lag: number; rate: number; syncMs?: number }): number[] {

@@ -1,7 +1,7 @@
 import { deepEqual, equal } from "node:assert/strict";
 import { GroupTicker } from "../../../consensus/group/ticker.ts";
 import { NodeLiveness } from "../../../consensus/group/liveness.ts";
-import { hostOf, votersOf } from "../group_fixture.ts";
+import { hostOf, votersOf } from "./group_fixture.ts";
 
 function open(leaderId: number) {
   const host = hostOf({ options: { electionTimeoutMs: 400 } });

@@ -4,7 +4,7 @@ import { WitnessMachine } from "../../../consensus/group/witness_machine.ts";
 import type { Heartbeat, HeartbeatResponse } from "../../../consensus/raft/message.ts";
 import type { FollowerStatus } from "../../../consensus/raft/ready.ts";
 import { TestCluster } from "../cluster_fixture.ts";
-import { followerOf, groupOf, votersOf } from "../group_fixture.ts";
+import { followerOf, groupOf, votersOf } from "./group_fixture.ts";
 
 const heartbeat: Heartbeat = {
   kind: "heartbeat",

@@ -5,7 +5,7 @@ import type { LogRecord } from "../../../consensus/log/record.ts";
 import type { Message } from "../../../consensus/raft/message.ts";
 import type { Ready } from "../../../consensus/raft/ready.ts";
 import type { EntryId } from "../../../consensus/raft/types.ts";
-import { groupOf, type GroupStandIn } from "../group_fixture.ts";
+import { groupOf, type GroupStandIn } from "./group_fixture.ts";
 import { settle } from "../log_fixture.ts";
 
 /** A log whose appends end when the test says so. */

@@ -4,7 +4,7 @@ import { GroupProposals } from "../../../consensus/group/proposals.ts";
 import type { Entry } from "../../../consensus/raft/types.ts";
 import { StorageError } from "../../../storage/log/mod.ts";
 import { TestCluster } from "../cluster_fixture.ts";
-import { groupOf, votersOf } from "../group_fixture.ts";
+import { groupOf, votersOf } from "./group_fixture.ts";
 import { settle } from "../log_fixture.ts";
 
 function open(entryPaceMs = 0) {

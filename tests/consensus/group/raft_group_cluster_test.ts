@@ -4,7 +4,7 @@ import { StorageError } from "../../../storage/log/mod.ts";
 import { damages } from "../../sim/disk_damage.ts";
 import { numbersTo, withShare } from "../../share.ts";
 import { TestCluster } from "../cluster_fixture.ts";
-import { weather } from "../group_storm.ts";
+import { weather } from "./group_storm.ts";
 
 function texts(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, at) => `${prefix}${at}`);

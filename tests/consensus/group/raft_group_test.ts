@@ -3,7 +3,7 @@ import { DiskError, SeededRandom, silentLogger } from "../../../storage/env/mod.
 import { StorageError } from "../../../storage/log/mod.ts";
 import type { RaftGroup, RaftGroupOptions } from "../../../consensus/mod.ts";
 import { GroupHost } from "../../../consensus/mod.ts";
-import { votersOf } from "../group_fixture.ts";
+import { votersOf } from "./group_fixture.ts";
 import type { ManualClock } from "../log_fixture.ts";
 import { FaultDisk, openLog, settle } from "../log_fixture.ts";
 import { TextMachine } from "../text_machine.ts";

@@ -1,7 +1,7 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { ConsensusError } from "../../../consensus/errors.ts";
 import { GroupReads } from "../../../consensus/group/reads.ts";
-import { groupOf } from "../group_fixture.ts";
+import { groupOf } from "./group_fixture.ts";
 import { settle } from "../log_fixture.ts";
 
 function open() {

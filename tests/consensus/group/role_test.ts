@@ -1,7 +1,7 @@
 import { deepEqual } from "node:assert/strict";
 import { GroupRole } from "../../../consensus/group/role.ts";
 import type { RoleState } from "../../../consensus/raft/ready.ts";
-import { followerOf, groupOf, votersOf } from "../group_fixture.ts";
+import { followerOf, groupOf, votersOf } from "./group_fixture.ts";
 
 function open(isWitness = false) {
   const told: string[] = [];

@@ -7,9 +7,9 @@ import type { PeerChannel } from "../../../consensus/peers/channel.ts";
 import { SnapshotFetcher, type SnapshotWish } from "../../../consensus/group/snapshot_fetcher.ts";
 import { type ServingGroup, SnapshotServer } from "../../../consensus/group/snapshot_server.ts";
 import type { SnapshotSink } from "../../../consensus/group/state_machine.ts";
-import { hostOf, votersOf } from "../group_fixture.ts";
+import { hostOf, votersOf } from "./group_fixture.ts";
 import { type ManualClock, settle } from "../log_fixture.ts";
-import { CallLink } from "../snapshot_fixture.ts";
+import { CallLink } from "./snapshot_fixture.ts";
 
 class Sink implements SnapshotSink {
   readonly parts: string[];

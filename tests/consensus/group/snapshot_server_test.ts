@@ -9,9 +9,9 @@ import {
   type SnapshotOptions,
 } from "../../../consensus/group/snapshot_wire.ts";
 import type { PeerChannel } from "../../../consensus/peers/channel.ts";
-import { hostOf, votersOf } from "../group_fixture.ts";
+import { hostOf, votersOf } from "./group_fixture.ts";
 import { settle } from "../log_fixture.ts";
-import { CallLink } from "../snapshot_fixture.ts";
+import { CallLink } from "./snapshot_fixture.ts";
 
 function open(snapshotOptions: Partial<SnapshotOptions> = {}) {
   const link = new CallLink();

@@ -3,7 +3,7 @@ import { deepEqual, ok } from "node:assert/strict";
 import { GroupTruncation } from "../../../consensus/group/truncation.ts";
 import type { FollowerStatus } from "../../../consensus/raft/ready.ts";
 import type { Role } from "../../../consensus/raft/types.ts";
-import { followerOf, groupOf, votersOf } from "../group_fixture.ts";
+import { followerOf, groupOf, votersOf } from "./group_fixture.ts";
 
 const follower = (nodeId: number, matchIndex: number, heardAtMs: number) =>
   followerOf(nodeId, { matchIndex, heardAtMs });

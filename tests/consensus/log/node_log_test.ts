@@ -13,7 +13,7 @@ import {
   textsOf,
 } from "../log_fixture.ts";
 import { numbersTo, withShare } from "../../share.ts";
-import { LogLife } from "../log_model.ts";
+import { LogLife } from "./log_model.ts";
 
 const hardState = { term: 3, vote: 1, commit: 9 };
 

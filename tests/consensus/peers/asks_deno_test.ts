@@ -2,7 +2,7 @@ import { equal, rejects } from "node:assert/strict";
 import { askOver } from "../../../consensus/peers/asks_deno.ts";
 import { PeerGreeter } from "../../../consensus/peers/greeter_deno.ts";
 import { bytes, isError } from "../../suites/transport_suite.ts";
-import { secret, strange, tcpNode } from "../tcp_fixture.ts";
+import { secret, strange, tcpNode } from "./tcp_fixture.ts";
 
 async function greeted(address: string) {
   const { connection } = await strange(address);

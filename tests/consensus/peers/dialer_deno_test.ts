@@ -3,7 +3,7 @@ import { PeerDialer } from "../../../consensus/peers/dialer_deno.ts";
 import { PeerGreeter } from "../../../consensus/peers/greeter_deno.ts";
 import { listenStreams } from "../../../consensus/peers/stream_deno.ts";
 import { bytes, isError } from "../../suites/transport_suite.ts";
-import { clusterId, introduce, secret, tcpNode } from "../tcp_fixture.ts";
+import { clusterId, introduce, secret, tcpNode } from "./tcp_fixture.ts";
 
 const identity = { nodeId: 0, clusterId: "" };
 

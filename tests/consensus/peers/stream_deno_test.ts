@@ -6,7 +6,7 @@ import { silentLogger } from "../../../storage/env/mod.ts";
 import { certificates, hasOpenssl } from "../../certificates.ts";
 import { limitedCommand } from "../../limited_process.ts";
 import { bytes, isError } from "../../suites/transport_suite.ts";
-import { drained, introduce, secret, tcpNode, until } from "../tcp_fixture.ts";
+import { drained, introduce, secret, tcpNode, until } from "./tcp_fixture.ts";
 import { fewOf } from "../../share.ts";
 
 const addresses = [

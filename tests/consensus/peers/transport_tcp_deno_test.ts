@@ -10,7 +10,7 @@ import { type Logger, silentLogger } from "../../../storage/env/mod.ts";
 import { certificates, hasOpenssl } from "../../certificates.ts";
 import { Relay, type RelayCuts } from "../../cluster/relay.ts";
 import { bytes, isError, RecordingHandler, transportSuite } from "../../suites/transport_suite.ts";
-import { clusterId, drained, introduce, secret, strange, tcpNode, until } from "../tcp_fixture.ts";
+import { clusterId, drained, introduce, secret, strange, tcpNode, until } from "./tcp_fixture.ts";
 
 transportSuite("TcpTransport", () => {
   const made: TcpTransport[] = [];

@@ -1,6 +1,6 @@
 import { ok } from "node:assert/strict";
-import { RandomCluster } from "../../consensus/raft/random_cluster.ts";
-import type { ClusterShape } from "../../consensus/raft/random_run.ts";
+import { RandomCluster } from "./random_cluster.ts";
+import type { ClusterShape } from "./random_run.ts";
 import { numbersTo, withShare } from "../../share.ts";
 
 const shapes: readonly ClusterShape[] = [

@@ -6,7 +6,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { runScript } from "../../consensus/raft/script_runner.ts";
+import { runScript } from "./script_runner.ts";
 
 const folder = new URL("./", import.meta.url);
 const isRewriting = Deno.env.get("RAFT_SCRIPTS_REWRITE") === "1";

@@ -8,7 +8,7 @@ import { restMsMin, turnCountMax } from "../../../server/middleware/stream_pacer
 import { eventBytes, progressText, resetText } from "../../../server/routes/watch_stream.ts";
 import type { WatchEvent } from "../../../server/node/mod.ts";
 import { servingCount } from "../application.ts";
-import { Listener, pace, watching } from "../event_listener.ts";
+import { Listener, pace, watching } from "./event_listener.ts";
 import { harness, put } from "../harness.ts";
 
 Deno.test("only the last event of a commit that a client sees has an id", async () => {

@@ -6,7 +6,7 @@
 import { deepEqual, equal, match } from "node:assert/strict";
 import { ShardError } from "../../../server/node/mod.ts";
 import { harness, problem, put } from "../harness.ts";
-import { Listener, watching } from "../event_listener.ts";
+import { Listener, watching } from "./event_listener.ts";
 
 Deno.test("a watch sends the sets and deletes under a prefix, from now on", async () => {
   const h = harness();

@@ -3,7 +3,7 @@ import type { Command } from "../../../server/node/mod.ts";
 import { putLiving } from "../applied_store.ts";
 import { identity, putText, transaction } from "../entry_building.ts";
 import { hourMicros, TestNode, tinyOptions } from "../test_node.ts";
-import { tellsThePast } from "../told_past.ts";
+import { tellsThePast } from "./told_past.ts";
 
 function conditional(command: Command, condition: object): Command {
   return { ...command, condition } as Command;

@@ -9,9 +9,9 @@ import { EntryKind } from "../../../../storage/cursor.ts";
 import { InvariantError, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
 import { AppliedStore, putLiving } from "../../applied_store.ts";
-import { survivesDamage } from "../../codec_properties.ts";
-import { CommandModel } from "../../command_model.ts";
-import { asLeader, entries } from "../../entry_arbitraries.ts";
+import { survivesDamage } from "../codec_properties.ts";
+import { CommandModel } from "./command_model.ts";
+import { asLeader, entries } from "./entry_arbitraries.ts";
 import {
   buildEntry,
   type DraftCommand,

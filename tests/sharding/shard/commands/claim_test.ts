@@ -14,7 +14,7 @@ import { ByteReader } from "../../../../storage/env/mod.ts";
 import { claimSpace, emptyCatalog, joinedChanges } from "../../../../storage/mod.ts";
 import { numbersTo } from "../../../share.ts";
 import { createIndex, identity } from "../../entry_building.ts";
-import { RecordingStore } from "../../recording_store.ts";
+import { RecordingStore } from "./recording_store.ts";
 import { createUnique, putUser, setUsers, told, UniqueShard } from "../../unique_users.ts";
 
 const long = "x".repeat(5_000);

@@ -5,7 +5,7 @@ import {
   writeEntryHeader,
 } from "../../../../sharding/shard/commands/entry_header.ts";
 import { MalformedBytesError } from "../../../../storage/env/mod.ts";
-import { survivesDamage } from "../../codec_properties.ts";
+import { survivesDamage } from "../codec_properties.ts";
 import * as fc from "../../../fast_check.ts";
 
 const header = fc.record({

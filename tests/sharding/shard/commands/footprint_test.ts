@@ -6,10 +6,10 @@ import { firstKey, probe, probeInSlices } from "../../../../sharding/shard/comma
 import type { LinkSettings } from "../../../../sharding/shard/conflicts/settings.ts";
 import { emptyCatalog, EntryKind, linkSpaces } from "../../../../storage/mod.ts";
 import { AppliedStore } from "../../applied_store.ts";
-import { command, someKey } from "../../arbitraries.ts";
+import { command, someKey } from "../arbitraries.ts";
 import { buildEntry, identity, putText, transaction } from "../../entry_building.ts";
 import { ModelStore } from "../../model_store.ts";
-import { RecordingStore } from "../../recording_store.ts";
+import { RecordingStore } from "./recording_store.ts";
 import { setLinks, settingsOf } from "../conflicts/fixture.ts";
 import * as fc from "../../../fast_check.ts";
 

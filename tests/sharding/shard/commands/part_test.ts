@@ -16,7 +16,7 @@ import {
 } from "../../../../sharding/shard/commands/entry_header.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { AppliedStore } from "../../applied_store.ts";
-import { command } from "../../arbitraries.ts";
+import { command } from "../arbitraries.ts";
 import { draftValueSizeBytesMax, putText } from "../../entry_building.ts";
 import * as fc from "../../../fast_check.ts";
 

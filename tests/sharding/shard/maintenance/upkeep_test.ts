@@ -3,7 +3,7 @@ import { ShardError } from "../../../../sharding/shard/model/errors.ts";
 import { type Horizons, StorageError } from "../../../../storage/mod.ts";
 import { putLiving } from "../../applied_store.ts";
 import { putText } from "../../entry_building.ts";
-import { KeptReplica, upkeepMs } from "../../kept_replica.ts";
+import { KeptReplica, upkeepMs } from "./kept_replica.ts";
 
 Deno.test("Upkeep has an entry pass the expiry of a key, and proposes nothing before", async () => {
   const kept = await KeptReplica.started();

@@ -7,8 +7,8 @@ import {
   decodeChangeRecord,
 } from "../../../../sharding/shard/model/change_record.ts";
 import { InvariantError } from "../../../../storage/env/mod.ts";
-import { anyKey } from "../../arbitraries.ts";
-import { survivesDamage } from "../../codec_properties.ts";
+import { anyKey } from "../arbitraries.ts";
+import { survivesDamage } from "../codec_properties.ts";
 import * as fc from "../../../fast_check.ts";
 
 interface Record {

@@ -7,8 +7,8 @@ import {
   InvariantError,
   MalformedBytesError,
 } from "../../../../storage/env/mod.ts";
-import { rememberedResult } from "../../arbitraries.ts";
-import { survivesDamage } from "../../codec_properties.ts";
+import { rememberedResult } from "../arbitraries.ts";
+import { survivesDamage } from "../codec_properties.ts";
 import * as fc from "../../../fast_check.ts";
 
 function encoded(result: CommandResult): Uint8Array {

@@ -10,7 +10,7 @@ import {
 import { EntryKind } from "../../../../storage/cursor.ts";
 import { MalformedBytesError } from "../../../../storage/env/mod.ts";
 import { AppliedStore, putLiving } from "../../applied_store.ts";
-import { anyKey } from "../../arbitraries.ts";
+import { anyKey } from "../arbitraries.ts";
 import { putText } from "../../entry_building.ts";
 import * as fc from "../../../fast_check.ts";
 

@@ -13,7 +13,7 @@ import {
   InvariantError,
   MalformedBytesError,
 } from "../../../../storage/env/mod.ts";
-import { anyKey } from "../../arbitraries.ts";
+import { anyKey } from "../arbitraries.ts";
 import * as fc from "../../../fast_check.ts";
 
 const keys = [

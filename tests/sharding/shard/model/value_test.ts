@@ -17,8 +17,8 @@ import {
   WriterTexts,
 } from "../../../../sharding/shard/model/value.ts";
 import { ByteWriter, MalformedBytesError } from "../../../../storage/env/mod.ts";
-import { livingValue } from "../../arbitraries.ts";
-import { survivesDamage } from "../../codec_properties.ts";
+import { livingValue } from "../arbitraries.ts";
+import { survivesDamage } from "../codec_properties.ts";
 import * as fc from "../../../fast_check.ts";
 
 function encoded(contentType: string, bytes: Uint8Array): Uint8Array {

@@ -5,7 +5,7 @@ import {
   encodeMachineState,
 } from "../../../../sharding/shard/replica/machine_state.ts";
 import { MalformedBytesError } from "../../../../storage/env/mod.ts";
-import { survivesDamage } from "../../codec_properties.ts";
+import { survivesDamage } from "../codec_properties.ts";
 import * as fc from "../../../fast_check.ts";
 
 const nothingMore = { abandoned: undefined, following: undefined };

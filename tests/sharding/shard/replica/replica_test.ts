@@ -14,7 +14,7 @@ import { InvariantError } from "../../../../storage/env/mod.ts";
 import { StorageError } from "../../../../storage/mod.ts";
 import { windowMicros } from "../../../../storage/mvcc/version_clock.ts";
 import { putLiving } from "../../applied_store.ts";
-import { command, someKey } from "../../arbitraries.ts";
+import { command, someKey } from "../arbitraries.ts";
 import { DrivenReplica, oracleOver, SetClock } from "../../driven_replica.ts";
 import { putText } from "../../entry_building.ts";
 import { ModelEngine } from "../../model_engine.ts";
@@ -22,7 +22,7 @@ import {
   closedStaysClosed,
   horizonsPassNoHold,
   watermarkKeepsPromises,
-} from "../../replica_properties.ts";
+} from "./replica_properties.ts";
 import * as fc from "../../../fast_check.ts";
 
 const put = putText("a", "1");

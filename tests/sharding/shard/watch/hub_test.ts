@@ -8,8 +8,8 @@ import { DiskError, InvariantError } from "../../../../storage/env/mod.ts";
 import { noHorizons } from "../../../../storage/mod.ts";
 import { ManualClock } from "../../../server/manual_clock.ts";
 import { type Draft, eventText, settle, told, WatchFixture } from "../../watch_fixture.ts";
-import { nodeCriteria } from "../../watch_over_node.ts";
-import { everyWatchHearsItsHistory } from "../../watch_property.ts";
+import { nodeCriteria } from "./watch_over_node.ts";
+import { everyWatchHearsItsHistory } from "./watch_property.ts";
 
 const first = 1_000_010;
 

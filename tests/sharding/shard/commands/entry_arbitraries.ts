@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { command, requestIdentity, someKey, upkeepCommand } from "./arbitraries.ts";
-import type { DraftCommand } from "./entry_building.ts";
-import * as fc from "../fast_check.ts";
+import { command, requestIdentity, someKey, upkeepCommand } from "../arbitraries.ts";
+import type { DraftCommand } from "../../entry_building.ts";
+import * as fc from "../../../fast_check.ts";
 
 type Drafts = DraftCommand[];
 

@@ -3,14 +3,14 @@
  *
  * @module
  */
-import { PeerConnection } from "../../consensus/peers/connection_deno.ts";
-import { dialStream, type PeerStream } from "../../consensus/peers/stream_deno.ts";
+import { PeerConnection } from "../../../consensus/peers/connection_deno.ts";
+import { dialStream, type PeerStream } from "../../../consensus/peers/stream_deno.ts";
 import {
   TcpTransport,
   type TcpTransportOptions,
-} from "../../consensus/peers/transport_tcp_deno.ts";
-import { silentLogger } from "../../storage/env/mod.ts";
-import { RecordingHandler } from "../suites/transport_suite.ts";
+} from "../../../consensus/peers/transport_tcp_deno.ts";
+import { silentLogger } from "../../../storage/env/mod.ts";
+import { RecordingHandler } from "../../suites/transport_suite.ts";
 
 /** The cluster of every test. */
 export const clusterId = "00112233445566778899aabbccddeeff";

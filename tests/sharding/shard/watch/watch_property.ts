@@ -4,10 +4,10 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { KeyRange, Watch, WatchBatch } from "../../sharding/shard/api/database.ts";
-import { prefixRange } from "../../sharding/shard/model/key_codec.ts";
-import { eventText, settle, WatchFixture } from "./watch_fixture.ts";
-import * as fc from "../fast_check.ts";
+import type { KeyRange, Watch, WatchBatch } from "../../../../sharding/shard/api/database.ts";
+import { prefixRange } from "../../../../sharding/shard/model/key_codec.ts";
+import { eventText, settle, WatchFixture } from "../../watch_fixture.ts";
+import * as fc from "../../../fast_check.ts";
 
 const ranges: readonly KeyRange[] = [
   {},

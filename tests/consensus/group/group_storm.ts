@@ -5,10 +5,10 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
-import { SeededRandom } from "../../storage/env/mod.ts";
-import { damages } from "../sim/disk_damage.ts";
-import type { TestNode } from "./cluster_fixture.ts";
-import { TestCluster } from "./cluster_fixture.ts";
+import { SeededRandom } from "../../../storage/env/mod.ts";
+import { damages } from "../../sim/disk_damage.ts";
+import type { TestNode } from "../cluster_fixture.ts";
+import { TestCluster } from "../cluster_fixture.ts";
 
 /** Result of a storm. */
 export interface StormReport {

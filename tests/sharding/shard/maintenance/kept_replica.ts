@@ -3,18 +3,18 @@
  *
  * @module
  */
-import { asClientResult } from "../../sharding/shard/model/command_result.ts";
-import { decodeCommand, type DecodedCommand } from "../../sharding/shard/commands/command.ts";
-import type { Command, CommandResult } from "../../sharding/shard/api/database.ts";
-import { entryHeaderSizeBytes } from "../../sharding/shard/commands/entry_header.ts";
-import { ShardError } from "../../sharding/shard/model/errors.ts";
-import { Replica } from "../../sharding/shard/replica/replica.ts";
-import { Upkeep } from "../../sharding/shard/maintenance/upkeep.ts";
-import { ByteWriter } from "../../storage/env/mod.ts";
-import { VersionClock } from "../../storage/mod.ts";
-import { ManualClock } from "../server/manual_clock.ts";
-import { buildEntry } from "./entry_building.ts";
-import { ModelEngine } from "./model_engine.ts";
+import { asClientResult } from "../../../../sharding/shard/model/command_result.ts";
+import { decodeCommand, type DecodedCommand } from "../../../../sharding/shard/commands/command.ts";
+import type { Command, CommandResult } from "../../../../sharding/shard/api/database.ts";
+import { entryHeaderSizeBytes } from "../../../../sharding/shard/commands/entry_header.ts";
+import { ShardError } from "../../../../sharding/shard/model/errors.ts";
+import { Replica } from "../../../../sharding/shard/replica/replica.ts";
+import { Upkeep } from "../../../../sharding/shard/maintenance/upkeep.ts";
+import { ByteWriter } from "../../../../storage/env/mod.ts";
+import { VersionClock } from "../../../../storage/mod.ts";
+import { ManualClock } from "../../../server/manual_clock.ts";
+import { buildEntry } from "../../entry_building.ts";
+import { ModelEngine } from "../../model_engine.ts";
 
 /** Time between two looks at the horizons. */
 export const upkeepMs = 5_000;

@@ -3,16 +3,16 @@
  *
  * @module
  */
-import type { RaftGroupOptions } from "../../consensus/group/options.ts";
-import { raftGroupOptions } from "../../consensus/group/options.ts";
-import type { GroupHostConfig, GroupState } from "../../consensus/group/state.ts";
-import type { NodeLog } from "../../consensus/log/node_log.ts";
-import type { RaftNode } from "../../consensus/raft/raft_node.ts";
-import type { FollowerStatus } from "../../consensus/raft/ready.ts";
-import type { Membership } from "../../consensus/raft/types.ts";
-import { SeededRandom, silentLogger } from "../../storage/env/mod.ts";
-import { ManualClock } from "./log_fixture.ts";
-import { TextMachine } from "./text_machine.ts";
+import type { RaftGroupOptions } from "../../../consensus/group/options.ts";
+import { raftGroupOptions } from "../../../consensus/group/options.ts";
+import type { GroupHostConfig, GroupState } from "../../../consensus/group/state.ts";
+import type { NodeLog } from "../../../consensus/log/node_log.ts";
+import type { RaftNode } from "../../../consensus/raft/raft_node.ts";
+import type { FollowerStatus } from "../../../consensus/raft/ready.ts";
+import type { Membership } from "../../../consensus/raft/types.ts";
+import { SeededRandom, silentLogger } from "../../../storage/env/mod.ts";
+import { ManualClock } from "../log_fixture.ts";
+import { TextMachine } from "../text_machine.ts";
 
 /** Returns a node for parts of a host that need no log. */
 export function hostOf(

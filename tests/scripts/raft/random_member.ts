@@ -12,7 +12,7 @@ import { RaftNode } from "../../../consensus/raft/raft_node.ts";
 import type { ConfirmedRead, Ready } from "../../../consensus/raft/ready.ts";
 import type { Entry, EntryId, Membership, NodeId } from "../../../consensus/raft/types.ts";
 import type { Random } from "../../../storage/env/mod.ts";
-import { MemoryLog, raftConfig } from "./raft_fixture.ts";
+import { MemoryLog, raftConfig } from "../../consensus/raft/raft_fixture.ts";
 
 /** Reports of a member to the simulation. */
 export interface MemberEvents {

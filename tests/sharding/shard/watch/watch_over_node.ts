@@ -4,9 +4,9 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { Watch, WatchEvent } from "../../server/node/mod.ts";
-import { TestNode, tinyOptions } from "./test_node.ts";
-import { eventText } from "./watch_fixture.ts";
+import type { Watch, WatchEvent } from "../../../../server/node/mod.ts";
+import { TestNode, tinyOptions } from "../../test_node.ts";
+import { eventText } from "../../watch_fixture.ts";
 
 const everything = { range: {}, withPrevious: false, owner: "test" };
 

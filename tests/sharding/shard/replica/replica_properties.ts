@@ -4,15 +4,19 @@
  * @module
  */
 import { equal } from "node:assert/strict";
-import type { KeyRange, RetentionTerm, SnapshotHold } from "../../sharding/shard/api/database.ts";
-import { readEntryHeader } from "../../sharding/shard/commands/entry_header.ts";
-import { ShardError } from "../../sharding/shard/model/errors.ts";
-import { prefixRange, treeRange } from "../../sharding/shard/model/key_codec.ts";
-import type { RuleHorizon } from "../../sharding/shard/model/retention_rules.ts";
-import { horizonOver } from "../../storage/mod.ts";
-import { DrivenReplica, SetClock } from "./driven_replica.ts";
-import { putText } from "./entry_building.ts";
-import * as fc from "../fast_check.ts";
+import type {
+  KeyRange,
+  RetentionTerm,
+  SnapshotHold,
+} from "../../../../sharding/shard/api/database.ts";
+import { readEntryHeader } from "../../../../sharding/shard/commands/entry_header.ts";
+import { ShardError } from "../../../../sharding/shard/model/errors.ts";
+import { prefixRange, treeRange } from "../../../../sharding/shard/model/key_codec.ts";
+import type { RuleHorizon } from "../../../../sharding/shard/model/retention_rules.ts";
+import { horizonOver } from "../../../../storage/mod.ts";
+import { DrivenReplica, SetClock } from "../../driven_replica.ts";
+import { putText } from "../../entry_building.ts";
+import * as fc from "../../../fast_check.ts";
 
 const holder = { kind: "read", owner: "test" } as const;
 const put = putText("a", "1");

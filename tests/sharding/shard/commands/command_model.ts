@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { UpkeepCommand } from "../../sharding/shard/commands/command.ts";
+import type { UpkeepCommand } from "../../../../sharding/shard/commands/command.ts";
 import type {
   Command,
   CommandResult,
@@ -14,8 +14,8 @@ import type {
   NewValue,
   RequestIdentity,
   StoredValue,
-} from "../../sharding/shard/api/database.ts";
-import { draftValueSizeBytesMax } from "./entry_building.ts";
+} from "../../../../sharding/shard/api/database.ts";
+import { draftValueSizeBytesMax } from "../../entry_building.ts";
 
 const tenMinutesMicros = 600_000_000;
 

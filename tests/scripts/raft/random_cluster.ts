@@ -10,7 +10,7 @@ import type { Message } from "../../../consensus/raft/message.ts";
 import type { ConfirmedRead } from "../../../consensus/raft/ready.ts";
 import type { NodeId } from "../../../consensus/raft/types.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
-import { electionTimeoutMs, membership } from "./raft_fixture.ts";
+import { electionTimeoutMs, membership } from "../../consensus/raft/raft_fixture.ts";
 import { Checker } from "./random_checker.ts";
 import { Member } from "./random_member.ts";
 import type { ClusterShape, RunCounts } from "./random_run.ts";

@@ -27,8 +27,8 @@
 import type { Message } from "../../../consensus/raft/message.ts";
 import { decodeMembership } from "../../../consensus/raft/membership.ts";
 import type { Entry, Membership, NodeId } from "../../../consensus/raft/types.ts";
-import { RaftCluster } from "./raft_cluster.ts";
-import { membership } from "./raft_fixture.ts";
+import { RaftCluster } from "../../consensus/raft/raft_cluster.ts";
+import { membership } from "../../consensus/raft/raft_fixture.ts";
 
 /** Runs a script and returns it with the output. */
 export function runScript(text: string): string {

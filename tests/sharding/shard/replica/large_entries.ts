@@ -4,14 +4,14 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { encodeCommand } from "../../sharding/shard/commands/command.ts";
-import { cutTransaction } from "../../sharding/shard/commands/part.ts";
-import type { Command } from "../../sharding/shard/api/database.ts";
-import { Replica } from "../../sharding/shard/replica/replica.ts";
-import { ByteReader, ByteWriter, latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
-import { type Engine, treeOptions, VersionClock, versionMax } from "../../storage/mod.ts";
-import { memoryDisk, openEngine } from "../storage/engine_fixture.ts";
-import { buildEntry, createIndex, identity, putJson, transaction } from "./entry_building.ts";
+import { encodeCommand } from "../../../../sharding/shard/commands/command.ts";
+import { cutTransaction } from "../../../../sharding/shard/commands/part.ts";
+import type { Command } from "../../../../sharding/shard/api/database.ts";
+import { Replica } from "../../../../sharding/shard/replica/replica.ts";
+import { ByteReader, ByteWriter, latin1Bytes, SystemClock } from "../../../../storage/env/mod.ts";
+import { type Engine, treeOptions, VersionClock, versionMax } from "../../../../storage/mod.ts";
+import { memoryDisk, openEngine } from "../../../storage/engine_fixture.ts";
+import { buildEntry, createIndex, identity, putJson, transaction } from "../../entry_building.ts";
 
 /** Keys that each large command writes. */
 export const keyCount = 40;

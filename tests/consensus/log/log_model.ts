@@ -8,13 +8,13 @@
  * @module
  */
 import { deepEqual, equal, ok } from "node:assert/strict";
-import { ConsensusError } from "../../consensus/errors.ts";
-import type { NodeLog } from "../../consensus/log/node_log.ts";
-import type { EntryRecord } from "../../consensus/log/record.ts";
-import { encodeMembership } from "../../consensus/raft/membership.ts";
-import type { EntryKind, Membership } from "../../consensus/raft/types.ts";
-import { DiskError, latin1Bytes, latin1Decode, type Random } from "../../storage/env/mod.ts";
-import { type FaultDisk, openLog, settle, smallLog } from "./log_fixture.ts";
+import { ConsensusError } from "../../../consensus/errors.ts";
+import type { NodeLog } from "../../../consensus/log/node_log.ts";
+import type { EntryRecord } from "../../../consensus/log/record.ts";
+import { encodeMembership } from "../../../consensus/raft/membership.ts";
+import type { EntryKind, Membership } from "../../../consensus/raft/types.ts";
+import { DiskError, latin1Bytes, latin1Decode, type Random } from "../../../storage/env/mod.ts";
+import { type FaultDisk, openLog, settle, smallLog } from "../log_fixture.ts";
 
 /** The group under test. */
 export const groupId = 2;

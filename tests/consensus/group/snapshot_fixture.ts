@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ConsensusError } from "../../consensus/errors.ts";
+import { ConsensusError } from "../../../consensus/errors.ts";
 
 type Handler = (
   source: number,
