@@ -1,0 +1,74 @@
+/**
+ * Operators save the output of `serve --print-command` in service files, so the permissions and flags that a release
+ * printed must start the current code. `commands/` holds such output, with shell variables in place of paths and ports.
+ * Never edit those files: a failure means that the code needs a permission that deployed commands do not grant.
+ *
+ * @module
+ */
+import { doesNotMatch, equal, match, ok } from "node:assert/strict";
+import { dirname, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import { until, untilHolds } from "../cluster/cluster_life.ts";
+import { freePorts } from "../free_ports.ts";
+import { cli } from "../server/cli/harness.ts";
+import { untilReady, withFolder } from "../server/cli/serve_process.ts";
+import { isLongRun } from "../share.ts";
+
+const checkout: string = resolve(fileURLToPath(import.meta.url), "../../..");
+
+/** Runs a saved command outside the checkout, and checks a put, a get and a clean shutdown. */
+function withSavedCommand(name: string, check: (url: string) => Promise<void>): Promise<void> {
+  return withFolder(async (folder) => {
+    const command = Deno.readTextFileSync(`${checkout}/tests/compat/commands/${name}.txt`);
+    const [port, peerPort, threadPort] = freePorts(3).map(String);
+    const [data, archive] = [`${folder}/data`, `${folder}/archive`];
+    for (const path of [data, archive]) Deno.mkdirSync(path, { mode: 0o700 });
+    const searchPath = `${dirname(Deno.execPath())}:${Deno.env.get("PATH")}`;
+    const { child, url, finish } = await untilReady(
+      new Deno.Command("sh", {
+        args: ["-uc", `exec ${command}`],
+        env: { PATH: searchPath, checkout, data, archive, port, peerPort, threadPort },
+        cwd: folder,
+        stdin: "null",
+        stdout: "piped",
+        stderr: "piped",
+      }).spawn(),
+    );
+    try {
+      await request(`${url}/v1/kv/greeting`, { method: "PUT", body: "hello" });
+      equal(await request(`${url}/v1/kv/greeting`), "hello");
+      await check(url);
+    } finally {
+      child.kill("SIGTERM");
+      const { code, stderr } = await finish();
+      equal(code, 0, stderr);
+      doesNotMatch(stderr, /Requires \w+ access|front_ended/);
+    }
+  });
+}
+
+async function request(url: string, init?: RequestInit): Promise<string> {
+  const response = await fetch(url, init);
+  const body = await response.text();
+  ok(response.ok, body);
+  return body;
+}
+
+Deno.test("a command printed by ca9cb042 serves through an HTTP worker", () =>
+  withSavedCommand("ca9cb042_http_worker", async (url) => {
+    await untilHolds(async () =>
+      match(await request(`${url}/metrics`), /^ankylo_thread_requests_total\{.*front.*\} [1-9]/m)
+    );
+  }));
+
+Deno.test({
+  name: "a command printed by ca9cb042 runs data threads and writes a backup",
+  ignore: !isLongRun,
+  fn: () =>
+    withSavedCommand("ca9cb042_data_threads", async (url) => {
+      const output = async (...args: string[]) =>
+        (await cli([...args, "--url", url, "-o", "json"])).stdout;
+      await until("the second thread", async () => /"node1\.2"/.test(await output("members")));
+      await until("a full backup", async () => /"full"/.test(await output("backup", "list")));
+    }),
+});
