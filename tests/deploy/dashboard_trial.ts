@@ -36,12 +36,12 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
     found.push(...await barriers(page, String(text)));
   };
   // A disk of the machine may be nearly full.
-  const well = /All is well|look at this/;
+  const well = /Healthy|with warnings/;
   await says(well);
   await leader.kill();
-  await says(/nothing to spare/);
+  await says(/no fault tolerance/);
   await other.kill();
-  await says(/Writes have stopped/);
+  await says(/Writes are unavailable/);
   for (const node of [leader, other]) node.start();
   await says(well);
 
@@ -66,7 +66,7 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
 
   await page.keyboard.type("go");
   await asked.kill();
-  await page.locator(".notice", { hasText: "does not answer" }).getByRole("link").first().waitFor();
+  await page.locator(".notice", { hasText: "is unreachable" }).getByRole("link").first().waitFor();
   found.push(...await barriers(page, "its own node is silent"));
   deepEqual(found, []);
 });
@@ -79,7 +79,7 @@ trial("the dashboard of a standby is read only until that is promoted", [
   await put(first.nodes[0], "user/1", "Ada");
   const url = await startNode(given, ["--follow", archive]);
   const page = await openPage(given, url);
-  await page.locator(".headline h1", { hasText: /^(Standing by|.*look at this)$/ }).waitFor();
+  await page.locator(".headline h1", { hasText: /^(Standby|.*with warnings)$/ }).waitFor();
   const found = await barriers(page, "a standby");
   await page.setViewportSize({ width: 390, height: 800 });
   await page.evaluate('location.hash = "#/keys/user/1"');
@@ -91,7 +91,7 @@ trial("the dashboard of a standby is read only until that is promoted", [
   await runCommand("promote-standby", "--url", url);
   await page.getByText("read only").waitFor({ state: "detached" });
   await page.keyboard.press("x");
-  await page.locator(".toast", { hasText: "is deleted" }).waitFor();
+  await page.locator(".toast", { hasText: "was deleted" }).waitFor();
   deepEqual(found, []);
 });
 
@@ -100,9 +100,9 @@ trial("the dashboard says why a token does not open it", ["chromium"], async (gi
   const url = await startNode(given, ["--access-token-file", `${given.folder}/tokens`]);
   const page = await openPage(given, url);
   const answers = {
-    "unknown": /does not know this token/,
-    "of-one-database": /opens the database shop/,
-    "of-everything": /Who leads/,
+    "unknown": /token is unknown/,
+    "of-one-database": /only for the Deno KV database shop/,
+    "of-everything": /Replication lag/,
   };
   for (const [token, answer] of Object.entries(answers)) {
     await page.fill("input[name=token]", token);
@@ -126,7 +126,7 @@ trial("the dashboard gathers 50 nodes and 64 shards", ["chromium"], async (given
   });
   await page.getByText("45 more nodes").waitFor();
   await page.keyboard.type("gc");
-  await page.getByText("the 20 that need you most").waitFor();
+  await page.getByText("the 20 least healthy").waitFor();
   await eventually(async () => equal(await page.locator(".plate.thin").count() >= 64, true));
   equal(await page.locator(".zone").count(), 3);
   equal(await page.locator(".fleet button").count(), 50);

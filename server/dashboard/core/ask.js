@@ -42,7 +42,7 @@ export async function ask(path, { method = "GET", body, contentType, onlyIf } = 
     response = await fetch(path, { method, headers, signal, body });
     value = readJson(await response.text());
   } catch {
-    throw new AskError({ code: "no_answer", detail: "The node does not answer" });
+    throw new AskError({ code: "no_answer", detail: "The node is unreachable" });
   }
   if (!response.ok) throw new AskError(value);
   return response.headers.has("ankylo-cut") ? { ...value, isCut: true } : value;

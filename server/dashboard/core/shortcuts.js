@@ -10,18 +10,18 @@ import { titleOf } from "./words.js";
 
 /** All shortcuts, for the help. A button gets one by `data-key`. */
 export const shortcuts = [
-  ["Ctrl K", "go to anything"],
-  ["/", "the same"],
-  ["?", "this list"],
-  ["t", "light or dark"],
+  ["Ctrl K", "Search"],
+  ["/", "Search"],
+  ["?", "Show shortcuts"],
+  ["t", "Toggle theme"],
   ...placeNames.map((name) => [`g ${name[0]}`, titleOf(name)]),
-  ["[  ]", "version before, after"],
-  ["n", "back to now"],
-  ["d", "changes"],
-  ["r", "bring this value back"],
-  ["x", "delete the key"],
-  ["u", "undo"],
-  ["↑ ↓ ← →", "move in lists and the ring"],
+  ["[  ]", "Older or newer version"],
+  ["n", "Back to now"],
+  ["d", "Show or hide changes"],
+  ["r", "Restore this version"],
+  ["x", "Delete the key"],
+  ["u", "Undo"],
+  ["↑ ↓ ← →", "Navigate lists and the ring"],
 ];
 
 const settingName = "ankylo-shortcuts";

@@ -17,57 +17,55 @@ export function judge({ nodes, shards, canWrite, canLoseCount, standby, problems
     const needed = Math.floor(voters.length / 2) + 1;
     return {
       tone: "critical",
-      headline: "Writes have stopped",
+      headline: "Writes are unavailable",
       detail: living.length < needed
         ? `Only ${living.length} of ${
           many(voters.length, "voting node")
-        } answer, and ${needed} must agree.`
-        : "The nodes are choosing a leader. This takes a second or two.",
+        } can be reached, and a quorum needs ${needed}.`
+        : "A leader election is in progress. This usually takes a second or two.",
     };
   }
   if (worst?.severity === "critical") {
-    return { tone: "critical", headline: "Somebody has to look now", detail: `${worst.detail}.` };
+    return { tone: "critical", headline: "Action required", detail: `${worst.detail}.` };
   }
   if (silent.length > 0) {
     const spare = canLoseCount > 0
-      ? "One more can fail without a pause."
+      ? "The cluster can tolerate another failure."
       : "If one more fails, writes stop.";
     return {
       tone: "warning",
-      headline: canLoseCount > 0 ? "Working, one node short" : "Working, with nothing to spare",
+      headline: canLoseCount > 0 ? "Degraded" : "Degraded, no fault tolerance",
       detail: `${
         list(silent.map(({ name }) => name))
       } ${
         silent.length === 1
-          ? "does"
-          : "do"
-      } not answer. ` +
-        `The others serve everything. ${spare}`,
+          ? "is"
+          : "are"
+      } unreachable. ` +
+        `The other nodes serve all requests. ${spare}`,
     };
   }
   if (worst !== undefined) {
-    return { tone: "warning", headline: "Working, but look at this", detail: `${worst.detail}.` };
+    return { tone: "warning", headline: "Available, with warnings", detail: `${worst.detail}.` };
   }
   if (standby) return judgeStandby(standby);
   if (voters.length === 1) {
     return {
       tone: "good",
-      headline: "Running alone",
-      detail:
-        "One node keeps all data, which is as safe as its disk. With two more nodes, any one can " +
-        "fail without a pause.",
+      headline: "Healthy, single node",
+      detail: "The data is not replicated. Add two nodes to tolerate the failure of any one.",
     };
   }
   const spare = canLoseCount === 0
-    ? "One more node would let any one fail without a pause."
-    : `Any ${canLoseCount === 1 ? "one node" : `${canLoseCount} nodes`} can fail without a pause.`;
+    ? "Add a node to tolerate the failure of any one."
+    : `The cluster tolerates ${many(canLoseCount, "node failure")}.`;
   const led = shards.count === 1
-    ? "the data has a leader"
+    ? "the shard has a leader"
     : `all ${count(shards.count)} shards have a leader`;
   return {
     tone: "good",
-    headline: "All is well",
-    detail: `All ${nodes.length} nodes answer, and ${led}. ${spare}`,
+    headline: "Healthy",
+    detail: `All ${nodes.length} nodes are up, and ${led}. ${spare}`,
   };
 }
 
@@ -76,34 +74,35 @@ const standbyLagMsMax = 120_000;
 
 function judgeStandby({ from, isRestore, lagMs, delayMs }) {
   if (isRestore) {
-    const detail = `The data comes from ${from}. Reads and writes begin when all of it is here.`;
-    return { tone: "warning", headline: "A restore is under way", detail };
+    const detail = `Restoring from ${from}. Reads and writes are available once it completes.`;
+    return { tone: "warning", headline: "Restore in progress", detail };
   }
   const isLate = lagMs === null || lagMs - delayMs > standbyLagMsMax;
   const state = lagMs === null ? "has no data yet" : `is ${duration(lagMs)} behind`;
   return {
     tone: isLate ? "warning" : "good",
-    headline: isLate ? "Standing by, but behind" : "Standing by",
+    headline: isLate ? "Standby, lagging" : "Standby",
     detail: `This cluster follows ${from}, and ${state}. ` +
       (isLate
-        ? "If that stays so, /v1/admin/standby tells why."
-        : "It takes writes after ankylo promote-standby."),
+        ? "If this persists, see /v1/admin/standby for the cause."
+        : "It accepts writes after ankylo promote-standby."),
   };
 }
 
 const nextSteps = {
-  no_quorum: "Start one of the silent nodes again, and writes go on by themselves",
-  data_damaged: "The node repairs itself from the others. If it stays, replace its disk",
-  disk_full: "Make room on the disk. Deletes and VACUUM still work",
-  node_silent: "Start what is silent again, or remove it by ankylo remove and join another node",
+  no_quorum: "Restart the unreachable nodes; writes resume once there is a quorum",
+  data_damaged:
+    "The node repairs itself from other replicas. If corruption persists, replace its disk",
+  disk_full: "Free up disk space. Deletes and VACUUM still work",
+  node_silent: "Restart the node, or run ankylo remove and add a replacement",
   disk_slow: "Check the disk for other workloads, throttling or hardware errors",
-  shard_lagging: "Look at the disk and the network of that node",
-  disk_filling: "Make room, or shorten the retention of old versions",
-  archive_late: "Look at the place of the archive: ankylo archive status says more",
-  drill_failed: "Read the reason in ankylo archive status, and make a new full backup",
-  clock_wrong: "Let the machine set its clock by NTP",
-  link_stopped: "Both clusters go on alone meanwhile. ankylo link list says more",
-  link_late: "Look at the rate of the link, and at the network between the clusters",
+  shard_lagging: "Check the disk and the network of that node",
+  disk_filling: "Free up disk space, or shorten the retention of old versions",
+  archive_late: "Check the archive storage; see ankylo archive status for details",
+  drill_failed: "Read the reason in ankylo archive status, and take a new full backup",
+  clock_wrong: "Synchronize the machine's clock with NTP",
+  link_stopped: "Both clusters keep running independently; see ankylo link list for details",
+  link_late: "Check the link's rate limit and the network between the clusters",
 };
 
 /** The next step for a problem. */
@@ -132,38 +131,38 @@ const lagMsMax = 1_000;
 const rpoMsMax = 60_000;
 
 function whoLeads({ canWrite, metaLeader, metaLeaderSince }) {
-  const question = "Who leads?";
+  const question = "Leader";
   const place = "cluster";
   if (metaLeader === null) {
     return canWrite
-      ? { question, place, answer: "Not known", tone: "plain", detail: "no node has told" }
-      : { question, place, answer: "Nobody", tone: "critical", detail: "no majority" };
+      ? { question, place, answer: "Unknown", tone: "plain", detail: "no node has reported" }
+      : { question, place, answer: "None", tone: "critical", detail: "no quorum" };
   }
   const detail = metaLeaderSince === null
-    ? "since long ago"
+    ? "election time unknown"
     : `for ${duration(Math.max(0, Date.now() - Date.parse(metaLeaderSince)))}`;
   return { question, place, answer: metaLeader, tone: "plain", detail };
 }
 
 function whatLags({ canWrite, nodes, shards: { latest } }) {
-  const question = "What lags?";
+  const question = "Replication lag";
   const place = "cluster";
   if (!canWrite) {
     const detail = "no leader to compare with";
-    return { question, place, answer: "Not known", tone: "plain", detail };
+    return { question, place, answer: "Unknown", tone: "plain", detail };
   }
   if (latest === null) {
-    const detail = nodes.length === 1 ? "one node alone" : "no other copy has told";
-    return { question, place, answer: "No copies", tone: "plain", detail };
+    const detail = nodes.length === 1 ? "single node" : "no follower has reported";
+    return { question, place, answer: "No followers", tone: "plain", detail };
   }
   const isLate = latest.lagMs > lagMsMax;
   return {
     question,
     place,
-    answer: isLate ? `Shard ${latest.shard}` : "Nothing",
+    answer: isLate ? `Shard ${latest.shard}` : "In sync",
     tone: isLate ? "warning" : "plain",
     detail: latest.lagMs === 0
-      ? `all copies ${nodes.every(({ alive }) => alive) ? "" : "that answer "}are up to date`
+      ? `all ${nodes.every(({ alive }) => alive) ? "" : "reachable "}replicas are up to date`
       : `furthest behind: ${latest.node}, ${duration(latest.lagMs)}`,
   };
 }
@@ -175,20 +174,20 @@ export function fullness({ disk }) {
 }
 
 function diskFill({ nodes }) {
-  const question = "What fills the disk?";
+  const question = "Top disk usage";
   const place = "storage";
   const fullest = nodes.filter(({ disk }) => disk !== null)
     .toSorted((left, right) => (fullness(right) ?? 0) - (fullness(left) ?? 0))[0];
   if (fullest === undefined) {
-    return { question, place, answer: "Not known", tone: "plain", detail: "no node has told" };
+    return { question, place, answer: "Unknown", tone: "plain", detail: "no node has reported" };
   }
   const { totalBytes, freeBytes, liveBytes, historyBytes, logBytes } = fullest.disk;
   const ownBytes = liveBytes + historyBytes + logBytes;
   const full = fullness(fullest);
   const [[part, size]] = [
-    ["Newest values", liveBytes],
+    ["Live data", liveBytes],
     ["Old versions", historyBytes],
-    ["The log", logBytes],
+    ["Raft log", logBytes],
     ["Other files", full === null ? 0 : totalBytes - freeBytes - ownBytes],
   ].sort(([, left], [, right]) => right - left);
   const isShort = full !== null && full > 0.9;
@@ -199,27 +198,29 @@ function diskFill({ nodes }) {
     answer: isShort ? `${percent(full)} full` : part,
     tone: isShort ? "warning" : "plain",
     detail: isShort
-      ? `${fullest.name}: most is ${part.toLowerCase()}, ${bytes(size)}`
+      ? `${fullest.name}: mostly ${part.toLowerCase()}, ${bytes(size)}`
       : `${bytes(size)} on ${fullest.name}${rest}`,
   };
 }
 
 function isBackupGood({ archives }) {
-  const question = "Is the backup good?";
+  const question = "Backup";
   const place = "backups";
   const say = (answer, tone, detail) => ({ question, place, answer, tone, detail });
-  if (archives.length === 0) return say("There is none", "warning", "start with --archive URL");
+  if (archives.length === 0) return say("Not configured", "warning", "start with --archive URL");
   const [archive] = archives.toSorted((left, right) => badness(right) - badness(left));
   const { phase, rpoMs, waiting, lastDrill } = archive;
-  if (phase === "silent") return say("Not known", "warning", "its node does not answer");
-  if (phase === "waiting") return say("It waits", "warning", waiting);
-  if (phase !== "shipping") return say("It goes on soon", "plain", waiting ?? "after a start");
-  if (!archive.protected) return say("Not yet", "warning", "the first full backup is under way");
-  if (lastDrill?.passed === false) return say("No", "critical", "the last test restore has failed");
+  if (phase === "silent") return say("Unknown", "warning", "the archiver is unreachable");
+  if (phase === "waiting") return say("Stalled", "warning", waiting);
+  if (phase !== "shipping") return say("Starting", "plain", waiting ?? "after a restart");
+  if (!archive.protected) return say("Pending", "warning", "the first full backup is in progress");
+  if (lastDrill?.passed === false) {
+    return say("Test failed", "critical", "the last test restore failed");
+  }
   if (rpoMs > rpoMsMax) return say(`${duration(rpoMs)} behind`, "warning", archive.target);
-  const drill = lastDrill === null ? "not tried out yet" : `test restore ${ago(lastDrill.time)}`;
-  const risk = rpoMs === 0 ? "nothing at risk" : `the last ${duration(rpoMs)} at risk`;
-  return say("Yes", "plain", `${risk}, ${drill}`);
+  const drill = lastDrill === null ? "no test restore yet" : `test restore ${ago(lastDrill.time)}`;
+  const risk = rpoMs === 0 ? "fully archived" : `RPO ${duration(rpoMs)}`;
+  return say("Up to date", "plain", `${risk}, ${drill}`);
 }
 
 function badness({ phase, protected: isProtected, rpoMs, lastDrill }) {

@@ -101,21 +101,21 @@ export function list(names, most = 3) {
 }
 
 const jobTitles = {
-  check: "Check of every byte",
-  index: "Build of an index",
-  indexCheck: "Check of the indexes",
-  auditCheck: "Check of the audit",
+  check: "Integrity check",
+  index: "Index build",
+  indexCheck: "Index check",
+  auditCheck: "Audit log verification",
   linkCheck: "Comparison with a linked cluster",
   vacuum: "VACUUM",
-  vacuumReport: "Count of all keys",
-  analyze: "Drawing of samples",
+  vacuumReport: "Space usage report",
+  analyze: "Statistics sampling",
 };
 const backupTitles = {
   drill: "Test restore",
-  verify: "Reading of the archive",
-  check: "Check of the archive",
-  expire: "Removal of old backups",
-  keep: "Keeping of a backup",
+  verify: "Archive verification",
+  check: "Archive connectivity check",
+  expire: "Backup expiration",
+  keep: "Long-term backup",
 };
 
 /** A job as `{ title, part, detail }`. `part` is from 0 to 1, or null where it is not known. */
@@ -130,7 +130,7 @@ export function tellJob(
   }
   const spentMs = Math.max(0, now - Date.parse(startedAt));
   if (!(progress?.doneBytes > 0 && progress.totalBytes > 0)) {
-    return { title, part: null, detail: `at work for ${duration(spentMs)}` };
+    return { title, part: null, detail: `running for ${duration(spentMs)}` };
   }
   const part = Math.min(1, progress.doneBytes / progress.totalBytes);
   return {
@@ -148,26 +148,26 @@ function groupsOf({ groups }) {
   }
   const shards = groups.filter((name) => name.startsWith("shard ")).map((name) => name.slice(6))
     .sort((left, right) => left - right);
-  if (shards.length === 0) return "the data";
+  if (shards.length === 0) return "the shard";
   return `${shards.length === 1 ? "shard" : "shards"} ${list(shards, 8)}`;
 }
 
 const sentences = {
   created: ({ reason }) => `The cluster was created ${reason}`,
-  election: (event) => `${event.node} was elected to lead ${groupsOf(event)}`,
-  transfer: (event) => `${event.node} was handed the lead of ${groupsOf(event)}`,
-  failover: (event) => `${event.node} took the lead of ${groupsOf(event)} by force`,
+  election: (event) => `${event.node} was elected leader of ${groupsOf(event)}`,
+  transfer: (event) => `${event.node} took over as leader of ${groupsOf(event)}`,
+  failover: (event) => `${event.node} became leader of ${groupsOf(event)} by forced failover`,
   join: ({ node }) => `${node} joined the cluster`,
   add: ({ node }) => `${node} is expected to join`,
   remove: ({ node }) => `${node} was removed from the cluster`,
-  promote: ({ node }) => `${node} votes now`,
-  drain: ({ node }) => `${node} leads nothing any more, so that it can be stopped`,
-  undrain: ({ node }) => `${node} may lead again`,
-  replace: ({ node }) => `${node} was replaced, as it did not answer`,
-  archive_back: () => "The archive takes the log again",
-  drill: () => "A test restore has passed",
-  drill_failed: ({ reason }) => `A test restore has failed: ${reason}`,
-  backup_failed: ({ reason }) => `A backup has failed: ${reason}`,
+  promote: ({ node }) => `${node} was promoted to voter`,
+  drain: ({ node }) => `${node} was drained`,
+  undrain: ({ node }) => `${node} is no longer drained`,
+  replace: ({ node }) => `${node} was replaced because it was unreachable`,
+  archive_back: () => "Archiving resumed",
+  drill: () => "A test restore passed",
+  drill_failed: ({ reason }) => `A test restore failed: ${reason}`,
+  backup_failed: ({ reason }) => `A backup failed: ${reason}`,
 };
 
 /** An event in a sentence. One without a sentence here shows what the node said. */

@@ -12,7 +12,7 @@ export function Command({ text, say }) {
       await navigator.clipboard.writeText(text);
       say({ text: "Copied" });
     } catch {
-      say({ text: "The browser does not let this page copy" });
+      say({ text: "The browser denied access to the clipboard" });
     }
   };
   return html`<div class="command">

@@ -13,13 +13,13 @@ export function Help({ close }) {
     turn(event.target.checked);
     setOn(event.target.checked);
   };
-  return html`<${Dialog} class="help" close=${close} label="Keys of the keyboard">
-    <h2>Everything goes by keyboard</h2>
+  return html`<${Dialog} class="help" close=${close} label="Keyboard shortcuts">
+    <h2>Keyboard shortcuts</h2>
     <dl>
       ${shortcuts.map(([keys, meaning]) =>
         html`<div><dt>${meaning}</dt><dd><kbd>${keys}</kbd></dd></div>`
       )}
     </dl>
-    <label><input type="checkbox" checked=${on} onChange=${change} />Single keys are on</label>
+    <label><input type="checkbox" checked=${on} onChange=${change} />Enable single-key shortcuts</label>
   </${Dialog}>`;
 }

@@ -31,7 +31,7 @@ export function DiskBar({ disk }) {
 
 function describe({ role, zone, draining, threadCount }) {
   const threads = threadCount && `${threadCount} data threads`;
-  const words = [role !== "data" && role, threads, zone && `zone ${zone}`, draining && "ready to stop"];
+  const words = [role !== "data" && role, threads, zone && `zone ${zone}`, draining && "draining"];
   return words.filter(Boolean).map((word) => ` ${word}`).join(",");
 }
 
@@ -42,8 +42,8 @@ const showName = (node) =>
 
 function showDisk(node) {
   if (!node.alive) {
-    const heard = node.seenAt === null ? "" : `, last heard ${ago(node.seenAt)}`;
-    return html`<span class="warning">silent${heard}</span>`;
+    const heard = node.seenAt === null ? "" : `, last seen ${ago(node.seenAt)}`;
+    return html`<span class="warning">down${heard}</span>`;
   }
   const full = fullness(node);
   if (full === null) return unknown;
@@ -72,6 +72,6 @@ export function NodeTable({ nodes, most = Infinity }) {
   return html`
     <${Table} columns=${columns} rows=${shown} nameOf=${(node) => node.name} />
     ${rest > 0 && html`<p class="rest">
-      <a href="#/cluster">${many(rest, "more node")}, all fine</a>
+      <a href="#/cluster">${many(rest, "more node")}</a>
     </p>`}`;
 }

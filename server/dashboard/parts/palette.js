@@ -23,12 +23,12 @@ function changeZone() {
 /** Returns all that the text may mean: `{ icon, title, kind, run }`. */
 function findActions({ text, names, nodes, keys, changeTheme }) {
   const zone = `Show times in ${settings.isUtc ? "local time" : "UTC"}`;
-  const toPlace = (name) => ({ icon: name, title: titleOf(name), kind: "place", run: () => go(name) });
+  const toPlace = (name) => ({ icon: name, title: titleOf(name), kind: "page", run: () => go(name) });
   const to = (place, kind) => (name) => ({ icon: place, title: name, kind, run: () => go(place, name) });
   const fixed = [
     ...names.map(toPlace),
     ...nodes.map(({ name }) => name).map(to("cluster", "node")),
-    { icon: "overview", title: "Light or dark", kind: "setting", run: changeTheme },
+    { icon: "overview", title: "Toggle theme", kind: "setting", run: changeTheme },
     { icon: "activity", title: zone, kind: "setting", run: changeZone },
   ].filter(({ title }) => title.toLowerCase().includes(text.toLowerCase()));
   const found = keys.flatMap(({ key }) => key ?? []).map(to("keys", "key"));
@@ -57,10 +57,10 @@ export function Palette({ who, names, nodes, close, changeTheme }) {
     setIndex(0);
   };
   return html`<${Dialog} class="palette" close=${close} label="Go to">
-    <input type="search" placeholder="The start of a key, a node, a place …" role="combobox"
+    <input type="search" placeholder="Key prefix, node or page …" role="combobox"
       aria-expanded="true" aria-controls="found" aria-activedescendant=${`found-${index}`}
       value=${text} onInput=${type} onKeyDown=${press} />
-    <ul id="found" role="listbox" aria-label="Found">
+    <ul id="found" role="listbox" aria-label="Results">
       ${actions.map((action, place) =>
         html`<li id=${`found-${place}`} role="option" aria-selected=${place === index}
           onMouseMove=${() => setIndex(place)} onClick=${() => run(action)}>
@@ -69,7 +69,7 @@ export function Palette({ who, names, nodes, close, changeTheme }) {
           <span class="soft small">${action.kind}</span>
         </li>`
       )}
-      ${actions.length === 0 && html`<li class="soft">Nothing is called that</li>`}
+      ${actions.length === 0 && html`<li class="soft">No matches</li>`}
     </ul>
   </${Dialog}>`;
 }

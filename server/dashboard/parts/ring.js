@@ -61,7 +61,7 @@ function Plates({ shards, nodes, chosen, choose, highlight }) {
   return html`<g class="plates">
     ${shards.map((shard, index) =>
       html`<g tabindex=${index === 0 ? 0 : -1} role="button" class=${chosen === shard ? "chosen" : ""}
-        aria-label=${`Shard ${shard.id}, led by ${shard.leader ?? "nobody"}`}
+        aria-label=${`Shard ${shard.id}, leader: ${shard.leader ?? "none"}`}
         onMouseEnter=${() => choose(shard)} onMouseLeave=${() => choose(null)}
         onFocus=${() => choose(shard)} onBlur=${() => choose(null)}
         onKeyDown=${(event) => step(event, index)}>
@@ -92,24 +92,24 @@ const Bins = ({ bins }) =>
 function explainColours({ bins, shards }) {
   const has = (state) =>
     bins ? bins.some((bin) => bin.states[state]) : shards.some((shard) => shard.state === state);
-  const trouble = has("leaderless") && ["none", "has no leader"];
+  const trouble = has("leaderless") && ["none", "no leader"];
   if (bins) {
     const isLate = has("short") || has("lagging");
-    return [["follows", "all copies in order"], isLate && ["debt", "a copy is away or late"], trouble];
+    return [["follows", "healthy"], isLate && ["debt", "replica down or lagging"], trouble];
   }
   const copies = shards.flatMap((shard) => shard.replicas);
   return [
-    !trouble && ["live", "leads"],
-    !trouble && copies.length > shards.length && ["follows", "follows"],
-    has("lagging") && ["debt", "late"],
+    !trouble && ["live", "leader"],
+    !trouble && copies.length > shards.length && ["follows", "follower"],
+    has("lagging") && ["debt", "lagging"],
     trouble,
-    copies.some((copy) => !copy.alive) && ["lost", "away"],
+    copies.some((copy) => !copy.alive) && ["lost", "down"],
   ];
 }
 
 function describe(shard) {
   const lagMs = Math.max(...shard.replicas.map((copy) => copy.lagMs ?? 0));
-  const leader = shard.leader ? `${shard.leader} leads` : "no leader";
+  const leader = shard.leader ? `leader: ${shard.leader}` : "no leader";
   return [`Shard ${shard.id}`, leader, `${bytes(shard.sizeBytes)}, ${duration(lagMs)} behind`];
 }
 
@@ -119,7 +119,7 @@ export function Ring({ map, nodes, copies, highlight }) {
   const current = chosen && map.shards?.find((shard) => shard.id === chosen.id);
   const lines = current
     ? describe(current)
-    : [count(map.count), map.count === 1 ? "shard" : "shards", copies === 1 ? "one copy each" : `${copies} copies each`];
+    : [count(map.count), map.count === 1 ? "shard" : "shards", copies === 1 ? "1 replica each" : `${copies} replicas each`];
   const line = (index, y, kind) =>
     html`<text class=${kind} x=${centre} y=${centre + y} text-anchor="middle">${lines[index]}</text>`;
   return html`<figure>

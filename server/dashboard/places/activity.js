@@ -26,10 +26,10 @@ export function Activity() {
   const { value } = useAnswer("/v1/events?limit=1000", 5000);
   const runningCount = jobs.filter(({ state }) => state === "running").length;
   return html`
-    <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} at work` : "What happened"}>
-      Why leaders changed, which nodes came and went, and what became of the backups.
+    <${Headline} title=${runningCount > 0 ? `${many(runningCount, "job")} running` : "Activity"}>
+      Leader elections, membership changes and backup results.
     </${Headline}>
-    ${jobs.length > 0 && html`<${Section} title="Jobs that somebody has started">
+    ${jobs.length > 0 && html`<${Section} title="Manually started jobs">
       ${jobs.slice(0, runningCount + endedCountMax).map((job) => html`<${Job} key=${job.id} job=${job} />`)}
     </${Section}><br />`}
     ${value && html`<${Events} events=${value.events} most=${200} isLong />`}`;

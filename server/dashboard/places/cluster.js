@@ -18,7 +18,7 @@ function Fleet({ nodes, chosen }) {
   const zones = Object.groupBy(nodes, (node) => node.zone);
   const show = (node) =>
     html`<button class=${node.alive ? "" : "away"} aria-pressed=${node === chosen}
-      title=${node.alive ? `leads ${count(node.leadsCount)} shards` : "silent"}
+      title=${node.alive ? `leads ${count(node.leadsCount)} shards` : "down"}
       onClick=${() => go("cluster", node === chosen ? "" : node.name)}>
       ${node.name.split("-").at(-1)}
     </button>`;
@@ -31,9 +31,9 @@ function Fleet({ nodes, chosen }) {
 }
 
 const states = {
-  ok: ["fine", "soft"],
-  short: ["a copy is away", "warning"],
-  lagging: ["a copy is late", "warning"],
+  ok: ["healthy", "soft"],
+  short: ["replica down", "warning"],
+  lagging: ["replica lagging", "warning"],
   leaderless: ["no leader", "critical"],
 };
 
@@ -51,7 +51,7 @@ const shardColumns = [
   { title: "Shard", show: (shard) => html`<b>${shard.id}</b>` },
   { title: "State", show: showState },
   { title: "Leader", show: (shard) => shard.leader ?? unknown },
-  { title: "Other copies", kind: "soft wide", show: followers },
+  { title: "Followers", kind: "soft wide", show: followers },
   { title: "Lag", kind: "number", show: (shard) => duration(worstLag(shard)) },
   { title: "Size", kind: "number", show: (shard) => bytes(shard.sizeBytes) },
   { title: "Writes/s", kind: "number wide", show: (shard) => count(shard.putsPerSecond) },
@@ -67,17 +67,17 @@ function NodeDeeds({ node, isAdmin, say }) {
       say({ text: problem.message });
     }
   };
-  const lead = () => change("transfer", { to: node.name }, `${node.name} leads now`);
+  const lead = () => change("transfer", { to: node.name }, `${node.name} is now the leader`);
   const drain = () =>
-    change("drain", { name: node.name }, `${node.name} leads nothing any more and can be stopped`);
-  const undrain = () => change("undrain", { name: node.name }, `${node.name} may lead again`);
+    change("drain", { name: node.name }, `${node.name} is drained and can be stopped`);
+  const undrain = () => change("undrain", { name: node.name }, `${node.name} is no longer drained`);
   const isOff = !node.alive || !isAdmin;
   return html`<div class="notice plain">
     <b>${node.name}</b><a href=${node.url}>${node.url}</a>
-    <button disabled=${isOff || node.draining} onClick=${lead}>Let it lead</button>
+    <button disabled=${isOff || node.draining} onClick=${lead}>Make leader</button>
     ${node.draining
-      ? html`<button disabled=${isOff} onClick=${undrain}>Let it lead again</button>`
-      : html`<button disabled=${isOff} onClick=${drain}>Prepare to stop</button>`}
+      ? html`<button disabled=${isOff} onClick=${undrain}>Undrain</button>`
+      : html`<button disabled=${isOff} onClick=${drain}>Drain</button>`}
     <a class="end" href="#/cluster">Close</a>
   </div>`;
 }
@@ -88,12 +88,12 @@ export function Cluster({ place, overview, isAdmin, say }) {
   const { value: map } = useAnswer(`/v1/shards?${isSmall ? "limit=64" : "bins=120"}`, 5000);
   const { value: worst } = useAnswer("/v1/shards?order=worst&limit=20", 5000);
   const chosen = nodes.find((node) => node.name === place.rest);
-  const copies = shards.copies === 1 ? "one copy" : `${shards.copies} copies`;
+  const copies = shards.copies === 1 ? "1 replica" : `${shards.copies} replicas`;
   const isCut = worst && worst.count > worst.shards.length;
   return html`
     <${Headline} title="Cluster">
-      ${many(nodes.length, "node")} ${nodes.length === 1 ? "keeps" : "keep"}
-      ${" "}${many(shards.count, "shard")}, ${copies} each; ${metaLeader ?? "nobody"} leads the cluster.
+      ${many(nodes.length, "node")} ${nodes.length === 1 ? "stores" : "store"}
+      ${" "}${many(shards.count, "shard")}, ${copies} each. Cluster leader: ${metaLeader ?? "none"}.
     </${Headline}>
     ${chosen && html`<${NodeDeeds} node=${chosen} isAdmin=${isAdmin} say=${say} />`}
     <div class="columns">
@@ -102,7 +102,7 @@ export function Cluster({ place, overview, isAdmin, say }) {
           ? html`<${NodeTable} nodes=${nodes} />`
           : html`<${Fleet} nodes=${nodes} chosen=${chosen} />`}
         <br />
-        <${Section} title="Shards" end=${isCut && `the ${worst.shards.length} that need you most`}>
+        <${Section} title="Shards" end=${isCut && `the ${worst.shards.length} least healthy`}>
           ${worst && html`
             <${Table} columns=${shardColumns} rows=${worst.shards} nameOf=${({ id }) => id} />`}
         </${Section}>

@@ -32,7 +32,7 @@ const Problem = ({ problem }) =>
 
 /** The problems, each with its next step. */
 const Todo = ({ problems }) =>
-  html`<ul class=${`todo ${problems[0].severity}`} aria-label="To do">
+  html`<ul class=${`todo ${problems[0].severity}`} aria-label="Problems">
     ${problems.map((problem) => html`<${Problem} problem=${problem} />`)}
   </ul>`;
 
@@ -70,11 +70,11 @@ function Load({ events }) {
     { name: "writes", token: "--moss", values: writes },
   ];
   return html`<div>
-    <${Chart} title="Requests a second" format=${count} axisFormat=${tick} times=${times}
+    <${Chart} title="Requests per second" format=${count} axisFormat=${tick} times=${times}
       series=${series(getsPerSecond, putsPerSecond)} marks=${marks("new leader")}>
       <${WindowChoice} chosen=${window} choose=${setWindow} />
     </${Chart}>
-    <${Chart} title="The slowest of 100 (p99)" format=${duration} times=${times}
+    <${Chart} title="Latency (p99)" format=${duration} times=${times}
       series=${series(getP99Ms, putP99Ms)} marks=${marks("")} />
   </div>`;
 }
@@ -86,10 +86,10 @@ function FirstSteps({ overview }) {
     ["Write a key", `curl -X PUT ${location.origin}/v1/kv/greeting -d hello`],
     ["Keep old versions of some keys for longer", "ankylo retention set settings/ 30d"],
     [
-      "Survive the loss of a node: start two more, each with a name of its own",
+      "Tolerate a node failure: start two more nodes, each with a unique name",
       `ankylo serve --join ${peerAddress} --name node2`,
     ],
-    ["Go back to any moment: start with an archive", "ankylo serve --archive s3://bucket/prefix"],
+    ["Enable point-in-time recovery: start with an archive", "ankylo serve --archive s3://bucket/prefix"],
   ];
   return html`<${Section} title="First steps">
     ${steps.map(([what, text]) => html`<p>${what}</p><${Command} text=${text} />`)}
@@ -111,7 +111,7 @@ export function Overview({ overview, isAdmin }) {
       ${isEmpty ? html`<${FirstSteps} overview=${overview} />` : html`<${Load} events=${events} />`}
       <div>${map && html`<${Ring} map=${map} nodes=${nodes} copies=${shards.copies} />`}</div>
       <${Section} title="Nodes"><${NodeTable} nodes=${nodes} most=${5} /></${Section}>
-      ${isAdmin && html`<${Section} title="What happened" end=${html`<a href="#/activity">All</a>`}>
+      ${isAdmin && html`<${Section} title="Recent events" end=${html`<a href="#/activity">All</a>`}>
         <${Events} events=${events} most=${5} />
       </${Section}>`}
     </div>`;

@@ -77,7 +77,7 @@ function withVisit(run: (visit: Visit) => Promise<void>): Promise<void> {
     await page.fill("input[name=token]", token);
     await page.keyboard.press("Enter");
     // The disk of the machine may be nearly full.
-    await page.locator(".headline h1", { hasText: /Running alone|look at this/ }).waitFor();
+    await page.locator(".headline h1", { hasText: /Healthy, single node|with warnings/ }).waitFor();
     const errors: string[] = [];
     page.on("pageerror", (error) => void errors.push(String(error)));
     // A browser notes each failed request too. Some steps want one.
@@ -151,11 +151,11 @@ async function editLate({ page, put, get }: Visit): Promise<void> {
   await put("shared", "theirs");
   await page.waitForSelector(".versions li:nth-child(2)");
   await page.click(".editor button");
-  await page.locator(".toast", { hasText: /Somebody else|shared is saved/ }).waitFor();
+  await page.locator(".toast", { hasText: /modified concurrently|shared was saved/ }).waitFor();
   equal(await get("shared"), "theirs");
   equal(await page.inputValue(".editor textarea"), "mine");
 
-  await page.getByRole("button", { name: "Leave as it is" }).click();
+  await page.getByRole("button", { name: "Cancel" }).click();
   await page.getByRole("button", { name: "Edit" }).click();
   await page.fill(".editor textarea", "ours");
   await page.click(".editor button");
@@ -204,7 +204,7 @@ async function undelete({ page, put, get }: Visit): Promise<void> {
   await page.waitForSelector(".gone-note");
   await shows(page, "back again");
   await page.getByRole("button", { name: "Undelete" }).click();
-  await page.locator(".toast", { hasText: "gone is as it was" }).waitFor();
+  await page.locator(".toast", { hasText: "gone was restored" }).waitFor();
   equal(await get("gone"), "back again");
 }
 
@@ -285,11 +285,11 @@ async function visitWithRights({ page: first, put }: Visit): Promise<void> {
   };
   equal((await page.goto(new URL("/", first.url()).href))?.status(), 401);
   await logIn(shop, "shop");
-  await page.getByText("Requests a second").or(page.getByText("First steps")).first().waitFor();
+  await page.getByText("Requests per second").or(page.getByText("First steps")).first().waitFor();
   await page.evaluate('location.hash = "#/cluster/node1"');
-  equal(await page.getByRole("button", { name: "Prepare to stop" }).isEnabled(), false);
+  equal(await page.getByRole("button", { name: "Drain" }).isEnabled(), false);
   await page.keyboard.type("gk");
-  await page.getByText("Only what this token may read").waitFor();
+  await page.getByText("Filtered by token permissions").waitFor();
   deepEqual(await page.locator(".tree .name").allTextContents(), ["news/", "shop/"]);
   deepEqual(await page.locator(".rail nav a").count(), 3);
   deepEqual([await mayDelete("shop/a"), await mayDelete("news/a")], [true, false]);
@@ -297,20 +297,20 @@ async function visitWithRights({ page: first, put }: Visit): Promise<void> {
   await page.evaluate('location.hash = "#/keys/other/a"');
   await page.getByText("The token may not read other/a").waitFor();
   await page.evaluate('location.hash = "#/storage"');
-  await page.getByText("This place needs admin on all keys").waitFor();
+  await page.getByText("This page requires admin permission on all keys").waitFor();
   await page.keyboard.press("Control+k");
   await page.fill(".palette input", "oth");
-  await page.getByText("Nothing is called that").waitFor();
+  await page.getByText("No matches").waitFor();
   await page.fill(".palette input", "sh");
   await page.locator("#found .mono", { hasText: "shop/a" }).click();
 
   await order(`/${shop.id}`, "DELETE");
-  await page.getByText("or it has ended").waitFor();
+  await page.getByText("expired or revoked").waitFor();
   equal(await page.locator(".tree, .value, .who").count(), 0);
   await logIn(reader, "reader");
   await page.getByText("read only").waitFor();
   await page.getByRole("button", { name: "Log out" }).click();
-  await page.getByText("A token, please").waitFor();
+  await page.getByText("Access token required").waitFor();
   deepEqual([await page.evaluate("sessionStorage.length"), await page.context().cookies()], [
     0,
     [],

@@ -53,13 +53,13 @@ Deno.test("summarise() says in a few words what a version changed", () => {
     summarise(json({}), json({ a: 1, b: 2, c: 3 })),
   ];
   deepEqual(said, [
-    "first version kept",
-    "written again",
+    "oldest retained version",
+    "recreated",
     '"b"',
     "deleted",
-    "its time had passed",
+    "expired",
     "a 1 → 5, − b, 1 more",
-    "the same once more",
+    "unchanged",
     "+ a, + b, 1 more",
   ]);
 });

@@ -51,32 +51,32 @@ const standby = (given: object) => ({
   standby: { from: "s3://backups/shop", isRestore: false, lagMs: 3_000, delayMs: 0, ...given },
 });
 const verdicts: [string, object, string, string][] = [
-  ["three nodes", {}, "good", "All is well"],
-  ["one node", { nodes: [node("node1")], canLoseCount: 0 }, "good", "Running alone"],
+  ["three nodes", {}, "good", "Healthy"],
+  ["one node", { nodes: [node("node1")], canLoseCount: 0 }, "good", "Healthy, single node"],
   [
     "one of three silent",
     { nodes: silent, canLoseCount: 0 },
     "warning",
-    "Working, with nothing to spare",
+    "Degraded, no fault tolerance",
   ],
-  ["one of five silent", { nodes: silent, canLoseCount: 1 }, "warning", "Working, one node short"],
-  ["a standby", standby({}), "good", "Standing by"],
-  ["a delayed standby", standby({ lagMs: 3_603_000, delayMs: 3_600_000 }), "good", "Standing by"],
-  ["a late standby", standby({ lagMs: 3_603_000 }), "warning", "Standing by, but behind"],
-  ["an empty standby", standby({ lagMs: null }), "warning", "Standing by, but behind"],
-  ["a restore", standby({ isRestore: true }), "warning", "A restore is under way"],
-  ["no leader", { nodes: silent, canWrite: false }, "critical", "Writes have stopped"],
+  ["one of five silent", { nodes: silent, canLoseCount: 1 }, "warning", "Degraded"],
+  ["a standby", standby({}), "good", "Standby"],
+  ["a delayed standby", standby({ lagMs: 3_603_000, delayMs: 3_600_000 }), "good", "Standby"],
+  ["a late standby", standby({ lagMs: 3_603_000 }), "warning", "Standby, lagging"],
+  ["an empty standby", standby({ lagMs: null }), "warning", "Standby, lagging"],
+  ["a restore", standby({ isRestore: true }), "warning", "Restore in progress"],
+  ["no leader", { nodes: silent, canWrite: false }, "critical", "Writes are unavailable"],
   [
     "a full disk",
     { problems: [{ code: "disk_full", severity: "critical", detail: "The disk is full" }] },
     "critical",
-    "Somebody has to look now",
+    "Action required",
   ],
   [
     "a late archive",
     { problems: [{ code: "archive_late", severity: "warning", detail: "It is late" }] },
     "warning",
-    "Working, but look at this",
+    "Available, with warnings",
   ],
 ];
 for (const [state, given, tone, headline] of verdicts) {
@@ -101,7 +101,7 @@ const answersTo = (given: object) =>
   answerQuestions(overview(given)).map(({ answer }) => answer.replaceAll("\u00a0", " "));
 
 Deno.test("answerQuestions() tells who leads, what lags, what fills the disk, and of the backup", () => {
-  deepEqual(answersTo({}), ["node1", "Nothing", "Newest values", "Yes"]);
+  deepEqual(answersTo({}), ["node1", "In sync", "Live data", "Up to date"]);
   const late = { shard: 5, node: "node3", lagMs: 9_000 };
   const full = { totalBytes: 100, freeBytes: 4, liveBytes: 5, historyBytes: 90, logBytes: 1 };
   deepEqual(
@@ -112,7 +112,7 @@ Deno.test("answerQuestions() tells who leads, what lags, what fills the disk, an
       nodes: [node("node1"), node("node2", { disk: full })],
       archives: [archive, { ...archive, rpoMs: 90_000 }],
     }),
-    ["Not known", "Shard 5", "96 % full", "90 s behind"],
+    ["Unknown", "Shard 5", "96 % full", "90 s behind"],
   );
 });
 
@@ -120,25 +120,25 @@ Deno.test("answerQuestions() says that it does not know, and never that all is w
   const unknown = { ...archive, phase: "silent", protected: null, rpoMs: null };
   const nodes = [node("node1", { disk: null })];
   deepEqual(answersTo({ canWrite: false, nodes, archives: [unknown] }).slice(1), [
-    "Not known",
-    "Not known",
-    "Not known",
+    "Unknown",
+    "Unknown",
+    "Unknown",
   ]);
-  equal(answersTo({ canWrite: false, metaLeader: null })[0], "Nobody");
-  equal(answersTo({ archives: [] })[3], "There is none");
+  equal(answersTo({ canWrite: false, metaLeader: null })[0], "None");
+  equal(answersTo({ archives: [] })[3], "Not configured");
   const waiting = "the store is away";
-  equal(answersTo({ archives: [{ ...archive, phase: "waiting", waiting }] })[3], "It waits");
+  equal(answersTo({ archives: [{ ...archive, phase: "waiting", waiting }] })[3], "Stalled");
   equal(
     answersTo({ archives: [{ ...archive, phase: "watching", waiting }] })[3],
-    "It goes on soon",
+    "Starting",
   );
-  equal(answersTo({ archives: [{ ...archive, protected: false, rpoMs: null }] })[3], "Not yet");
-  equal(answersTo({ archives: [{ ...archive, lastDrill: { passed: false } }] })[3], "No");
-  match(answerQuestions(overview({ nodes }))[2].detail, /no node has told/);
+  equal(answersTo({ archives: [{ ...archive, protected: false, rpoMs: null }] })[3], "Pending");
+  equal(answersTo({ archives: [{ ...archive, lastDrill: { passed: false } }] })[3], "Test failed");
+  match(answerQuestions(overview({ nodes }))[2].detail, /no node has reported/);
 });
 
 Deno.test("answerQuestions() does not call the copy of a silent node up to date", () => {
   const shards = { count: 1, copies: 3, latest: { shard: 1, node: "node2", lagMs: 0 } };
-  equal(answerQuestions(overview({ shards }))[1].detail, "all copies are up to date");
-  match(answerQuestions(overview({ shards, nodes: silent }))[1].detail, /copies that answer/);
+  equal(answerQuestions(overview({ shards }))[1].detail, "all replicas are up to date");
+  match(answerQuestions(overview({ shards, nodes: silent }))[1].detail, /reachable replicas/);
 });

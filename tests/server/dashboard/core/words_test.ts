@@ -69,11 +69,11 @@ Deno.test("gather() makes one sentence of a node that takes over many shards", (
     election(30, "node1", { groupName: "shard 5" }),
   ];
   deepEqual(gather(events).map(sentence), [
-    "node1 was elected to lead the cluster and shards 2 and 10",
-    "node2 was elected to lead shard 3",
-    "node1 was elected to lead shard 5",
+    "node1 was elected leader of the cluster and shards 2 and 10",
+    "node2 was elected leader of shard 3",
+    "node1 was elected leader of shard 5",
   ]);
-  equal(sentence(gather([election(0, "node1")])[0]), "node1 was elected to lead the data");
+  equal(sentence(gather([election(0, "node1")])[0]), "node1 was elected leader of the shard");
 });
 
 Deno.test("sentence() shows events without one of their own as the node tells them", () => {
@@ -108,7 +108,7 @@ Deno.test("tellJob() takes the time that is left from the pace so far", () => {
   deepEqual(tell({ progress }), ["Test restore", 0.25, "25 %, about 60 s left"]);
   deepEqual(tell({ progress: { doneBytes: 0, totalBytes: 0 } }).slice(1), [
     null,
-    "at work for 20 s",
+    "running for 20 s",
   ]);
   deepEqual(tell({ state: "failed", reason: "No room" }).slice(1), [
     null,
