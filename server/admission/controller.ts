@@ -278,7 +278,7 @@ export class AdmissionController {
   #enter(slot: Slot): Promise<void> | undefined {
     const queue = queueOf(slot);
     const nowMs = slot.sinceMs;
-    if (queue.size === 0 && this.#fits(slot, nowMs) && this.#loop.allows(nowMs)) {
+    if (queue.size === 0 && this.#fits(slot, nowMs) && this.#loop.allows(nowMs, costOf(slot))) {
       this.#grant(slot, nowMs);
       return undefined;
     }

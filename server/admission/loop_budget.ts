@@ -14,6 +14,9 @@ export const budgetMs = 5;
 /** The same for arriving ones. It outlasts a garbage collection, since queueing has its own cost. */
 export const arrivalBudgetMs = 15;
 
+/** Cost that starts before the time is measured, so that sparse requests do not each pay for a marker. */
+const unmeasuredCost = 8;
+
 /** Paces the start of requests. */
 export class LoopBudget {
   readonly #clock: Clock;
@@ -21,6 +24,7 @@ export class LoopBudget {
   /** Time at which a marker was last deferred. While that is pending, the iteration has not ended. */
   #markedAtMs = -Infinity;
   #isMarked = false;
+  #unmeasuredCost = 0;
   #isDraining = false;
   #stepCount = 1;
 
@@ -31,10 +35,13 @@ export class LoopBudget {
   }
 
   /** Tells whether an arriving request may start in this iteration. */
-  allows(nowMs: number): boolean {
+  allows(nowMs: number, cost: number): boolean {
     // A marker for each request would cost a tenth of a get.
     if (nowMs - this.#markedAtMs < budgetMs) return true;
     if (this.#isMarked) return nowMs - this.#markedAtMs < arrivalBudgetMs;
+    this.#unmeasuredCost += cost;
+    if (this.#unmeasuredCost < unmeasuredCost) return true;
+    this.#unmeasuredCost = 0;
     this.#isMarked = true;
     this.#markedAtMs = nowMs;
     this.#clock.defer(() => this.#isMarked = false);

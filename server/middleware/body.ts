@@ -33,6 +33,10 @@ export interface BodyOwner {
   reservedSizeBytes: number;
   readonly caller: Pick<Caller, "tenant" | "isEnded">;
   header(name: string): string | null;
+  /** May delay the result of `read`. A callback, because a further promise is measurable on a put. */
+  bodyReceived?(
+    bytes: Uint8Array<ArrayBuffer>,
+  ): Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>>;
 }
 
 // As many small bodies as there may be requests fit into the memory of the largest bodies.
@@ -78,10 +82,14 @@ export class BodyReader {
     if (declared === undefined || declared > smallSizeBytes || limits.isCrowded === true) {
       return this.#readChunks(owner, limits);
     }
-    return this.#inTime(owner, owner.request.bytes()).then((bytes) => {
-      if (bytes.length > limits.sizeBytesMax) throw tooLarge(limits, `${bytes.length} bytes`);
-      return bytes;
-    });
+    return this.#inTime(
+      owner,
+      owner.request.bytes(),
+      (bytes) =>
+        bytes.length > limits.sizeBytesMax
+          ? Promise.reject(tooLarge(limits, `${bytes.length} bytes`))
+          : received(owner, bytes),
+    );
   }
 
   /** Gives back the memory of a request's body. */
@@ -92,7 +100,7 @@ export class BodyReader {
 
   async #readChunks(owner: BodyOwner, limits: BodyLimits): Promise<Uint8Array<ArrayBuffer>> {
     const { body } = owner.request;
-    if (body === null) return new Uint8Array(0);
+    if (body === null) return received(owner, new Uint8Array(0));
     const reader = limits.isCrowded === true
       ? smallReads(body, Number(owner.header("content-length")))
       : body.getReader();
@@ -100,7 +108,7 @@ export class BodyReader {
     const chunks: Uint8Array[] = [];
     let sizeBytes = 0;
     for (;;) {
-      const { done, value } = await this.#inTime(owner, reader.read(), cancel);
+      const { done, value } = await this.#inTime(owner, reader.read(), (read) => read, cancel);
       if (done) break;
       sizeBytes += value.length;
       if (sizeBytes > limits.sizeBytesMax) {
@@ -110,7 +118,7 @@ export class BodyReader {
       this.#reserve(owner, value.length);
       chunks.push(value);
     }
-    return joinBytes(chunks, sizeBytes);
+    return received(owner, joinBytes(chunks, sizeBytes));
   }
 
   #reserve(owner: BodyOwner, sizeBytes: number): void {
@@ -121,10 +129,11 @@ export class BodyReader {
     owner.reservedSizeBytes += sizeBytes;
   }
 
-  /** Resolves with `work`, or rejects at the deadline of the request. */
+  /** Resolves with `work`, or rejects at the deadline of the request. @param finish Must not throw. */
   #inTime<Result>(
     owner: BodyOwner,
     work: Promise<Result>,
+    finish: (result: Result) => Result | Promise<Result>,
     onTimeout?: () => void,
   ): Promise<Result> {
     return new Promise((resolve, reject) => {
@@ -140,7 +149,7 @@ export class BodyReader {
       this.#timeouts.add(reading, owner.caller);
       work.then((result) => {
         this.#timeouts.remove(reading);
-        resolve(result);
+        resolve(finish(result));
       }, () => {
         this.#timeouts.remove(reading);
         reject(
@@ -151,6 +160,13 @@ export class BodyReader {
       });
     });
   }
+}
+
+function received(
+  owner: BodyOwner,
+  bytes: Uint8Array<ArrayBuffer>,
+): Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>> {
+  return owner.bodyReceived?.(bytes) ?? bytes;
 }
 
 /** Reads a body and drops it, until it ends or the returned function is called. */

@@ -50,7 +50,7 @@ import {
 } from "../wire/limits.ts";
 import { packMessage, unpackMessage } from "../wire/message_pack.ts";
 import type { freshnessQuery } from "../wire/parameters.ts";
-import { RequestHeaders } from "../wire/request_headers.ts";
+import { appendGenerated, RequestHeaders } from "../wire/fast_headers.ts";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
 import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
@@ -296,12 +296,16 @@ export class Exchange {
     const length = this.header("content-length");
     const sizeBytes = Number(length ?? chunkedSizeBytes);
     const isLarge = sizeBytes > smallBodyBytes && sizeBytes <= limits.sizeBytesMax;
-    const reading = isLarge && !this.isUnsheddable
+    return isLarge && !this.isUnsheddable
       ? this.#upload(workload, sizeBytes, limits)
       : bodies.read(this, limits, length);
-    return reading.then((bytes) =>
-      this.admit(bytes.length, this.context.clock.monotonicMs())?.then(() => bytes) ?? bytes
-    );
+  }
+
+  /** Waits for admission, now that the cost is known. */
+  bodyReceived(
+    bytes: Uint8Array<ArrayBuffer>,
+  ): Uint8Array<ArrayBuffer> | Promise<Uint8Array<ArrayBuffer>> {
+    return this.admit(bytes.length, this.context.clock.monotonicMs())?.then(() => bytes) ?? bytes;
   }
 
   /** Receives a large body once there is memory for it. */
@@ -606,7 +610,9 @@ export class Exchange {
   /** Appends the session and the optional headers. Each takes as long as a look into the memtable. */
   #completed(response: Response): Response {
     const { headers } = response;
-    if (this.#hasSession) headers.append("ankylo-session", versionstampText(this.#sessionVersion));
+    if (this.#hasSession) {
+      appendGenerated(headers, "ankylo-session", versionstampText(this.#sessionVersion));
+    }
     if (response.status >= 400 || this.sendsRequestId) {
       headers.append("x-request-id", this.requestId);
     }

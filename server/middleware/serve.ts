@@ -335,7 +335,7 @@ export class RequestServer implements ExchangeHost {
    */
   #admit(route: Route, exchange: Exchange): boolean {
     const { access, isAboutNode } = route;
-    if (hasPathInHost(exchange.request)) {
+    if (hasPathInHost(exchange.request.url, exchange.header("host"))) {
       throw new RequestError("invalid_request", "Cannot use a host that has / ? or # in it");
     }
     if (access === "open") return false;

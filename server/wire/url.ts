@@ -49,8 +49,8 @@ const beyondHost = /[?#]/;
  * Tells whether the host of a request runs on into a path. The runtime joins `Host` and the target without a look at
  * them: with `Host: a/v1/kv/x#`, a proxy lets `/livez` through, and the node reads `/v1/kv/x`.
  */
-export function hasPathInHost({ url, headers }: Request): boolean {
-  return headers.get("host")?.includes("/") === true || beyondHost.test(splitUrl(url).origin);
+export function hasPathInHost(url: string, host: string | null): boolean {
+  return host?.includes("/") === true || beyondHost.test(splitUrl(url).origin);
 }
 
 const dotSegment = /\/(?:\.|%2e){1,2}(?:\/|$)/i;

@@ -214,9 +214,9 @@ export const clusterBugs: readonly PlantedBug[] = [
   {
     name: "a body that breaks off counts as a whole one",
     file: "server/middleware/body.ts",
-    find: "await this.#inTime(owner, reader.read(), cancel)",
+    find: "await this.#inTime(owner, reader.read(), ",
     replace:
-      "await this.#inTime(owner, reader.read().catch(() => ({ done: true, value: undefined } as const)), cancel)",
+      "await this.#inTime(owner, reader.read().catch(() => ({ done: true, value: undefined } as const)), ",
     tests: ["tests/server/middleware/body_test.ts"],
   },
   {

@@ -90,8 +90,9 @@ export class IndexBuilder {
     const { replica, database } = this.#config;
     // Imports write no entries, and come below the version of a step.
     if (replica.isFollowing) return undefined;
-    if (!replica.isLeading || this.#stop.signal.aborted) return undefined;
     const { indexes } = replica.catalog;
+    if (indexes.length === 0) return undefined;
+    if (!replica.isLeading || this.#stop.signal.aborted) return undefined;
     return indexes.find((index) => isBeingBuilt(index) && !isAtEnd(index)) ??
       (database && indexes.find(isBeingBuilt));
   }

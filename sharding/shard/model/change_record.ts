@@ -128,7 +128,7 @@ export class ChangeRecordBuilder {
     }
     const hasWriter = writer !== this.#lastWriter;
     out.varint(changeCount * 2 + (hasWriter ? 1 : 0));
-    if (hasWriter) out.bytesPrefixed(new TextEncoder().encode(writer));
+    if (hasWriter) out.bytesPrefixed(encodedWriter(writer));
     this.#lastVersion = version;
     this.#lastWriter = writer;
     this.#openCount = changeCount;
@@ -238,4 +238,14 @@ function decodeChange(reader: ByteReader): Change {
     throw new UnknownFormatError("A change is of a space that only a later version knows");
   }
   return { kind: ChangeKind.link, key: linkedKeyOf(key), entry: key };
+}
+
+let lastEncoded = { writer: "", bytes: new Uint8Array(0) };
+
+/** Returns the UTF-8 of a writer. Each record names one, and usually the same. */
+function encodedWriter(writer: string): Uint8Array {
+  if (writer !== lastEncoded.writer) {
+    lastEncoded = { writer, bytes: new TextEncoder().encode(writer) };
+  }
+  return lastEncoded.bytes;
 }

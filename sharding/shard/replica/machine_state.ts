@@ -43,11 +43,14 @@ const fieldsKnown = fieldAbandoned | fieldFollowing | fieldTenure | fieldPlace;
 /** Had the place up to which expired keys had been removed, after the window. */
 const stateFormatWithPlace = 2;
 
+/** Reused: the state is encoded for every entry. */
+const out = new ByteWriter();
+
 /** Returns the state of a replica outside its tree as bytes, owned by the caller. */
 export function encodeMachineState(
   { windowEnd, abandoned, following, tenure }: MachineState,
 ): Uint8Array {
-  const out = new ByteWriter(32);
+  out.clear();
   const fields = (abandoned === undefined ? 0 : fieldAbandoned) |
     (following === undefined ? 0 : fieldFollowing) | (tenure === undefined ? 0 : fieldTenure) |
     (tenure?.place === undefined ? 0 : fieldPlace);

@@ -654,13 +654,16 @@ function horizonsAfter(
   const watermark = Math.max(drawn, horizons.userVersion);
   // A decision is needed until all shards have settled it. Among several, that is what the window tells.
   const requestVersion = Math.min(requestHorizon(lastVersion), windowEnd);
-  return withoutSpentRules({
-    ...horizons,
-    ...horizons.catalog && { catalog: withoutSpentSettings(horizons.catalog, watermark) },
+  const { rules, catalog } = horizons;
+  const next: Required<Omit<Horizons, "catalog">> = {
+    rules,
     userVersion: watermark,
     changeVersion: watermark,
     requestVersion: Math.max(horizons.requestVersion, requestVersion),
     // Watches find expiries in the index as far back as they find changes.
     expiryVersion: Math.max(horizons.expiryVersion, watermark),
-  });
+  };
+  return withoutSpentRules(
+    catalog ? { ...next, catalog: withoutSpentSettings(catalog, watermark) } : next,
+  );
 }

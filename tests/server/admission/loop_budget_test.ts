@@ -12,14 +12,22 @@ function loop() {
 Deno.test("LoopBudget stops arrivals until the next iteration", () => {
   const { clock, iterate } = loop();
   const budget = new LoopBudget(clock, () => false);
-  deepEqual([0, arrivalBudgetMs - 1, arrivalBudgetMs, 100].map((ms) => budget.allows(ms)), [
+  deepEqual([0, arrivalBudgetMs - 1, arrivalBudgetMs, 100].map((ms) => budget.allows(ms, 8)), [
     true,
     true,
     false,
     false,
   ]);
   iterate();
-  equal(budget.allows(100), true);
+  equal(budget.allows(100, 8), true);
+});
+
+Deno.test("LoopBudget measures only every eighth of sparse small requests", () => {
+  const { clock, deferred } = loop();
+  const budget = new LoopBudget(clock, () => false);
+  for (let at = 0; at < 7; at++) equal(budget.allows(100 * at, 1), true);
+  equal(deferred.length, 0);
+  deepEqual([budget.allows(700, 1), budget.allows(800, 1)], [true, false]);
 });
 
 Deno.test("LoopBudget spreads queued work over iterations, and then rests", () => {
