@@ -42,20 +42,21 @@ export function addArchiveFind(archive: Command, io: CliIo): void {
   const command = archive
     .command("find")
     .description(
-      "list the writes of a key or a prefix, newest first, to find the moment to return to",
+      "list archived writes to a key or prefix, newest first. Use it to choose a " +
+        "recovery target",
     )
-    .option("-k, --key <key>", "writes of this key")
-    .option("-p, --prefix <prefix>", "writes of all keys with this prefix")
-    .option("--key-base64", "key or prefix is given as base64")
+    .option("-k, --key <key>", "show writes to this key")
+    .option("-p, --prefix <prefix>", "show writes to keys with this prefix")
+    .option("--key-base64", "the key or prefix is base64-encoded")
     .addOption(
-      new Option("--op <kind>", "only writes of this kind; a drop of a partition is a delete too")
+      new Option("--op <kind>", "filter by operation; delete includes partition drops")
         .choices(["put", "delete", "drop"]),
     )
     .option(
-      "--since <moment>",
-      'only later ones: 14:05, "yesterday 14:05", a time or a versionstamp',
+      "--since <time>",
+      'show only writes after this time or versionstamp, such as 14:05 or "yesterday 14:05"',
     )
-    .option("-l, --limit <n>", "number of writes at most", wholeNumber(1, 100_000), limitDefault);
+    .option("-l, --limit <n>", "maximum number of writes", wholeNumber(1, 100_000), limitDefault);
   withExamples(withArchive(command), [
     "archive find --prefix city/FR/ --op delete",
     'archive find --key user/1 --since "yesterday 08:00" --from file:///backup',
@@ -66,7 +67,7 @@ export function addArchiveFind(archive: Command, io: CliIo): void {
 async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const { key, prefix, keyBase64, limit, op: kind } = options;
   if ((key === undefined) === (prefix === undefined)) {
-    throw usageError("Cannot search: give either --key or --prefix");
+    throw usageError("Specify exactly one of --key and --prefix");
   }
   const named = prefixText(key ?? prefix, keyBase64);
   const range = key === undefined ? prefixRange(named) : { start: named, end: `${named}\0` };
@@ -74,7 +75,7 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   const archive = await openForReading(io, options);
   const pasts = await surveyPasts(archive);
   const scratchDirectory = await Deno.makeTempDir({ prefix: "ankylo_find_" });
-  const progress = new Progress(io, { unit: "pieces", total: 1 });
+  const progress = new Progress(io, { unit: "bytes", total: 1 });
   const reading = {
     store: archive.store,
     disk: diskOf(io, options),
@@ -101,7 +102,8 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   }
   for (const { from, to } of gaps) {
     io.writeError(
-      `no log of ${localTimeText(from)} to ${localTimeText(to)}: writes may be missing\n`,
+      `the archived log has a gap from ${localTimeText(from)} to ` +
+        `${localTimeText(to)}: writes may be missing\n`,
     );
   }
   if (options.output === "json") {
@@ -131,7 +133,7 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
   );
   const [newest] = writes;
   if (newest === undefined) {
-    return io.writeError("the archived log has no such write\n");
+    return io.writeError("no matching writes in the archived log\n");
   }
   const hasOthers = pasts.some(({ folder }) => !folder.startsWith(timeline));
   const source = hasOthers
@@ -148,8 +150,8 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
     [key === undefined ? "prefix" : "key"]: isBase64 ? btoa(named) : given,
   });
   await io.write(
-    `just before the newest: ankylo restore${keyFileOptions(options)}${flags}` +
-      `${isBase64 ? " --key-base64" : ""} --diff\n`,
+    "to preview undoing the latest write: ankylo " +
+      `restore${keyFileOptions(options)}${flags}${isBase64 ? " --key-base64" : ""} --diff\n`,
   );
 }
 
@@ -157,5 +159,5 @@ function sinceOf(text: string | undefined): number {
   if (text === undefined) return 0;
   const asked = readMoment(text, Date.now());
   if (asked.kind === "version") return asked.version;
-  throw usageError(`Cannot search since ${text}: use a time or a versionstamp`);
+  throw usageError(`Invalid --since ${text}: expected a time or a versionstamp`);
 }

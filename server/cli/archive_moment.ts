@@ -71,7 +71,7 @@ export async function findMoment(
     // Its error says more, if the archive began without a key.
     await readPasts(store);
     const place = archive.past ?? "it";
-    const message = `Cannot restore from ${target}: there is no whole full backup in ${place}`;
+    const message = `Cannot restore from ${target}: there is no complete full backup in ${place}`;
     throw new CliError("not_covered", message);
   }
   if (asked.kind !== "point") await refuseShadowed(archive, pasts, text);
@@ -85,9 +85,9 @@ export async function findMoment(
     const unrelated = await unrelatedTo(archive, past);
     if (unrelated.length > 0) {
       const message =
-        `Cannot tell which timeline is meant: ${past.folder} is not known to continue ` +
-        "the earlier ones, as when a node restarts with an empty data folder; " +
-        `choose ${choicesText(archive, [...unrelated, past])}`;
+        `Ambiguous timeline: ${past.folder} is not known to continue the earlier ones, ` +
+        "which happens when a node restarts with an empty data directory; choose " +
+        `${choicesText(archive, [...unrelated, past])}`;
       throw new CliError("not_covered", message);
     }
     return { past, version: end };
@@ -105,7 +105,7 @@ export async function findMoment(
   }
   throw new CliError(
     "not_covered",
-    `Cannot restore the moment ${localTimeText(version)}: the archive does not have it; ` +
+    `Cannot restore to ${localTimeText(version)}: the archive has no such recovery point; ` +
       nearestText(among, version),
   );
 }
@@ -124,8 +124,8 @@ function refuseDoubt(
   // What was kept is a copy of its past.
   const distinct = [...new Map(found.map((past) => [timelineOf(past.folder), past])).values()];
   if (distinct.length < 2 || folder === `${archive.own}/`) return;
-  const message = `Cannot tell which cluster is meant: ${distinct.length} have written there at ` +
-    `that time; choose ${choicesText(archive, distinct)}`;
+  const message = `Ambiguous timeline: ${distinct.length} clusters were writing to the archive ` +
+    `at that time; choose ${choicesText(archive, distinct)}`;
   throw new CliError("not_covered", message);
 }
 
@@ -141,8 +141,9 @@ async function refuseShadowed(
   const asked = readMoment(text, Date.now());
   const version = asked.kind === "version" ? asked.version : endOf(latestOf(pasts).reach);
   if (version === point.version) return;
-  const message = `Cannot tell what ${text} means: a kept moment has that name; choose ` +
-    `--to "${localTimeText(point.version)}" for that one, or --to "${localTimeText(version)}"`;
+  const message = `Ambiguous recovery target: ${text} is also the name of a kept backup; choose ` +
+    `--to "${localTimeText(point.version)}" for that backup, or --to ` +
+    `"${localTimeText(version)}"`;
   throw new CliError("not_covered", message);
 }
 
@@ -200,9 +201,8 @@ async function findPoint(
     ),
   );
   if (choices.size > 1) {
-    const message =
-      `Cannot tell which restore point is meant: ${choices.size} are named ${name}; ` +
-      `choose ${[...choices].join(" or ")}`;
+    const message = `Ambiguous restore point: ${choices.size} are named ${name}; choose ` +
+      `${[...choices].join(" or ")}`;
     throw new CliError("not_covered", message);
   }
   if (choices.size === 1) {
@@ -214,9 +214,9 @@ async function findPoint(
     names.push(...(await points(store, folder)).map((other) => other.name));
   }
   const known = names.length === 0
-    ? "there are none"
-    : `there are ${names.slice(0, 10).join(", ")}`;
-  throw new CliError("not_covered", `Cannot find the restore point ${name}: ${known}`);
+    ? "the archive has no restore points"
+    : `available names include ${names.slice(0, 10).join(", ")}`;
+  throw new CliError("not_covered", `Restore point ${name} not found: ${known}`);
 }
 
 /** Names the moments around one that cannot be had. */
@@ -225,7 +225,7 @@ function nearestText(pasts: readonly SurveyedPast[], version: number): string {
   const before = Math.max(...spans.map(({ to }) => to).filter((to) => to < version));
   const after = Math.min(...spans.map(({ from }) => from).filter((from) => from > version));
   return [
-    before > 0 ? `the last one before it is ${localTimeText(before)}` : "it has nothing before it",
-    after < Infinity ? `the first one after it is ${localTimeText(after)}` : "nothing after it",
+    before > 0 ? `the last one before it is ${localTimeText(before)}` : "there is none before it",
+    after < Infinity ? `the first one after it is ${localTimeText(after)}` : "none after it",
   ].join(", ");
 }

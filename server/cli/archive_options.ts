@@ -34,7 +34,7 @@ export interface ArchiveOptions extends TargetOptions, KeyOptions {
 /** Adds `--target` and the options of a server. */
 export function withTarget(command: Command): Command {
   return withServer(
-    command.option("--target <url>", "which archive, if the cluster has several"),
+    command.option("--target <url>", "archive to use if the cluster has several"),
   );
 }
 
@@ -42,10 +42,14 @@ export function withTarget(command: Command): Command {
 export function withArchive(command: Command): Command {
   return withTarget(
     withKeys(command)
-      .option("--from <url>", "read this archive; no server is needed")
+      .option(
+        "--from <url>",
+        "read this archive directly, without a server: file:///PATH or s3://BUCKET/PREFIX",
+      )
       .option(
         "--key-file <file>",
-        "file with keys for archives alone, or none (or ANKYLO_ARCHIVE_KEY_FILE)",
+        "archive encryption key file, or none for an unencrypted archive (or " +
+          "ANKYLO_ARCHIVE_KEY_FILE)",
       ),
   );
 }
@@ -74,7 +78,7 @@ export async function openArchive(
     archive === undefined && options.target !== undefined &&
     targetOf(options.target) !== opened.target
   ) {
-    throw usageError("Cannot choose an archive: --from and --target name different ones");
+    throw usageError("--from and --target refer to different archives");
   }
   return { ...opened, own: archive?.past };
 }
@@ -140,9 +144,9 @@ export async function archiveOf(io: CliIo, options: TargetOptions): Promise<Clus
     throw usageError(`Cannot choose an archive: ${advice}`);
   }
   const { target, waiting, rpoMs } = archive;
-  if (waiting !== null) io.writeError(`${target} lacks what is newest: ${waiting}\n`);
+  if (waiting !== null) io.writeError(`${target} is missing the latest writes: ${waiting}\n`);
   else if (rpoMs !== null && rpoMs >= lagMsMin) {
-    io.writeError(`${target} lacks the last ${ageText(rpoMs)}: the log is still on its way\n`);
+    io.writeError(`${target} is ${ageText(rpoMs)} behind: log archiving is still catching up\n`);
   }
   return archive;
 }

@@ -49,13 +49,13 @@ interface ArchiveRow {
 export function addArchive(program: Command, io: CliIo): void {
   const command = program
     .command("archive")
-    .description("show how far the log is archived, search it, and try out the way there")
+    .description("show archive status, search archived writes, test connectivity")
     .helpCommand(false);
   withExamples(command, ["archive", "archive check", "archive check --from s3://shop/backup"]);
 
   const status = command
     .command("status", { isDefault: true })
-    .description("show what would be lost if the cluster were lost now");
+    .description("show archive lag, recent backups and the data at risk if the cluster were lost");
   withExamples(withServer(status), ["archive status", "archive status --output json"]);
   status.action((options: ServerVerbOptions) => runStatus(io, options));
 
@@ -63,14 +63,20 @@ export function addArchive(program: Command, io: CliIo): void {
 
   const check = command
     .command("check")
-    .description("write, list, read and delete an object, and wait until a new moment is archived");
+    .description(
+      "test access to the archive. Writes, lists, reads and deletes a test object " +
+        "and, without --from, waits for the log to be archived",
+    );
   withExamples(withArchive(check), ["archive check", "archive check --from s3://shop/backup"]);
   check.action((options: ArchiveOptions) => runCheck(io, options));
 
   const forget = command
     .command("forget")
-    .description("keep nothing for an archive that no node works for any more; its objects stay")
-    .argument("<url>", "the archive, as `archive status` names it");
+    .description(
+      "stop retaining log for an archive that is no longer configured. The archive's " +
+        "contents are not deleted",
+    )
+    .argument("<url>", "archive URL, as shown by `archive status`");
   withExamples(withServer(forget), ["archive forget file:///backup"]);
   forget.action(async (target: string, options: ServerVerbOptions) => {
     const path = archivePath(route, { ...options, target });
@@ -85,12 +91,12 @@ async function runStatus(io: CliIo, options: TargetOptions): Promise<void> {
   if (options.output === "json") return await printJson(io, answer);
   const archives = answer.archives as readonly ArchiveRow[];
   if (archives.length === 0) {
-    return await io.write("there is no archive: start the data nodes with --archive URL\n");
+    return await io.write("no archive is configured: start the data nodes with --archive URL\n");
   }
   for (const archive of archives) {
     await printPairs(io, pairsOf(archive, Date.now()));
     // As long as the error of a store: no cell of a table.
-    if (archive.waiting !== null) await io.write(`it waits: ${archive.waiting}\n`);
+    if (archive.waiting !== null) await io.write(`waiting: ${archive.waiting}\n`);
   }
 }
 
@@ -102,17 +108,17 @@ export function pairsOf(archive: ArchiveRow, nowMs: number): [string, string][] 
   const shown = (time: string | null) => time === null ? none : momentText(time);
   const pairs: [string, string][] = [
     ["archive", archive.target],
-    ["lost if the cluster were lost now", loss],
+    ["data at risk (RPO)", loss],
   ];
   if (job !== null) {
     const share = job.totalBytes === 0
       ? ""
       : `, ${sizeText(job.doneBytes)} of ${sizeText(job.totalBytes)}`;
-    pairs.push(["runs now", `${job.type}${share}${leftText(job, nowMs)}`]);
+    pairs.push(["running job", `${job.type}${share}${leftText(job, nowMs)}`]);
   }
   pairs.push(
     ["log archived up to", shown(archive.archivedTo)],
-    ["log still to go", archive.backlogBytes === null ? "" : sizeText(archive.backlogBytes)],
+    ["log backlog", archive.backlogBytes === null ? "" : sizeText(archive.backlogBytes)],
     ["last full backup", shown(archive.lastFull)],
     ["last backup", shown(archive.lastBackup)],
   );
@@ -125,7 +131,7 @@ export function pairsOf(archive: ArchiveRow, nowMs: number): [string, string][] 
   for (const { from, to, reason } of archive.gaps) {
     pairs.push(["gap", `${shown(from)} to ${shown(to)}: ${reason}`]);
   }
-  pairs.push(["works on", archive.node ?? ""]);
+  pairs.push(["archiving node", archive.node ?? ""]);
   return pairs;
 }
 
@@ -150,7 +156,7 @@ async function runCheck(io: CliIo, options: ArchiveOptions): Promise<void> {
   const { tookMs, archivedMs, remarks } = found;
   await io.write(`an object was written, listed, read and deleted in ${ageText(Number(tookMs))}\n`);
   if (typeof archivedMs === "number") {
-    await io.write(`a new moment was in the archive after ${ageText(archivedMs)}\n`);
+    await io.write(`the log was archived after ${ageText(archivedMs)}\n`);
   }
   for (const remark of remarks as readonly string[]) await io.write(`note: ${remark}\n`);
 }

@@ -33,14 +33,17 @@ interface VerifyOptions extends ServerVerbOptions, KeyOptions {
 export function addAudit(program: Command, io: CliIo): void {
   const verify = program
     .command("audit")
-    .description("check the audit: the trail of orders and refusals that each node writes")
+    .description("verify the audit log")
     .helpCommand(false)
     .command("verify")
-    .description("name the first line that does not fit its seal, or those that the cluster keeps")
-    .option("--data-dir <dir>", "data folder (or ANKYLO_DATA_DIR; default ./data without --url)")
+    .description(
+      "verify the audit log against its seals. Also checks the seals stored in the " +
+        "cluster, and reports the first line that does not match",
+    )
+    .option("--data-dir <dir>", "data directory (or ANKYLO_DATA_DIR; default ./data without --url)")
     .option(
       "--reach <duration>",
-      "fail if lines of this last time may have been dropped",
+      "fail unless the log covers at least this much recent time",
       duration,
     );
   withExamples(withServer(withKeys(verify)), [
@@ -55,21 +58,21 @@ export function addAudit(program: Command, io: CliIo): void {
     await (options.output === "json" ? printJson(io, report) : printReport(io, report));
     if (report.problem === null) return checkReach(report, options);
     const { file, line, reason } = report.problem;
-    const place = file === "" ? "there is no file" : `line ${line} of ${file} does not fit`;
-    throw new CliError("damage_found", `Cannot confirm the audit: ${place}: ${reason}`);
+    const place = file === "" ? "no audit file found" : `mismatch at line ${line} of ${file}`;
+    throw new CliError("damage_found", `Audit log verification failed: ${place}: ${reason}`);
   });
 }
 
 function checkReach(report: AuditReport, { reach }: VerifyOptions): void {
   if (reach === undefined || reaches(report, Date.now() - (parseDurationMs(reach) ?? 0))) return;
   const reason = `it begins with ${beginningText(report)}`;
-  throw new CliError("damage_found", `Cannot confirm the last ${reach} of the audit: ${reason}`);
+  throw new CliError("damage_found", `The audit log does not cover the last ${reach}: ${reason}`);
 }
 
 function beginningText({ beginning }: AuditReport): string {
   if (beginning === null) return "no line";
-  const gone = beginning.line === 1 ? "" : "; the lines before it are gone";
-  return `line ${beginning.line}, of ${beginning.time}${gone}`;
+  const gone = beginning.line === 1 ? "" : "; earlier lines were removed";
+  return `line ${beginning.line}, written at ${beginning.time}${gone}`;
 }
 
 async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditReport> {
@@ -77,7 +80,7 @@ async function verifyFolder(io: CliIo, options: VerifyOptions): Promise<AuditRep
   const folder = givenPath(io, options.dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? "./data");
   const identity = readIdentity(disk, folder);
   if (identity === undefined) {
-    throw new CliError("file_not_found", `Cannot use ${folder}: it is no data folder`);
+    throw new CliError("file_not_found", `${folder} is not an Ankylo data directory`);
   }
   const { clusterId, nodeId, nodeName } = identity;
   const kept = options.url === undefined
@@ -97,10 +100,10 @@ function printReport(io: CliIo, report: AuditReport): Promise<void> {
     ["begins with", beginningText(report)],
     ["sealed lines", String(sealedCount)],
     ["unsealed lines at the end", String(unsealedCount)],
-    ["seal of the cluster", vouchedLine === null ? "none" : `fits, at line ${vouchedLine}`],
+    ["cluster seal", vouchedLine === null ? "none" : `matches at line ${vouchedLine}`],
     ...formerTrails.map(({ nodeId, lineCount }): [string, string] => [
-      "not in this folder",
-      `the ${lineCount} lines of member ${nodeId}, which had this name`,
+      "not in this directory",
+      `${lineCount} lines from member ${nodeId}, which previously had this name`,
     ]),
   ]);
 }

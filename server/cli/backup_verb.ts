@@ -51,16 +51,16 @@ const route = "/v1/admin/backups";
 const timeHelp = '14:05, "yesterday 14:05", "2026-12-03 14:05" or a versionstamp';
 
 const kinds = {
-  full: "copy all data into the archive, at one version",
-  incremental: "gather what has changed since the last backup",
-  differential: "gather what has changed since the last full backup",
-  drill: "try out a restore in a scratch folder, and compare it with the cluster",
+  full: "back up a consistent snapshot of all data",
+  incremental: "back up the changes since the last backup",
+  differential: "back up the changes since the last full backup",
+  drill: "restore into a temporary directory and compare the result with the cluster",
 } as const;
 
 export function addBackup(program: Command, io: CliIo): void {
   const command = program
     .command("backup")
-    .description("show what can be restored, make backups, and look after them")
+    .description("create, list, verify and expire backups")
     .helpCommand(false);
   withExamples(command, [
     "backup",
@@ -80,7 +80,7 @@ export function addBackup(program: Command, io: CliIo): void {
 function addReading(command: Command, io: CliIo): void {
   const list = command
     .command("list", { isDefault: true })
-    .description("show what can be restored, and all backups");
+    .description("list backups and the recovery window");
   withExamples(withArchive(list), ["backup", "backup list --from s3://shop/backup --output json"]);
   list.action(async (options: ArchiveOptions) => {
     const view = await backupsOf(io, options);
@@ -90,8 +90,8 @@ function addReading(command: Command, io: CliIo): void {
 
   const info = command
     .command("info")
-    .description("show all about one backup")
-    .argument("<name>", "name of the backup, or its end");
+    .description("show the details of a backup")
+    .argument("<name>", "backup name, or a unique suffix of it");
   withExamples(withArchive(info), ["backup info 7c1d"]);
   info.action(async (name: string, options: ArchiveOptions) => {
     const backup = findBackup(await backupsOf(io, options), name);
@@ -103,28 +103,28 @@ function addReading(command: Command, io: CliIo): void {
 function addUpkeep(command: Command, io: CliIo): void {
   const verify = command
     .command("verify")
-    .description("read every byte of the archive, and name what is damaged or missing");
+    .description("read the entire archive and report corrupt or missing objects");
   withExamples(withArchive(verify), ["backup verify", "backup verify --from file:///backup"]);
   verify.action(async (options: ArchiveOptions) => {
     const found = await runTask(io, "verify", {}, options);
     await print(io, found, options, verifyText);
     const flaws = [found.problems, found.gaps].flat();
     if (flaws.length > 0 || found.lastGood === null) {
-      throw new CliError("object_damaged", "Cannot vouch for the archive: see above");
+      throw new CliError("object_damaged", "Archive verification failed: see the report above");
     }
   });
 
   const expire = command
     .command("expire")
-    .description("delete backups and log that are older than the time for which moments are kept")
-    .option("--keep <duration>", "this time; a node has its own by default", duration)
+    .description("delete backups and log segments older than the retention period")
+    .option("--keep <duration>", "retention period (default: the server's --backup-keep)", duration)
     .option(
       "--keep-full <n>",
-      "full backups that stay at least, however old",
+      "minimum number of full backups to keep, regardless of age",
       wholeNumber(1, 1_000),
     )
-    .option("--drop-past <name>", "delete this whole past instead, as `backup` names it")
-    .option("--dry-run", "only tell what would be deleted");
+    .option("--drop-past <name>", "delete this entire timeline instead, as named by `backup list`")
+    .option("--dry-run", "show what would be deleted, without deleting it");
   withExamples(withArchive(expire), ["backup expire --dry-run", "backup expire --keep 90d"]);
   expire.action(async (options: ArchiveOptions & ExpireOptions) => {
     const { keep, keepFull, dropPast, dryRun } = options;
@@ -139,9 +139,9 @@ function addUpkeep(command: Command, io: CliIo): void {
 
   const keep = command
     .command("keep")
-    .description("set one moment aside, so that it never expires")
-    .argument("<name>", "a name for it")
-    .option("--at <moment>", `${timeHelp} (default: the newest)`);
+    .description("save a point in time as a backup that never expires")
+    .argument("<name>", "name of the kept backup")
+    .option("--at <time>", `point in time: ${timeHelp} (default: latest)`);
   withExamples(withArchive(keep), ['backup keep year-2026 --at "2026-12-31 23:00"']);
   keep.action(async (name: string, options: ArchiveOptions & { readonly at?: string }) => {
     const at = options.at === undefined ? undefined : readTime(options.at);
@@ -155,7 +155,7 @@ function readTime(text: string): string | undefined {
   const moment = readMoment(text, Date.now());
   if (moment.kind === "version") return versionstampText(moment.version);
   if (moment.kind === "latest") return undefined;
-  throw usageError(`Cannot read the moment ${text}: use ${timeHelp}`);
+  throw usageError(`Invalid point in time ${text}: use ${timeHelp}`);
 }
 
 interface ExpireOptions {
@@ -197,9 +197,9 @@ function madeText({ type, time, sizeBytes, tookMs, reason }: Result): string {
 }
 
 function drillText({ isPassed, time, rpoMs, rtoMs, keyCount }: Result): string {
-  const result = isPassed === true ? "restored, and the same as the cluster" : "failed";
+  const result = isPassed === true ? "restored and matches the cluster" : "failed";
   return `${shownTime(time)} ${result}: ${grouped(Number(keyCount))} keys in ` +
-    `${ageText(Number(rtoMs))}; the archive had it after ${ageText(Number(rpoMs))}`;
+    `${ageText(Number(rtoMs))}; archive lag ${ageText(Number(rpoMs))}`;
 }
 
 function verifyText({ pieceCount, readBytes, keyIds, problems, gaps, lastGood }: Result): string {
@@ -210,18 +210,16 @@ function verifyText({ pieceCount, readBytes, keyIds, problems, gaps, lastGood }:
   }[];
   const keys = keyIds as readonly string[];
   return [
-    `${grouped(Number(pieceCount))} pieces read, ${sizeText(Number(readBytes))}: ` +
-    (found.length === 0 ? "all are sound" : `${found.length} objects are not sound`),
+    `${grouped(Number(pieceCount))} segments read, ${sizeText(Number(readBytes))}: ` +
+    (found.length === 0 ? "all are intact" : `${found.length} objects failed verification`),
     ...found.map(({ name, reason, isCovered }) =>
-      `  ${name}: ${reason}${isCovered ? "; another way leads to its moment" : ""}`
+      `  ${name}: ${reason}${isCovered ? "; recoverable from other objects" : ""}`
     ),
     // A piece that is gone is in no listing: only its gap tells of it.
     ...(gaps as PastView["gaps"]).map(({ from, to }) =>
       `the log has a gap: ${shownTime(from)} to ${shownTime(to)} cannot be restored`
     ),
-    lastGood === null
-      ? "nothing can be restored"
-      : `the newest moment that can be restored: ${shownTime(lastGood)}`,
+    lastGood === null ? "nothing can be restored" : `latest recovery point: ${shownTime(lastGood)}`,
     ...(keys.length === 0 ? [] : [`keys in use: ${keys.join(", ")}`]),
   ].join("\n");
 }
@@ -233,7 +231,9 @@ function expireText({ isDryRun, deletedCount, deletedBytes, start, reason }: Res
     ? "nothing"
     : `${grouped(count)} objects, ${sizeText(Number(deletedBytes))}`;
   const why = typeof reason === "string" ? `: ${reason}` : "";
-  const rest = typeof start === "string" ? `; everything from ${shownTime(start)} on stays` : "";
+  const rest = typeof start === "string"
+    ? `; everything since ${shownTime(start)} is retained`
+    : "";
   return `${verb} ${what}${why}${rest}`;
 }
 
@@ -274,7 +274,7 @@ async function backupsOf(io: CliIo, options: ArchiveOptions): Promise<BackupsVie
   if (options.from !== undefined) {
     const view = await readBackups(await openForReading(io, options));
     if (view.past !== "") return view;
-    throw new CliError("not_found", `Cannot find an archive in ${view.target}: nothing is there`);
+    throw new CliError("not_found", `No archive found at ${view.target}`);
   }
   const { target } = await archiveOf(io, options);
   const answer = await clientOf(io, options).json(archivePath(route, { ...options, target }));
@@ -286,7 +286,7 @@ function findBackup({ older, ...newest }: BackupsView, name: string): BackupView
   const all = [newest, ...older].flatMap(({ backups }) => backups);
   const found = all.filter((backup) => backup.name.endsWith(name));
   if (found.length === 1) return found[0];
-  const why = found.length === 0 ? "there is none" : `${found.length} backups end so`;
+  const why = found.length === 0 ? "no such backup" : `${found.length} backups have this suffix`;
   throw new CliError("not_found", `Cannot show the backup ${name}: ${why}`);
 }
 
@@ -300,7 +300,7 @@ async function printBackups(
   await io.write(`${target}   times are ${zoneText(nowMs)}\n`);
   await printPast(io, newest, nowMs);
   for (const past of older) {
-    await io.write(`\nanother past of this archive (${past.past})\n`);
+    await io.write(`\nother timeline in this archive (${past.past})\n`);
     await printPast(io, past, nowMs);
   }
   const restorable = [newest, ...older].filter(({ to }) => to !== null);
@@ -314,7 +314,7 @@ async function printBackups(
 }
 
 async function printPast(io: CliIo, past: PastView, nowMs: number): Promise<void> {
-  await io.write(`can be restored: ${reachText(past, nowMs)}\n`);
+  await io.write(`recovery window: ${reachText(past, nowMs)}\n`);
   if (past.backups.length > 0) {
     await printTable(
       io,
@@ -337,7 +337,10 @@ async function printPast(io: CliIo, past: PastView, nowMs: number): Promise<void
   ];
   if (named.length > 0) await io.write(`${named.join("\n")}\n`);
   if (past.backups.some(({ flaw, restorable }) => flaw !== null && !restorable)) {
-    await io.write("`ankylo backup full` begins anew; `ankylo backup verify` reads every byte\n");
+    await io.write(
+      "run `ankylo backup full` to start a new chain, and `ankylo backup verify` to " +
+        "check the archive\n",
+    );
   }
 }
 
@@ -358,5 +361,5 @@ function treeOf(backups: readonly BackupView[]): [string, BackupView][] {
 
 function stateText({ flaw, restorable, verified }: BackupView): string {
   if (flaw === null) return verified ? "verified" : "not verified yet";
-  return restorable ? `${flaw}; another way leads to this moment` : flaw;
+  return restorable ? `${flaw}; recoverable from other objects` : flaw;
 }

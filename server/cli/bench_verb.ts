@@ -53,16 +53,23 @@ const fillBatchSize = 1_000;
 export function addBench(program: Command, io: CliIo): void {
   const command = program
     .command("bench")
-    .description("measure the speed of a server, with keys under bench/ that it deletes again")
+    .description(
+      "measure throughput and latency. Writes temporary keys under bench/ and " +
+        "deletes them afterwards",
+    )
     .addOption(
-      new Option("-m, --mode <mode>", "what is sent; mixed is one put in five, the rest gets")
+      new Option("-m, --mode <mode>", "workload; mixed is 20% puts and 80% gets")
         .choices(["put", "get", "mixed", "scan"]).default("put"),
     )
-    .option("-c, --connections <n>", "connections at once", wholeNumber(1, 10_000), 64)
-    .option("-s, --seconds <n>", `for how long (default ${secondsDefault})`, wholeNumber(1, 86_400))
-    .option("-n, --requests <n>", "how many requests, instead of --seconds", wholeNumber(1))
-    .option("--value-size <bytes>", "the size of a value", wholeNumber(0, 16_777_216), 100)
-    .option("--keys <n>", "how many different keys", wholeNumber(1, 100_000_000), 10_000);
+    .option("-c, --connections <n>", "number of concurrent connections", wholeNumber(1, 10_000), 64)
+    .option(
+      "-s, --seconds <n>",
+      `duration of the run in seconds (default ${secondsDefault})`,
+      wholeNumber(1, 86_400),
+    )
+    .option("-n, --requests <n>", "total number of requests, instead of --seconds", wholeNumber(1))
+    .option("--value-size <bytes>", "size of each value in bytes", wholeNumber(0, 16_777_216), 100)
+    .option("--keys <n>", "number of distinct keys", wholeNumber(1, 100_000_000), 10_000);
   withExamples(withServer(command), [
     "bench",
     "bench --mode get --connections 256 --seconds 10",
@@ -73,7 +80,7 @@ export function addBench(program: Command, io: CliIo): void {
 
 async function runBench(io: CliIo, given: BenchOptions): Promise<void> {
   if (given.seconds !== undefined && given.requests !== undefined) {
-    throw usageError("Cannot run for --seconds and for --requests: give one of them");
+    throw usageError("--seconds and --requests are mutually exclusive");
   }
   const client = clientOf(io, given);
   await client.json("/v1/kv?limit=1");
@@ -103,7 +110,7 @@ async function measure(io: CliIo, client: ServerCalls, options: Load): Promise<v
   await report(io, { options, run, elapsedSeconds });
   if (run.failedCount > 0) {
     const statuses = [...run.statuses].map(([status, count]) => `${count} × ${status}`).join(", ");
-    throw new CliError("bench_failed", `Cannot call all answers good: ${statuses}`);
+    throw new CliError("bench_failed", `Some requests failed: ${statuses}`);
   }
 }
 
@@ -161,7 +168,7 @@ async function drive(
   const failed = outcomes.find((outcome) => outcome.status === "rejected");
   if (failed !== undefined) {
     const found = failed.reason instanceof Error ? failed.reason.message : String(failed.reason);
-    throw new CliError("unreachable", `Cannot go on: a connection failed: ${found}`);
+    throw new CliError("unreachable", `Connection failed: ${found}`);
   }
 }
 
@@ -307,7 +314,7 @@ export class BenchConnection {
     }
     const head = await this.#readHead();
     const status = Number(/^HTTP\/1\.1 (\d{3})/.exec(head)?.[1]);
-    if (Number.isNaN(status)) throw new TypeError("Cannot read an answer: it is not HTTP/1.1");
+    if (Number.isNaN(status)) throw new TypeError("Invalid response: not HTTP/1.1");
     const length = /\r\ncontent-length: *(\d+)/i.exec(head);
     if (length !== null) {
       await this.#skip(Number(length[1]));
@@ -329,7 +336,7 @@ export class BenchConnection {
       if (line === "") return head;
       head += line + "\r\n";
     }
-    throw new TypeError(`Cannot read an answer: its head is over ${headSizeBytesMax} bytes`);
+    throw new TypeError(`Invalid response: headers exceed ${headSizeBytesMax} bytes`);
   }
 
   async #readLine(): Promise<string> {
@@ -343,7 +350,7 @@ export class BenchConnection {
       }
       line += decoder.decode(this.#buffer.subarray(this.#start, this.#end));
       if (line.length > headSizeBytesMax) {
-        throw new TypeError("Cannot read an answer: no line ends");
+        throw new TypeError("Invalid response: line too long");
       }
       await this.#fill();
     }
@@ -353,7 +360,7 @@ export class BenchConnection {
     let total = 0;
     for (;;) {
       const sizeBytes = parseInt(await this.#readLine(), 16);
-      if (Number.isNaN(sizeBytes)) throw new TypeError("Cannot read an answer: a chunk is broken");
+      if (Number.isNaN(sizeBytes)) throw new TypeError("Invalid response: malformed chunk");
       await this.#skip(sizeBytes);
       await this.#readLine();
       if (sizeBytes === 0) return total;
@@ -375,7 +382,7 @@ export class BenchConnection {
   /** Reads more into the empty buffer. */
   async #fill(): Promise<void> {
     const count = await this.#connection.read(this.#buffer);
-    if (count === null) throw new TypeError("Cannot read an answer: the connection was closed");
+    if (count === null) throw new TypeError("Incomplete response: the connection was closed");
     this.#start = 0;
     this.#end = count;
   }

@@ -48,9 +48,12 @@ interface Report {
 export function addCheck(program: Command, io: CliIo): void {
   const command = program
     .command("check")
-    .description("look for damage: read every byte of a closed data folder, or of a running node")
-    .option("--data-dir <dir>", "closed folder to check (default ./data without --url)")
-    .option("--indexes", "compare the indexes with the keys instead, both ways");
+    .description(
+      "check a running node or an offline data directory for corruption. Reads all " +
+        "data, and exits with 1 if it finds a problem",
+    )
+    .option("--data-dir <dir>", "data directory of a stopped node (default ./data without --url)")
+    .option("--indexes", "check the indexes for missing and stale entries instead");
   withExamples(withServer(withKeys(command)), [
     "check --data-dir ./data",
     "check --url http://127.0.0.1:4512",
@@ -58,7 +61,7 @@ export function addCheck(program: Command, io: CliIo): void {
   ]);
   command.action(async (options: CheckOptions) => {
     if (options.dataDir !== undefined && options.url !== undefined) {
-      throw usageError("Cannot use both --data-dir and --url: give one of them");
+      throw usageError("--data-dir and --url are mutually exclusive");
     }
     if (options.indexes === true) return await checkIndexes(io, options);
     const report = options.url === undefined
@@ -104,7 +107,7 @@ async function printReport(io: CliIo, report: Report, options: CheckOptions): Pr
   if (report.isSound && problems.length === 0) return;
   throw new CliError(
     "damage_found",
-    `Cannot confirm the data: ${problems.length} problems were found`,
+    `Integrity check failed: ${problems.length} problems were found`,
   );
 }
 
@@ -135,7 +138,7 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
     kind,
   ]);
   if (options.output !== "json") await printTable(io, ["key", "index", "fault"], rows);
-  const message = `Cannot confirm the indexes: ${counts.faultCount} faults were found; ` +
-    "drop each index that has some, and create it again";
+  const message = `Index check failed: ${counts.faultCount} inconsistencies were found; drop and ` +
+    "recreate the affected indexes";
   throw new CliError("damage_found", message);
 }

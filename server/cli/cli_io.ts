@@ -99,7 +99,7 @@ export async function* readLines(stream: ReadableStream<Uint8Array>): AsyncGener
     const lines = (rest + decode(decoder, chunk)).split("\n");
     rest = lines.pop() ?? "";
     if (rest.length > lineLengthMax) {
-      throw new CliError("invalid_line", `Cannot read a line of over ${lineLengthMax} characters`);
+      throw new CliError("invalid_line", `Input line exceeds ${lineLengthMax} characters`);
     }
     yield* lines;
   }
@@ -111,6 +111,6 @@ function decode(decoder: TextDecoder, chunk?: Uint8Array): string {
   try {
     return chunk === undefined ? decoder.decode() : decoder.decode(chunk, { stream: true });
   } catch (error) {
-    throw new CliError("invalid_line", "Cannot read a line: it is not UTF-8", { cause: error });
+    throw new CliError("invalid_line", "Input is not UTF-8", { cause: error });
   }
 }

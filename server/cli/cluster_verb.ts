@@ -37,20 +37,23 @@ interface LocalNode {
 export function addCluster(program: Command, io: CliIo): void {
   const command = program
     .command("cluster")
-    .description("run a cluster on this machine until Ctrl-C, one process per node")
+    .description(
+      "run a local development cluster. Starts one process per node; Ctrl-C stops them all",
+    )
     .option("--nodes <n>", "number of nodes", wholeNumber(1, 9), 3)
     .option("--shards <n>", "number of shards of a new cluster (default 1)", wholeNumber(1, 64))
-    .option("--data-threads <n>", "data threads of each node", wholeNumber(1, portStep - 1), 1)
+    .option("--data-threads <n>", "data threads per node", wholeNumber(1, portStep - 1), 1)
     .option(
       "--base-port <port>",
-      "API port of the first node; the next port is for the other nodes",
+      "API port of the first node; each further node adds 10, and a peer port is the " +
+        "API port + 1",
       wholeNumber(
         1,
         65_000,
       ),
       4_512,
     )
-    .option("--data-dir <dir>", "folder for the data of all nodes", "./data-cluster");
+    .option("--data-dir <dir>", "parent of the nodes' data directories", "./data-cluster");
   withExamples(command, ["cluster", "cluster --nodes 5 --shards 4 --base-port 5000"]);
   command.action((options: ClusterOptions) => runCluster(io, options));
 }
@@ -68,7 +71,7 @@ async function runCluster(io: CliIo, options: ClusterOptions): Promise<void> {
     if (isReady) await io.write(`ready\n\n${hints(io, nodes)}`);
     await Promise.all(nodes.map((node) => tellEnd(io, node, stopped)));
     if (!stopped.isAsked()) {
-      throw new CliError("node_failed", "Cannot go on: all nodes have ended");
+      throw new CliError("node_failed", "All nodes have exited");
     }
   } catch (error) {
     stopAll(nodes);
@@ -91,7 +94,7 @@ function checkPorts({ nodes, basePort, dataThreads }: ClusterOptions): void {
       Deno.listen({ hostname: "127.0.0.1", port }).close();
     } catch (error) {
       if (!(error instanceof Deno.errors.AddrInUse)) throw error;
-      const found = "the port is in use; stop what runs there, or give another --base-port";
+      const found = "the port is in use; free it or choose another --base-port";
       throw new CliError("cannot_start", `Cannot listen on 127.0.0.1:${port}: ${found}`);
     }
   }
@@ -128,7 +131,7 @@ async function whenReady(name: string, child: Deno.ChildProcess): Promise<void> 
       text += chunk;
       if (/^ready\b/m.test(text)) resolve();
     }
-    reject(new CliError("node_failed", `Cannot go on: ${name} has ended`));
+    reject(new CliError("node_failed", `${name} exited during startup`));
   };
   read().catch(reject);
   await promise;
@@ -140,9 +143,10 @@ async function tellEnd(io: CliIo, { name, child }: LocalNode, stopped: Stopping)
   // The terminal sends a signal to all processes at once, and this one may notice it later.
   await new SystemClock().sleep(signalMsMax);
   if (stopped.isAsked()) return;
-  const how = signal === null ? `with code ${code}` : `by ${signal}`;
+  const how = signal === null ? `with code ${code}` : `on ${signal}`;
   await io.write(
-    `\n${name} has ended ${how}. The others go on. To bring it back, press Ctrl-C and start again.\n`,
+    `\n${name} exited ${how}. Other nodes keep running. To restart it, press Ctrl-C ` +
+      "and run this again.\n",
   );
 }
 
@@ -196,7 +200,7 @@ function hints(io: CliIo, nodes: readonly LocalNode[]): string {
   return [
     ...nodes.map(({ name, url, child }) => `${name}  ${url}  process ${child.pid}`),
     "",
-    "Any node answers any request:",
+    "Any node accepts any request:",
     "",
     `  curl -X PUT ${first}/v1/kv/greeting -d hello`,
     `  curl ${last}/v1/kv/greeting`,
@@ -204,7 +208,7 @@ function hints(io: CliIo, nodes: readonly LocalNode[]): string {
     `  ${ankylo} transfer --url ${first}`,
     `  ${ankylo} events --url ${first}`,
     "",
-    "Kill one of the processes and go on writing. Ctrl-C stops all nodes.",
+    "To see a failover, kill one process and keep writing. Ctrl-C stops all nodes.",
     "",
   ].join("\n");
 }

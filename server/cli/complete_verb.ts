@@ -31,7 +31,7 @@ const answerMsMax = 3_000;
 export function addComplete(program: Command, io: CliIo): void {
   program
     .command("complete", { hidden: true })
-    .description("print the values that can end a line; exit with 1 if it wants a file")
+    .description("print completions for a command line; exit with 1 if a file name is expected")
     .argument("<line>", "the command line up to the cursor")
     .action(async (line: string) => {
       // With a letter behind it, the last word is there even if it is empty.
@@ -92,7 +92,7 @@ async function askServer(
   if (kind === "link") {
     return (await ask("/v1/admin/links")).links.flatMap(({ name }) => name ?? []);
   }
-  if (kind === "made") {
+  if (kind === "token-name") {
     return (await ask("/v1/admin/tokens")).tokens.flatMap(({ name }) => name ?? []);
   }
   if (kind !== "key" && kind !== "prefix") return [];

@@ -20,8 +20,8 @@ interface Verb {
 export function addCompletions(program: Command, io: CliIo): void {
   const command = program
     .command("completions")
-    .description("print a script that completes verbs, options and values in a shell")
-    .addArgument(new Argument("<shell>", "which shell").choices(["bash", "zsh", "fish"]));
+    .description("print a shell completion script")
+    .addArgument(new Argument("<shell>", "target shell").choices(["bash", "zsh", "fish"]));
   withExamples(command, [
     "completions bash > /etc/bash_completion.d/ankylo",
     "completions zsh > ~/.zfunc/_ankylo",
@@ -34,7 +34,7 @@ export function addCompletions(program: Command, io: CliIo): void {
 function completionScript(program: Command, shell: string): string {
   const verbs = program.createHelp().visibleCommands(program).map((command) => ({
     name: command.name(),
-    description: command.description(),
+    description: command.summary(),
     flags: [...new Set([command, ...command.commands].flatMap(flagsOf)), "--help"],
     parts: command.commands.map((part) => part.name()),
   }));
@@ -77,10 +77,10 @@ _ankylo_values() {
     compopt -o default 2>/dev/null
     return
   fi
-  # Bash replaces only what stands behind the last colon or equals sign.
+  # Bash replaces only the text after the last colon or equals sign.
   local word="\${line##* }"
   local kept="\${word%"\${word##*[:=]}"}"
-  # Not by compgen, which would run a key such as $(reboot).
+  # Avoid compgen, which would execute a key such as $(reboot).
   while IFS= read -r value; do
     [ -z "$value" ] || { printf -v value %q "\${value#"$kept"}"; COMPREPLY+=("$value"); }
   done <<<"$values"
@@ -101,7 +101,7 @@ _ankylo() {
 ${names.join("\n")}
   )
   if (( CURRENT == 2 )); then
-    _describe verb verbs
+    _describe command verbs
     return
   fi
   if [[ $PREFIX != -* ]]; then

@@ -55,20 +55,20 @@ const route = "/v1/conflicts";
 const limitDefault = 100;
 /** Conflicts that are dismissed at once. */
 const dismissedCountMax = 64;
-const ifMatchHelp = "only if the key still has this versionstamp";
+const ifMatchHelp = "apply only if the key's current versionstamp matches";
 
 export function addConflicts(program: Command, io: CliIo): void {
   const command = program
     .command("conflicts")
-    .description("list and decide conflicts between linked clusters")
+    .description("list and resolve write conflicts between linked clusters")
     .helpCommand(false);
   withExamples(command, ["conflicts shop/", "conflicts take ID", "conflicts policy shop/ merge"]);
   const list = command
     .command("list", { isDefault: true })
-    .description("show what has lost to what")
+    .description("list conflicts with their winning (shown) and losing (lost) writes")
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
-    .option("-l, --limit <n>", "number of conflicts at most", wholeNumber(1), limitDefault);
+    .option("-l, --limit <n>", "maximum number of conflicts", wholeNumber(1), limitDefault);
   withExamples(withServer(list), ["conflicts", "conflicts shop/ --output json"]);
   list.action((prefix: string | undefined, options: ConflictOptions) =>
     runList(io, { ...options, prefix })
@@ -76,8 +76,8 @@ export function addConflicts(program: Command, io: CliIo): void {
 
   const take = command
     .command("take")
-    .description("write the lost value again, as the winner")
-    .argument("<id>", "the conflict, as the list names it")
+    .description("resolve a conflict in favor of the losing write")
+    .argument("<id>", "conflict ID, as shown by `conflicts list`")
     .option("--if-match <versionstamp>", ifMatchHelp);
   withExamples(withServer(take), ["conflicts take ID"]);
   take.action((id: string, options: ConflictOptions) =>
@@ -86,9 +86,9 @@ export function addConflicts(program: Command, io: CliIo): void {
 
   const dismiss = command
     .command("dismiss")
-    .description("keep what is shown, and let the lost write go")
-    .argument("[id]", "the conflict, as the list names it")
-    .option("--prefix <prefix>", "all conflicts of keys with this prefix")
+    .description("resolve a conflict by keeping the current value")
+    .argument("[id]", "conflict ID, as shown by `conflicts list`")
+    .option("--prefix <prefix>", "dismiss all conflicts under this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--if-match <versionstamp>", ifMatchHelp);
   withExamples(withServer(dismiss), ["conflicts dismiss ID", "conflicts dismiss --prefix cache/"]);
@@ -98,17 +98,24 @@ export function addConflicts(program: Command, io: CliIo): void {
       return runDecide(io, { id, take: "shown" }, options);
     }
     if (prefix !== undefined && (id ?? ifMatch) === undefined) return runDismissAll(io, options);
-    throw usageError("Cannot dismiss: give an id, or --prefix alone");
+    throw usageError("Specify either a conflict ID, or --prefix without --if-match");
   });
 
   const policy = command
     .command("policy")
-    .description("show or change the way in which conflicts are met, on all linked clusters")
-    .argument("[prefix]", "prefix of the keys; the longest matching policy counts")
-    .argument("[policy]", "last, merge, both, home=CLUSTER, or none to remove it")
+    .description(
+      "show or set conflict resolution policies. A policy applies to all linked clusters",
+    )
+    .argument("[prefix]", "key prefix; the longest matching prefix applies")
+    .argument(
+      "[policy]",
+      "last (last write wins), merge (merge JSON by field), both (keep the losing " +
+        "write until resolved), home=CLUSTER (only that cluster accepts writes), or none to " +
+        "remove the policy",
+    )
     .option("--key-base64", prefixBase64Help)
-    .option("--keep <duration>", "time for which lost writes stay (default 30d)", duration)
-    .option("--force", "take a prefix from a home that is lost for good");
+    .option("--keep <duration>", "how long to retain losing writes (default 30d)", duration)
+    .option("--force", "reassign a prefix whose home cluster is permanently lost");
   withExamples(withServer(policy), [
     "conflicts policy",
     "conflicts policy customer/ merge --keep 90d",
@@ -159,7 +166,7 @@ async function runList(io: CliIo, options: ConflictOptions): Promise<void> {
       ["", "lost", ...cellsOf(lost), id],
     ]),
   );
-  if (cursor !== null) io.writeError("there are more: use --limit\n");
+  if (cursor !== null) io.writeError("more results are available: raise --limit\n");
 }
 
 async function runDecide(
@@ -205,7 +212,7 @@ async function runPolicy(
   const { keep, force, output } = options;
   const [, kind, home] = /^(last|merge|both|none)$|^home=(.+)$/.exec(wish ?? "") ?? [];
   if ((kind ?? home) === undefined && (wish ?? keep ?? force) !== undefined) {
-    throw usageError("Cannot set the policy: it is last, merge, both, home=CLUSTER or none");
+    throw usageError("Invalid policy: expected last, merge, both, home=CLUSTER or none");
   }
   const path = `/v1/admin/conflicts${
     queryOf({ prefix: prefixOf(options), force: force ? "true" : undefined })
@@ -219,7 +226,7 @@ async function runPolicy(
   const rows = (answer.policies as readonly Policy[]).map((one) => [
     prefixShown(one) || "all keys",
     one.home === undefined ? one.policy : `home=${one.home}`,
-    one.policy === "both" ? "until decided" : one.keep,
+    one.policy === "both" ? "until resolved" : one.keep,
   ]);
-  await printTable(io, ["keys", "policy", "lost writes stay"], rows);
+  await printTable(io, ["keys", "policy", "losing writes kept"], rows);
 }

@@ -29,19 +29,25 @@ export function addDelete(program: Command, io: CliIo): void {
     .command("del")
     .description("delete a key, or all keys with a prefix")
     .argument("[key]", "the key, as text")
-    .option("--key-base64", "key or prefix is given as base64")
-    .option("-p, --prefix <prefix>", "delete all keys with this prefix, in steps of 10,000")
-    .option("--if-match <versionstamp>", "only if this is the key's newest version")
-    .option("--idempotency-key <text>", "name of this write; a repetition has no effect")
-    .option("-y, --yes", "delete a prefix without asking");
+    .option("--key-base64", "the key or prefix is base64-encoded")
+    .option(
+      "-p, --prefix <prefix>",
+      "delete all keys with this prefix, in atomic batches of up to 10,000",
+    )
+    .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
+    .option(
+      "--idempotency-key <text>",
+      "unique request ID that makes a retry safe: a duplicate is not applied again",
+    )
+    .option("-y, --yes", "skip the confirmation prompt");
   withExamples(withServer(command), ["del greeting", "del --prefix city/AT/ --yes"]);
   command.action(async (key: string | undefined, options: DeleteOptions) => {
     if ((key === undefined) === (options.prefix === undefined)) {
-      throw usageError("Cannot delete: give either a key or --prefix");
+      throw usageError("Specify either a key or --prefix");
     }
     if (key !== undefined) return await deleteKey(io, key, options);
     if (options.ifMatch !== undefined || options.idempotencyKey !== undefined) {
-      throw usageError("Cannot delete a prefix with --if-match or --idempotency-key");
+      throw usageError("--prefix cannot be combined with --if-match or --idempotency-key");
     }
     await deletePrefix(io, options.prefix ?? "", options);
   });
@@ -107,10 +113,12 @@ export async function deleteRange(
 /** Asks before keys are deleted. @throws {CliError} unless the answer is yes. */
 export function confirmDeletion(io: CliIo, count: number): void {
   if (!io.isInputTerminal) {
-    throw usageError(`Cannot ask before deleting ${count} keys: there is no terminal, use --yes`);
+    throw usageError(
+      `Deleting ${count} keys requires confirmation and stdin is not a terminal: use --yes`,
+    );
   }
   if (!io.confirm(`Delete ${grouped(count)} keys?`)) {
-    throw new CliError("cancelled", "Cannot delete: it was not confirmed");
+    throw new CliError("cancelled", "Deletion cancelled");
   }
 }
 

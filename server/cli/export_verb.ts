@@ -31,7 +31,7 @@ const pieceLengthMax = 262_144;
 export function addExport(program: Command, io: CliIo): void {
   const command = program
     .command("export")
-    .description("write all entries of a range as NDJSON, from one snapshot")
+    .description("export keys and values as NDJSON from a consistent snapshot")
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--at <version>", atHelp, moment)

@@ -30,7 +30,7 @@ import {
 export function addGen(program: Command, io: CliIo): void {
   const command = program
     .command("gen")
-    .description("print a file for HAProxy, keepalived, DNS, Prometheus or Compose")
+    .description("generate configuration for HAProxy, keepalived, DNS, Prometheus or Compose")
     .helpCommand(false);
   withExamples(command, [
     "gen haproxy --listen 0.0.0.0:4500 > /etc/haproxy/haproxy.cfg",
@@ -43,23 +43,41 @@ export function addGen(program: Command, io: CliIo): void {
       await (options.output === "json" ? printJson(io, { text }) : io.write(text));
     });
   part("haproxy", haproxyFile)
-    .description("one address: writes go to the leader, reads to all copies")
-    .option("--listen <host:port>", "address for clients", hostPort, "127.0.0.1:4500")
+    .description(
+      "print an HAProxy configuration that routes writes to leaders and reads to replicas",
+    )
+    .option("--listen <host:port>", "address that clients connect to", hostPort, "127.0.0.1:4500")
     .addOption(
-      new Option("--balance <method>", "way to spread reads")
+      new Option("--balance <method>", "load balancing algorithm for reads")
         .choices(["leastconn", "roundrobin"]).default("leastconn"),
     )
-    .option("--max-lag <duration>", "lag beyond which a copy gets no reads", duration, "2s");
+    .option(
+      "--max-lag <duration>",
+      "maximum replication lag of a replica that serves reads",
+      duration,
+      "2s",
+    );
   part("keepalived", keepalivedFile)
-    .description("an IP address that follows the leader; one file for each data node")
-    .requiredOption("--node <member>", "the member on whose machine the file is used")
-    .requiredOption("--address <ip>", "a free IPv4 address in the network of the nodes", ipAddress)
-    .option("--interface <device>", "network device of that machine", "eth0")
-    .option("--router-id <n>", "VRRP number, unique in the network", wholeNumber(1, 255), 45);
-  part("dns", dnsFile).description("a name that follows the leader, for the name server gdnsd");
-  part("prometheus", prometheusFile).description("all members as targets, with role and zone");
+    .description(
+      "print a keepalived configuration for a virtual IP that follows the leader. " +
+        "Generate one for each data node",
+    )
+    .requiredOption("--node <member>", "member whose host will use the file")
+    .requiredOption(
+      "--address <ip>",
+      "virtual IP: an unused IPv4 address on the nodes' network",
+      ipAddress,
+    )
+    .option("--interface <device>", "network interface on that host", "eth0")
+    .option("--router-id <n>", "VRRP router ID, unique on the network", wholeNumber(1, 255), 45);
+  part("dns", dnsFile).description(
+    "print a gdnsd configuration for a DNS name that follows the leader",
+  );
+  part("prometheus", prometheusFile).description(
+    "print a Prometheus configuration that scrapes all members",
+  );
   part("compose", composeFile)
-    .description("an empty cluster of the same shape on one machine, to rehearse on");
+    .description("print a Compose file for an empty test cluster with the same topology");
 }
 
 async function readShape(io: CliIo, options: ServerVerbOptions): Promise<ClusterShape> {
@@ -68,7 +86,7 @@ async function readShape(io: CliIo, options: ServerVerbOptions): Promise<Cluster
     members: readonly MemberRow[];
     removed: string | null;
   };
-  if (removed !== null) throw new CliError("removed", `${removed}: ask another node`);
+  if (removed !== null) throw new CliError("removed", `${removed}: connect to another node`);
   const { count } = await client.json("/v1/shards?limit=1");
   const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");
   return {

@@ -32,25 +32,29 @@ const pollMs = 250;
 const pollCountMax = 60;
 
 const phaseTexts = {
-  reconciling: "The shards are still being reconciled, and writes to the recovered ones wait. " +
-    "Run this again to see the result.",
-  validating: "Unique indexes are still being revalidated, and new values under them wait. " +
+  reconciling: "The shards are still being reconciled, which blocks writes to the recovered " +
+    "ones. Run this again to see the result.",
+  validating: "Unique indexes are still being revalidated, which blocks new indexed values. " +
     "`ankylo index` shows the progress.",
   done: "All shards have the same indexes, retention rules, partitions and links.",
 };
 
 const loss = [
-  "Writes to these shards that only the lost nodes had are gone, even acknowledged ones.",
-  "Of the last transactions over several shards, a part may be gone.",
-  "Unique indexes are rebuilt, and new values under them wait for that. Links pause until resumed.",
+  "Writes to these shards that reached only the failed nodes are lost, even " +
+  "acknowledged ones.",
+  "Recent cross-shard transactions may be partially lost.",
+  "Unique indexes are rebuilt, which blocks new indexed values. Links pause until resumed.",
 ];
 
 export function addGiveUp(program: Command, io: CliIo): void {
   const command = program
     .command("give-up")
-    .description("remove nodes that are lost for good; shards without a majority go on from a copy")
-    .argument("<names...>", "all members that are lost")
-    .option("--yes", "do it; without this flag nothing is changed");
+    .description(
+      "remove permanently lost nodes and recover shards that lost quorum. Each such " +
+        "shard continues from a surviving replica, so acknowledged writes may be lost",
+    )
+    .argument("<names...>", "names of all lost members")
+    .option("--yes", "perform the recovery; without this flag the command is a dry run");
   withExamples(withServer(command), ["give-up n4 n5", "give-up n4 n5 --yes"]);
   command.action((names: string[], options: GiveUpOptions) => run(io, names, options));
 }
@@ -73,8 +77,11 @@ async function run(io: CliIo, names: readonly string[], options: GiveUpOptions):
   if (options.output === "json") await printJson(io, answer);
   else await printReport(io, recoveries);
   if (answer.changing === true) {
-    const found = "the nodes are given up, but a shard has no leader yet";
-    throw new CliError("recovery_waits", `Cannot finish: ${found}; run this again to learn why`);
+    const found = "the nodes were removed, but a shard has no leader yet";
+    throw new CliError(
+      "recovery_waits",
+      `Recovery is incomplete: ${found}; run this again for details`,
+    );
   }
   if (options.output === "json") return;
   const { phase, report = [] } = reconciliation() ?? {};
@@ -89,7 +96,8 @@ async function run(io: CliIo, names: readonly string[], options: GiveUpOptions):
   await io.write(
     dryRun
       ? "Nothing was changed. Make sure that these nodes never run again, then add --yes.\n"
-      : `done: gave up ${names.join(", ")}. \`ankylo shards\` shows the new replicas coming.\n`,
+      : `done: removed ${names.join(", ")}. \`ankylo shards\` shows the progress of the ` +
+        "new replicas.\n",
   );
 }
 
@@ -97,7 +105,7 @@ async function printReport(io: CliIo, recoveries: readonly Recovery[]): Promise<
   if (recoveries.length === 0) return await io.write("All shards have a majority.\n");
   await printTable(
     io,
-    ["shard", "goes on from", "has writes up to"],
+    ["shard", "recovered from", "last write"],
     recoveries.map(({ shard, from, lastWrite }) => [String(shard), from, lastWrite ?? ""]),
   );
   await io.write(`${loss.join("\n")}\n`);

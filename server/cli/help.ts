@@ -96,8 +96,8 @@ function settingHelp(field: ConfigField): string {
   const values = field.kind === "text" ? field.shape : formatBounds(field);
   const byDefault = field.default === undefined
     ? ""
-    : `; default: ${formatValue(field, field.default)}`;
-  const text = `${field.description}\nvalues: ${values}${byDefault}`;
+    : `default: ${formatValue(field, field.default)}; `;
+  const text = `${field.description}\n${byDefault}values: ${values}`;
   const body = new Help().boxWrap(text, helpWidth - indent.length).replaceAll(/^/gm, indent);
   return `  ${flagOf(field)}, ${environmentNameOf(field)}, ${field.name}\n${body}\n`;
 }

@@ -28,11 +28,11 @@ const limitDefault = 100;
 export function addHistory(program: Command, io: CliIo): void {
   const command = program
     .command("history")
-    .description("list the kept versions of a key, newest first")
+    .description("list the retained versions of a key, newest first")
     .argument("<key>", "the key, as text")
-    .option("--key-base64", "the key is given as base64")
-    .option("-l, --limit <n>", "number of versions at most", wholeNumber(1), limitDefault)
-    .option("-v, --values", "with the values");
+    .option("--key-base64", "the key is base64-encoded")
+    .option("-l, --limit <n>", "maximum number of versions", wholeNumber(1), limitDefault)
+    .option("-v, --values", "include values");
   withExamples(withServer(command), [
     "history user/1",
     "history user/1 --values --limit 5",
@@ -57,8 +57,8 @@ async function runHistory(io: CliIo, text: string, options: HistoryOptions): Pro
   if (withValues) head.splice(3, 0, "value");
   await printTable(io, head, versions.map((version) => rowOf(version, withValues)));
   if (last === undefined) return;
-  if (last.cursor !== null) io.writeError("there are more: use --limit\n");
-  else io.writeError(`what is older than ${last.oldestTime} may be gone\n`);
+  if (last.cursor !== null) io.writeError("more results are available: raise --limit\n");
+  else io.writeError(`versions older than ${last.oldestTime} may have been vacuumed\n`);
 }
 
 function rowOf(version: HistoryVersion, withValues: boolean): string[] {

@@ -35,8 +35,8 @@ interface HotAnswer {
 export function addHot(program: Command, io: CliIo): void {
   const command = program
     .command("hot")
-    .description("show the keys and prefixes that clients ask for most")
-    .option("--limit <n>", "number of keys and of prefixes", wholeNumber(1, 100), 10);
+    .description("show the most frequently accessed keys and prefixes")
+    .option("--limit <n>", "maximum number of keys and of prefixes", wholeNumber(1, 100), 10);
   withExamples(withServer(command), ["hot", "hot --limit 50"]);
   command.action((options: HotOptions) => runHot(io, options));
 }
@@ -45,7 +45,7 @@ async function runHot(io: CliIo, options: HotOptions): Promise<void> {
   const answer = await clientOf(io, options).json(`/v1/hot?limit=${options.limit}`);
   if (options.output === "json") return await printJson(io, answer);
   const { keys, prefixes } = answer as unknown as HotAnswer;
-  if (keys.length + prefixes.length === 0) return await io.write("nothing is asked for often\n");
+  if (keys.length + prefixes.length === 0) return await io.write("no hot keys or prefixes\n");
   await printTable(
     io,
     ["key", "shard", "requests/s"],

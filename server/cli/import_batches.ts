@@ -83,7 +83,7 @@ class Gathering {
       this.#lines.push(line);
     } catch (error) {
       const reason = error instanceof Error ? error.message : String(error);
-      this.#refused.push({ line, reason: `Cannot read it: ${reason}` });
+      this.#refused.push({ line, reason: `Invalid entry: ${reason}` });
     }
   }
 

@@ -58,11 +58,11 @@ const known: ReadonlySet<string> = new Set([
 export function readImportLine(line: string, nowMicros: number): ImportOperation | undefined {
   const fields = parseObject(line);
   for (const name of Object.keys(fields)) {
-    if (!known.has(name)) throw new TypeError(`there is no field ${JSON.stringify(name)}`);
+    if (!known.has(name)) throw new TypeError(`unknown field ${JSON.stringify(name)}`);
   }
   const { key, keyBase64 } = fields;
   if (typeof (key ?? keyBase64) !== "string" || (key !== undefined && keyBase64 !== undefined)) {
-    throw new TypeError("it needs either key or keyBase64, as text");
+    throw new TypeError("exactly one of key and keyBase64 is required, as a string");
   }
   const value = readValue(line, fields);
   const ttl = readTtl(fields, nowMicros);
@@ -77,13 +77,13 @@ function readValue(
 ): Pick<ImportOperation, "valueBase64" | "contentType"> {
   const { value, valueBase64, contentType } = fields;
   if ((value === undefined) === (valueBase64 === undefined)) {
-    throw new TypeError("it needs either value or valueBase64");
+    throw new TypeError("exactly one of value and valueBase64 is required");
   }
   if (contentType !== undefined && typeof contentType !== "string") {
-    throw new TypeError("contentType is text");
+    throw new TypeError("contentType must be a string");
   }
   if (valueBase64 !== undefined) {
-    if (typeof valueBase64 !== "string") throw new TypeError("valueBase64 is text");
+    if (typeof valueBase64 !== "string") throw new TypeError("valueBase64 must be a string");
     return { valueBase64, contentType: contentType ?? "application/octet-stream" };
   }
   const type = contentType ?? (typeof value === "string" ? "text/plain" : "application/json");
@@ -101,17 +101,17 @@ function readTtl(
   const { expiresAt, ttl } = fields;
   if (ttl !== undefined) {
     if (expiresAt !== undefined && expiresAt !== null) {
-      throw new TypeError("it has both expiresAt and ttl");
+      throw new TypeError("expiresAt and ttl are mutually exclusive");
     }
     if (typeof ttl !== "string" || parseDurationMs(ttl) === undefined) {
-      throw new TypeError("ttl is a duration such as 30s");
+      throw new TypeError("ttl must be a duration such as 30s");
     }
     return ttl;
   }
   if (expiresAt === undefined || expiresAt === null) return undefined;
   const expiryMicros = typeof expiresAt === "string" ? parseTime(expiresAt) : undefined;
   if (expiryMicros === undefined) {
-    throw new TypeError("expiresAt is a time such as 2026-11-23T08:00:00Z");
+    throw new TypeError("expiresAt must be a time such as 2026-11-23T08:00:00Z");
   }
   if (expiryMicros <= nowMicros) return "over";
   // Rounded up: a value may live a moment too long, but never too short.
@@ -124,10 +124,10 @@ function parseObject(line: string): Record<string, unknown> {
   try {
     parsed = JSON.parse(line);
   } catch {
-    throw new TypeError("it is not JSON");
+    throw new TypeError("the line is not JSON");
   }
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
-    throw new TypeError("it is not a JSON object");
+    throw new TypeError("the line is not a JSON object");
   }
   return parsed as Record<string, unknown>;
 }
@@ -145,9 +145,9 @@ function v8Bytes(value: unknown): Uint8Array {
 function valueText(line: string, value: unknown, contentType: string): string {
   const form = valueForm(contentType);
   if (form === "json") return rawField(line, "value") ?? JSON.stringify(value);
-  if (form === "bytes") throw new TypeError(`a value of type ${contentType} is valueBase64`);
-  if (typeof value !== "string") throw new TypeError("value is text");
-  if (!value.isWellFormed()) throw new TypeError("value has half a surrogate pair");
+  if (form === "bytes") throw new TypeError(`content type ${contentType} requires valueBase64`);
+  if (typeof value !== "string") throw new TypeError("value must be a string");
+  if (!value.isWellFormed()) throw new TypeError("value contains an unpaired surrogate");
   return value;
 }
 

@@ -38,8 +38,10 @@ const failuresShownMax = 20;
 export function addImport(program: Command, io: CliIo): void {
   const command = program
     .command("import")
-    .description("write the entries of an NDJSON file, for example of export")
-    .argument("<file>", "the file, or - for stdin")
+    .description(
+      "import keys and values from NDJSON, as written by export. Expired entries are skipped",
+    )
+    .argument("<file>", "input file, or - for stdin")
     .option(
       "--batch-size <n>",
       "lines per request",
@@ -48,11 +50,16 @@ export function addImport(program: Command, io: CliIo): void {
     )
     .option(
       "--concurrency <n>",
-      "requests at once; use 1 if keys are repeated and the last line must win",
+      "number of concurrent requests; use 1 if keys repeat and the last line must win",
       wholeNumber(1, 64),
       4,
     )
-    .option("--skip-lines <n>", "lines to skip at the start", wholeNumber(0), 0);
+    .option(
+      "--skip-lines <n>",
+      "number of lines to skip, to resume an interrupted import",
+      wholeNumber(0),
+      0,
+    );
   withExamples(withServer(command), [
     "import cities.ndjson",
     "export --url http://old:4512 | ankylo import - --url http://new:4512",
@@ -135,14 +142,14 @@ async function printCounts(
       expired: expiredCount,
     });
   }
-  const expired = expiredCount === 0 ? "" : `, left out ${grouped(expiredCount)} that had expired`;
+  const expired = expiredCount === 0 ? "" : `, skipped ${grouped(expiredCount)} that had expired`;
   await io.write(`imported ${grouped(importedCount)} entries${expired}\n`);
 }
 
 function abandoned(error: unknown, lineCount: number): CliError {
   const code = error instanceof CliError ? error.code : "import_failed";
   const found = oneLine(error instanceof Error ? error.message : String(error));
-  return new CliError(code, `${found}; go on with --skip-lines ${lineCount}`, { cause: error });
+  return new CliError(code, `${found}; resume with --skip-lines ${lineCount}`, { cause: error });
 }
 
 /** Consecutive attempts that may fail without progress, for another reason than overload. */

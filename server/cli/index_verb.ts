@@ -37,7 +37,7 @@ export const indexesRoute = "/v1/admin/indexes";
 export function addIndex(program: Command, io: CliIo): void {
   const command = program
     .command("index")
-    .description("create, list or drop indexes over the fields of values")
+    .description("create, list and drop secondary indexes")
     .helpCommand(false);
   withExamples(command, [
     "index create city/ country lat",
@@ -46,19 +46,19 @@ export function addIndex(program: Command, io: CliIo): void {
   ]);
   const list = command
     .command("list", { isDefault: true })
-    .description("show the indexes with their state, size and last use");
+    .description("list indexes with their state, size and last use");
   withExamples(withServer(list), ["index list", "index list --output json"]);
   list.action((options: IndexOptions) => runList(io, options));
 
   const create = command
     .command("create")
-    .description("declare an index, and wait until it is built; Ctrl-C ends only the wait")
-    .argument("<prefix>", "prefix of the keys; '' for all")
+    .description("create an index and wait for the build. The build continues after Ctrl-C")
+    .argument("<prefix>", "key prefix; '' for all keys")
     .argument(
       "<fields...>",
-      "1 to 4 fields: first those compared by =, last that of a range or order",
+      "1 to 4 fields: equality fields first, then the range or sort field",
     )
-    .option("--unique", "no two keys may have the same value in the one field")
+    .option("--unique", "reject duplicate values; requires a single field")
     .option("--no-wait", "do not wait for the build")
     .option("--key-base64", prefixBase64Help);
   withExamples(withServer(create), [
@@ -71,9 +71,9 @@ export function addIndex(program: Command, io: CliIo): void {
 
   const drop = command
     .command("drop")
-    .description("drop an index, or end its build; the keys stay")
+    .description("drop an index or cancel its build. No keys are deleted")
     .argument("<prefix>", "prefix of the index")
-    .argument("<fields...>", "its fields, in their order")
+    .argument("<fields...>", "indexed fields, in order")
     .option("--key-base64", prefixBase64Help);
   withExamples(withServer(drop), ["index drop city/ country lat"]);
   drop.action(async (prefix: string, fields: string[], options: IndexOptions) => {
@@ -105,7 +105,7 @@ async function runCreate(io: CliIo, path: string, options: IndexOptions): Promis
   });
   if (options.output === "json") return await printJson(io, answer);
   if (answer.state === "running") {
-    return await io.write("declared; `ankylo index` shows the build\n");
+    return await io.write("build started; `ankylo index` shows its progress\n");
   }
   const { entries, sizeBytes } = answer as unknown as Index;
   await io.write(`ready: about ${grouped(entries)} entries, ${sizeText(sizeBytes)}\n`);
@@ -115,7 +115,7 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
   const answer = await clientOf(io, options).json(indexesRoute);
   if (options.output === "json") return await printJson(io, answer);
   const indexes = answer.indexes as readonly Index[];
-  if (indexes.length === 0) return await io.write("there is no index\n");
+  if (indexes.length === 0) return await io.write("no indexes\n");
   await printTable(
     io,
     ["keys", "fields", "state", "entries", "size", "last use"],
@@ -125,7 +125,7 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
       stateOf(index),
       grouped(index.entries),
       sizeText(index.sizeBytes),
-      index.usedAt ?? "none known",
+      index.usedAt ?? "unknown",
     ]),
   );
 }

@@ -65,7 +65,7 @@ export async function runJob(
     progress.stop();
   }
   if (job.state === "done") return (job.result ?? {}) as Record<string, unknown>;
-  throw new CliError(`${name}_failed`, `Cannot finish the ${name}: ${job.reason}`);
+  throw new CliError(`${name}_failed`, `The ${name} job failed: ${job.reason}`);
 }
 
 /** Reads the state of a job. A failed poll says nothing about the job, so temporary errors are retried. */

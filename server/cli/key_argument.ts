@@ -14,7 +14,7 @@ const encoder = new TextEncoder();
 const plain = /[A-Za-z0-9._~/-]/;
 
 /** The help of `--key-base64` for a verb that takes a prefix. */
-export const prefixBase64Help = "the prefix is given as base64";
+export const prefixBase64Help = "the prefix is base64-encoded";
 
 /** A prefix as answers have it. */
 export interface Prefixed {
@@ -39,7 +39,7 @@ export function keyBytes(text: string, isBase64: boolean): Uint8Array {
   try {
     return Uint8Array.fromBase64(text);
   } catch {
-    throw usageError(`Cannot use the key ${JSON.stringify(text)}: it is not base64`);
+    throw usageError(`Invalid key ${JSON.stringify(text)}: not base64`);
   }
 }
 

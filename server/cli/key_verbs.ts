@@ -41,9 +41,11 @@ interface PutOptions extends KeyOptions {
 export function addKeyVerbs(program: Command, io: CliIo): void {
   const get = program
     .command("get")
-    .description("print the value of a key, byte by byte")
+    .description(
+      "print the value of a key. The bytes are written unchanged, without a trailing newline",
+    )
     .argument("<key>", "the key, as text")
-    .option("--key-base64", "the key is given as base64")
+    .option("--key-base64", "the key is base64-encoded")
     .option("--at <version>", atHelp, moment);
   withExamples(withServer(get), [
     "get greeting",
@@ -54,16 +56,24 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
 
   const put = program
     .command("put")
-    .description("write a key; the value is an argument, a file or stdin")
+    .description(
+      "set the value of a key from an argument, a file or stdin. Prints the new versionstamp",
+    )
     .argument("<key>", "the key, as text")
-    .argument("[value]", "the value, as text; - for stdin, also if that is empty")
-    .option("--key-base64", "the key is given as base64")
+    .argument("[value]", "the value, as text; - reads stdin and allows an empty value")
+    .option("--key-base64", "the key is base64-encoded")
     .option("-f, --file <path>", "read the value from a file")
-    .option("-t, --content-type <type>", "media type of the value (default text/plain for text)")
-    .option("--ttl <duration>", "time after which the value expires (default never)", ttl)
-    .option("--if-match <versionstamp>", "only if this is the key's newest version")
-    .option("--if-absent", "only if the key has no value")
-    .option("--idempotency-key <text>", "name of this write; a repetition has no effect");
+    .option(
+      "-t, --content-type <type>",
+      "media type (default text/plain for an argument, otherwise application/octet-stream)",
+    )
+    .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl)
+    .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
+    .option("--if-absent", "write only if the key does not exist")
+    .option(
+      "--idempotency-key <text>",
+      "unique request ID that makes a retry safe: a duplicate is not applied again",
+    );
   withExamples(withServer(put), [
     "put greeting hello",
     `put user/1 '{"name":"Ada"}' --content-type application/json`,
@@ -98,10 +108,10 @@ async function runPut(
   options: PutOptions,
 ): Promise<void> {
   if (given.value !== undefined && options.file !== undefined) {
-    throw usageError("Cannot use both a value and --file: give one of them");
+    throw usageError("A value argument and --file are mutually exclusive");
   }
   if (options.ifMatch !== undefined && options.ifAbsent === true) {
-    throw usageError("Cannot use both --if-match and --if-absent: give one of them");
+    throw usageError("--if-match and --if-absent are mutually exclusive");
   }
   const path = keyPath(keyBytes(given.key, options.keyBase64 === true)) +
     queryOf({ ttl: options.ttl });
@@ -125,11 +135,11 @@ async function runPut(
 
 /** Reads a value from stdin. Without `-` an empty one is refused: it was hardly meant. */
 async function readValue(io: CliIo, value: string | undefined): Promise<Uint8Array> {
-  if (io.isInputTerminal) io.writeError("type the value, and end it with Ctrl-D\n");
+  if (io.isInputTerminal) io.writeError("enter the value, then press Ctrl-D\n");
   const bytes = await readInput(io, "-");
   if (bytes.length > 0 || value === "-") return bytes;
   throw usageError(
-    "Cannot put: no value is given and stdin is empty; use - or '' to store nothing",
+    "No value was given and stdin is empty; use - or '' to store an empty value",
   );
 }
 

@@ -54,54 +54,70 @@ interface Comparison {
 }
 
 const route = "/v1/admin/links";
-const nameHelp = "name of the other cluster";
-const urlHelp = "URL of the other cluster; those of several of its nodes with commas";
+const nameHelp = "name of the remote cluster";
+const urlHelp = "URL of the remote cluster, or a comma-separated list of its nodes' URLs";
 
 export function addLink(program: Command, io: CliIo): void {
   const command = program
     .command("link")
-    .description("link this cluster with others, which all take writes")
+    .description("manage asynchronous active-active replication between clusters")
     .helpCommand(false);
   withExamples(command, ["link add west https://west:4512 --as east", "link list"]);
   const verb = (name: string, description: string, examples = [`link ${name} west`]) =>
     withExamples(withServer(command.command(name).description(description)), examples);
   const withTerms = (part: Command) =>
     part
-      .option("--peer-token-file <file>", "file with an access token of the other cluster")
-      .option("--ca <file>", "PEM file of the authority that signs its certificate")
-      .option("--rate <size>", "bytes a second in each direction at most; 0 for no limit", size);
+      .option("--peer-token-file <file>", "file containing an access token for the remote cluster")
+      .option("--ca <file>", "CA certificate (PEM) used to verify the remote cluster")
+      .option(
+        "--rate <size>",
+        "bandwidth limit in bytes per second for each direction; 0 for no limit",
+        size,
+      );
 
-  const add = verb("add", "link both clusters; the keys of both sides are joined", [
-    "link add west https://west:4512 --as east --peer-token-file west.token",
-    "link add west https://w1:4512,https://w2:4512 --prefix shop/ --direction out",
-  ])
+  const add = verb(
+    "add",
+    "start replicating with another cluster. Existing keys on both sides are merged",
+    [
+      "link add west https://west:4512 --as east --peer-token-file west.token",
+      "link add west https://w1:4512,https://w2:4512 --prefix shop/ --direction out",
+    ],
+  )
     .argument("<name>", nameHelp)
     .argument("<url>", urlHelp)
-    .option("--as <name>", "name of this cluster; needed for its first link")
+    .option("--as <name>", "name of the local cluster; required for its first link")
     .option(
       "--prefix <prefix>",
-      "link only these keys; may be given several times",
+      "replicate only keys with this prefix; may be repeated",
       (prefix: string, before: readonly string[] = []) => [...before, prefix],
     )
-    .option("--key-base64", "prefixes are given as base64")
+    .option("--key-base64", "the prefixes are base64-encoded")
     .addOption(
-      new Option("--direction <way>", "in only takes, out only gives; both by default")
+      new Option(
+        "--direction <direction>",
+        "in only receives changes, out only sends them (default both)",
+      )
         .choices(["both", "in", "out"]),
     );
   withTerms(add).action((name: string, peerUrl: string, options: LinkOptions) =>
     runPut(io, name, { ...options, peerUrl })
   );
 
-  verb("list", "show the links, and how far each is", ["link list", "link list --output json"])
+  verb("list", "list links with their state and replication lag", [
+    "link list",
+    "link list --output json",
+  ])
     .action((options: LinkOptions) => runList(io, options));
 
-  const set = verb("set", "change address, token, authority or rate", ["link set west --rate 0"])
+  const set = verb("set", "change the URL, token, CA certificate or bandwidth limit of a link", [
+    "link set west --rate 0",
+  ])
     .argument("<link>", nameHelp)
     .option("--peer-url <url>", urlHelp);
   withTerms(set).action(async (name: string, options: LinkOptions) => {
     const { peerUrl, peerTokenFile, ca, rate } = options;
     if ((peerUrl ?? peerTokenFile ?? ca ?? rate) === undefined) {
-      throw usageError("Cannot set nothing: give --peer-url, --peer-token-file, --ca or --rate");
+      throw usageError("Nothing to change: specify --peer-url, --peer-token-file, --ca or --rate");
     }
     const links = (await clientOf(io, options).json(route)).links as readonly Link[];
     if (links.some((link) => link.name === name)) return await runPut(io, name, options);
@@ -109,9 +125,9 @@ export function addLink(program: Command, io: CliIo): void {
   });
 
   const orders = [
-    ["pause", "stop a link in both directions", "paused"],
-    ["resume", "have a link go on, also after a restore", "resumed"],
-    ["remove", "end a link; the keys stay on both sides", "removed"],
+    ["pause", "pause replication in both directions", "paused"],
+    ["resume", "resume a link that was paused manually or by a restore", "resumed"],
+    ["remove", "remove a link. Both clusters keep their data", "removed"],
   ];
   for (const [order, description, done] of orders) {
     verb(order, description).argument("<link>", nameHelp)
@@ -124,7 +140,7 @@ export function addLink(program: Command, io: CliIo): void {
       });
   }
 
-  verb("check", "compare both sides while they run; exit with 1 if keys differ")
+  verb("check", "compare the data of both clusters online. Exits with 1 if any keys differ")
     .argument("<link>", nameHelp)
     .action((name: string, options: LinkOptions) => runCheck(io, name, options));
 }
@@ -155,7 +171,7 @@ function tokenIn(text: string, path: string): string {
   try {
     return parseTokens(text, path)[0].token;
   } catch {
-    throw usageError(`Cannot use --peer-token-file ${path}: it must have TOKEN or NAME:TOKEN`);
+    throw usageError(`Invalid --peer-token-file ${path}: expected TOKEN or NAME:TOKEN`);
   }
 }
 
@@ -168,11 +184,22 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
   const answer = await clientOf(io, options).json(route);
   if (options.output === "json") return await printJson(io, answer);
   const links = answer.links as readonly Link[];
-  if (links.length === 0) return await io.write("there are no links\n");
+  if (links.length === 0) return await io.write("no links\n");
   await io.write(`this cluster is ${visible(String(answer.name))}\n`);
   await printTable(
     io,
-    ["link", "state", "for", "lag", "waiting", "clock", "conflicts", "way", "keys", "URL"],
+    [
+      "link",
+      "state",
+      "duration",
+      "lag",
+      "backlog",
+      "clock offset",
+      "conflicts",
+      "direction",
+      "keys",
+      "URL",
+    ],
     links.map(({ clockAheadMs: aheadMs, bytesPerSecond, ...link }) => [
       link.name,
       link.copies.reduce(
@@ -188,7 +215,7 @@ async function runList(io: CliIo, options: LinkOptions): Promise<void> {
       grouped(link.conflicts),
       link.direction + (bytesPerSecond === 0 ? "" : `, ${sizeText(bytesPerSecond)}/s`),
       link.prefixes.map((prefix) => prefixShown(prefix) || "all").join(" "),
-      link.url ?? "calls us",
+      link.url ?? "inbound connection",
     ]),
   );
   for (const link of links) {
@@ -201,12 +228,12 @@ async function runCheck(io: CliIo, name: string, options: LinkOptions): Promise<
   const found = await runJob(io, clientOf(io, options), request);
   const { keyCount, differingCount, differing } = found as unknown as Comparison;
   if (options.output === "json") await printJson(io, found);
-  else if (differingCount === 0) await io.write(`${grouped(keyCount)} keys, none differs\n`);
+  else if (differingCount === 0) await io.write(`${grouped(keyCount)} keys, no differences\n`);
   else {
     const keys = differing.map(({ key, keyBase64 }) => visible(key ?? `base64:${keyBase64}`));
     await io.write(keys.map((key) => `${key}\n`).join(""));
   }
   if (differingCount === 0) return;
   const counts = `${grouped(differingCount)} of ${grouped(keyCount)}`;
-  throw new CliError("keys_differ", `Keys that are not the same in ${name}: ${counts}`);
+  throw new CliError("keys_differ", `Keys that differ in ${name}: ${counts}`);
 }

@@ -51,8 +51,11 @@ const encoder = new TextEncoder();
 
 export function addList(program: Command, io: CliIo): void {
   const list = withListOptions(program.command("list"))
-    .description("list keys in byte order; all, or those that meet conditions")
-    .option("-a, --all", "all keys from one snapshot, an entry a line; one object with -o json");
+    .description("list keys in byte order, or filter, sort and count them by field")
+    .option(
+      "-a, --all",
+      "stream all keys from one snapshot as NDJSON, or as one object with -o json",
+    );
   withExamples(withServer(list), [
     "list city/AT/ --limit 10",
     "list --start a --end m --keys-only",
@@ -63,7 +66,7 @@ export function addList(program: Command, io: CliIo): void {
     "list city/ --group country",
   ]).action((prefix: string | undefined, options: ListOptions) => runList(io, prefix, options));
   const explain = withListOptions(program.command("explain"))
-    .description("run a list, and tell how it was served");
+    .description("run a list query and show its plan and cost");
   withExamples(withServer(explain), ["explain city/ --where country=AT --order=-lat"])
     .action((prefix: string | undefined, options: ListOptions) => runExplain(io, prefix, options));
 }
@@ -71,23 +74,30 @@ export function addList(program: Command, io: CliIo): void {
 function withListOptions(command: Command): Command {
   return command
     .argument("[prefix]", "only keys with this prefix")
-    .option("--key-base64", "prefix, start and end are given as base64")
-    .option("--start <key>", "first key")
-    .option("--end <key>", "end of the range; this key is not part of it")
+    .option("--key-base64", "the prefix, start and end are base64-encoded")
+    .option("--start <key>", "start of the range (inclusive)")
+    .option("--end <key>", "end of the range (exclusive)")
     .option("--at <version>", atHelp, moment)
-    .option("-l, --limit <n>", "number of keys at most, up to 10,000 (default 100)", wholeNumber(1))
-    .option("-r, --reverse", "in falling order")
-    .option("-k, --keys-only", "without values")
-    .option("-c, --count", "only the number of keys")
+    .option("-l, --limit <n>", "maximum number of keys, up to 10,000 (default 100)", wholeNumber(1))
+    .option("-r, --reverse", "list in descending order")
+    .option("-k, --keys-only", "omit values")
+    .option("-c, --count", "print only the number of keys")
     .option(
       "-w, --where <condition>",
-      "such as country=AT, 'lat>=47', name^=Wi, country:AT,DE, email or '!email'; all must hold",
+      "filter such as country=AT, 'lat>=47', name^=Wi (prefix), country:AT,DE (one " +
+        "of), email (present) or '!email' (absent); repeated filters must all match",
       (condition: string, before: string[] = []) => [...before, condition],
     )
-    .option("--order <fields>", "by up to 4 fields, such as -lat,name; - is falling")
-    .option("--select <fields>", "only these fields of each value, such as name,address.city")
-    .option("--group <field>", "only the number of keys for each value of this field")
-    .option("--index <fields>", "read through this index, such as country,lat, or through none");
+    .option(
+      "--order <fields>",
+      "sort by up to 4 fields, such as -lat,name; a leading - means descending",
+    )
+    .option(
+      "--select <fields>",
+      "return only these fields of each value, such as name,address.city",
+    )
+    .option("--group <field>", "count the keys for each value of this field")
+    .option("--index <fields>", "force an index, such as country,lat, or none for a scan");
 }
 
 /** Returns the path of a list. */

@@ -43,18 +43,24 @@ export function addLockVerbs(program: Command, io: CliIo): void {
   const withLease = (command: Command) =>
     withServer(command).option(
       "--lease <duration>",
-      "time after which the lock is free if its holder is gone",
+      "time until the lock is released if its holder stops renewing it",
       duration,
       "30s",
-    ).option("--prefix <prefix>", "beginning of the key of the lock, before its name", "lock/");
+    ).option("--prefix <prefix>", "key prefix under which locks are stored", "lock/");
   const lock = program
     .command("lock")
-    .description("run a command while holding a lock, and end with its exit code")
+    .description(
+      "run a command while holding a distributed lock. Exits with the command's exit " +
+        "code, and terminates the command if the lock is lost",
+    )
     .argument("<name>", "name of the lock")
-    .argument("<command...>", "the command, behind --; ANKYLO_LOCK_TOKEN grows with every holder")
+    .argument(
+      "<command...>",
+      "command to run, after --; it receives a fencing token in ANKYLO_LOCK_TOKEN",
+    )
     .option(
       "--wait <duration>",
-      "longest wait for the lock (default: as long as it takes)",
+      "maximum time to wait for the lock (default: no limit)",
       duration,
     );
   withExamples(withLease(lock), [
@@ -66,9 +72,12 @@ export function addLockVerbs(program: Command, io: CliIo): void {
   );
   const elect = program
     .command("elect")
-    .description("tell when this process leads and when not, or run a command while it leads")
-    .argument("<name>", "name of what is led; a lock of that name")
-    .argument("[command...]", "the command, behind --");
+    .description(
+      "take part in a leader election. Prints leadership changes, or runs a command " +
+        "while this process is the leader",
+    )
+    .argument("<name>", "name of the election, which uses the lock of that name")
+    .argument("[command...]", "command to run, after --");
   withExamples(withLease(elect), ["elect scheduler", "elect scheduler -- ./scheduler.sh"]);
   elect.action((name: string, command: string[], options: LockOptions) =>
     runElect(io, { name, command, options })
@@ -88,12 +97,15 @@ async function runLock(io: CliIo, { name, command, options }: LockRequest): Prom
       return await db.lock(name, async (lock) => {
         const code = await runCommand(command, lock);
         if (!lock.signal.aborted || signal.aborted) return code;
-        const message = `Cannot go on with ${command[0]}: the lock ${name} was lost`;
+        const message = `Terminated ${command[0]}: the lock ${name} was lost`;
         throw new CliError("lock_lost", message);
       }, { lease, wait, prefix, signal });
     } catch (error) {
       if (!(error instanceof AnkyloError) || error.code !== "conflict") throw error;
-      throw new CliError("locked", `Cannot run ${command[0]}: another one holds the lock ${name}`);
+      throw new CliError(
+        "locked",
+        `Cannot run ${command[0]}: another client holds the lock ${name}`,
+      );
     }
   });
   endWith(exitCode);

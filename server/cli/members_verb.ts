@@ -82,9 +82,9 @@ export function addMembers(program: Command, io: CliIo): void {
 
   const events = program
     .command("events")
-    .description("show the events of the cluster: elections, transfers, changes of members")
-    .option("--limit <n>", "show only the last events", wholeNumber(1, 1_000), 50)
-    .option("-f, --follow", "keep showing new events");
+    .description("show cluster events such as elections and membership changes")
+    .option("--limit <n>", "number of recent events to show", wholeNumber(1, 1_000), 50)
+    .option("-f, --follow", "print new events as they occur");
   withExamples(withServer(events), ["events", "events --follow"]);
   events.action((options: EventsOptions) => runEvents(io, options));
 }
@@ -132,7 +132,7 @@ async function runMembers(io: CliIo, options: ServerVerbOptions): Promise<void> 
     ]),
   );
   // The table is outdated: the cluster goes on without this node.
-  if (typeof removed === "string") await io.write(`${removed}: ask another node\n`);
+  if (typeof removed === "string") await io.write(`${removed}: connect to another node\n`);
 }
 
 /** Returns the data threads of a member; itself if it has one. */
@@ -144,7 +144,7 @@ export function threadsOf(member: MemberRow): readonly MemberRow[] {
 export function heldShards(
   { shardCount, comingCount = 0 }: Pick<MemberRow, "shardCount" | "comingCount">,
 ): string {
-  return `${shardCount ?? ""}${comingCount > 0 ? `, ${comingCount} coming` : ""}`;
+  return `${shardCount ?? ""}${comingCount > 0 ? `, ${comingCount} incoming` : ""}`;
 }
 
 /** Returns `data` for the only shard, and `2 of 4 shards` for some of several. */
@@ -164,7 +164,7 @@ async function runEvents(io: CliIo, options: EventsOptions): Promise<void> {
     if (options.output === "json") return await printJson(io, { events });
     return await printTable(
       io,
-      ["time", "what", "node", "group", "term", "why"],
+      ["time", "event", "node", "group", "term", "reason"],
       events.map(rowOf),
     );
   }
@@ -200,7 +200,7 @@ interface AddOptions extends ServerVerbOptions {
 export function addMembershipVerbs(program: Command, io: CliIo): void {
   const add = program
     .command("add")
-    .description("announce a node that will start with --join")
+    .description("register a new member before starting it with --join")
     .argument("<name=host:port>", "name and peer address of the node")
     .addOption(
       new Option("--role <role>", "role of the node").choices([
@@ -210,23 +210,28 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
         "router",
       ]).default("data"),
     )
-    .option("--zone <label>", "failure domain of the node");
+    .option(
+      "--zone <label>",
+      "failure domain, such as a rack or availability zone; replicas are spread across zones",
+    );
   withExamples(withServer(add), [
     "add node4=10.0.0.4:4513",
     "add far=10.1.0.1:4513 --role learner",
   ]);
   add.action((place: string, options: AddOptions) => {
     const [name, peerAddress] = place.split("=");
-    if (peerAddress === undefined) throw usageError(`Cannot add ${place}: it is NAME=HOST:PORT`);
+    if (peerAddress === undefined) {
+      throw usageError(`Invalid member ${place}: expected NAME=HOST:PORT`);
+    }
     const { role, zone } = options;
     return run(io, options, { verb: "add", body: { name, peerAddress, role, zone } });
   });
 
   const remove = program
     .command("remove")
-    .description("remove a member; it can come back only as a new one")
+    .description("remove a member. It can rejoin only as a new member")
     .argument("<member>", "name of the member")
-    .option("--force", "even if the rest has no living majority");
+    .option("--force", "remove it even if the remaining live members have no quorum");
   withExamples(withServer(remove), ["remove node3"]);
   remove.action((name: string, options: ServerVerbOptions & { force?: boolean }) =>
     run(io, options, {
@@ -238,7 +243,7 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
 
   const promote = program
     .command("promote")
-    .description("make a learner a voter")
+    .description("promote a learner to a voting member")
     .argument("<member>", "name of the member");
   withExamples(withServer(promote), ["promote node4"]);
   promote.action((name: string, options: ServerVerbOptions) =>
@@ -247,16 +252,17 @@ export function addMembershipVerbs(program: Command, io: CliIo): void {
   addLeadershipVerbs(program, io);
   const settings = program
     .command("cluster-settings")
-    .description("show or change the settings of the whole cluster")
+    .description("show or change cluster-wide settings")
     .option(
       "--auto-replace-after <duration>",
-      "time after which a learner, or the other nodes, replace a dead data node; 0s for never",
+      "replace a data node with a learner or the other nodes after it is down this " +
+        "long; 0s disables",
       duration,
     )
-    .option("--split-size <size>", "size from which a shard is split; 0 for never", size)
+    .option("--split-size <size>", "split a shard automatically at this size; 0 disables", size)
     .option(
       "--split-writes <n>",
-      "writes a second from which a shard is split; 0 for never",
+      "split a shard automatically at this many writes per second; 0 disables",
       wholeNumber(0, Number.MAX_SAFE_INTEGER),
     );
   withExamples(withServer(settings), [
@@ -294,8 +300,8 @@ async function showSettings(io: CliIo, options: ServerVerbOptions): Promise<void
 function addLeadershipVerbs(program: Command, io: CliIo): void {
   const transfer = program
     .command("transfer")
-    .description("hand the leadership over; no request fails")
-    .option("--to <member>", "the next leader (default the member with the most entries)");
+    .description("transfer leadership gracefully, without failing requests")
+    .option("--to <member>", "new leader (default: the most up-to-date member)");
   withExamples(withServer(transfer), ["transfer", "transfer --to node2"]);
   transfer.action((options: ServerVerbOptions & { to?: string }) =>
     run(io, options, {
@@ -307,8 +313,10 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
 
   const failover = program
     .command("failover")
-    .description("give a member the leadership by force, without the leader's consent")
-    .requiredOption("--to <member>", "the next leader");
+    .description(
+      "force a member to take over leadership. The current leader does not have to respond",
+    )
+    .requiredOption("--to <member>", "new leader");
   withExamples(withServer(failover), ["failover --to node2"]);
   failover.action((options: ServerVerbOptions & { to: string }) =>
     run(io, options, {
@@ -320,10 +328,10 @@ function addLeadershipVerbs(program: Command, io: CliIo): void {
 
   const drain = program
     .command("drain")
-    .description("take all leaderships from a member, so that it can be stopped without a gap")
+    .description("move leadership off a member so that it can stop without downtime")
     .argument("<member>", "name of the member")
-    .option("--shards", "also move its placed shards to other nodes, before it is removed")
-    .option("--undo", "let it lead, and take shards, again");
+    .option("--shards", "also move its shard replicas to other nodes, to prepare for removal")
+    .option("--undo", "allow the member to lead and receive shards again");
   withExamples(withServer(drain), ["drain node1", "drain node1 --shards", "drain node1 --undo"]);
   drain.action((name: string, options: ServerVerbOptions & { shards?: boolean; undo?: boolean }) =>
     run(io, options, {
@@ -344,7 +352,9 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
   if (order.emptied !== undefined) await untilEmptied(io, client, order.emptied);
   if (options.output === "json") return await printJson(io, answer);
   const leader = await leaderAfter(client, order, answer);
-  const advice = answer.changing === true ? "; wait with stopping it until `members` agrees" : "";
+  const advice = answer.changing === true
+    ? "; keep the node running until `ankylo members` shows the change"
+    : "";
   await io.write(`done${leader}${advice}\n`);
 }
 

@@ -39,7 +39,7 @@ export function readMoment(text: string, nowMs: number): AskedMoment {
   const version = parseVersionstamp(text) ?? parseTime(text) ?? localVersion(text, nowMs);
   if (version !== undefined) return { kind: "version", version };
   if (pointPattern.test(text)) return { kind: "point", name: text };
-  throw usageError(`Cannot read the moment ${JSON.stringify(text)}: use ${momentHelp}`);
+  throw usageError(`Invalid point in time ${JSON.stringify(text)}: use ${momentHelp}`);
 }
 
 /** Returns the version of a time, in this machine's zone unless it has an offset; undefined for any other text. @throws {CliError} */
@@ -59,16 +59,16 @@ export function localVersion(text: string, nowMs: number): number | undefined {
   // A day that the month does not have, or an hour that is left out when the clocks change.
   const isThere = date.getDate() === dayOfMonth && date.getHours() === Number(hour) &&
     date.getMinutes() === Number(minute) && (!day.includes("-") || localDay(date) === day);
-  if (!isThere) throw usageError(`Cannot use the time ${text}: there is none here`);
+  if (!isThere) throw usageError(`Invalid time ${text}: it does not exist in the local time zone`);
   const version = date.getTime() * 1_000 + Number(fraction.padEnd(6, "0"));
   if (match[1] === undefined && version > nowMs * 1_000) {
-    throw usageError(`Cannot use ${text}: it is still to come today; say "yesterday ${text}"`);
+    throw usageError(`${text} is in the future; did you mean "yesterday ${text}"?`);
   }
   const twin = repeatedVersion(version);
   if (twin === undefined) return version;
   const choices = [version, twin].map((one) => `"${localTimeText(one)}"`).join(" or ");
   throw usageError(
-    `Cannot use the time ${text}: it occurs twice, because the clocks go back; use ${choices}`,
+    `Ambiguous time ${text}: it occurs twice when daylight saving time ends; use ${choices}`,
   );
 }
 

@@ -34,7 +34,7 @@ export function reachText(
   { from, to, gaps }: Pick<PastView, "from" | "to" | "gaps">,
   nowMs: number,
 ): string {
-  if (from === null || to === null) return "nothing yet: there is no whole full backup";
+  if (from === null || to === null) return "none yet: there is no complete full backup";
   if (from === to) return `only ${localTimeText(parseTime(to) ?? 0)}`;
   const ageMs = nowMs - Date.parse(to);
   const end = ageMs <= nowMsMax ? "now" : `${momentText(to)} (${ageText(ageMs)} ago)`;
@@ -42,6 +42,6 @@ export function reachText(
     `${momentText(gap.from)} to ${momentText(gap.to)}`
   );
   if (gaps.length > gapCountMax) shown.unshift(`${gaps.length - gapCountMax} older gaps`);
-  const but = shown.length === 0 ? "" : `, but for ${shown.join(" and ")}`;
+  const but = shown.length === 0 ? "" : `, except ${shown.join(" and ")}`;
   return `${momentText(from)} to ${end}${but}`;
 }

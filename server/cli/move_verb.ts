@@ -42,13 +42,13 @@ const safeReplicaCount = 3;
 export function addMove(program: Command, io: CliIo): void {
   const rebalance = program
     .command("rebalance")
-    .description("spread the shards evenly over nodes and zones, while the cluster serves")
+    .description("distribute shards evenly across nodes and zones, online")
     .option(
       "--replicas <n>",
-      "keep each shard on so many data nodes from now on",
+      "set the replication factor: the number of data nodes that store each shard",
       wholeNumber(1, 1_000),
     )
-    .option("-y, --yes", "take fewer than three replicas without asking");
+    .option("-y, --yes", "allow fewer than three replicas without confirmation");
   withExamples(withJobOptions(rebalance), [
     "rebalance --replicas 3",
     "rebalance --dry-run",
@@ -61,19 +61,19 @@ export function addMove(program: Command, io: CliIo): void {
   });
   const move = program
     .command("move")
-    .description("move the replica of a shard to another node; it stays until the next rebalance")
+    .description("move a shard replica to another node. It stays there until the next rebalance")
     .argument(
       "[shard]",
-      "its number, as `shards` shows it",
+      "shard ID, as shown by `ankylo shards`",
       wholeNumber(1, Number.MAX_SAFE_INTEGER),
     )
-    .option("--from <node>", "the node that gives it up")
-    .option("--to <node>", "the node that gets it");
+    .option("--from <node>", "source node")
+    .option("--to <node>", "destination node");
   withExamples(withJobOptions(move), ["move 3 --from n1 --to n4", "move --cancel"]);
   move.action((shard: number | undefined, options: MoveOptions) => {
     const body = { shard, from: options.from, to: options.to };
     if (options.cancel !== true && Object.values(body).includes(undefined)) {
-      throw usageError("Cannot move: name a shard, --from and --to; `ankylo shards` lists them");
+      throw usageError("Specify a shard, --from and --to; `ankylo shards` lists them");
     }
     return run(io, { verb: "move", body }, options);
   });
@@ -97,10 +97,10 @@ export async function untilEmptied(io: CliIo, client: ServerCalls, name: string)
       idleCount = isBusy ? 0 : idleCount + 1;
       if (idleCount >= idleLookCountMax) {
         const ids = left.map(({ id }) => id).join(", ");
-        const why = "no other node can take them, or the shards are not placed";
+        const why = "no other node can take them, or every data node stores all shards";
         throw new CliError(
           "move_failed",
-          `Cannot empty ${name}: it keeps shards ${ids}, as ${why}`,
+          `Cannot drain ${name}: shards ${ids} remain because ${why}`,
         );
       }
       await new Promise((resolve) => setTimeout(resolve, lookMs));
@@ -116,16 +116,19 @@ function waitingTeller(io: CliIo): (shards: readonly ShardRow[]) => void {
   return (shards) => {
     for (const { id } of shards.filter(({ leader }) => leader === null)) {
       counts.set(id, (counts.get(id) ?? 0) + 1);
-      if (counts.get(id) === lookCountMin) io.writeError(`shard ${id} waits: it has no leader\n`);
+      if (counts.get(id) === lookCountMin) {
+        io.writeError(`waiting for shard ${id}: it has no leader\n`);
+      }
     }
   };
 }
 
 function confirmFew(io: CliIo): void {
-  const risk = "With fewer than three replicas, the loss of one node may stop a shard or lose it";
-  if (!io.isInputTerminal) throw usageError(`${risk}: use --yes if you want that`);
-  if (!io.confirm(`${risk}. Go on?`)) {
-    throw new CliError("cancelled", "Cannot rebalance: it was not confirmed");
+  const risk = "With fewer than three replicas, one node failure can make a shard unavailable " +
+    "or lose its data";
+  if (!io.isInputTerminal) throw usageError(`${risk}: use --yes to confirm`);
+  if (!io.confirm(`${risk}. Continue?`)) {
+    throw new CliError("cancelled", "Rebalance cancelled");
   }
 }
 
@@ -137,7 +140,9 @@ async function run(
   const { dryRun, wait, cancel, output } = options;
   const client = clientOf(io, options);
   if (cancel === true && (dryRun === true || Object.values(body).some(Boolean))) {
-    throw usageError("Cannot cancel: --cancel goes without anything else");
+    throw usageError(
+      "--cancel cannot be combined with a shard, --from, --to, --replicas or --dry-run",
+    );
   }
   const answer =
     await (cancel === true
@@ -152,7 +157,7 @@ async function run(
   const text = cancel === true
     ? "cancelled"
     : moves.length === 0
-    ? "no shard has to move"
+    ? "no shards need to move"
     : dryRun === true
     ? `would move ${count}`
     : wait
@@ -181,7 +186,7 @@ async function printMoves(io: CliIo, client: ServerCalls, moves: readonly Move[]
     const staying = (shards.find(({ id }) => id === shard)?.replicas ?? []).map(({ node }) => node)
       .filter((node) => !from.includes(node) && !to.includes(node));
     if (zoneCountOf([...staying, ...to]) >= zoneCountOf([...staying, ...from])) continue;
-    io.writeError(`warning: shard ${shard} is then in fewer zones\n`);
+    io.writeError(`warning: shard ${shard} will span fewer zones\n`);
   }
 }
 
@@ -205,8 +210,10 @@ async function follow(io: CliIo, client: ServerCalls, moves: readonly Move[]): P
       if (left.length === 0) return;
       tellWaiting(shards.filter(({ id }) => left.some(({ shard }) => shard === id)));
       if (lookCount >= lookCountMin && left.every(({ isMoving }) => !isMoving)) {
-        const found = `shard ${left.map(({ shard }) => shard).join(", ")} went elsewhere or stayed`;
-        throw new CliError("move_failed", `Cannot finish: ${found}; \`ankylo events\` tells why`);
+        const found = `shard ${
+          left.map(({ shard }) => shard).join(", ")
+        } did not reach its destination`;
+        throw new CliError("move_failed", `Move failed: ${found}; see \`ankylo events\``);
       }
       await new Promise((resolve) => setTimeout(resolve, lookMs));
     }

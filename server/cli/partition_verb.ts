@@ -46,7 +46,7 @@ const route = "/v1/admin/partitions";
 export function addPartition(program: Command, io: CliIo): void {
   const command = program
     .command("partition")
-    .description("cut a prefix into partitions, which are dropped at once or by their age")
+    .description("partition a prefix by time or key segment, and drop partitions")
     .helpCommand(false);
   withExamples(command, [
     "partition set events/ --by day --keep 30d",
@@ -56,8 +56,8 @@ export function addPartition(program: Command, io: CliIo): void {
 
   const list = command
     .command("list")
-    .description("show the rules, and the partitions that have keys")
-    .argument("[prefix]", "prefix of one rule")
+    .description("list partitioning rules and non-empty partitions")
+    .argument("[prefix]", "show only the rule for this prefix")
     .option("--key-base64", prefixBase64Help);
   withExamples(withServer(list), ["partition list", "partition list events/ --output json"]);
   list.action((prefix: string | undefined, options: PartitionOptions) =>
@@ -66,13 +66,19 @@ export function addPartition(program: Command, io: CliIo): void {
 
   const set = command
     .command("set")
-    .description("set the rule of a prefix")
-    .argument("<prefix>", "keys go on behind it with a date, or with a segment and a slash")
+    .description("set the partitioning rule for a prefix")
+    .argument(
+      "<prefix>",
+      "key prefix; in each key it is followed by a date, or by a segment and a slash",
+    )
     .addOption(
-      new Option("--by <unit>", "size of a partition").choices(partitionUnits)
+      new Option("--by <unit>", "partitioning unit").choices(partitionUnits)
         .makeOptionMandatory(),
     )
-    .option("--keep <duration>", "drop partitions that ended so long ago; never unless given")
+    .option(
+      "--keep <duration>",
+      "drop each partition this long after its period ends (default: never)",
+    )
     .option("--key-base64", prefixBase64Help);
   withExamples(withServer(set), [
     "partition set events/ --by day --keep 30d",
@@ -86,11 +92,11 @@ export function addPartition(program: Command, io: CliIo): void {
 
   const drop = command
     .command("drop")
-    .description("delete all keys of a partition, in one commit")
+    .description("delete all keys in a partition atomically")
     .argument("<prefix>", "prefix of the rule")
-    .argument("<name>", "such as 2026-11-01, or a segment")
-    .option("--key-base64", "prefix and name are given as base64")
-    .option("-y, --yes", "drop without counting and asking");
+    .argument("<name>", "partition name: a date such as 2026-11-01, or a segment")
+    .option("--key-base64", "the prefix and name are base64-encoded")
+    .option("-y, --yes", "skip the confirmation prompt");
   withExamples(withServer(drop), [
     "partition drop events/ 2026-11-01",
     "partition drop tenant/ acme --yes",
@@ -101,7 +107,7 @@ export function addPartition(program: Command, io: CliIo): void {
 
   const remove = command
     .command("remove")
-    .description("remove the rule of a prefix; its keys stay")
+    .description("remove a partitioning rule without deleting its keys")
     .argument("<prefix>", "prefix of the rule")
     .option("--key-base64", prefixBase64Help);
   withExamples(withServer(remove), ["partition remove events/"]);
@@ -142,7 +148,7 @@ async function runList(
   }
   if (options.output === "json") return await printJson(io, { rules });
   const rows = rules.flatMap((rule) => {
-    const lead = [prefixShown(rule), rule.by, rule.keep ?? "for ever"];
+    const lead = [prefixShown(rule), rule.by, rule.keep ?? "forever"];
     const partitions = rule.partitions.length === 0 ? [{ name: "" }] : rule.partitions;
     return partitions.map(({ name, nameBase64, keptUntil = "" }: Partition) => [
       ...lead,

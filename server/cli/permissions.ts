@@ -108,8 +108,9 @@ export function narrowestCommand(
       note,
       ...addresses === undefined
         ? []
-        : ["A link that this cluster adds needs the addresses of its peer in --allow-net."],
-      "A restore from another archive needs its folder in --allow-read, or its host in --allow-net and AWS_* in --allow-env.",
+        : ["To add a link from this cluster, add the remote cluster's addresses to --allow-net."],
+      "To restore from another archive, add its directory to --allow-read, or its " +
+      "host to --allow-net and AWS_* to --allow-env.",
       ...buckets.length === 0 ? [] : [
         chain === undefined
           ? "The bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a profile or a role, print the command with " +
@@ -117,11 +118,10 @@ export function narrowestCommand(
           : "Start the node with the same AWS_* variables. A profile with SSO, credential_source or credential_process " +
             "needs further permissions.",
       ],
-      `The node cannot sync the folders above its own. Before the first start: mkdir -p -m 700 ${
-        outermost(written).map(quoted).join(" ")
-      } && sync`,
+      "The node cannot fsync its parent directories. Before the first start: mkdir " +
+      `-p -m 700 ${outermost(written).map(quoted).join(" ")} && sync`,
       ...secrets.map(({ field }) =>
-        `Secrets are not printed: export ${environmentNameOf(field)} before the start.`
+        `Secrets are not printed: export ${environmentNameOf(field)} before starting the node.`
       ),
     ],
   };
@@ -140,9 +140,8 @@ function peersOf(config: ServerConfig): { addresses?: string[]; note: string } {
   if (join === undefined) {
     return {
       addresses: [...own, ...founders.flatMap(({ address }) => withThreads(address))],
-      note:
-        "Any other member, also one that has joined already, needs its peer address in --allow-net of all nodes. " +
-        "So does a member that advertises another address than --cluster has.",
+      note: "On all nodes, --allow-net must also include the peer address of every member " +
+        "that is not in --cluster or advertises a different address.",
     };
   }
   const hosts = [...own, join].map((address) => address.replace(/:\d+$/, ""));
@@ -150,8 +149,8 @@ function peersOf(config: ServerConfig): { addresses?: string[]; note: string } {
   return hosts.every((host) => isLoopback(host.replaceAll(/[[\]]/g, "")))
     ? { addresses: hosts, note: `${unknown} all ports of these hosts.` }
     : {
-      note:
-        `${unknown} all hosts. Name their peer addresses and this node's two, if you know them.`,
+      note: `${unknown} all hosts. To restrict it, list their peer addresses and this ` +
+        "node's API and peer addresses.",
     };
 }
 
@@ -182,7 +181,7 @@ function isPath({ field, value }: Setting): boolean {
 function allow(kind: string, items: readonly string[]): string {
   const wrong = items.find((item) => item.includes(","));
   if (wrong === undefined) return `--allow-${kind}=${[...new Set(items)].join(",")}`;
-  const message = `Cannot allow ${JSON.stringify(wrong)}: a permission of deno has no comma`;
+  const message = `Cannot allow ${JSON.stringify(wrong)}: a Deno permission cannot contain a comma`;
   throw new ConfigError("invalid_config", message);
 }
 

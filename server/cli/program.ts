@@ -148,11 +148,11 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
 
 /** Advice by the code and the message of a failure. The texts for `unreachable` are those of the runtime. */
 const advices: readonly (readonly [RegExp, string])[] = [
-  [/^key_missing: /, "give the right file with --encryption-key-file, or with --key-file"],
-  [/^unauthorized: /, "give a token with --token or ANKYLO_TOKEN"],
-  [/^unreachable: .*UnknownIssuer/, "give the authority with --tls-ca or ANKYLO_TLS_CA"],
-  [/^unreachable: .*invalid HTTP version/, "the server may speak https://"],
-  [/^unreachable: .*InvalidContentType/, "the server may speak http://"],
+  [/^key_missing: /, "specify the correct key file with --encryption-key-file or --key-file"],
+  [/^unauthorized: /, "provide a token with --token or ANKYLO_TOKEN"],
+  [/^unreachable: .*UnknownIssuer/, "provide the CA certificate with --tls-ca or ANKYLO_TLS_CA"],
+  [/^unreachable: .*invalid HTTP version/, "the server may require https://"],
+  [/^unreachable: .*InvalidContentType/, "the server may require http://"],
 ];
 
 /** Verbs of other programs. By its letters alone, `delete` is nearest to `undelete`. */
@@ -167,7 +167,7 @@ function withAdvice(code: string, message: string): string {
   if (advice !== undefined) return `${message}; ${advice[1]}`;
   return message.replace(
     /, run again with the (--allow-\w+) flag/,
-    ", and may not: use `deno task ankylo serve`, or give deno $1",
+    ": use `deno task ankylo serve`, or run deno with $1",
   );
 }
 

@@ -14,8 +14,8 @@ export function addPromoteStandby(program: Command, io: CliIo): void {
   const command = program
     .command("promote-standby")
     .description(
-      "end a standby: the cluster goes on by itself, with the data it has, and takes writes. " +
-        "Stop the old cluster first",
+      "promote a standby cluster so that it accepts writes. It stops following the " +
+        "archive. Stop the primary cluster first",
     );
   withExamples(withServer(command), ["promote-standby --url http://standby:4512"]);
   command.action((options: ServerVerbOptions) => runPromotion(io, options));
@@ -26,5 +26,5 @@ async function runPromotion(io: CliIo, options: ServerVerbOptions): Promise<void
   const result = await runJob(io, clientOf(io, options), { path, name: "promotion" });
   if (options.output === "json") return await printJson(io, result);
   printNotRestored(io, result.notRestored);
-  await io.write(`promoted with the data of ${result.time}; the cluster takes writes now\n`);
+  await io.write(`promoted with data as of ${result.time}; the cluster now accepts writes\n`);
 }

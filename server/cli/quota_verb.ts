@@ -30,12 +30,12 @@ const route = "/v1/admin/quotas";
 export function addQuota(program: Command, io: CliIo): void {
   const command = program
     .command("quota")
-    .description("show or change how much the keys under a prefix may take on disk")
+    .description("manage disk quotas for key prefixes")
     .helpCommand(false);
   withExamples(command, ["quota", "quota set shop/ 10GiB", "quota remove shop/"]);
   const list = command
     .command("list", { isDefault: true })
-    .description("show the quotas, and how much of each is used");
+    .description("list quotas and their usage");
   withExamples(withServer(list), ["quota list"]);
   list.action(async (options: QuotaOptions) => {
     const answer = await clientOf(io, options).json(route);
@@ -45,9 +45,9 @@ export function addQuota(program: Command, io: CliIo): void {
 
   const set = command
     .command("set")
-    .description("refuse writes under a prefix while it takes more than a size")
-    .argument("<prefix>", "prefix of the keys; empty for all")
-    .argument("<size>", "such as 10GiB; old versions count too", size)
+    .description("set a quota. Writes under the prefix are rejected while it is exceeded")
+    .argument("<prefix>", "key prefix; '' for all keys")
+    .argument("<size>", "size limit, such as 10GiB; includes old versions", size)
     .option("--key-base64", prefixBase64Help);
   withExamples(withServer(set), ["quota set shop/ 10GiB"]);
   set.action(async (prefix: string, bytes: number, options: QuotaOptions) => {
@@ -79,7 +79,7 @@ function printQuotas(io: CliIo, quotas: readonly Quota[]): Promise<void> {
     quota.prefix === "" ? "all keys" : prefixShown(quota),
     sizeText(quota.bytes),
     sizeText(quota.used),
-    quota.exceeded ? "refused" : "taken",
+    quota.exceeded ? "rejected" : "accepted",
   ]);
   return printTable(io, ["keys", "quota", "used", "writes"], rows);
 }

@@ -30,11 +30,15 @@ export function addRecoverQuorum(program: Command, io: CliIo): void {
   const command = program
     .command("recover-quorum")
     .description(
-      "turn the data folder of a stopped node into a new cluster, after the majority was lost",
+      "rebuild a cluster from one surviving node after quorum is lost. Acknowledged " +
+        "writes that the node had not received are lost",
     )
-    .requiredOption("--data-dir <dir>", "data folder of the surviving node, which must be stopped")
-    .option("--yes", "do it; without this flag nothing is changed")
-    .option("--force", "do it even if the node was just getting new shards, and may lose them");
+    .requiredOption(
+      "--data-dir <dir>",
+      "data directory of the surviving node, which must be stopped",
+    )
+    .option("--yes", "perform the recovery; without this flag the command is a dry run")
+    .option("--force", "proceed even if the node was receiving new shards, which may be lost");
   withOutput(withKeys(command));
   withExamples(command, [
     "recover-quorum --data-dir ./data-cluster/node1",
@@ -56,7 +60,7 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   const report = await recoverQuorum(request);
   // Damaged tables must not keep the last copy from being recovered.
   const { shards, repairs } = await previewRecovery(request).catch((error): RecoveryPreview => {
-    io.writeError(`warning: cannot tell how new the shards are: ${error}\n`);
+    io.writeError(`warning: cannot determine the last write of each shard: ${error}\n`);
     return { shards: [], repairs: [] };
   });
   const groups = report.groups.map((group) => {
@@ -68,11 +72,11 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
   await printPairs(io, [
     ["node", report.nodeName],
     ["cluster", report.clusterId],
-    ["given up", report.lostMembers.join(", ")],
+    ["lost members", report.lostMembers.join(", ")],
   ]);
   await printTable(
     io,
-    ["group", "last term", "last index", "committed", "has writes up to"],
+    ["group", "last term", "last index", "committed", "last write"],
     groups.map(({ groupId, lastTerm, lastIndex, committedIndex, lastWrite }) => [
       groupTitle(groupId, { shardCount: report.groups.length - 1 }) +
       (report.newGroupIds.includes(groupId) ? " (new, may be lost)" : ""),
@@ -94,16 +98,17 @@ async function runRecover(io: CliIo, options: RecoverOptions): Promise<void> {
 
 function advice({ newClusterId, groups, lackingGroupIds: { length } }: RecoverReport): string {
   if (length > 0) {
-    return `This folder lacks ${length} of the shards, and cannot be recovered. Take a survivor with ` +
-      "all, such as a learner, or restore from an archive.\n";
+    return `This directory lacks ${length} of the shards and cannot be recovered. Use a ` +
+      "node that has all shards, such as a learner, or restore from an archive.\n";
   }
   if (newClusterId !== undefined) {
-    return `done: this is the new cluster ${newClusterId}. Start the node without --cluster. Let other ` +
-      "nodes join it with --join and empty folders.\n";
+    return `done: created the new cluster ${newClusterId}. Start the node without ` +
+      "--cluster, then add other nodes with --join and empty data directories.\n";
   }
   return [
-    "Nothing was changed. Writes that only the lost members had will be gone, even acknowledged ones.",
-    "Entries behind the committed index will stay, even if they were never acknowledged.",
+    "Nothing was changed. Writes that reached only the failed members will be " +
+    "lost, even acknowledged ones.",
+    "Entries after the commit index will be kept, even if they were never acknowledged.",
     ...(groups.length === 2 ? choiceOfOne : choiceOfSeveral),
     "run this again with --yes. The old members cannot join the new cluster.",
     "",
@@ -114,7 +119,8 @@ const choiceOfOne = [
   "Choose the survivor with the highest last term of the data group, then the highest last index, and",
 ];
 const choiceOfSeveral = [
-  "Of the last transactions over several shards, a part may be gone. A restore has whole ones only.",
+  "Recent cross-shard transactions may be partially lost. Restoring from an " +
+  "archive keeps them atomic.",
   "A survivor is ahead in a shard if its last term there is higher, or is the same and its last index is",
   "higher. All shards come from the same survivor: choose the one that is ahead in most of them, and",
 ];

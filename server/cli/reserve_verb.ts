@@ -25,7 +25,7 @@ const chunkSizeBytes = 1_048_576;
 export function addReserve(program: Command, io: CliIo): void {
   const command = program
     .command("reserve")
-    .description("keep room on the disk of a data folder, and give it free when the disk is full")
+    .description("reserve or release emergency disk space")
     .helpCommand(false);
   withExamples(command, ["reserve make 2GiB --data-dir /var/lib/ankylo", "reserve free"]);
   const part = (name: string, description: string) =>
@@ -33,15 +33,15 @@ export function addReserve(program: Command, io: CliIo): void {
     withKeys(withOutput(command.command(name, { isDefault: name === "show" }))).description(
       description,
     )
-      .option("--data-dir <dir>", "data folder (or ANKYLO_DATA_DIR; default ./data)");
+      .option("--data-dir <dir>", "data directory (or ANKYLO_DATA_DIR; default ./data)");
   part("show", "show the size of the reserve")
     .action((options: ReserveOptions) => runReserve(io, options));
-  part("make", "make the reserve, or change its size")
-    .argument("<size>", "such as 2GiB; at most half of the free room", size)
+  part("make", "create or resize the reserve file")
+    .argument("<size>", "size such as 2GiB; at most half of the free space", size)
     .action((sizeBytes: number, options: ReserveOptions) =>
       runReserve(io, { ...options, sizeBytes })
     );
-  part("free", "give the reserve free")
+  part("free", "release the reserved space")
     .action((options: ReserveOptions) => runReserve(io, { ...options, sizeBytes: 0 }));
 }
 
@@ -52,7 +52,7 @@ async function runReserve(
   const disk = new DenoDisk();
   const folder = givenPath(io, dataDir ?? io.environment("ANKYLO_DATA_DIR") ?? "./data");
   if (!disk.exists(`${folder}/NODE`)) {
-    throw new CliError("file_not_found", `Cannot use ${folder}: it is no data folder`);
+    throw new CliError("file_not_found", `${folder} is not an Ankylo data directory`);
   }
   if (sizeBytes !== undefined) await resize(disk, { folder, sizeBytes });
   const reserveBytes = sizeOf(disk, `${folder}/${fileName}`);
@@ -72,8 +72,8 @@ async function resize(
   if (sizeBytes <= keptBytes) return Deno.truncateSync(path, sizeBytes);
   const roomBytes = keptBytes + (disk.freeSpaceBytes(folder) ?? Infinity);
   if (sizeBytes > roomBytes / 2) {
-    const found = `that is more than half of the ${sizeText(roomBytes)} that there is room for`;
-    throw new CliError("disk_full", `Cannot keep ${sizeText(sizeBytes)} in reserve: ${found}`);
+    const found = `that is more than half of the ${sizeText(roomBytes)} available`;
+    throw new CliError("disk_full", `Cannot reserve ${sizeText(sizeBytes)}: ${found}`);
   }
   using file = Deno.openSync(path, { create: true, append: true, mode: 0o600 });
   for (let leftBytes = sizeBytes - keptBytes; leftBytes > 0;) {

@@ -44,7 +44,7 @@ export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Pr
   if (output === "json") return await printJson(io, result);
   for (const note of String(result.ended).split("; ").slice(1)) io.writeError(`${note}\n`);
   printNotRestored(io, result.notRestored);
-  await io.write(`restored to ${result.time}; the cluster takes writes now\n`);
+  await io.write(`restored to ${result.time}; the cluster now accepts writes\n`);
 }
 
 /** Prints what a restore or a promotion did not bring back. An older server sends no list. */

@@ -88,19 +88,22 @@ export async function showPlan(
     const plan = { folder, to, pieceCount, totalBytes, shardCount, expectedMs, ...counts };
     return await printJson(io, plan);
   }
-  const unknown = `not counted: it is more than ${sizeText(readBytesMax)}`;
+  const unknown = `not counted: more than ${sizeText(readBytesMax)} to read`;
   await printPairs(io, [
-    ["moment", localTimeText(to)],
+    ["recovery target", localTimeText(to)],
     ["archive", archive.target],
-    ["past", folder],
-    ["pieces to read", grouped(pieceCount)],
+    ["timeline", folder],
+    ["segments to read", grouped(pieceCount)],
     ["bytes to read", sizeText(totalBytes)],
-    ["takes about", ageText(expectedMs)],
-    ["shards then", shardCount],
-    ["keys then", isWhole ? grouped(keyCount) : unknown],
+    ["estimated duration", ageText(expectedMs)],
+    ["shards at target", shardCount],
+    ["keys at target", isWhole ? grouped(keyCount) : unknown],
     ["expired since", isWhole ? grouped(expiredCount) : unknown],
   ]);
   if (expiredCount > 0) {
-    io.writeError("--renew-ttl lets keys live again for the time that they had left then\n");
+    io.writeError(
+      "use --renew-ttl to restore expired keys with the TTL they had left at the " +
+        "recovery target\n",
+    );
   }
 }

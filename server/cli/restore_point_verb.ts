@@ -17,13 +17,15 @@ const patience = { "ankylo-timeout": "5m" };
 export function addRestorePoint(program: Command, io: CliIo): void {
   const command = program
     .command("restore-point")
-    .description("name the present moment, so that you can return to it")
+    .description("manage named restore points")
     .helpCommand(false);
   withExamples(command, ["restore-point create before-upgrade", "restore-point list"]);
 
   const create = command
     .command("create")
-    .description("name this moment; done once the archive has everything up to it")
+    .description(
+      "create a restore point at the current time. Returns once the log is archived up to it",
+    )
     .argument("<name>", "letters, digits and . _ -, beginning with a letter");
   withExamples(withTarget(create), ["restore-point create before-upgrade"]);
   create.action(async (name: string, options: TargetOptions) => {
@@ -33,7 +35,7 @@ export function addRestorePoint(program: Command, io: CliIo): void {
     await io.write(`${name} is ${momentText(String(made.time))}\n`);
   });
 
-  const list = command.command("list", { isDefault: true }).description("list the names");
+  const list = command.command("list", { isDefault: true }).description("list restore points");
   withExamples(withTarget(list), ["restore-point list"]);
   list.action(async (options: TargetOptions) => {
     const answer = await clientOf(io, options).json(archivePath(route, options));
@@ -48,13 +50,15 @@ export function addRestorePoint(program: Command, io: CliIo): void {
 
   const remove = command
     .command("delete")
-    .description("forget a name; the moment itself stays as long as its backups")
-    .argument("<name>", "the name");
+    .description(
+      "delete a restore point. Its point in time remains restorable until the backups expire",
+    )
+    .argument("<name>", "name of the restore point");
   withExamples(withTarget(remove), ["restore-point delete before-upgrade"]);
   remove.action(async (name: string, options: TargetOptions) => {
     const path = archivePath(route, options, { name });
     const answer = await clientOf(io, options).json(path, { method: "DELETE" });
     if (options.output === "json") return await printJson(io, answer);
-    await io.write(answer.deleted === false ? "there was no such name\n" : "deleted\n");
+    await io.write(answer.deleted === false ? "there was no such restore point\n" : "deleted\n");
   });
 }

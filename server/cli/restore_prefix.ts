@@ -100,11 +100,11 @@ export async function restorePrefix(
     ]);
     const total = [...wanted].reduce((sum, kind) => sum + counts[kind], 0);
     if (options.diff === true) return;
-    if (total === 0) return io.writeError("there is nothing to bring back\n");
+    if (total === 0) return io.writeError("nothing to restore\n");
     if (
       options.yes !== true && io.isInputTerminal && !io.confirm(`Write ${grouped(total)} keys?`)
     ) {
-      throw new CliError("cancelled", "Cannot restore: it was not confirmed");
+      throw new CliError("cancelled", "Restore cancelled");
     }
     const { writtenCount, left, versionstamp } = await writeBack(io, path, {
       client,
@@ -117,7 +117,7 @@ export async function restorePrefix(
     }
     await io.write(`restored ${grouped(writtenCount)} keys\n`);
     if (left.length === 0) return;
-    await io.write(`left ${grouped(left.length)} that have changed meanwhile:\n`);
+    await io.write(`skipped ${grouped(left.length)} that changed during the restore:\n`);
     for (const key of left.slice(0, shownCountMax)) await io.write(`  ${visible(key)}\n`);
   } finally {
     await Deno.remove(folder, { recursive: true });
@@ -276,7 +276,9 @@ async function showDifferences(
     ) break;
   }
   if (isJson) return;
-  if (rows.length > 0) await printTable(io, ["key is", "key", "version then", "version now"], rows);
+  if (rows.length > 0) {
+    await printTable(io, ["change", "key", "archived version", "current version"], rows);
+  }
   const total = Object.values(counts).reduce((sum, count) => sum + count, 0);
   const shown = total > rows.length ? `, of which ${rows.length} are shown` : "";
   const numbers = Object.entries(counts).map(([kind, count]) =>
@@ -331,7 +333,9 @@ async function writeBack(
     await commit();
   } catch (error) {
     if (writtenCount > 0) {
-      io.writeError(`${grouped(writtenCount)} keys are restored; run it again for the others\n`);
+      io.writeError(
+        `${grouped(writtenCount)} keys were restored; run the command again to restore the rest\n`,
+      );
     }
     throw error;
   } finally {

@@ -41,8 +41,8 @@ export async function findRestoreSource(
     readMoment(options.to, Date.now()).kind === "latest" &&
     ambiguous.some(({ end }) => end > moment.version)
   ) {
-    const message = "Cannot tell which history is the latest: choose a --pending-log from above, " +
-      `or --pending-log none to stop at ${localTimeText(moment.version)}`;
+    const message = "Ambiguous recovery target: choose a --pending-log from above, or " +
+      `--pending-log none to stop at ${localTimeText(moment.version)}`;
     throw new CliError("not_covered", message);
   }
   const log = selected.find(({ past, base }) =>

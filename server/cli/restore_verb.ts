@@ -48,32 +48,42 @@ const aheadMsMax = 60_000;
 export function addRestore(program: Command, io: CliIo): void {
   const command = program
     .command("restore")
-    .description("bring a past state back: into a new data folder, or into the running cluster")
-    .requiredOption("--to <moment>", `the state then, itself included: ${momentHelp}`, once("--to"))
-    .option("--data-dir <dir>", "a new folder, which `serve` opens as a cluster of its own")
+    .description(
+      "restore data to a point in time from an archive. Restores into a new " +
+        "directory with --data-dir, into a live cluster with --prefix or --key, and otherwise " +
+        "into an empty running cluster",
+    )
+    .requiredOption("--to <time>", `recovery target (inclusive): ${momentHelp}`, once("--to"))
+    .option(
+      "--data-dir <dir>",
+      "restore into this new data directory, which `serve` opens as a new cluster",
+    )
     .option(
       "--shards <n>",
-      "number of shards in the new folder; as before by default",
+      "number of shards in the new directory (default: as in the backup)",
       wholeNumber(1, 64),
     )
     .option("-p, --prefix <prefix>", "only keys with this prefix", once("--prefix"))
     .option("-k, --key <key>", "only this key", once("--key"))
-    .option("--key-base64", "the key or the prefixes are given as base64")
-    .option("--into-prefix <prefix>", "in the running cluster: the keys begin with this instead")
-    .option("--diff", "in the running cluster: only show what would change")
-    .option("--delete-new", "in the running cluster: delete keys that did not exist then")
+    .option("--key-base64", "the key or prefixes are base64-encoded")
+    .option("--into-prefix <prefix>", "live restore: write the keys under this prefix instead")
+    .option("--diff", "live restore: show the differences without changing anything")
+    .option(
+      "--delete-new",
+      "live restore: also delete keys that did not exist at the recovery target",
+    )
     .option("--with-tokens", "also restore API tokens, except those that were revoked since")
     .option(
       "--pending-log <name>",
       "the pending log to read if clones wrote several, or none",
       once("--pending-log"),
     )
-    .option("--renew-ttl", "keys that expire live again for the time that they had left then")
+    .option("--renew-ttl", "give expiring keys the TTL they had left at the recovery target")
     .option(
       "--dry-run",
-      "only say what would be read, how long that takes, and what has expired since",
+      "show the size, estimated duration and number of expired keys without restoring",
     )
-    .option("-y, --yes", "change the running cluster without asking");
+    .option("-y, --yes", "skip the confirmation prompt");
   withExamples(withArchive(command), [
     "restore --from file:///backup --to 14:05 --data-dir ./restored",
     "restore --from s3://bucket/shop --to latest --data-dir ./restored --shards 4",
@@ -115,7 +125,7 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   const archive = { ...opened, store };
   const { version, past } = moment;
   io.writeError(
-    `the state of ${localTimeText(version)}, out of ${past.folder || archive.target}\n`,
+    `recovery target ${localTimeText(version)}, from ${past.folder || archive.target}\n`,
   );
   const unrelated = await unrelatedTo(archive, past);
   if (unrelated.length > 0) {
@@ -125,14 +135,14 @@ async function restore(io: CliIo, options: RestoreOptions): Promise<void> {
   }
   if (version === past.reach.at(-1)?.to && past.logEnd > version) {
     io.writeError(
-      `the cluster went on until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
+      `the cluster ran until ${localTimeText(past.logEnd)}, but the log has a gap: ` +
         "later writes are not restored\n",
     );
   }
   const aheadMs = (past.reach.at(-1)?.to ?? 0) / 1_000 - Date.now();
   if (aheadMs > aheadMsMax) {
-    const note = `its versions ran ahead of this clock, by ${ageText(aheadMs)} at the end`;
-    io.writeError(`${note}: --to means the time that they have\n`);
+    const note = `the archive's latest timestamp is ${ageText(aheadMs)} ahead of the local clock`;
+    io.writeError(`${note}: --to refers to the archive's timestamps\n`);
   }
   if (options.dryRun === true) return await showPlan(io, options, { archive, moment });
   if (dataDir !== undefined) {
@@ -161,14 +171,15 @@ function refuseOthers(
   const isForCluster = intoPrefix !== undefined || diff === true || deleteNew === true;
   if (isForCluster && (dataDir !== undefined || prefix === undefined)) {
     throw usageError(
-      "Cannot restore so: --into-prefix, --diff and --delete-new go with --prefix or --key, and without --data-dir",
+      "--into-prefix, --diff and --delete-new require --prefix or --key, and cannot " +
+        "be combined with --data-dir",
     );
   }
   if (withTokens === true && dataDir === undefined && prefix !== undefined) {
-    throw usageError("Cannot restore: --with-tokens needs a new folder or an empty cluster");
+    throw usageError("--with-tokens requires a new data directory or an empty cluster");
   }
   if (shards !== undefined && dataDir === undefined) {
-    throw usageError("Cannot restore so: --shards is for a new folder, named by --data-dir");
+    throw usageError("--shards requires --data-dir");
   }
 }
 
@@ -201,7 +212,7 @@ async function restoreInto(
       onProgress: ({ readBytes, totalBytes }) => progress.update(readBytes, totalBytes),
     });
     progress.stop();
-    for (const what of report.leftOut) io.writeError(`passed over: ${what}\n`);
+    for (const what of report.leftOut) io.writeError(`skipped: ${what}\n`);
     for (const rule of report.paused) io.writeError(`${pausedText(rule)}\n`);
     for (const warning of report.warnings) io.writeError(`${warning}\n`);
     const { notRestored, tokens } = options.configuration;

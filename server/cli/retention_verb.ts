@@ -27,20 +27,20 @@ const route = "/v1/admin/retention";
 export function addRetention(program: Command, io: CliIo): void {
   const command = program
     .command("retention")
-    .description("show or change how long old versions are kept, by prefix")
+    .description("manage how long old versions are retained")
     .helpCommand(false);
   withExamples(command, ["retention", "retention set audit/ 30d", "retention remove audit/"]);
   const list = command
     .command("list", { isDefault: true })
-    .description("show the node's retention and the rules of prefixes");
+    .description("show the default retention period and per-prefix rules");
   withExamples(withServer(list), ["retention", "retention list --output json"]);
   list.action((options: RetentionOptions) => runList(io, options));
 
   const set = command
     .command("set")
-    .description("set a rule for the old versions under a prefix")
-    .argument("<prefix>", "prefix of the keys; the longest matching rule counts")
-    .argument("<term>", "a duration such as 1m, or versions=N for the newest N of each key")
+    .description("set the retention rule for a prefix")
+    .argument("<prefix>", "key prefix; the longest matching prefix applies")
+    .argument("<retention>", "a duration such as 1m, or versions=N for the newest N of each key")
     .option("--key-base64", prefixBase64Help);
   withExamples(withServer(set), ["retention set audit/ 30d", "retention set counter/ versions=5"]);
   set.action((prefix: string, term: string, options: RetentionOptions) =>
@@ -97,7 +97,7 @@ function termOf(term: string): { retention: string } | { versions: number } {
   const count = /^versions=([1-9]\d{0,8})$/.exec(term)?.[1];
   if (count !== undefined) return { versions: Number(count) };
   if (parseDurationMs(term) !== undefined) return { retention: term };
-  throw usageError(`Cannot keep versions for ${term}: it is a duration such as 1m, or versions=5`);
+  throw usageError(`Invalid retention ${term}: expected a duration such as 1m, or versions=5`);
 }
 
 async function runRemove(io: CliIo, prefix: string, options: RetentionOptions): Promise<void> {

@@ -37,10 +37,19 @@ export interface RunOptions {
 }
 
 export function addServe(program: Command, io: CliIo): void {
-  const command = program.command("serve").description("run a node");
-  command.option("--config <FILE.json>", "file with any of these fields (or ANKYLO_CONFIG)");
-  command.option("--print-config", "print the values of all fields, and exit");
-  command.option("--print-command", "print the narrowest deno run for these fields, and exit");
+  const command = program.command("serve").description(
+    "run a database node. SIGTERM stops it gracefully, and SIGHUP reloads tokens " +
+      "and certificates",
+  );
+  command.option(
+    "--config <FILE.json>",
+    "JSON configuration file; see `ankylo help config` (or ANKYLO_CONFIG)",
+  );
+  command.option("--print-config", "print the value and source of each setting, then exit");
+  command.option(
+    "--print-command",
+    "print a deno run command with minimal permissions for these settings, then exit",
+  );
   withOutput(command);
   for (const [heading, fields] of Object.entries(configGroups)) {
     for (const field of fields) command.addOption(optionOf(field).helpGroup(`${heading}:`));
@@ -64,7 +73,7 @@ export function addServe(program: Command, io: CliIo): void {
     }
     const exitCode = await runServer({ config, io });
     if (exitCode !== exitCodes.done) {
-      throw new CliError("stopped", "Cannot go on: the node failed", { exitCode });
+      throw new CliError("stopped", "The node stopped after a failure", { exitCode });
     }
   });
 }

@@ -72,7 +72,9 @@ export class ServerCalls {
     this.urls = parseUrls(url);
     // `fetch` would repeat it in its error.
     if (/[^\t -~\x80-\xff]/.test(token ?? "")) {
-      throw usageError("Cannot use --token: it has a character that no header can carry");
+      throw usageError(
+        "Invalid --token: it contains a character that is not allowed in an HTTP header",
+      );
     }
     this.token = token === "" ? undefined : token;
     this.ca = ca;
@@ -160,7 +162,7 @@ export class ServerCalls {
     } catch (error) {
       if (error instanceof CliError) throw error;
       const found = oneLine(error instanceof Error ? error.message : String(error));
-      throw new CliError("stream_cut", `Cannot read on: the stream was cut off: ${found}`);
+      throw new CliError("stream_cut", `The response stream was interrupted: ${found}`);
     }
   }
 
@@ -220,13 +222,13 @@ export class ServerCalls {
       if (problem === undefined) {
         const found = oneLine(error instanceof Error ? error.message : String(error));
         if (hadNoEffect) throw new CliError("unreachable", found, { cause: error });
-        const message = `Cannot tell whether it happened: ${found}`;
+        const message = `The request may or may not have been applied: ${found}`;
         throw new CliError("outcome_unknown", message, { cause: error });
       }
       const status = Number(problem.status);
       if (accepted.includes(status)) return await read(Response.json(problem, { status }));
       // The answer of a proxy has nothing but its status.
-      const detail = problem.detail ?? problem.title ?? `The server answers ${status}`;
+      const detail = problem.detail ?? problem.title ?? `The server returned HTTP ${status}`;
       const advice = problem.code === "query_too_large" ? `. ${problem.advice}` : "";
       throw new CliError(problem.code || `http_${status}`, oneLine(`${detail}${advice}`), {
         cause: problem,
@@ -262,18 +264,18 @@ function isRead({ method = "GET" }: { readonly method?: string }): boolean {
 function refuseProblem(line: string): void {
   if (!line.startsWith('{"type":')) return;
   const { code, detail } = JSON.parse(line) as { code?: unknown; detail?: unknown };
-  throw new CliError(String(code), `Cannot read on: ${oneLine(String(detail))}`);
+  throw new CliError(String(code), `The response stream failed: ${oneLine(String(detail))}`);
 }
 
 function parseUrls(text: string): string[] {
   const urls = text.split(",").map((part) => part.trim()).filter((part) => part !== "");
-  if (urls.length === 0) throw usageError("Cannot use --url: it names no server");
+  if (urls.length === 0) throw usageError("Invalid --url: no server specified");
   return urls.map((url) => {
     if (/\/\/[^/]*@/.test(url)) {
-      throw usageError("Cannot use --url: it has a password; give --token");
+      throw usageError("Invalid --url: it must not contain credentials; use --token");
     }
     if (!/^https?:\/\/[^/?#\s]+(\/[^?#\s]*)?$/.test(url) || !URL.canParse(url)) {
-      throw usageError(`Cannot use --url ${url}: it is http://HOST:PORT or https://HOST:PORT`);
+      throw usageError(`Invalid --url ${url}: expected http://HOST:PORT or https://HOST:PORT`);
     }
     return url.replace(/\/+$/, "");
   });

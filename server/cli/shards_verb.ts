@@ -54,17 +54,17 @@ const lateMs = 1_000;
 export function addShards(program: Command, io: CliIo): void {
   const shards = program
     .command("shards")
-    .description("list the shards: their hashes, leaders, size, load and copies")
-    .option("--limit <n>", "show only the first shards", wholeNumber(1, 1_000))
-    .option("--worst", "show those first that need somebody");
+    .description("list shards with their hash ranges, leaders, size, load and replicas")
+    .option("--limit <n>", "maximum number of shards", wholeNumber(1, 1_000))
+    .option("--worst", "list the least healthy shards first");
   withExamples(withServer(shards), ["shards", "shards --worst --limit 10"]);
   shards.action((options: ShardsOptions) => runShards(io, options));
 
   const locate = program
     .command("locate")
-    .description("tell which shard has a key, and which node leads it")
+    .description("show which shard stores a key, and its leader")
     .argument("<key>", "the key; it need not exist")
-    .option("--key-base64", "the key is given as base64");
+    .option("--key-base64", "the key is base64-encoded");
   withExamples(withServer(locate), ["locate user/1", "locate 'cart/{ada}/1'"]);
   locate.action((key: string, options: LocateOptions) => runLocate(io, key, options));
 }
@@ -80,7 +80,7 @@ async function runShards(io: CliIo, options: ShardsOptions): Promise<void> {
   const { count, shards } = answer as unknown as { count: number; shards: readonly ShardRow[] };
   await printTable(
     io,
-    ["shard", "hashes", "leader", "state", "size", "writes/s", "copies"],
+    ["shard", "hashes", "leader", "state", "size", "writes/s", "replicas"],
     shards.map((shard) => [
       String(shard.id),
       hashesText(shard),
@@ -100,9 +100,9 @@ function jobText(sources: readonly ShardRow[]): string {
   const { job } = sources.at(0) ?? {};
   if (job === undefined) return "";
   const title = `${job.kind} of ${sources.map(({ id }) => id).join(" and ")}`;
-  if (job.into.length === 0) return `${title}: it waits for the leader\n`;
+  if (job.into.length === 0) return `${title}: waiting for the leader\n`;
   const totalBytes = sources.reduce((sum, { sizeBytes }) => sum + (sizeBytes ?? 0), 0);
-  const copied = `${sizeText(job.copiedBytes)} of about ${sizeText(totalBytes)} are copied`;
+  const copied = `${sizeText(job.copiedBytes)} of about ${sizeText(totalBytes)} copied`;
   return `${title} into ${job.into.join(" and ")}: ${copied}\n`;
 }
 
@@ -113,10 +113,10 @@ export function hashesText({ start, end }: Pick<ShardRow, "start" | "end">): str
 
 /** Returns the name of a node, and what is wrong with its copy. */
 function copyText({ node, alive, lagMs, move }: ShardRow["replicas"][number]): string {
-  if (move !== undefined) return `${node} (${move}${alive ? "" : ", away"})`;
-  if (!alive) return `${node} (away)`;
-  if (lagMs === null) return `${node} (silent)`;
-  return lagMs > lateMs ? `${node} (${ageText(lagMs)} late)` : node;
+  if (move !== undefined) return `${node} (${move}${alive ? "" : ", unreachable"})`;
+  if (!alive) return `${node} (unreachable)`;
+  if (lagMs === null) return `${node} (lag unknown)`;
+  return lagMs > lateMs ? `${node} (${ageText(lagMs)} behind)` : node;
 }
 
 async function runLocate(io: CliIo, key: string, options: LocateOptions): Promise<void> {

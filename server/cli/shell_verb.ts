@@ -24,8 +24,11 @@ const keyCountMax = 1_000;
 export function addShell(program: Command, io: CliIo, run: RunLine): void {
   const command = program
     .command("shell")
-    .description("run verbs one after the other; Tab completes verbs and keys, Ctrl-D ends");
-  withExamples(withServer(command), ["shell", "shell --url http://10.0.0.5:4512 < verbs.txt"]);
+    .description(
+      "run commands interactively or from stdin. Tab completes commands and keys, " +
+        "and Ctrl-D exits",
+    );
+  withExamples(withServer(command), ["shell", "shell --url http://10.0.0.5:4512 < commands.txt"]);
   command.action((options: ServerVerbOptions) => runShell(io, { program, options, run }));
 }
 
@@ -55,7 +58,7 @@ async function runShell(
   for await (const line of lines) {
     const words = wordsOf(line);
     if (words === undefined) {
-      io.writeError("ankylo: invalid_usage: Cannot read the line: a quote is open\n");
+      io.writeError("ankylo: invalid_usage: Unterminated quote\n");
       exitCode = exitCodes.usage;
       continue;
     }

@@ -35,9 +35,13 @@ const shardNumber = wholeNumber(1, Number.MAX_SAFE_INTEGER);
 export function addSplit(program: Command, io: CliIo): void {
   const split = program
     .command("split")
-    .description("cut a shard in two, while the cluster serves")
-    .argument("[shard]", "its number, as `shards` shows it", shardNumber)
-    .option("--at <hash>", "first hash of the second shard, as hex digits; else the middle", hash);
+    .description("split a shard in two, online")
+    .argument("[shard]", "shard ID, as shown by `ankylo shards`", shardNumber)
+    .option(
+      "--at <hash>",
+      "first hash of the second shard, as eight hex digits (default: the midpoint)",
+      hash,
+    );
   withExamples(withJobOptions(split), ["split 1", "split 2 --at c0000000", "split --cancel"]);
   split.action((shard: number | undefined, options: JobOptions) =>
     run(io, { verb: "split", shards: [shard] }, options)
@@ -45,9 +49,9 @@ export function addSplit(program: Command, io: CliIo): void {
 
   const merge = program
     .command("merge")
-    .description("make one shard of two neighbours, while the cluster serves")
-    .argument("[shard]", "the number of one, as `shards` shows it", shardNumber)
-    .argument("[neighbour]", "that of the other", shardNumber);
+    .description("merge two adjacent shards, online")
+    .argument("[shard]", "shard ID, as shown by `ankylo shards`", shardNumber)
+    .argument("[neighbour]", "ID of the adjacent shard", shardNumber);
   withExamples(withJobOptions(merge), ["merge 2 3", "merge 2 3 --dry-run"]);
   merge.action((shard: number | undefined, other: number | undefined, options: JobOptions) =>
     run(io, { verb: "merge", shards: [shard, other] }, options)
@@ -58,9 +62,9 @@ export function addSplit(program: Command, io: CliIo): void {
 export function withJobOptions(command: Command): Command {
   return withServer(
     command
-      .option("--dry-run", "tell what would be made, and change nothing")
-      .option("--no-wait", "return once the job is asked for; `shards` shows it")
-      .option("--cancel", "give up the split or merge that is under way, or else all moves"),
+      .option("--dry-run", "show the plan without changing anything")
+      .option("--no-wait", "return once the job is accepted; `ankylo shards` shows its progress")
+      .option("--cancel", "cancel the running split or merge (for move and rebalance: all moves)"),
   );
 }
 
@@ -80,13 +84,13 @@ async function run(
     output === "json" ? printJson(io, answer) : io.write(`${text}\n`);
   if (cancel === true) {
     if (shards[0] !== undefined || dryRun === true) {
-      throw usageError("Cannot cancel: --cancel goes without shards and without --dry-run");
+      throw usageError("--cancel cannot be combined with shard IDs or --dry-run");
     }
     return await print(await order(client, "cancel", { only: "split" }), "cancelled");
   }
   if (shards.includes(undefined)) {
     const needed = verb === "split" ? "a shard" : "two shards";
-    throw usageError(`Cannot ${verb}: name ${needed}; \`ankylo shards\` lists them`);
+    throw usageError(`Cannot ${verb}: specify ${needed}; \`ankylo shards\` lists them`);
   }
   const after = (await eventsOf(client, "limit=1")).at(-1)?.sequence ?? 0;
   const answer = await order(client, verb, { shard: shards[0], with: shards[1], at, dryRun });
@@ -96,7 +100,7 @@ async function run(
     const sources = (await shardsOf(client)).filter(({ id }) => shards.includes(id));
     return await print(answer, `would copy ${sizeText(sizeOf(sources))} into ${made}`);
   }
-  if (!wait) return await print(answer, `the ${verb} into ${made} is under way`);
+  if (!wait) return await print(answer, `the ${verb} into ${made} has started`);
   const done = await follow(io, client, { verb, ranges, after });
   const lines = done.map((shard) => `shard ${shard.id}  ${hashesText(shard)}`);
   await print(answer, ["done", ...lines].join("\n"));
@@ -122,7 +126,9 @@ async function follow(
       const end = events.find(({ kind, reason }) =>
         kind === verb && reason.includes("is given up")
       );
-      if (end !== undefined) throw new CliError(`${verb}_failed`, `Cannot finish: ${end.reason}`);
+      if (end !== undefined) {
+        throw new CliError(`${verb}_failed`, `Resharding aborted: ${end.reason}`);
+      }
       const sources = shards.filter(({ job }) => job !== undefined);
       const totalBytes = sizeOf(sources);
       const copiedBytes = sources.at(0)?.job?.copiedBytes ?? 0;

@@ -40,9 +40,9 @@ export function addStatisticsVerbs(program: Command, io: CliIo): void {
     withExamples(withServer(command), [name, `${name} city/`]);
     return command;
   };
-  verb(program.command("analyze"), "draw the samples for the planner anew, on all nodes")
+  verb(program.command("analyze"), "refresh the query planner's statistics on all nodes")
     .action((prefix = "", options: PrefixOptions) => runAnalyze(io, prefix, options));
-  verb(program.command("stats"), "show the number of entries, and the values of their fields")
+  verb(program.command("stats"), "show key counts and the distribution of field values")
     .action((prefix = "", options: PrefixOptions) => runStats(io, prefix, options));
 }
 

@@ -66,8 +66,8 @@ const answerMsMax = 2_000;
 export function addStatus(program: Command, io: CliIo): void {
   const command = program
     .command("status")
-    .description("show the nodes of the cluster, one a line, and what needs somebody")
-    .option("-a, --all", "also all figures of the node that is asked");
+    .description("show the state of each node and any cluster problems")
+    .option("-a, --all", "also show detailed statistics of the contacted node");
   withExamples(withServer(command), [
     "status",
     "status --all --url http://10.0.0.1:4512",
@@ -132,15 +132,15 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
       ...isPlaced ? ["shards"] : [],
       "leads",
       "version",
-      "up",
+      "uptime",
       "data",
-      ...hasKeys ? ["by key"] : [],
+      ...hasKeys ? ["encryption keys"] : [],
       "lag",
       "API",
     ],
     nodes.map((node) => [
       node.name,
-      [node.state, node.draining ? "draining" : "", node.alive ? "" : "away"]
+      [node.state, node.draining ? "draining" : "", node.alive ? "" : "unreachable"]
         .filter((text) => text !== "").join(", "),
       ...isPlaced ? [heldShards(node)] : [],
       node.leads.join(", "),
@@ -162,8 +162,10 @@ async function runStatus(io: CliIo, options: StatusOptions): Promise<void> {
   for (const { severity, detail } of problems ?? []) {
     await io.write(`${severity}: ${visible(detail)}\n`);
   }
-  if (standby) await io.write(`the cluster follows ${standby.from}, and takes no writes\n`);
-  if (typeof cluster.removed === "string") await io.write(`${cluster.removed}: ask another node\n`);
+  if (standby) await io.write(`the cluster is a read-only standby of ${standby.from}\n`);
+  if (typeof cluster.removed === "string") {
+    await io.write(`${cluster.removed}: connect to another node\n`);
+  }
   if (options.all === true) await printPairs(io, flatten(status));
 }
 
@@ -189,7 +191,7 @@ function hasMetOverload({ queuedCount, shedCount, memoryPressure }: AdmissionSta
 function admissionText(admission: AdmissionStatus): string {
   const { queuedCount, queueDelayMs, shedCount, memoryPressure, memoryLimitBytes } = admission;
   return `${grouped(queuedCount)} queued, queue delay ${grouped(queueDelayMs)} ms, ` +
-    `${grouped(shedCount)} shed since the start` +
+    `${grouped(shedCount)} shed since startup` +
     (memoryPressure
       ? `, throttled near the memory limit of ${sizeText(memoryLimitBytes ?? 0)}`
       : "");

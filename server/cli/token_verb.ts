@@ -23,9 +23,9 @@ import {
 
 const route = "/v1/admin/tokens";
 const levels = {
-  read: "read the keys",
-  write: "read and write the keys",
-  admin: "read, write and make tokens",
+  read: "read access",
+  write: "read and write access",
+  admin: "read, write and token management access",
 } as const;
 
 type CreateOptions = ServerVerbOptions & Partial<Record<keyof typeof levels, string[]>> & {
@@ -47,20 +47,20 @@ interface Token {
 export function addToken(program: Command, io: CliIo): void {
   const command = program
     .command("token")
-    .description("make, list, rotate or revoke access tokens")
+    .description("create, list, rotate and revoke access tokens")
     .helpCommand(false);
   withExamples(command, ["token", "token create shop --write shop/", "token revoke shop"]);
   const verb = (name: string, description: string, ...examples: string[]) => {
     const added = command.command(name, { isDefault: name === "list" }).description(description);
     return withExamples(withServer(added), examples);
   };
-  verb("list", "show the made tokens that yours may manage", "token list")
+  verb("list", "list the API-issued tokens that your token can manage", "token list")
     .action(async (options: ServerVerbOptions) => {
       const answer = await clientOf(io, options).json(route);
       if (options.output === "json") return await printJson(io, answer);
       await printTokens(io, answer.tokens as readonly Token[]);
     });
-  verb("whoami", "show your token, and what it may do", "token whoami")
+  verb("whoami", "show your token's identity and permissions", "token whoami")
     .action(async (options: ServerVerbOptions) => {
       const answer: unknown = await clientOf(io, options).json("/v1/token");
       await (options.output === "json"
@@ -69,30 +69,43 @@ export function addToken(program: Command, io: CliIo): void {
     });
 
   const example = "token create shop --write shop/ --read prices/ --ttl 30d";
-  const create = verb("create", "make a token, and print it once", example)
+  const create = verb(
+    "create",
+    "create a token and print its secret. The secret cannot be shown again",
+    example,
+  )
     .argument("<name>", "name of the token");
   for (const [level, may] of Object.entries(levels)) {
-    const help = `it may ${may} under this prefix; "" for all; may be repeated`;
+    const help = `grant ${may} under this prefix; "" for all keys; may be repeated`;
     create.option(`--${level} <prefix>`, help, (one, all: string[] = []) => [...all, one]);
   }
   create
     .option("--ttl <duration>", "time until it expires, from 1m to 3650d (default: never)", ttl)
-    .option("--requests-per-second <count>", "its highest rate on each node", wholeNumber(1))
-    .option("--key-base64", "the prefixes are given as base64")
+    .option("--requests-per-second <count>", "rate limit, enforced per node", wholeNumber(1))
+    .option("--key-base64", "the prefixes are base64-encoded")
     .action((name: string, options: CreateOptions) => runCreate(io, name, options));
 
-  verb("rotate", "give a token a new secret, and print it once", "token rotate shop --keep-old 1h")
-    .argument("<made>", "name or id of the token")
-    .option("--keep-old <duration>", "time that the old secret lasts, up to 7d", duration, "0s")
+  verb(
+    "rotate",
+    "replace a token's secret and print the new one",
+    "token rotate shop --keep-old 1h",
+  )
+    .argument("<token-name>", "name or id of the token")
+    .option(
+      "--keep-old <duration>",
+      "how long the old secret remains valid, up to 7d",
+      duration,
+      "0s",
+    )
     .action(async (named: string, options: ServerVerbOptions & { readonly keepOld: string }) => {
       const client = clientOf(io, options);
       const request = { method: "POST", json: { keepOld: options.keepOld } };
       const answer = await client.json(`${await pathOf(client, named)}/rotate`, request);
       await printSecret(io, answer, options);
     });
-  verb("revoke", "end a token, and what it has open", "token revoke shop --made")
-    .argument("<made>", "name or id of the token")
-    .option("--made", "also the tokens that it has made, and theirs")
+  verb("revoke", "revoke a token and close its open streams", "token revoke shop --made")
+    .argument("<token-name>", "name or id of the token")
+    .option("--made", "also revoke the tokens that it created, recursively")
     .action(async (named: string, options: ServerVerbOptions & { readonly made?: boolean }) => {
       const client = clientOf(io, options);
       const query = options.made === true ? "?made=true" : "";
@@ -111,7 +124,7 @@ async function runCreate(io: CliIo, name: string, options: CreateOptions): Promi
     )
   );
   if (rights.length === 0) {
-    throw usageError("Cannot make a token without rights: give --read, --write or --admin");
+    throw usageError("A token needs at least one permission: specify --read, --write or --admin");
   }
   const json = { name, rights, ttl: options.ttl, requestsPerSecond: options.requestsPerSecond };
   await printSecret(io, await clientOf(io, options).json(route, { method: "POST", json }), options);
@@ -135,7 +148,7 @@ async function printSecret(
   if (output === "json") return await printJson(io, answer);
   await io.write(`${answer.token}\n`);
   const end = answer.expiresAt === null ? "never expires" : `expires at ${answer.expiresAt}`;
-  io.writeError(`the token ${answer.id} ${end}, and is not shown again\n`);
+  io.writeError(`token ${answer.id} ${end}; its secret will not be shown again\n`);
 }
 
 async function printTokens(io: CliIo, tokens: readonly Token[]): Promise<void> {
@@ -143,7 +156,7 @@ async function printTokens(io: CliIo, tokens: readonly Token[]): Promise<void> {
   const minute = (time: string | null | undefined) => time ? `${time.slice(0, 16)}Z` : undefined;
   await printTable(
     io,
-    ["id", "name", "rights", "expires", "requests/s", "made by", "last used"],
+    ["id", "name", "permissions", "expires", "requests/s", "created by", "last used"],
     tokens.map(({ id, name, rights, createdBy = "", ...rest }) => [
       id,
       name,

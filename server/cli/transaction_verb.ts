@@ -16,9 +16,12 @@ interface TransactionOptions extends ServerVerbOptions {
 export function addTransaction(program: Command, io: CliIo): void {
   const command = program
     .command("txn")
-    .description("run a transaction: checks, reads and mutations, all or nothing")
-    .argument("<file>", "a file with the JSON body, or - for stdin")
-    .option("--idempotency-key <text>", "name of this transaction; a repetition has no effect");
+    .description("run an atomic transaction of checks, reads and mutations")
+    .argument("<file>", "file containing the JSON body of POST /v1/txn, or - for stdin")
+    .option(
+      "--idempotency-key <text>",
+      "unique request ID that makes a retry safe: a duplicate is not applied again",
+    );
   withExamples(withServer(command), [
     "txn transfer.json",
     `txn - <<< '{"checks":[{"key":"a","versionstamp":null}],\n` +
@@ -48,7 +51,7 @@ async function runTransaction(
       String(answer.code ?? "check_failed"),
       failed === ""
         ? String(answer.detail)
-        : `Cannot commit: these checks have failed, counted from 0: ${failed}`,
+        : `Transaction not committed; failed checks (zero-based): ${failed}`,
     );
   }
   if (options.output === "json") return;

@@ -34,11 +34,15 @@ interface UndeleteOptions extends ServerVerbOptions {
 export function addUndelete(program: Command, io: CliIo): void {
   const command = program
     .command("undelete")
-    .description("bring back the value that a key had before it was deleted, or at a version")
+    .description("restore a deleted key, or revert a key to an earlier version")
     .argument("<key>", "the key, as text")
-    .option("--key-base64", "the key is given as base64")
-    .option("--to <version>", "the value at this versionstamp or time, such as 14:05", moment)
-    .option("--ttl <duration>", "how long it is to live; for ever unless given", ttl);
+    .option("--key-base64", "the key is base64-encoded")
+    .option(
+      "--to <version>",
+      "restore the value as of this versionstamp or time, such as 14:05",
+      moment,
+    )
+    .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl);
   withExamples(withServer(command), [
     "undelete user/1",
     "undelete user/1 --to 2026-11-23T08:00:00Z",
@@ -54,7 +58,8 @@ async function runUndelete(io: CliIo, text: string, options: UndeleteOptions): P
   if (current !== undefined && options.to === undefined) {
     throw new CliError(
       "key_exists",
-      `Cannot undelete ${JSON.stringify(text)}: it has a value; name a version with --to`,
+      `Cannot undelete ${JSON.stringify(text)}: the key exists; use --to to revert ` +
+        "it to an earlier version",
     );
   }
   const revertTo = options.to ?? await versionBeforeEnd(client, key, text);
@@ -96,6 +101,6 @@ async function versionBeforeEnd(
   }
   throw new CliError(
     "no_value",
-    `Cannot undelete ${JSON.stringify(text)}: no old value is kept`,
+    `Cannot undelete ${JSON.stringify(text)}: no earlier value is retained`,
   );
 }

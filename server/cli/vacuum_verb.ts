@@ -34,13 +34,16 @@ const holdersRoute = "/v1/admin/holders";
 export function addVacuum(program: Command, io: CliIo): void {
   const command = program
     .command("vacuum")
-    .description("drop old versions now, or show their size and what keeps them")
+    .description("reclaim the space of old versions, or show what retains them")
     .option("-p, --prefix <prefix>", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
-    .option("--io-limit <size>", "bytes to read and write per second at most", size)
-    .option("--report", "only show live, dead and held versions, by level and by prefix")
-    .option("--holders", "only show what keeps old versions")
-    .option("--release <id>", "end a holder of old versions, by its id");
+    .option("--io-limit <size>", "I/O limit in bytes per second", size)
+    .option(
+      "--report",
+      "report live, dead and pinned (held) versions by level and prefix, without vacuuming",
+    )
+    .option("--holders", "list the snapshot pins that retain old versions, without vacuuming")
+    .option("--release <id>", "release a snapshot pin by its ID, as shown by --holders");
   withExamples(withServer(command), [
     "vacuum",
     "vacuum --prefix session/ --io-limit 16MiB",
@@ -55,13 +58,13 @@ async function runVacuum(io: CliIo, options: VacuumOptions): Promise<void> {
   const { prefix, report, release, holders, ioLimit } = options;
   const actions = [report, holders, release].filter((given) => given !== undefined);
   if (actions.length > 1) {
-    throw usageError("Cannot vacuum: use only one of --report, --holders and --release");
+    throw usageError("Use only one of --report, --holders and --release");
   }
   if (ioLimit !== undefined && actions.length > 0) {
-    throw usageError("Cannot use --io-limit here: nothing is dropped");
+    throw usageError("--io-limit cannot be combined with --report, --holders or --release");
   }
   if (prefix !== undefined && (holders === true || release !== undefined)) {
-    throw usageError("Cannot use --prefix here: holders keep versions, not keys");
+    throw usageError("--prefix cannot be combined with --holders or --release");
   }
   if (holders === true) return await showHolders(io, options);
   if (release !== undefined) return await releaseHolder(io, release, options);
@@ -82,8 +85,8 @@ async function runVacuum(io: CliIo, options: VacuumOptions): Promise<void> {
   if (result.encryption !== undefined) await printKeys(io, result.encryption as KeysByNode);
   if (result.droppedCount !== 0) return;
   await io.write(
-    "old versions and deleted keys stay for their retention: `ankylo vacuum --report` shows how " +
-      "many,\nand `ankylo retention set PREFIX 0s` lets them go at once\n",
+    "old versions and deleted keys are kept for the retention period: see `ankylo " +
+      "vacuum --report`.\nTo make them reclaimable now, run `ankylo retention set PREFIX 0s`\n",
   );
 }
 
@@ -93,22 +96,25 @@ type KeysByNode = Readonly<Record<string, NodeKeys | null>>;
 async function printKeys(io: CliIo, nodes: KeysByNode): Promise<void> {
   const rows = Object.entries(nodes).map(([name, node]) => [
     name,
-    node === null ? "no answer" : keysText(node) + (node.reason === null ? "" : `; ${node.reason}`),
+    node === null
+      ? "no response"
+      : keysText(node) + (node.reason === null ? "" : `; ${node.reason}`),
   ]);
-  await printTable(io, ["node", "by key"], rows);
+  await printTable(io, ["node", "encryption keys"], rows);
   const ids = new Set(
     Object.values(nodes).flatMap((node) => node ? Object.keys(node.bytesByKeyId) : ""),
   );
   if (ids.size === 1 && new Set(Object.values(nodes).map((node) => node?.fingerprint)).size > 1) {
     const found = Object.entries(nodes).map(([name, node]) => `${name} ${node?.fingerprint}`);
     return await io.write(
-      `keep all keys: the key ${[...ids]} has other digits on some nodes (${found.join(", ")}); ` +
-        "put one and the same new line first on all, and keep a copy of each file\n",
+      `keep all keys: the key ${[...ids]} differs between nodes ` +
+        `(${found.join(", ")}); add the same new key as the first line on every node, and keep ` +
+        "a copy of each file\n",
     );
   }
   await io.write(
     ids.size === 1
-      ? `all nodes have all data under the key ${[...ids]}; backups may need older keys\n`
+      ? `all data on all nodes uses the key ${[...ids]}; backups may need older keys\n`
       : "keep all keys: start every node with the same key file, and vacuum again\n",
   );
 }
@@ -128,7 +134,7 @@ async function showHolders(io: CliIo, options: VacuumOptions): Promise<void> {
 async function releaseHolder(io: CliIo, id: string, options: VacuumOptions): Promise<void> {
   const answer = await clientOf(io, options).json(route, { method: "POST", json: { release: id } });
   if (answer.released === false) {
-    throw new CliError("not_found", `Cannot release ${id}: nothing is held under this id`);
+    throw new CliError("not_found", `Cannot release ${id}: no snapshot pin has this ID`);
   }
   if (options.output === "json") return await printJson(io, answer);
   await io.write("released\n");
@@ -188,7 +194,7 @@ export async function printReport(io: CliIo, report: VacuumReportView): Promise<
       ...figureCells(figures),
     ]),
   );
-  await io.write("in all\n");
+  await io.write("total\n");
   await printPairs(io, totalPairs(report));
   await printHolders(io, holders);
 }
@@ -208,22 +214,22 @@ function totalPairs(report: VacuumReportView): [string, string][] {
   const { totals = {}, bloat, sizeBytes, folderBytes } = report;
   const cells = figureCells(totals);
   const pairs: [string, string][] = figureHead.map((name, index) => [name, cells[index]]);
-  if (sizeBytes !== undefined) pairs.push(["files of the tree", sizeText(sizeBytes)]);
-  if (folderBytes !== undefined) pairs.push(["folders of the tables", sizeText(folderBytes)]);
+  if (sizeBytes !== undefined) pairs.push(["SSTable files", sizeText(sizeBytes)]);
+  if (folderBytes !== undefined) pairs.push(["SSTable directories", sizeText(folderBytes)]);
   if (typeof bloat === "number") pairs.push(["bloat", `${bloat.toFixed(2)} times the live size`]);
   return pairs;
 }
 
 /** Prints the holders of old versions. Those that the watermark waits for come first. */
 export async function printHolders(io: CliIo, holders: readonly HolderView[]): Promise<void> {
-  await io.write("what holds the watermark back\n");
+  await io.write("snapshot pins\n");
   const ordered = [
     ...holders.filter(({ isHoldingBack }) => isHoldingBack === true),
     ...holders.filter(({ isHoldingBack }) => isHoldingBack !== true),
   ];
   await printTable(
     io,
-    ["kind", "id", "owner", "age", "version", "time", "holds back"],
+    ["kind", "id", "owner", "age", "version", "time", "blocks vacuum"],
     ordered.map(({ kind, id, owner, age, versionstamp, time, isHoldingBack }) => [
       kind,
       id,
@@ -240,7 +246,7 @@ export async function printHolders(io: CliIo, holders: readonly HolderView[]): P
 export function resultPairs(result: Readonly<Record<string, unknown>>): [string, string][] {
   const known: readonly (readonly [string, string, (value: number) => string])[] = [
     ["droppedCount", "versions dropped", (value) => grouped(value)],
-    ["droppedBytes", "their size", sizeText],
+    ["droppedBytes", "size dropped", sizeText],
     ["tableCount", "files rewritten", (value) => grouped(value)],
     ["readBytes", "read", sizeText],
     ["writtenBytes", "written", sizeText],

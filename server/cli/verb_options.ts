@@ -28,7 +28,7 @@ export interface ServerVerbOptions {
 /** Adds `--output`. */
 export function withOutput(command: Command): Command {
   return command.addOption(
-    new Option("-o, --output <form>", "form of the output").choices(["table", "json"]).default(
+    new Option("-o, --output <format>", "output format").choices(["table", "json"]).default(
       "table",
     ),
   );
@@ -41,7 +41,7 @@ export interface KeyOptions {
 
 /** Adds `--encryption-key-file`. */
 export function withKeys(command: Command): Command {
-  const description = "file with the keys of encrypted data (or ANKYLO_ENCRYPTION_KEY_FILE)";
+  const description = "encryption key file (or ANKYLO_ENCRYPTION_KEY_FILE)";
   return command.option("--encryption-key-file <file>", description);
 }
 
@@ -62,12 +62,12 @@ export function withServer(command: Command): Command {
     command
       .option(
         "--url <url>",
-        `URL of the server; several with commas (or ANKYLO_URL; default ${defaultUrl})`,
+        `server URL, or a comma-separated list (or ANKYLO_URL; default ${defaultUrl})`,
       )
       .option("--token <token>", "access token (or ANKYLO_TOKEN)")
       .option(
         "--tls-ca <file>",
-        "PEM file of the authority that signs the server's certificate (or ANKYLO_TLS_CA)",
+        "CA certificate (PEM) used to verify the server (or ANKYLO_TLS_CA)",
       ),
   );
 }
@@ -96,7 +96,7 @@ export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
 /** Returns calls that say once, on stderr, if an answer was cut to the rights of the token. */
 export function rangeClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   const client = clientOf(io, options);
-  client.onCut = () => io.writeError("the answer is cut to the keys that the token may read\n");
+  client.onCut = () => io.writeError("results are filtered to the keys that the token can read\n");
   return client;
 }
 
@@ -114,7 +114,7 @@ export function wholeNumber(
   return (text: string): number => {
     const value = /^\d{1,15}$/.test(text) ? Number(text) : NaN;
     if (value >= smallest && value <= largest) return value;
-    throw new InvalidArgumentError(`Use a whole number from ${smallest} to ${largest}`);
+    throw new InvalidArgumentError(`Use an integer from ${smallest} to ${largest}`);
   };
 }
 
@@ -147,4 +147,4 @@ export function size(text: string): number {
 }
 
 /** Help text of `--at`. */
-export const atHelp = "read the past: the state at this versionstamp or time, such as 14:05";
+export const atHelp = "read as of this versionstamp or time, such as 14:05";

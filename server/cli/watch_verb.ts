@@ -51,15 +51,15 @@ const valueLengthMax = 100;
 export function addWatch(program: Command, io: CliIo): void {
   const command = program
     .command("watch")
-    .description("show changes as they happen; reconnects after a lost connection")
+    .description("stream changes to keys. Reconnects and resumes after a lost connection")
     .addOption(new Option("--prefix <prefix>", "only keys with this prefix").conflicts("key"))
     .option("--key <key>", "only this key")
-    .option("--key-base64", "the prefix or key is given as base64")
+    .option("--key-base64", "the key or prefix is base64-encoded")
     .option("--from <version>", "start after this versionstamp or time, such as 14:05", moment)
-    .addOption(new Option("--initial", "show the present values first").conflicts("from"))
-    .option("--prev", "with the previous value")
-    .option("--conflicts", "also show when a write has lost to one of a linked cluster")
-    .option("-n, --count <n>", "number of events after which to end", wholeNumber(1));
+    .addOption(new Option("--initial", "print the current values first").conflicts("from"))
+    .option("--prev", "include the previous value")
+    .option("--conflicts", "include conflicts with writes from linked clusters")
+    .option("-n, --count <n>", "exit after this many events", wholeNumber(1));
   withExamples(withServer(command), [
     "watch --prefix user/",
     "watch --key user/1 --prev --output json",
@@ -87,7 +87,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     from: options.from,
     signal: stopping.signal,
     clock: new SystemClock(),
-    onCut: (reason) => io.writeError(`connecting again: ${reason}\n`),
+    onCut: (reason) => io.writeError(`reconnecting: ${reason}\n`),
   });
   let left = options.count ?? Infinity;
   Deno.addSignalListener("SIGINT", stop);
@@ -188,7 +188,7 @@ function isPassing(error: unknown): boolean {
 }
 
 function resetError({ message, problem }: AnkyloError): CliError {
-  const kept =
-    `events up to ${problem?.resume} were delivered, and versions from ${problem?.oldest} on are kept`;
+  const kept = `events up to ${problem?.resume} were delivered, and the oldest retained ` +
+    `version is ${problem?.oldest}`;
   return new CliError(String(problem?.code), `${oneLine(message)}; ${kept}`);
 }

@@ -59,7 +59,7 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
   return urls.map((given) => {
     const [place, query = ""] = given.split(/\?(.*)/s);
     if (!/^(file:|s3:\/\/)./.test(place)) {
-      throw refuse(config, "archive", "it is file:///FOLDER or s3://BUCKET/PREFIX");
+      throw refuse(config, "archive", "expected file:///PATH or s3://BUCKET/PREFIX");
     }
     const rest = new URLSearchParams(query);
     const schedule = query === "" ? fallback : scheduleOf(config, rest);
@@ -132,13 +132,16 @@ function scheduleOf(config: ServerConfig, given: URLSearchParams): BackupSchedul
     try {
       return text === "never" ? undefined : nextTimeOf(text);
     } catch {
-      const why = `${text} is not a time such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
+      const why =
+        `${text} is not a cron expression such as "0 3 * * 0" (minute, hour, day, month, weekday)`;
       throw refuse(config, parameter === null ? name : "archive", why);
     }
   };
   const keep = given.get(parameters.backupKeep);
   const keepMs = keep === null ? config.number("backupKeep") : parseDuration(keep);
-  if (keepMs === undefined) throw refuse(config, "archive", `keep=${keep} is not like 30d`);
+  if (keepMs === undefined) {
+    throw refuse(config, "archive", `keep=${keep} is not a duration such as 30d`);
+  }
   const count = given.get(parameters.backupKeepFull);
   if (count !== null && !/^[1-9]\d{0,2}$/.test(count)) {
     throw refuse(config, "archive", `keep_full=${count} is not a number from 1 to 999`);

@@ -37,19 +37,19 @@ export function readClusterSetup(config: ServerConfig): ClusterSetup {
   const founders = config.text("cluster") === undefined ? undefined : readFounders(config);
   const join = config.text("join");
   if (founders !== undefined && join !== undefined) {
-    throw refuse(config, "join", "a node makes a cluster with others or joins one, not both");
+    throw refuse(config, "join", "--cluster and --join are mutually exclusive");
   }
   // The table of fields allows no other word.
   const role = config.word("role") as MemberRole;
   if (role !== "data" && founders === undefined && join === undefined) {
-    throw refuse(config, "role", "a node alone is data; --cluster or --join is missing");
+    throw refuse(config, "role", "this role requires --cluster or --join");
   }
   if (role !== "data" && founders?.length === 1) {
-    throw refuse(config, "role", "it would be a cluster without data: the only founder is data");
+    throw refuse(config, "role", "the only initial member must have the data role");
   }
   const heartbeatMs = config.number("heartbeat");
   if (heartbeatMs * 2 > config.number("electionTimeout")) {
-    throw refuse(config, "heartbeat", "it is at most half of electionTimeout");
+    throw refuse(config, "heartbeat", "it must be at most half of electionTimeout");
   }
   const setup = {
     peerListen: config.text("peerListen") ?? besideApi(config),
@@ -76,17 +76,21 @@ export function threadAddress(first: string, number: number): string {
 function whyNoThreads(config: ServerConfig, setup: ClusterSetup): string | undefined {
   const { role, founders = [], peerListen, peerAdvertise = peerListen } = setup;
   const count = config.number("dataThreads");
-  if (role !== "data") return "only the role data has further data threads";
+  if (role !== "data") return "multiple data threads require the data role";
   if (peerListen.endsWith(":0") && !peerAdvertise.endsWith(":0")) {
-    return "each thread advertises the next port, so peerListen needs a port too";
+    return "threads advertise consecutive ports, so peerListen needs a fixed port";
   }
   for (let number = 2; number <= count; number++) {
     const name = threadName(config.word("name"), number);
     const [listen, told] = [peerListen, peerAdvertise].map((one) => threadAddress(one, number));
-    if (!namePattern.test(name)) return `the name ${name} of a thread is too long`;
-    if (!parseHostPort(listen) || !parseHostPort(told)) return `there is no port for ${name}`;
+    if (!namePattern.test(name)) return `the thread name ${name} is too long`;
+    if (!parseHostPort(listen) || !parseHostPort(told)) {
+      return `the port for ${name} would exceed 65535`;
+    }
     const other = founders.find((founder) => founder.name === name || founder.address === told);
-    if (other !== undefined) return `${other.name} has the name or the port of ${name} at ${told}`;
+    if (other !== undefined) {
+      return `${other.name} conflicts with the name or port of ${name} at ${told}`;
+    }
   }
   return undefined;
 }
@@ -114,7 +118,7 @@ function readFounders(config: ServerConfig): Founder[] {
       throw refuse(config, "cluster", `${part} is not NAME=HOST:PORT`);
     }
     if (founders.some((other) => other.name === name)) {
-      throw refuse(config, "cluster", `${name} is named twice`);
+      throw refuse(config, "cluster", `${name} is listed twice`);
     }
     founders.push({ name, address: formatHostPort(address) });
   }
@@ -133,7 +137,7 @@ function besideApi(config: ServerConfig): string {
     throw refuse(
       config,
       "listen",
-      "there is no port behind it for peers; --peer-listen is missing",
+      "the default peer port would exceed 65535; specify --peer-listen",
     );
   }
   return formatHostPort({ host: api.host, port: api.port === 0 ? 0 : api.port + 1 });

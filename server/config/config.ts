@@ -98,7 +98,7 @@ export class ServerConfig {
 
   #setting(name: string): Setting {
     const setting = this.#settings.get(name);
-    if (setting === undefined) throw new TypeError(`Cannot read the field ${name}: there is none`);
+    if (setting === undefined) throw new TypeError(`Unknown setting ${name}`);
     return setting;
   }
 }
@@ -170,7 +170,7 @@ function refuseUnknown(given: Readonly<Record<string, unknown>>, source: () => s
     if (configFields.some((field) => field.name === name)) continue;
     throw new ConfigError(
       "invalid_config",
-      `Cannot use the field ${JSON.stringify(name)} (${source()}): there is no such field`,
+      `Unknown setting ${JSON.stringify(name)} (${source()})`,
     );
   }
 }
@@ -188,7 +188,7 @@ function readField(
     const shown = field.isSecret ? "this value" : oneLine(JSON.stringify(raw) ?? String(raw));
     throw new ConfigError(
       "invalid_config",
-      `Cannot use ${field.name}=${shown} (${source}): it is ${describe(field)}`,
+      `Cannot use ${field.name}=${shown} (${source}): expected ${describe(field)}`,
     );
   }
   return { field, value, source };
@@ -216,11 +216,11 @@ function describe(field: ConfigField): string {
     case "size":
       return `a size such as 4096, 64MiB or 1GB, ${formatBounds(field)}`;
     case "integer":
-      return `a whole number, ${formatBounds(field)}`;
+      return `an integer, ${formatBounds(field)}`;
     case "text":
       return field.pattern === undefined
-        ? "a text that is not empty"
-        : `text that matches ${field.pattern.source}`;
+        ? "a non-empty string"
+        : `a string matching ${field.pattern.source}`;
     default:
       return formatBounds(field);
   }
@@ -274,8 +274,8 @@ function refuseExposure(config: ServerConfig): void {
     if (missing.length === 0) continue;
     throw new ConfigError(
       "invalid_config",
-      `Cannot use ${name}=${config.word(name)} (${config.source(name)}): ` +
-        `beyond loopback ${missing.join(" and ")} must be given`,
+      `Cannot use ${name}=${config.word(name)} (${config.source(name)}): a ` +
+        `non-loopback address requires ${missing.join(" and ")}`,
     );
   }
 }
@@ -299,8 +299,8 @@ function refuseHalfPairs(config: ServerConfig): void {
   if (segmentSizeBytes % 16 !== 0) {
     throw new ConfigError(
       "invalid_config",
-      `Cannot use logSegmentSize=${segmentSizeBytes} (${config.source("logSegmentSize")}): ` +
-        "it is a multiple of 16",
+      `Cannot use logSegmentSize=${segmentSizeBytes} ` +
+        `(${config.source("logSegmentSize")}): expected a multiple of 16`,
     );
   }
 }

@@ -91,8 +91,8 @@ function readClusterSecret(config: ServerConfig): string {
   if (config.text("clusterSecretFile") === undefined) return "";
   const secret = readSecret(config, "clusterSecretFile").trim();
   if (secret.length >= secretLengthMin) return secret;
-  const found = `it has ${secret.length} characters, and a secret has ` +
-    `${secretLengthMin} or more; make one with: openssl rand -hex 32`;
+  const found = `the secret has ${secret.length} characters but needs at least ` +
+    `${secretLengthMin}; generate one with: openssl rand -hex 32`;
   throw refuse(config, "clusterSecretFile", found);
 }
 
@@ -108,7 +108,7 @@ function readPeerTls(config: ServerConfig): Credentials["peerTls"] {
   // Open connections would go on, and the node would be cut off at some later time.
   const end = endOf(pair.cert);
   if (end.getTime() < Date.now()) {
-    const found = `it has ended at ${end.toISOString()}, and no other node takes it`;
+    const found = `the certificate expired at ${end.toISOString()}, so peers would reject it`;
     throw refuse(config, "peerTlsCert", found);
   }
   return { ...pair, ca };
@@ -123,8 +123,8 @@ function renewPeerTls(
   if (now === undefined || before === undefined) return now;
   if (now.cert === before.cert && now.ca === before.ca) return now;
   if (isIssued(now.cert, before.ca) && isIssued(now.cert, now.ca)) return now;
-  const found = "other nodes would refuse it: its authority must be in peerTlsCa now, and at the " +
-    "reload before; add a new authority on all nodes first";
+  const found = "peers would reject it: its CA must be in peerTlsCa both before and after this " +
+    "reload; add a new CA on all nodes first";
   throw refuse(config, "peerTlsCert", found);
 }
 
@@ -174,10 +174,10 @@ export function parseTokens(text: string, path: string): AccessToken[] {
     const token = line.slice(colon + 1);
     const where = `Cannot use line ${index + 1} of ${path} (accessTokenFile)`;
     if ((colon >= 0 && !namePattern.test(name)) || !tokenPattern.test(token)) {
-      throw new ConfigError("invalid_config", `${where}: it is TOKEN or NAME:TOKEN`);
+      throw new ConfigError("invalid_config", `${where}: expected TOKEN or NAME:TOKEN`);
     }
     if (seen.has(token)) {
-      throw new ConfigError("invalid_config", `${where}: the token is there already`);
+      throw new ConfigError("invalid_config", `${where}: duplicate token`);
     }
     seen.add(token);
     tokens.push({ name, token });
@@ -185,7 +185,7 @@ export function parseTokens(text: string, path: string): AccessToken[] {
   if (tokens.length > 0) return tokens;
   throw new ConfigError(
     "invalid_config",
-    `Cannot use ${path} (accessTokenFile): there is no token in it`,
+    `Cannot use ${path} (accessTokenFile): the file contains no tokens`,
   );
 }
 
@@ -215,9 +215,9 @@ function readPair(
   try {
     fits = certificate.checkPrivateKey(createPrivateKey(key));
   } catch {
-    throw refuse(config, keyName, "it is no private key in PEM form");
+    throw refuse(config, keyName, "not a PEM private key");
   }
-  if (!fits) throw refuse(config, keyName, `it is not the key of ${certName}`);
+  if (!fits) throw refuse(config, keyName, `the key does not match ${certName}`);
   return { cert, key };
 }
 
@@ -225,7 +225,7 @@ function readCertificate(config: ServerConfig, name: string, text: string): X509
   try {
     return new X509Certificate(text);
   } catch {
-    throw refuse(config, name, "it is no certificate in PEM form");
+    throw refuse(config, name, "not a PEM certificate");
   }
 }
 

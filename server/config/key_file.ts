@@ -17,8 +17,9 @@ import {
 import { ConfigError } from "./config.ts";
 
 const linePattern = /^(?:([^:]*):)?([0-9A-Fa-f]{64})$/;
-const lineForm = "a line is ID:64 HEX DIGITS, and an id has 1 to 32 letters, digits, dots, " +
-  'dashes and underscores, but is not "none"; make one with: echo "k1:$(openssl rand -hex 32)"';
+const lineForm = "expected ID:64 HEX DIGITS, where the ID has 1 to 32 letters, digits, dots, " +
+  'dashes or underscores and is not "none"; generate a key with: echo "k1:$(openssl rand ' +
+  '-hex 32)"';
 
 /**
  * Returns the keys of a file; at least one.
@@ -45,10 +46,10 @@ export function readKeyFile(path: string, { mayLackIds = false } = {}): readonly
       throw refuse(use, lineForm);
     }
     const bytes = Uint8Array.fromHex(digits);
-    if (keys.some(({ id }) => id === given)) throw refuse(use, "its id is there already");
+    if (keys.some(({ id }) => id === given)) throw refuse(use, "duplicate key ID");
     keys.push({ id: given ?? archiveKeyIdOf(bytes), bytes });
   }
-  if (keys.length === 0) throw refuse("use", "it has no key");
+  if (keys.length === 0) throw refuse("use", "the file contains no keys");
   return keys;
 }
 
@@ -75,7 +76,8 @@ export function warnOfKeyFile(
     logger.log("warn", "key_file_readable", { path, advice: `chmod o= ${path}` });
   }
   if (resolve(path).startsWith(`${resolve(dataDirectory)}/`)) {
-    const advice = "move it to another disk: here it is stolen together with the data";
+    const advice =
+      "move it to another disk: anyone who obtains the data directory also gets the key";
     logger.log("warn", "key_file_in_data_folder", { path, advice });
   }
 }

@@ -243,7 +243,7 @@ Deno.test({
       ok(search(directory, ["secretKeyName"]).length > 0);
 
       await roll(oldLine);
-      match(await run(nodes[3], "vacuum"), /all nodes have all data under the key the-former-key/);
+      match(await run(nodes[3], "vacuum"), /all data on all nodes uses the key the-former-key/);
       await findsAllUnder("the-former-key");
       deepEqual(search(directory, ["secretKeyName", "secretValueText"]), []);
 
@@ -276,7 +276,7 @@ Deno.test({
         const { statistics } = await (await nodes[2].ask("/v1/status")).json();
         return statistics.host.awakeCount <= 1;
       });
-      match(await run(nodes[0], "vacuum"), /all nodes have all data under the key a-present-key/);
+      match(await run(nodes[0], "vacuum"), /all data on all nodes uses the key a-present-key/);
       await findsAllUnder("a-present-key");
       deepEqual(search(directory, ["the-former-key"]), [`${keyFile} the-former-key`]);
       await roll(newLine);

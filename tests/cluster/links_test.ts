@@ -216,7 +216,7 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
     await router.kill();
     await put(west, "b", "2");
     await untilHas(east, "b", "2");
-    match(await run(witness, "link check east"), /^2 keys, none/);
+    match(await run(witness, "link check east"), /^2 keys, no differences/);
     equal(await witness.stop(), 0);
     ok(!witness.lines.join().includes("requests_cut_off"));
   },
@@ -266,7 +266,7 @@ const lives: Readonly<Record<string, (site: Site) => Promise<void>>> = {
     await untilHas(restored, "lost", "2");
     await untilHas(west, "new", "3");
     await untilLink(restored, /^running/);
-    match(await run(restored, "link check west"), /^3 keys, none/);
+    match(await run(restored, "link check west"), /^3 keys, no differences/);
   },
 
   async "a folder that was copied back stops both sides until resume"(site) {

@@ -97,7 +97,7 @@ trial("two of five nodes are lost, with the majority of a shard", [], async (giv
   await eventually(async () =>
     match(
       await run("ankylo give-up node4 node5"),
-      /goes on from.*has writes up to.*Nothing was changed/s,
+      /recovered from.*last write.*Nothing was changed/s,
     )
   );
   tell(await run("ankylo give-up node4 node5 --yes"));
@@ -280,7 +280,7 @@ trial("the key of encryption is changed", ["openssl"], async (given) => {
   const newLine = await run('echo "k2:$(openssl rand -hex 32)"');
   await stop(node);
   node = await start(`${newLine}\n${oldLine}`);
-  match(await run("ankylo vacuum"), /all nodes have all data under the key k2/);
+  match(await run("ankylo vacuum"), /all data on all nodes uses the key k2/);
   await untilRuns("ankylo backup full");
   match(await run("ankylo backup verify"), /keys in use: k1, k2/);
   await eventually(async () => {

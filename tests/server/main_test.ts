@@ -30,7 +30,7 @@ Deno.test("main.ts says how to run with files that it may not read", async () =>
     const refused = await runProgram(["serve", "--access-token-file", "/etc/tokens"], folder);
     match(
       refused.stderr,
-      /^ankylo: invalid_config: .* "\/etc\/tokens", and may not: use `deno task ankylo serve`, /,
+      /^ankylo: invalid_config: .* "\/etc\/tokens": use `deno task ankylo serve`, /,
     );
   });
 });

@@ -37,7 +37,7 @@ Deno.test("archive find lists writes, newest first, and the command that shows t
     const json = await cli([...from, "--key", "city/a", "--op", "put", "--output", "json"]);
     const { key, op, versionstamp } = JSON.parse(json.stdout);
     deepEqual([key, op, versionstamp], ["city/a", "put", versionstampText(start + 1)]);
-    match((await cli([...from, "--key", "town", "--op", "delete"])).stderr, /has no such write/);
+    match((await cli([...from, "--key", "town", "--op", "delete"])).stderr, /no matching writes/);
     match((await cli([...from, "--key", "$(it's)"])).stdout, /--key '\$\(it'\\''s\)' --diff\n$/);
     equal((await cli(from)).exitCode, 2);
     // A restore begins another past, and the log of the old one stays.
@@ -54,7 +54,7 @@ Deno.test("archive find lists writes, newest first, and the command that shows t
     equal(both.stderr, "");
     await archive.log([], start + 20, start + 29);
     const holed = await cli([...from, "--prefix", "city/", "--output", "json"]);
-    match(holed.stderr, /^no log of .*: writes may be missing\n$/);
+    match(holed.stderr, /^the archived log has a gap from .*: writes may be missing\n$/);
   } finally {
     await Deno.remove(folder, { recursive: true });
   }

@@ -21,7 +21,9 @@ Deno.test("findMoment() finds versions, restore points and the newest moment in 
   equal(await found(versionstampText(start + 7)), 7);
   equal(await found("before-upgrade"), 5);
   equal(await found("latest"), 20);
-  await rejects(findMoment({ store, target }, "other"), { message: /there are before-upgrade$/ });
+  await rejects(findMoment({ store, target }, "other"), {
+    message: /names include before-upgrade$/,
+  });
 });
 
 Deno.test("findMoment() names what can be had around a moment that is missing", async () => {
@@ -34,13 +36,13 @@ Deno.test("findMoment() names what can be had around a moment that is missing", 
   for (const known of [start + 10, start + 20]) {
     equal(gap.includes(localTimeText(known)), true, gap);
   }
-  equal((await why(start - 1)).includes("nothing before it"), true);
-  equal((await why(start + 21)).includes("nothing after it"), true);
+  equal((await why(start - 1)).includes("none before it"), true);
+  equal((await why(start + 21)).includes("none after it"), true);
   const empty = new HandArchive();
   const open = { store: empty.store, target };
   await rejects(findMoment(open, "latest"), {
     code: "not_covered",
-    message: /no whole full backup/,
+    message: /no complete full backup/,
   });
 });
 

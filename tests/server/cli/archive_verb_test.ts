@@ -24,10 +24,10 @@ const valueOf = (given: Partial<Parameters<typeof pairsOf>[0]>, name: string) =>
 Deno.test("archive status says first what would be lost", async () => {
   await withStub(() => Response.json({ archives: [archive] }), async (run) => {
     const { stdout } = await run(["archive"]);
-    match(stdout, /│ lost if the cluster were lost now +│ the last 800ms /);
-    match(stdout, /│ works on +│ node2 /);
+    match(stdout, /│ data at risk \(RPO\) +│ the last 800ms /);
+    match(stdout, /│ archiving node +│ node2 /);
   });
-  const lost = "lost if the cluster were lost now";
+  const lost = "data at risk (RPO)";
   equal(valueOf({ protected: false, rpoMs: null }, lost), "everything: not protected yet");
   equal(valueOf({ rpoMs: 0 }, lost), "nothing");
   equal(valueOf({ phase: "watching", protected: false, lastFull: null }, lost), "not known yet");
@@ -40,8 +40,8 @@ Deno.test("archive status tells how long the first full backup will take", () =>
     totalBytes: 4_096,
     startedAt: "2026-12-06T03:00:00.000Z",
   };
-  equal(valueOf({ job }, "runs now"), "full, 1.00 KiB of 4.00 KiB, 30s left");
-  equal(valueOf({ job: { ...job, doneBytes: 0, totalBytes: 0 } }, "runs now"), "full");
+  equal(valueOf({ job }, "running job"), "full, 1.00 KiB of 4.00 KiB, 30s left");
+  equal(valueOf({ job: { ...job, doneBytes: 0, totalBytes: 0 } }, "running job"), "full");
 });
 
 Deno.test("archive status tells what to do where there is no archive", async () => {
@@ -54,7 +54,7 @@ Deno.test("archive check tries out the way there, with a node and without", asyn
   const result = { tookMs: 30, archivedMs: 900, remarks: ["the bucket keeps old versions"] };
   await withStub(() => Response.json({ id: "a-1", state: "done", result }), async (run, sent) => {
     const { stdout } = await run(["archive", "check"]);
-    match(stdout, /deleted in 30ms\na new moment was in the archive after 900ms\nnote: the bucket/);
+    match(stdout, /deleted in 30ms\nthe log was archived after 900ms\nnote: the bucket/);
     equal(sent[0].path, "/v1/admin/backups?type=check");
   });
   const folder = await Deno.makeTempDir({ prefix: "ankylo_archive_" });

@@ -61,11 +61,11 @@ Deno.test("audit verify confirms the trail of a router, and finds a change and a
       ],
     );
     const verify = () => cli(["audit", "verify", "--data-dir", dataDir, "--url", node.url]);
-    match((await verify()).stdout, /seal of the cluster.* fits/);
+    match((await verify()).stdout, /cluster seal.* matches/);
     Deno.writeTextFileSync(path, text.replace('"key":"a"', '"key":"z"'));
     const changed = await verify();
     equal(changed.exitCode, 1);
-    match(changed.stderr, /damage_found: .*line 1 of .*0001\.jsonl does not fit/);
+    match(changed.stderr, /damage_found: .*mismatch at line 1 of .*0001\.jsonl/);
     Deno.writeTextFileSync(path, "");
     match((await verify()).stderr, /the sealed lines end here/);
 
@@ -82,8 +82,11 @@ Deno.test("audit verify confirms the trail of a router, and finds a change and a
     }
     equal((await offline()).exitCode, 0);
     Deno.removeSync(`${folder}/n1/audit`, { recursive: true });
-    match((await offline()).stderr, /damage_found: .*there is no file/);
-    match((await cli(["audit", "verify", "--data-dir", folder])).stderr, /no data folder/);
+    match((await offline()).stderr, /damage_found: .*no audit file/);
+    match(
+      (await cli(["audit", "verify", "--data-dir", folder])).stderr,
+      /not an Ankylo data directory/,
+    );
   }));
 
 // Guarantee: SEC-4
@@ -110,7 +113,7 @@ Deno.test("audit verify --reach finds that the oldest files are gone, though a f
     };
     const whole = await verify("--reach", "36500d");
     equal(whole.exitCode, 0, whole.stderr);
-    match(whole.stdout, /begins with.* line 1, of 2026-\S+Z /);
+    match(whole.stdout, /begins with.* line 1, written at 2026-\S+Z /);
 
     const [newest] = audited.paths.slice(-1);
     for (const path of audited.paths.slice(0, -1)) audited.disk.remove(path);
@@ -121,7 +124,9 @@ Deno.test("audit verify --reach finds that the oldest files are gone, though a f
       .slice(0, -1);
     const digest = createHash("sha256").update(head).digest("hex");
     audited.edit(newest, (text) => `${text}${head},"seal":"${digest}"}\n`);
-    const told = new RegExp(`line ${oldest}, of ${lines[0].time}; the lines before it are gone`);
+    const told = new RegExp(
+      `line ${oldest}, written at ${lines[0].time}; earlier lines were removed`,
+    );
     const [plain, strict] = [await verify(), await verify("--reach", "36500d")];
     deepEqual([plain.exitCode, strict.exitCode], [0, 1]);
     match(plain.stdout, told);

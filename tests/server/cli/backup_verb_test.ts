@@ -28,12 +28,12 @@ Deno.test("backup list shows a chain as a tree, without any server", async () =>
   await withArchive(async (url) => {
     const { stdout, stderr, exitCode } = await cli(["backup", "list", "--from", url]);
     deepEqual([exitCode, stderr], [0, ""]);
-    match(stdout, /^file:.* times are [+-].*\ncan be restored: 2026-12-03 .* to 2026-12-04 .*\n/);
+    match(stdout, /^file:.* times are [+-].*\nrecovery window: 2026-12-03 .* to 2026-12-04 .*\n/);
     match(stdout, /│ 2026-12-03 \S+ +│ full +│ 2\.\d\d KiB │ 7s +│ verified +│ aaaa /);
     match(stdout, /│ ├ 2026-12-04 \S+ +│ incremental /);
     match(stdout, /│ └ 2026-12-05 \S+ +│ incremental .*│ 1 of its 1 tables are missing +│ cccc /);
     match(stdout, /\nkept year: 2026-12-03 \S+, /);
-    match(stdout, /\n`ankylo backup full` begins anew/);
+    match(stdout, /\nrun `ankylo backup full` to start a new chain/);
     match(stdout, /\nankylo restore --from file:\S+ --to "2026-\S+ \S+ \S+" --data-dir DIR\n$/);
     const json = JSON.parse((await cli(["backup", "--from", url, "-o", "json"])).stdout);
     equal(json.backups.length, 3);
@@ -43,14 +43,14 @@ Deno.test("backup list shows a chain as a tree, without any server", async () =>
 Deno.test("backup list says that there is no archive where a URL is wrong", async () => {
   const { exitCode, stderr } = await cli(["backup", "--from", "file:///nowhere/backup"]);
   equal(exitCode, 1);
-  match(stderr, /^ankylo: not_found: Cannot find an archive in file:\/\/\/nowhere\/backup: /);
+  match(stderr, /^ankylo: not_found: No archive found at file:\/\/\/nowhere\/backup\n/);
 });
 
 Deno.test("backup info finds a backup by the end of its name", async () => {
   await withArchive(async (url) => {
     match((await cli(["backup", "info", "bbbb", "--from", url])).stdout, /type +│ incremental/);
     const { stderr } = await cli(["backup", "info", "zzzz", "--from", url]);
-    equal(stderr, "ankylo: not_found: Cannot show the backup zzzz: there is none\n");
+    equal(stderr, "ankylo: not_found: Cannot show the backup zzzz: no such backup\n");
   });
 });
 
@@ -94,7 +94,7 @@ Deno.test("backup verify names what is not sound, and fails", async () => {
     equal(exitCode, 1);
     match(
       stdout,
-      /^2 pieces read, 10 B: 1 objects are not sound\n {2}p\/log\/1\.sst: its checksum is wrong; /,
+      /^2 segments read, 10 B: 1 objects failed verification\n {2}p\/log\/1\.sst: its checksum is wrong; /,
     );
     match(stderr, /^ankylo: object_damaged: /);
   });
@@ -135,7 +135,10 @@ Deno.test("backup expire tells what went, and what stays", async () => {
   };
   await withStub(() => Response.json({ id: "a-1", state: "done", result }), async (run, sent) => {
     const { stdout } = await run(["backup", "expire", "--keep", "30d", "--dry-run"]);
-    match(stdout, /^would delete 3 objects, 2\.00 KiB; everything from 2026-12-03 \S+ on stays\n$/);
+    match(
+      stdout,
+      /^would delete 3 objects, 2\.00 KiB; everything since 2026-12-03 \S+ is retained\n$/,
+    );
     equal(sent[0].path, "/v1/admin/backups?type=expire&keep=30d&dry_run=true");
   });
 });

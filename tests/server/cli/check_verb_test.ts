@@ -53,7 +53,7 @@ Deno.test("check --indexes names the keys and exits 1, and confirms no node with
       stdout,
       /isSound +│ false[^]*c\/1 +│ c\/ a,b │ missing[^]*base64:\/w== │ none +│ surplus/,
     );
-    match(stderr, /^ankylo: damage_found: .* 2 faults/);
+    match(stderr, /^ankylo: damage_found: .* 2 inconsistencies/);
     report = { ...report, shardCount: 0, faultCount: 0, faults: [] };
     match((await run(["check", "--indexes"])).stderr, /^ankylo: refused: .*holds no shard/);
   });

@@ -78,7 +78,10 @@ Deno.test("cluster starts three nodes that act as one, and stops them all", asyn
       ]);
       const killed = Number(/node2 .* process (\d+)/.exec(text)?.[1]);
       Deno.kill(killed, "SIGKILL");
-      await readUntil(reader, /^node2 has ended by SIGKILL\. The others go on\. .*Ctrl-C.*\n$/m);
+      await readUntil(
+        reader,
+        /^node2 exited on SIGKILL\. Other nodes keep running\. .*Ctrl-C.*\n$/m,
+      );
       stop();
       const { code } = await child.status;
       equal(await readAll(reader), "", "what is asked for is no news");
@@ -102,7 +105,7 @@ Deno.test("cluster says which node could not start, and stops the others", async
       ...["--base-port", String(port), "--data-dir", folder],
     ]).output();
     equal(code, 1);
-    match(new TextDecoder().decode(stderr), /node_failed: [^\n]*node2 has ended/);
+    match(new TextDecoder().decode(stderr), /node_failed: [^\n]*node2 exited/);
   });
 });
 

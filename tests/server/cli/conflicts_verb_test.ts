@@ -18,7 +18,7 @@ Deno.test("ankylo conflicts lists, takes, dismisses, and sets policies", () =>
     const table = await run("conflicts --limit 1");
     match(
       table,
-      /k1 +shown +\(delete\) +west:w1\/shop .*\n +lost +mine +east:node1 .*\nthere are more/,
+      /k1 +shown +\(delete\) +west:w1\/shop .*\n +lost +mine +east:node1 .*\nmore results/,
     );
     const [{ id }, other] = JSON.parse(await run("conflicts k --output json")).conflicts;
     match(await run(`conflicts take ${id} --if-match ${"0".repeat(20)}`), /precondition_failed/);

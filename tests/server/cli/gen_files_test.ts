@@ -35,7 +35,7 @@ Deno.test("keepalivedFile() asks its own node, and talks to the other data nodes
 
 Deno.test("an address that cannot work is refused", () => {
   for (const url of ["", "http://0.0.0.0:4512", "http://[::]:4512", 'http://a"b']) {
-    throws(() => prometheusFile(withUrl(url)), /of b: give it --advertise/);
+    throws(() => prometheusFile(withUrl(url)), /of b: set its --advertise/);
   }
   throws(() => dnsFile(withUrl("http://b.example:4512")), /IPv4/);
   throws(() => dnsFile(withUrl("http://10.0.0.2:4522")), /same scheme and port/);

@@ -22,5 +22,5 @@ Deno.test("gen haproxy prints deploy/haproxy.cfg for the members that take part"
 
 Deno.test("gen does not believe a node that was removed", () =>
   withStub(() => Response.json({ members, removed: "It was removed" }), async (run) => {
-    match((await run(["gen", "prometheus"])).stderr, /removed: ask another node/);
+    match((await run(["gen", "prometheus"])).stderr, /removed: connect to another node/);
   }));

@@ -7,7 +7,7 @@ Deno.test("give-up tells what would be lost, and does it only with --yes", async
   await withStub(() => Response.json({ done: true, recoveries }), async (run, sent) => {
     const { stdout } = await run(["give-up", "n4", "n5"]);
     match(stdout, /2 +│ n1 +│ 2026-01-01T03.*even acknowledged ones.*Nothing was changed/s);
-    match((await run(["give-up", "n4", "n5", "--yes"])).stdout, /\ndone: gave up n4, n5/);
+    match((await run(["give-up", "n4", "n5", "--yes"])).stdout, /\ndone: removed n4, n5/);
     equal(sent[0].path, "/v1/admin/cluster/give-up");
     deepEqual(
       sent.map(({ body }) => JSON.parse(body)),

@@ -43,7 +43,7 @@ Deno.test("history follows cursors up to --limit, and asks for no more than it s
     ]);
     equal(stdout.split("\n").filter((line) => line.includes("node1")).length, 3);
     match(stdout, /delete .* node1\/ada /);
-    equal(stderr, "there are more: use --limit\n");
+    equal(stderr, "more results are available: raise --limit\n");
   });
 });
 
@@ -51,7 +51,7 @@ Deno.test("history shows values only where it is asked to, and JSON with all pag
   await withStub(() => Response.json({ ...page, cursor: null }), async (run, sent) => {
     const shown = await run(["history", "a", "--values"]);
     match(shown.stdout, /\{"n":1\}/);
-    match(shown.stderr, /older than 2026-11-23T08:00:01.000000Z may be gone/);
+    match(shown.stderr, /older than 2026-11-23T08:00:01.000000Z may have been vacuumed/);
     equal(sent[0].path, "/v1/history/a?limit=100");
     const json = JSON.parse((await run(["history", "a", "-o", "json"])).stdout);
     deepEqual([json.versions.length, json.oldest], [2, page.oldest]);

@@ -22,6 +22,6 @@ Deno.test("hot shows keys and prefixes, most first", async () => {
 
 Deno.test("hot says that nothing is asked for often", async () => {
   await withStub(() => Response.json({ keys: [], prefixes: [] }), async (run) => {
-    equal((await run(["hot"])).stdout, "nothing is asked for often\n");
+    equal((await run(["hot"])).stdout, "no hot keys or prefixes\n");
   });
 });

@@ -81,7 +81,7 @@ Deno.test("export and import keep the time that a value has left", async () => {
     await Deno.writeTextFile(`${folder}/a.ndjson`, over + stdout.replace('"a"', '"b"'));
     await run(["del", "a"]);
     const { stdout: told } = await run(["import", `${folder}/a.ndjson`]);
-    equal(told, "imported 1 entries, left out 1 that had expired\n");
+    equal(told, "imported 1 entries, skipped 1 that had expired\n");
     equal((await run(["get", "a"])).exitCode, 1);
     const again = JSON.parse((await run(["get", "b", "-o", "json"])).stdout);
     // Kept to the millisecond, rounded up.

@@ -4,12 +4,12 @@ import { cli, withNode, withStub } from "./harness.ts";
 Deno.test("index creates, lists and drops, and check --indexes finds it sound, live and closed", async () => {
   await withNode(async (run, server, folder) => {
     const out = async (...args: string[]) => (await run(args)).stdout;
-    equal(await out("index"), "there is no index\n");
+    equal(await out("index"), "no indexes\n");
     await run(["put", "c/1", '{"a":[1,2],"b":3}', "-t", "application/json"]);
     match(await out("index", "create", "c/", "a", "b"), /^ready: about 2 entries, \d+ B\n$/);
     match(await out("index", "create", "c/", "a,b"), /^ready: about 2 entries/);
-    match(await out("index", "create", "", "b", "--no-wait"), /^declared/);
-    match(await out("index", "list"), /c\/ +│ a,b +│ ready +│ 2 .*none known[^]*all keys/);
+    match(await out("index", "create", "", "b", "--no-wait"), /^build started/);
+    match(await out("index", "list"), /c\/ +│ a,b +│ ready +│ 2 .*unknown[^]*all keys/);
     equal(await out("index", "drop", "", "b"), "dropped\n");
     equal(await out("index", "drop", "", "b"), "there was no such index\n");
     const check = ["check", "--indexes", "-o", "json"];

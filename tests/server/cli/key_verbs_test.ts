@@ -38,7 +38,7 @@ Deno.test("put stores an empty value only if that was meant", async () => {
     match(empty.stderr, /stdin is empty/);
     equal((await run(["get", "a"])).stdout, "1");
     const typed = await run(["put", "a"], { stdin: "2", isTerminal: true });
-    deepEqual([typed.exitCode, typed.stderr], [0, "type the value, and end it with Ctrl-D\n"]);
+    deepEqual([typed.exitCode, typed.stderr], [0, "enter the value, then press Ctrl-D\n"]);
     for (const nothing of ["-", ""]) {
       equal((await run(["put", "a", nothing])).exitCode, 0);
       equal((await run(["get", "a"])).stdout, "");

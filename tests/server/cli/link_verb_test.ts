@@ -42,7 +42,7 @@ Deno.test("link check names the keys that differ, and fails then", async () => {
       const { exitCode, stdout } = await run(["link", "check", "west"]);
       deepEqual(
         [exitCode, stdout],
-        differing.length > 0 ? [1, "a\n"] : [0, "9 keys, none differs\n"],
+        differing.length > 0 ? [1, "a\n"] : [0, "9 keys, no differences\n"],
       );
     });
   }

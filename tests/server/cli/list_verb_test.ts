@@ -87,7 +87,7 @@ Deno.test("list, export, watch and conflicts say once on stderr that an answer w
     headers = { "ankylo-cut": "true" };
     for (const verb of ["list", "list --all", "export", "watch --count 1", "conflicts"]) {
       const { stderr, exitCode } = await run(verb.split(" "));
-      deepEqual([exitCode, stderr.match(/the answer is cut/g)?.length], [0, 1], verb);
+      deepEqual([exitCode, stderr.match(/results are filtered/g)?.length], [0, 1], verb);
     }
   });
 });

@@ -35,7 +35,7 @@ Deno.test("ankylo lock does not run a command while another one holds the lock",
       const { exitCode, stderr } = await run("lock", "nightly", "--wait", "0s", "--", "false");
       deepEqual([exitCode, stderr], [
         1,
-        "ankylo: locked: Cannot run false: another one holds the lock nightly\n",
+        "ankylo: locked: Cannot run false: another client holds the lock nightly\n",
       ]);
     });
   }));
@@ -55,7 +55,7 @@ Deno.test("ankylo lock ends its command when the lock is lost", () =>
     }
     const { exitCode, stderr } = await ending;
     equal(exitCode, 1);
-    match(stderr, /^ankylo: lock_lost: Cannot go on with sleep: the lock nightly was lost/);
+    match(stderr, /^ankylo: lock_lost: Terminated sleep: the lock nightly was lost/);
   }));
 
 Deno.test("ankylo elect tells when it leads and when not", () =>

@@ -53,7 +53,7 @@ Deno.test("members and status show how many placed shards each member holds", as
       for (const verb of ["members", "status"]) {
         const { stdout } = await run([verb]);
         equal(
-          /│ shards +│[^]*node1 .*│ 3 +│[^]*node2 .*│ 0, 2 coming │/.test(stdout),
+          /│ shards +│[^]*node1 .*│ 3 +│[^]*node2 .*│ 0, 2 incoming │/.test(stdout),
           replicas !== null,
           stdout,
         );
@@ -67,7 +67,7 @@ Deno.test("members says that the node that answers was removed", async () => {
   await withStub(() => Response.json({ ...cluster, removed }), async (run) => {
     match(
       (await run(["members"])).stdout,
-      /\nnode 3 was removed from the cluster: ask another node\n$/,
+      /\nnode 3 was removed from the cluster: connect to another node\n$/,
     );
   });
 });
@@ -183,7 +183,7 @@ Deno.test("ankylo remove says where the member is needed still", async () => {
   await withStub(ordered(answer), async (run) => {
     equal(
       (await run(["remove", "n3"])).stdout,
-      "done; wait with stopping it until `members` agrees\n",
+      "done; keep the node running until `ankylo members` shows the change\n",
     );
   });
 });

@@ -29,7 +29,7 @@ Deno.test("readMoment() takes times with an offset, versionstamps, restore point
 });
 
 Deno.test("readMoment() refuses what is to come, what is no time here, and what is none at all", () => {
-  throws(() => readMoment("16:00", now), { message: /say "yesterday 16:00"/ });
+  throws(() => readMoment("16:00", now), { message: /did you mean "yesterday 16:00"/ });
   for (const text of ["25:00", "2026-02-30 10:00", "2026-13-01 10:00", "12:61"]) {
     throws(() => readMoment(text, now), { code: "invalid_usage" });
   }

@@ -22,16 +22,16 @@ Deno.test("reachText() says what can be had, and what is missing in between", ()
   const gap = { from: at(9, 14, 5, 7), to: at(9, 14, 31, 40) };
   equal(
     reachText({ from: at(3, 3), to: at(16, 14, 5, 6), gaps: [gap] }, nowMs),
-    "2026-12-03 03:00:00 to now, but for 2026-12-09 14:05:07 to 2026-12-09 14:31:40",
+    "2026-12-03 03:00:00 to now, except 2026-12-09 14:05:07 to 2026-12-09 14:31:40",
   );
   equal(
     reachText({ from: at(3, 3), to: at(16, 13, 5, 7), gaps: [] }, nowMs),
     "2026-12-03 03:00:00 to 2026-12-16 13:05:07 (1h ago)",
   );
-  match(reachText({ from: null, to: null, gaps: [] }, nowMs), /^nothing yet/);
+  match(reachText({ from: null, to: null, gaps: [] }, nowMs), /^none yet/);
   match(reachText({ from: at(3, 3), to: at(3, 3), gaps: [] }, nowMs), /^only 2026-12-03 03:00:00 /);
   const many = reachText({ from: at(3, 3), to: at(15, 1), gaps: Array(8).fill(gap) }, nowMs);
-  match(many, /but for 3 older gaps and 2026-12-09/);
+  match(many, /except 3 older gaps and 2026-12-09/);
 });
 
 Deno.test("reachText() begins with the first moment that can be asked for", () => {

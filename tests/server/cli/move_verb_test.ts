@@ -33,7 +33,7 @@ Deno.test("move fails if the shard stays where it was", async () => {
   await withStub(showing(before, during, before), async (run) => {
     const { exitCode, stderr } = await run(move);
     equal(exitCode, 1);
-    match(stderr, /shard 2 went elsewhere or stayed/);
+    match(stderr, /shard 2 did not reach its destination/);
   });
 });
 
@@ -62,7 +62,7 @@ for (const [args, verb, body, text] of orders) {
 
 Deno.test("rebalance says that no shard has to move", async () => {
   await withStub(() => Response.json({ moves: [], shards: [] }), async (run) => {
-    equal((await run(["rebalance"])).stdout, "no shard has to move\n");
+    equal((await run(["rebalance"])).stdout, "no shards need to move\n");
   });
 });
 
@@ -95,11 +95,11 @@ Deno.test("drain --shards waits until the node has none", async () => {
   });
 });
 
-Deno.test("move warns if a shard is then in fewer zones", async () => {
+Deno.test("move warns if a shard will span fewer zones", async () => {
   const members = [["n1", "a"], ["n2", "b"], ["n4", "b"]].map(([name, zone]) => ({ name, zone }));
   const shards = [{ id: 2, replicas: [{ node: "n1", zone: "a" }, { node: "n2", zone: "b" }] }];
   await withStub(() => Response.json({ moves, shards, members }), async (run) => {
-    equal((await run([...move, "--dry-run"])).stderr, "warning: shard 2 is then in fewer zones\n");
+    equal((await run([...move, "--dry-run"])).stderr, "warning: shard 2 will span fewer zones\n");
     members[2].zone = "c";
     equal((await run([...move, "--dry-run"])).stderr, "");
   });

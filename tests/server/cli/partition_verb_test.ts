@@ -22,7 +22,7 @@ Deno.test("a partition is set, listed and dropped, and all who watch hear of it"
     match((await run(["partition", "list"])).stdout, /e\/ +│ day +│ 36500d +│ 2026-11-02 +│ 2126-/);
 
     const drop = ["partition", "drop", "e/", "2026-11-01"];
-    match((await run(drop)).stderr, /Cannot ask before deleting 3 keys/);
+    match((await run(drop)).stderr, /Deleting 3 keys requires confirmation/);
     match((await run(drop, { isTerminal: true, answer: false })).stderr, /cancelled/);
     match((await run(["partition", "drop", "e/", "2026-11"])).stderr, /a day such as/);
     equal(await db.count({ prefix: "e/" }), 4);

@@ -28,7 +28,9 @@ Deno.test("narrowestCommand() gives a lone node its folder, its two ports and th
         /--allow-sys\S+/.exec(project.tasks.start)
       } ${root}server/main.ts serve --data-dir ${data}`,
   );
-  for (const later of [/other member/, /A link/, /A restore/, /mkdir -p/]) match(stderr, later);
+  for (const later of [/every member/, /add a link/, /To restore/, /mkdir -p/]) {
+    match(stderr, later);
+  }
   deepEqual(
     Object.keys(JSON.parse((await cli(["serve", "--print-command", "-o", "json"])).stdout)),
     ["command", "notes"],
@@ -66,7 +68,7 @@ Deno.test("narrowestCommand() knows each field that may name a place", () => {
   // A new one needs a line in `narrowestCommand`, or a reason for none.
   deepEqual(
     others.map(({ name }) => name).join(" "),
-    "listen peerListen advertise peerAdvertise cluster join partitionKey archive follow fronts",
+    "listen peerListen advertise peerAdvertise cluster join partitionKey fronts archive follow",
   );
 });
 
@@ -145,7 +147,7 @@ Deno.test("narrowestCommand() refuses a path that would allow two", async () => 
     "--print-command",
   ]);
   deepEqual([exitCode, stdout], [2, ""]);
-  match(stderr, /no comma/);
+  match(stderr, /cannot contain a comma/);
 });
 
 Deno.test("narrowestCommand() runs a node that merges in its thread, takes a replaced file, and reaches no other port", () =>

@@ -36,9 +36,9 @@ Deno.test("ankylo suggests the verb that was meant", async () => {
 
 Deno.test("ankylo names the flag for a token, and the scheme that a server speaks", async () => {
   await withNode(async (run, { url }) => {
-    match((await run(["get", "a"])).stderr, /; give a token with --token or ANKYLO_TOKEN\n$/);
+    match((await run(["get", "a"])).stderr, /; provide a token with --token or ANKYLO_TOKEN\n$/);
     const { stderr } = await cli(["get", "a", "--url", url.replace("http", "https")]);
-    match(stderr, /; the server may speak http:\/\/\n$/);
+    match(stderr, /; the server may require http:\/\/\n$/);
   }, { accessToken: "t" });
 });
 

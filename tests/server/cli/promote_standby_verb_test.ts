@@ -18,7 +18,7 @@ Deno.test("promote-standby ends `serve --follow`: writes are refused before, and
       while (!(await run(["status", "-o", "json"])).stdout.includes('"standby":{')) {
         await clock.sleep(20);
       }
-      match((await run(["promote-standby"])).stdout, /^promoted with the data of 2026-/);
+      match((await run(["promote-standby"])).stdout, /^promoted with data as of 2026-/);
       equal((await run(["put", "x", "1"])).exitCode, 0);
       const [first] = pairs.at(pairs.position, versionMax);
       equal((await run(["get", first.split("=")[0]])).stdout.trim(), first.split("=")[1]);

@@ -44,7 +44,7 @@ Deno.test("recover-quorum tells that a folder lacks shards, and refuses it even 
     const shards = { ...held, placed: [{ groupId: 3, start: 0, end: 1 }] };
     await writeIdentity(disk, directory, { ...identity, shards });
     const args = ["recover-quorum", "--data-dir", directory];
-    match((await cli(args)).stdout, /This folder lacks 1 of the shards, and cannot be recovered/);
+    match((await cli(args)).stdout, /This directory lacks 1 of the shards and cannot be recovered/);
     const { exitCode, stderr } = await cli([...args, "--yes", "--force"]);
     equal(exitCode, 1);
     match(stderr, /it lacks the shards 2;/);

@@ -6,7 +6,7 @@ Deno.test("reserve takes real room, changes its size, and gives it free", () =>
   withFolder(async (folder) => {
     const run = (...args: string[]) =>
       cli(["reserve", ...args], { environment: { ANKYLO_DATA_DIR: folder } });
-    match((await run("make", "1MiB")).stderr, /file_not_found: .* is no data folder/);
+    match((await run("make", "1MiB")).stderr, /file_not_found: .* is not an Ankylo data directory/);
     Deno.writeTextFileSync(`${folder}/NODE`, "");
     match((await run()).stdout, /^no reserve, .* free\n$/);
     for (const sizeBytes of [100_000, 1_200_000, 50_000]) {

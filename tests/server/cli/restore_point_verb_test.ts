@@ -18,7 +18,10 @@ Deno.test("restore-point create waits until the archive has the moment", async (
 Deno.test("restore-point lists the names, and deletes one", async () => {
   await withStub(() => Response.json({ points: [point], deleted: false }), async (run, sent) => {
     match((await run(["restore-point"])).stdout, /│ before-upgrade +│ 2026-12-0\d \S+ /);
-    equal((await run(["restore-point", "delete", "a"])).stdout, "there was no such name\n");
+    equal(
+      (await run(["restore-point", "delete", "a"])).stdout,
+      "there was no such restore point\n",
+    );
     deepEqual(sent.map(({ method }) => method), ["GET", "DELETE"]);
   });
 });

@@ -97,7 +97,7 @@ Deno.test("restore --prefix brings back what was deleted or changed, in one comm
     equal(changed.versionstamp, deleted.versionstamp);
     const leftMs = Date.parse(deleted.expiresAt) - (start + 48 * hour) / 1_000;
     equal(Math.abs(leftMs) < 60_000, true, "it ends when it would have ended");
-    match((await restore([])).stderr, /nothing to bring back/);
+    match((await restore([])).stderr, /nothing to restore/);
   });
 });
 
@@ -156,7 +156,10 @@ Deno.test("restore --prefix lists and leaves what has changed since the differen
     await withStub(answer, async (run, sent) => {
       const from = `file://${folder}/archive`;
       const done = await run(["restore", "--from", from, "--to", "latest", "--prefix", "city/"]);
-      match(done.stdout, /restored 1 keys\nleft 1 that have changed meanwhile:\n {2}city\/a\n$/);
+      match(
+        done.stdout,
+        /restored 1 keys\nskipped 1 that changed during the restore:\n {2}city\/a\n$/,
+      );
       const { checks, mutations } = JSON.parse(sent.at(-1)?.body ?? "");
       deepEqual(checks, [{ keyBase64: btoa("city/b"), versionstamp: null }]);
       deepEqual(mutations.map(({ valueBase64 }: { valueBase64: string }) => atob(valueBase64)), [

@@ -66,11 +66,11 @@ Deno.test("restore refuses a moment that the archive lacks, and names the neares
     const to = (version: number) => restore("--to", timeAt(version), "--data-dir", `${folder}/new`);
     const early = await to(start - minute);
     equal(early.exitCode, 1);
-    match(early.stderr, /not_covered: .*nothing before it, the first one after it is/);
+    match(early.stderr, /not_covered: .*none before it, the first one after it is/);
     equal(early.stderr.includes(localTimeText(start)), true);
     const late = await to(start + 4 * minute);
-    equal(late.stderr.includes(`before it is ${localTimeText(start + 3 * minute)}, nothing`), true);
-    match((await restore("--to", "my-point", "--data-dir", "x")).stderr, /restore point my-point/);
+    equal(late.stderr.includes(`before it is ${localTimeText(start + 3 * minute)}, none`), true);
+    match((await restore("--to", "my-point", "--data-dir", "x")).stderr, /Restore point my-point/);
     deepEqual([...Deno.readDirSync(folder)].map(({ name }) => name).sort(), ["archive", "scratch"]);
   });
 });
@@ -82,7 +82,7 @@ Deno.test("restore says so if the versions of an archive ran ahead of the clock"
     await archive.full([], start + 48 * 60 * minute);
     const from = ["restore", "--from", `file://${folder}/archive`, "--to", "latest"];
     const { stderr } = await cli([...from, "--data-dir", `${folder}/new`, "--dry-run"]);
-    match(stderr, /ran ahead of this clock, by 1d 2[12]h at the end/);
+    match(stderr, /is 1d 2[12]h ahead of the local clock/);
   } finally {
     await Deno.remove(folder, { recursive: true });
   }

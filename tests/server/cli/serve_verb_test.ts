@@ -1,11 +1,6 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { configFields } from "../../../server/config/fields.ts";
-import {
-  printConfigHelp,
-  readServeConfig,
-  runServer,
-  StopPatience,
-} from "../../../server/cli/serve_verb.ts";
+import { readServeConfig, runServer, StopPatience } from "../../../server/cli/serve_verb.ts";
 import { readConfig } from "../../../server/config/config.ts";
 import type { CliIo } from "../../../server/cli/cli_io.ts";
 import { silentLogger } from "../../../storage/env/mod.ts";
@@ -39,10 +34,10 @@ Deno.test("serve --print-config shows each field's value and source, and no secr
 });
 
 const refused = [
-  { args: ["--listen", "0.0.0.0:1"], want: /beyond loopback/, code: "invalid_config" },
+  { args: ["--listen", "0.0.0.0:1"], want: /non-loopback address/, code: "invalid_config" },
   { args: ["--replicas", "0"], want: /replicas/, code: "invalid_config" },
   { args: ["--cluster", "a=b:1"], want: /node1, is not among the members/, code: "invalid_config" },
-  { args: ["--archive", "/a"], want: /it is file:\/\/\/FOLDER/, code: "invalid_config" },
+  { args: ["--archive", "/a"], want: /expected file:\/\/\/PATH/, code: "invalid_config" },
   { args: ["--config", "/nowhere.json"], want: /--config/, code: "invalid_config" },
   { args: ["--wrong"], want: /--wrong/, code: "invalid_usage" },
 ];
@@ -55,11 +50,11 @@ for (const { args, want, code } of refused) {
   });
 }
 
-Deno.test("printConfigHelp() names every field by flag and environment", async () => {
-  const { io, outcome } = fakeIo();
-  await printConfigHelp(io);
-  const { stdout } = outcome(0);
-  for (const name of ["--data-dir (dataDir)", "ANKYLO_LOG_LEVEL", "10m", "1B to 16MiB"]) {
+Deno.test("help config names every field by flag and environment", async () => {
+  const { stdout } = await cli(["help", "config"]);
+  for (
+    const name of ["--data-dir, ANKYLO_DATA_DIR, dataDir", "ANKYLO_LOG_LEVEL", "10m", "1B to 16MiB"]
+  ) {
     ok(stdout.includes(name), name);
   }
 });

@@ -160,7 +160,7 @@ Deno.test("ServerCalls.send() reads problems, and answers that are none", async 
     Response.json({ code: "c", detail: "a\nb" }, { status: 400 }),
     new Response("<html>", { status: 502 }),
   ];
-  for (const [index, line] of ["c: a b", "http_502: The server answers 502"].entries()) {
+  for (const [index, line] of ["c: a b", "http_502: The server returned HTTP 502"].entries()) {
     await withStub(() => answers[index], async (run, sent) => {
       const { stderr, exitCode } = await run(["get", "a"]);
       deepEqual([stderr, exitCode], [`ankylo: ${line}\n`, 1]);

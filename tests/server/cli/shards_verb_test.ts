@@ -32,7 +32,10 @@ Deno.test("shards shows where the shards are, and what is wrong with their copie
   await withStub(() => Response.json(answer), async (run, sent) => {
     const { stdout } = await run(["shards", "--worst", "--limit", "2"]);
     match(stdout, /1 +│ 00000000-7fffffff │ node1 +│ ok +│ 2\.00 KiB │ 1,23[45] +│ node1 /);
-    match(stdout, /│ +│ leaderless │ +│ +│ node1 \(3s late\), node2 \(away\), node3 \(silent\) /);
+    match(
+      stdout,
+      /│ +│ leaderless │ +│ +│ node1 \(3s behind\), node2 \(unreachable\), node3 \(lag unknown\) /,
+    );
     match(stdout, /\n2 of 3 shards\n$/);
     equal(sent[0].path, "/v1/shards?limit=2&order=worst");
     deepEqual(JSON.parse((await run(["shards", "-o", "json"])).stdout), answer);
@@ -67,7 +70,7 @@ Deno.test("shards marks the copies that come and leave", async () => {
   await withStub(
     () => Response.json({ count: 1, shards: [{ ...shard, replicas }] }),
     async (run) => {
-      match((await run(["shards"])).stdout, /│ node1 \(leaving, away\), node2 \(coming\) /);
+      match((await run(["shards"])).stdout, /│ node1 \(leaving, unreachable\), node2 \(coming\) /);
     },
   );
 });

@@ -16,7 +16,7 @@ Deno.test("ankylo shell runs the verbs of a script, and ends with the code of th
       "get user/1",
     ].join("\n");
     const { exitCode, stdout, stderr } = await cli(["shell", "--url", url], { stdin });
-    match(stderr, /^ankylo: key_not_found: .*\nankylo: invalid_usage: .*: a quote is open\n$/);
+    match(stderr, /^ankylo: key_not_found: .*\nankylo: invalid_usage: Unterminated quote\n$/);
     equal(stdout.match(/Ada L\./g)?.length, 2, stdout);
     equal(exitCode, 2);
   }));

@@ -36,9 +36,9 @@ Deno.test("split fails with the reason if the job is given up", async () => {
 
 Deno.test("split and merge send nothing if they are used wrongly", async () => {
   await withStub(() => Response.json({}), async (run, sent) => {
-    match((await run(["split"])).stderr, /name a shard/);
-    match((await run(["merge", "1"])).stderr, /name two shards/);
-    match((await run(["split", "1", "--cancel"])).stderr, /goes without shards/);
+    match((await run(["split"])).stderr, /specify a shard/);
+    match((await run(["merge", "1"])).stderr, /specify two shards/);
+    match((await run(["split", "1", "--cancel"])).stderr, /cannot be combined with shard IDs/);
     match((await run(["split", "1", "--at", "8"])).stderr, /eight hex digits/);
     deepEqual(sent, []);
   });

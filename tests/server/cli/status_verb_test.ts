@@ -37,7 +37,7 @@ Deno.test("status shows what the cluster knows of a node that does not answer", 
   await withStub(answer, async (run) => {
     const { stdout } = await run(["status"]);
     match(stdout, /│ node1 │ voter +│ +│ +│ +│ +│ 3 +│/);
-    match(stdout, /│ node2 │ voter, away │ +│ +│ +│ +│ +│/);
+    match(stdout, /│ node2 │ voter, unreachable │ +│ +│ +│ +│ +│/);
   });
 });
 
@@ -100,7 +100,7 @@ Deno.test("status names what needs somebody, and a standby, or does without", as
     async (run) => {
       match(
         (await run(["status"])).stdout,
-        /┘\ncritical: The disk of a is full\nthe cluster follows s3:\/\/b, and takes no writes\n$/,
+        /┘\ncritical: The disk of a is full\nthe cluster is a read-only standby of s3:\/\/b\n$/,
       );
       deepEqual(JSON.parse((await run(["status", "-o", "json"])).stdout).problems, problems);
       overview = () => Response.json({ code: "removed" }, { status: 503 });

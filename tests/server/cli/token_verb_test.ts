@@ -7,7 +7,7 @@ Deno.test("token create, list, whoami, rotate and revoke manage the tokens of a 
       run(["token", ...line.split(" "), "--token", secret.trim()]);
     const made = await token("root", "create shop --admin a/ --read b/ --read c/ --ttl 1h");
     match(made.stdout, /^ank_\w+\n$/);
-    match(made.stderr, /expires at .* not shown again/);
+    match(made.stderr, /expires at .* not be shown again/);
     const till = await token(made.stdout, "create till --key-base64 --write YS// --ttl 60");
     const { rights } = JSON.parse((await token(till.stdout, "whoami -o json")).stdout);
     deepEqual(rights, [{ prefixBase64: "YS//", can: "write" }]);
@@ -36,5 +36,5 @@ Deno.test("token create, list, whoami, rotate and revoke manage the tokens of a 
 Deno.test("token create without rights is wrong usage", async () => {
   const { exitCode, stderr } = await cli(["token", "create", "shop"]);
   equal(exitCode, 2);
-  match(stderr, /give --read, --write or --admin/);
+  match(stderr, /specify --read, --write or --admin/);
 });

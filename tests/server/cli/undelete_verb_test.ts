@@ -47,7 +47,7 @@ Deno.test("undelete leaves a key alone that has a value", async () => {
   await withStub(answers('"tag"'), async (run, sent) => {
     const { exitCode, stderr } = await run(["undelete", "a"]);
     equal(exitCode, 1);
-    match(stderr, /^ankylo: key_exists: [^\n]+--to\n$/);
+    match(stderr, /^ankylo: key_exists: [^\n]+use --to .*\n$/);
     equal(sent.some(({ method }) => method === "POST"), false);
   });
 });

@@ -120,7 +120,7 @@ Deno.test("printReport() shows levels, prefixes, what there is in all, and holde
   equal(rows.includes("user/|1,234|2.00 KiB|5|1.00 MiB|0|0 B"), true);
   equal(rows.includes("base64:/w==|1,234|2.00 KiB|5|1.00 MiB|0|0 B"), true);
   equal(rows.includes("bloat|2.35 times the live size"), true);
-  equal(rows.includes("folders of the tables|2.86 MiB"), true);
+  equal(rows.includes("SSTable directories|2.86 MiB"), true);
 });
 
 Deno.test("printReport() takes a report that tells less", async () => {
@@ -143,13 +143,16 @@ Deno.test("printHolders() puts what the watermark waits for first", async () => 
 Deno.test("resultPairs() names what VACUUM did, and nothing that it does not tell", () => {
   equal(
     resultPairs({ droppedCount: 1_000, droppedBytes: 2_048, other: 1 }).join(";"),
-    "versions dropped,1,000;their size,2.00 KiB",
+    "versions dropped,1,000;size dropped,2.00 KiB",
   );
 });
 
 Deno.test("vacuum does not take keys with one id and other digits for the same", async () => {
   const node = { keyId: "k2", bytesByKeyId: { k2: 1 }, isWorking: false, reason: null };
-  const cases = [["0a0a0a0a", /all nodes have all data/], ["0b0b0b0b", /other digits/]] as const;
+  const cases = [["0a0a0a0a", /all data on all nodes/], [
+    "0b0b0b0b",
+    /differs between nodes/,
+  ]] as const;
   for (const [fingerprint, want] of cases) {
     const encryption = { a: { ...node, fingerprint: "0a0a0a0a" }, b: { ...node, fingerprint } };
     await withStub(

@@ -179,7 +179,7 @@ Deno.test("watchedCommits() fails with the reason of a reset", async () => {
   const { ended } = followed([`event: reset\ndata: ${JSON.stringify(data)}\n\n`]);
   await rejects(ended, (error) => {
     equal(error instanceof CliError && error.code, "vacuumed");
-    return /up to 02.*from 05/.test(String(error));
+    return /up to 02.*oldest retained version is 05/.test(String(error));
   });
 });
 

@@ -57,15 +57,24 @@ Deno.test("Archive settings without an effect are accepted with a warning", () =
 const wrong: readonly (readonly [Record<string, unknown>, RegExp])[] = [
   [
     { archive: "/backup" },
-    /^Cannot use archive=\/backup \(flag --archive\): it is file:\/\/\/FOLDER/,
+    /^Cannot use archive=\/backup \(flag --archive\): expected file:\/\/\/PATH/,
   ],
-  [{ archive: "s3://a?region=b,/backup" }, /it is file:/],
-  [{ archive: "ftp://a/b" }, /it is file:\/\/\/FOLDER or s3:/],
+  [{ archive: "s3://a?region=b,/backup" }, /expected file:/],
+  [{ archive: "ftp://a/b" }, /expected file:\/\/\/PATH or s3:/],
   [{ archive: "https://me:hidden@a/b?key=hidden" }, /^Cannot use archive=https:\/\/a\/b \(/],
-  [{ backupFull: "weekly" }, /^Cannot use backupFull=weekly .*: weekly is not a time such as/],
-  [{ archive: "file:///a?drill=1+2" }, /^Cannot use archive=.*: 1 2 is not a time such as/],
+  [
+    { backupFull: "weekly" },
+    /^Cannot use backupFull=weekly .*: weekly is not a cron expression such as/,
+  ],
+  [
+    { archive: "file:///a?drill=1+2" },
+    /^Cannot use archive=.*: 1 2 is not a cron expression such as/,
+  ],
   [{ archive: "file:///a?keep_full=0" }, /^Cannot use archive=.*: keep_full=0 is not a number/],
-  [{ archive: "file:///a?keep=long" }, /^Cannot use archive=.*: keep=long is not like 30d/],
+  [
+    { archive: "file:///a?keep=long" },
+    /^Cannot use archive=.*: keep=long is not a duration such as 30d/,
+  ],
 ];
 for (const [flags, message] of wrong) {
   Deno.test(`readArchives() refuses ${JSON.stringify(flags)}`, () => {

@@ -36,22 +36,31 @@ Deno.test("readClusterSetup() reads the initial members", () => {
 
 const refused: [Record<string, string>, RegExp][] = [
   [{ cluster: "a=h:1,b=h:2" }, /this node, node1, is not among the members$/],
-  [{ cluster: "node1=h:1,node1=h:2" }, /node1 is named twice$/],
+  [{ cluster: "node1=h:1,node1=h:2" }, /node1 is listed twice$/],
   [{ cluster: "node1=h" }, /node1=h is not NAME=HOST:PORT$/],
   [{ cluster: "node1=h:0" }, /is not NAME=HOST:PORT$/],
   [{ cluster: "a_/b=h:1" }, /is not NAME=HOST:PORT$/],
-  [{ cluster: pair, join: "h:1" }, /join=h:1 .*not both$/],
-  [{ cluster: "node1=h:1", role: "witness" }, /role=witness .*a cluster without data/],
+  [{ cluster: pair, join: "h:1" }, /join=h:1 .*mutually exclusive$/],
+  [{ cluster: "node1=h:1", role: "witness" }, /role=witness .*must have the data role/],
   [{ cluster: "node1=h:65536" }, /is not NAME=HOST:PORT$/],
-  [{ listen: "127.0.0.1:65535" }, /listen=127.0.0.1:65535 .*--peer-listen is missing$/],
-  [{ role: "learner" }, /role=learner .*--cluster or --join is missing$/],
-  [{ dataThreads: "2", join: "h:1", role: "learner" }, /only the role data has further/],
-  [{ dataThreads: "2", name: "n".repeat(62) }, /of a thread is too long$/],
-  [{ dataThreads: "3", peerListen: "127.0.0.1:65534" }, /there is no port for node1.3$/],
-  [{ dataThreads: "2", listen: "127.0.0.1:0", peerAdvertise: "h:1" }, /peerListen needs a port/],
-  [{ dataThreads: "2", cluster: "node1=h:1,node1.2=h:9" }, /node1.2 has the name or the port/],
-  [{ dataThreads: "2", cluster: "node1=h:1,b=127.0.0.1:4514" }, /b has the name or the port/],
-  [{ heartbeat: "300ms" }, /it is at most half of electionTimeout$/],
+  [{ listen: "127.0.0.1:65535" }, /listen=127.0.0.1:65535 .*specify --peer-listen$/],
+  [{ role: "learner" }, /role=learner .*requires --cluster or --join$/],
+  [{ dataThreads: "2", join: "h:1", role: "learner" }, /threads require the data role/],
+  [{ dataThreads: "2", name: "n".repeat(62) }, /thread name .* is too long$/],
+  [{ dataThreads: "3", peerListen: "127.0.0.1:65534" }, /port for node1.3 would exceed 65535$/],
+  [
+    { dataThreads: "2", listen: "127.0.0.1:0", peerAdvertise: "h:1" },
+    /peerListen needs a fixed port/,
+  ],
+  [
+    { dataThreads: "2", cluster: "node1=h:1,node1.2=h:9" },
+    /node1.2 conflicts with the name or port/,
+  ],
+  [
+    { dataThreads: "2", cluster: "node1=h:1,b=127.0.0.1:4514" },
+    /b conflicts with the name or port/,
+  ],
+  [{ heartbeat: "300ms" }, /must be at most half of electionTimeout$/],
 ];
 for (const [flags, want] of refused) {
   Deno.test(`readClusterSetup() refuses ${JSON.stringify(flags)}`, () => {

@@ -127,7 +127,7 @@ for (const { name, value } of wrong) {
     const file = { path: "a.json", text: JSON.stringify({ [name]: value }) };
     match(
       refusal({ file }).message,
-      new RegExp(`^Cannot use ${name}=.*\\(file a\\.json\\): it is `),
+      new RegExp(`^Cannot use ${name}=.*\\(file a\\.json\\): expected `),
     );
   });
 }
@@ -140,9 +140,9 @@ Deno.test("readConfig() demands token and cluster secret beyond loopback", () =>
   const listen = "0.0.0.0:4512";
   match(refusal({ flags: { listen } }).message, /access-token-file.* and --cluster-secret-file/);
   const withToken = refusal({ flags: { listen, accessToken: "t" } }).message;
-  match(withToken, /beyond loopback --cluster-secret-file must/);
+  match(withToken, /non-loopback address requires --cluster-secret-file$/);
   const withSecret = refusal({ flags: { listen, clusterSecretFile: "s" } }).message;
-  match(withSecret, /beyond loopback --access-token-file \(or --access-token\) must/);
+  match(withSecret, /requires --access-token-file \(or --access-token\)$/);
   readConfig({ flags: { listen, accessToken: "t", clusterSecretFile: "s" } });
   readConfig({ flags: { listen: "[::1]:1" } });
 });

@@ -21,9 +21,9 @@ Deno.test("withNames() names a token by itself and a key, wherever its line is",
 });
 
 const refused = [
-  { text: "", want: /no token in it/ },
-  { text: "# none\n", want: /no token in it/ },
-  { text: "a:x\nb:x", want: /line 2 of f .* there already/ },
+  { text: "", want: /contains no tokens/ },
+  { text: "# none\n", want: /contains no tokens/ },
+  { text: "a:x\nb:x", want: /line 2 of f .* duplicate token/ },
   { text: "two words", want: /line 1 of f/ },
   { text: "a:", want: /line 1 of f/ },
   { text: ":x", want: /line 1 of f/ },
@@ -86,9 +86,15 @@ Deno.test({
         return readCredentials(readConfig({ flags: files })).peerTls;
       };
       deepEqual(read("cert", "key"), { cert, key, ca });
-      throws(() => read("cert", "other"), { message: /^Cannot use peerTlsKey=.* not the key of/ });
-      throws(() => read("cert", "text"), { message: /^Cannot use peerTlsKey=.* no private key/ });
-      throws(() => read("text", "key"), { message: /^Cannot use peerTlsCert=.* no certificate/ });
+      throws(() => read("cert", "other"), {
+        message: /^Cannot use peerTlsKey=.* key does not match/,
+      });
+      throws(() => read("cert", "text"), {
+        message: /^Cannot use peerTlsKey=.* not a PEM private key/,
+      });
+      throws(() => read("text", "key"), {
+        message: /^Cannot use peerTlsCert=.* not a PEM certificate/,
+      });
       throws(() => read("cert", "key", "text"), { message: /^Cannot use peerTlsCa=/ });
     }),
 });
@@ -105,7 +111,7 @@ Deno.test({
       const [cert, key, ca] = ["cert", "key", "ca"].map((name) => `${folder}/${name}`);
       const flags = { peerTlsCert: cert, peerTlsKey: key, peerTlsCa: ca };
       throws(() => readCredentials(readConfig({ flags })), {
-        message: /^Cannot use peerTlsCert=.* it has ended at 20/,
+        message: /^Cannot use peerTlsCert=.* expired at 20/,
       });
       // The node must go on voting.
       const { tls } = readCredentials(readConfig({ flags: { tlsCert: cert, tlsKey: key } }));

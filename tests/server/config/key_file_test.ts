@@ -36,7 +36,7 @@ Deno.test("readKeyFile() returns the keys in order, and names a wrong line witho
         return true;
       });
     }
-    throws(() => readKeyFile(write("# none\n")), /it has no key/);
+    throws(() => readKeyFile(write("# none\n")), /contains no keys/);
     throws(() => readKeyFile(`${folder}/other`), /Cannot read the key file/);
     equal(readKeyFile(write("01".repeat(32)), { mayLackIds: true })[0].id, "cedcc2b1");
   });
