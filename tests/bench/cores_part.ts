@@ -10,7 +10,6 @@ import type { ThreadView } from "../../server/telemetry/advice.ts";
 import type { DurationStatistics } from "../../storage/env/mod.ts";
 import { Api } from "../datasets/api.ts";
 import { until } from "./ankylo_node.ts";
-import { connectionsPerCore, type Costs, forecast } from "./cores_model.ts";
 import { fill, runLoadProcess } from "./load_process.ts";
 import { isInstalled, type Peer, startPeer } from "./peers.ts";
 import { cpuSeconds } from "./process_meter.ts";
@@ -49,7 +48,7 @@ const etcd: Split = [0, 0];
 const plain: Split = [0, 1];
 const fronted: Split = [Math.max(1, Math.min(4, coreCount - generatorCount - 1)), 1];
 
-/** Loads each split in turn, and computes the throughput of larger machines. */
+/** Loads each split in turn. */
 export async function runCoresPart(settings: RunSettings, samples: Samples): Promise<void> {
   const freeCount = coreCount - generatorCount;
   const frontSteps = [0, 1, 2, 3, 4, ...[6, 8].filter((count) => count < freeCount)];
@@ -196,52 +195,19 @@ function tables(samples: Samples, splits: readonly Split[]): string[] {
   const table = (head: readonly string[], rows: readonly (readonly unknown[])[]) =>
     [head, head.map(() => "---"), ...rows].map(line).join("\n");
   const keys = Object.keys(columns) as (keyof Row)[];
-  // Threads that wait for a core cost more than they would on a larger machine.
-  const several = splits.filter(([, count]) => count > 1);
-  const most =
-    several.findLast(([fronts, count]) => fronts + count <= coreCount - generatorCount) ??
-      several[0];
   const measured = (["puts", "gets"] as const).map((load) =>
     table(
       [load, ...Object.values(columns).map((column) => column.join(", "))],
       splits.map((split) => [nameOf(split), ...keys.map((key) => figure(of(split, load, key)))]),
     )
   );
-  const computed = (["puts", "gets"] as const).flatMap((load) => {
-    const [frontMicros, soleMicros] = [of(fronted, load, "fronts"), of(fronted, load, "data")];
-    const oracleMicros = of(most, load, "oracle") || 0;
-    const costs: Costs = {
-      ...{ frontMicros, soleMicros, oracleMicros },
-      sharedMicros: of(most, load, "data") - oracleMicros,
-      restMicros: Math.max(0, of(fronted, load, "all") - frontMicros - soleMicros),
-      syncMs: of(fronted, load, "sync") || 0,
-    };
-    return [8, 16, 64].map((count) => {
-      const { frontCount, dataThreadCount, perSecond, firstFull } = forecast(costs, count);
-      return [
-        load,
-        count,
-        frontCount,
-        dataThreadCount,
-        figure(Number(perSecond.toPrecision(2))),
-        firstFull,
-      ];
-    });
-  });
   return [
-    "## Cores: measured",
+    "## Cores",
     `${
       generatorCount * connectionCount
     } connections; processes that make the load: ${generatorCount}. ` +
     "CPU times are for one request. That of the oracle is a part of that of the data threads.",
     ...measured,
-    "## Cores: computed, not measured",
-    `From the costs with ${nameOf(fronted)}, and with ${nameOf(most)}. For cores like these, ` +
-    `${connectionsPerCore} connections a core, and clients on other machines.`,
-    table(
-      ["load", "cores", "fronts", "data threads", "computed rate, 1/s", "full first"],
-      computed,
-    ),
   ];
 }
 

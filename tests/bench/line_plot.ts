@@ -15,7 +15,8 @@ const columnCount = 3;
 const cell = { width: 320, height: 210 };
 const area = { left: 60, top: 46, width: 235, height: 130 };
 const captionHeight = 28;
-const colours = ["#0969da", "#bc4c00", "#57606a"];
+/** Colours of the series, in order. */
+export const colours: readonly string[] = ["#0969da", "#bc4c00", "#57606a"];
 
 /** Returns the SVG. Its texts must not contain markup. */
 export function linePlots(

@@ -2,12 +2,12 @@
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
  * [--before FOLDER]`.
  *
- * The parts are http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
+ * The parts are compare, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
  * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links
  * and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
- * `tests/bench/results/`. Peers that are not installed are left out.
+ * `.tmp/results/`. Peers that are not installed are left out.
  *
  * @module
  */
@@ -19,6 +19,7 @@ import { runBackupPart } from "./backup_part.ts";
 import { runBuildPart } from "./build_part.ts";
 import { runClientPart } from "./client_part.ts";
 import { runClusterPart } from "./cluster_part.ts";
+import { runComparePart } from "./compare_part.ts";
 import { runCoresPart } from "./cores_part.ts";
 import { runDropPart } from "./drop_part.ts";
 import { runEncryptionPart } from "./encryption_part.ts";
@@ -48,6 +49,7 @@ import { runWatchPart } from "./watch_part.ts";
 
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
   {
+    compare: runComparePart,
     http: runHttpPart,
     client: runClientPart,
     trees: runTreesPart,
@@ -80,7 +82,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
   };
 
 const root = new URL("../../", import.meta.url);
-const results = new URL("tests/bench/results/", root);
+const results = new URL(".tmp/results/", root);
 const encoder = new TextEncoder();
 
 function print(text: string): void {

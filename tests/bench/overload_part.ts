@@ -54,7 +54,7 @@ export async function runOverloadPart(settings: RunSettings, samples: Samples): 
     "| load | goodput | 429 | other failures | elections | peak RSS, MiB |",
     "| --- | --- | ---: | ---: | ---: | ---: |",
     ...rows,
-    "\n![Goodput against clients](../../../docs/overload.svg)",
+    "\n![Goodput against clients](../../docs/overload.svg)",
   ].join("\n"));
   const panels = chosen.map((shape) => ({
     title: shape.name,

@@ -1,0 +1,97 @@
+/**
+ * The headline comparison with etcd and Redis. Every figure has the same conditions: one key, 256-byte values,
+ * every write synced, and runs of 10 s in which the systems alternate.
+ *
+ * @module
+ */
+import { type BarPanel, barPlots } from "./bar_plot.ts";
+import { startCluster } from "./cluster_peers.ts";
+import { generators } from "./native_load.ts";
+import { isInstalled, programPath, startPeer } from "./peers.ts";
+import type { RunSettings, Samples } from "./samples.ts";
+import { figure, median, medianRatio } from "./statistics.ts";
+
+type System = keyof typeof generators;
+
+const labels: Readonly<Record<System, string>> = { ankylo: "Ankylo", etcd: "etcd", redis: "Redis" };
+const operations = ["puts", "gets"] as const;
+const clientCounts = [1, 64];
+const seconds = 10;
+const warmUpSeconds = 4;
+
+/** Runs the part, and writes the plot to `docs/throughput.svg`. */
+export async function runComparePart(settings: RunSettings, samples: Samples): Promise<void> {
+  if (programPath("wrk") === undefined) return settings.onStep("skipped: wrk is not installed");
+  const metrics = [...await measure(1, settings, samples), ...await measure(3, settings, samples)];
+  const rows = metrics.map((metric) => {
+    const ratios = ["etcd", "redis"].map((system) => {
+      const theirs = samples.values(metric, system);
+      return theirs.length === 0
+        ? ""
+        : `${figure(medianRatio(samples.values(metric, "ankylo"), theirs))}x`;
+    });
+    return `| ${[metric, ...ratios].join(" | ")} |`;
+  });
+  samples.sections.push(
+    ["## Comparison\n", "| load | against etcd | against Redis |", "| --- | ---: | ---: |", ...rows]
+      .join("\n"),
+  );
+  const panels = metrics.map((title): BarPanel => ({
+    title,
+    bars: samples.systems(title).map((system) => ({
+      name: labels[system as System],
+      value: median(samples.values(title, system)),
+    })),
+  }));
+  Deno.writeTextFileSync(
+    new URL("../../docs/throughput.svg", import.meta.url),
+    barPlots("Requests per second", panels),
+  );
+}
+
+/** Measures all loads on one node or on three, and returns the names of the metrics. */
+async function measure(
+  nodeCount: 1 | 3,
+  settings: RunSettings,
+  samples: Samples,
+): Promise<Set<string>> {
+  const { directory } = settings;
+  await using servers = new AsyncDisposableStack();
+  const ports = new Map<System, number>();
+  // Redis has no replication that waits for a majority's sync.
+  const systems: System[] = nodeCount === 1 ? ["ankylo", "etcd", "redis"] : ["ankylo", "etcd"];
+  for (const system of systems) {
+    const { program, run } = generators[system];
+    if (!isInstalled(system) || programPath(program) === undefined) continue;
+    const folder = `${directory}/compare_${system}_${nodeCount}`;
+    const [port] = nodeCount === 1
+      ? [servers.adopt(await startPeer(system, folder), (peer) => peer.kill()).port]
+      : await servers.adopt(await startCluster(system, folder), (peer) => peer.remove()).ports();
+    ports.set(system, port);
+    for (const operation of operations) {
+      await run({ port, operation, clientCount: 64, seconds: warmUpSeconds, directory });
+    }
+  }
+  const metrics = new Set<string>();
+  const loads = clientCounts.flatMap((clientCount) =>
+    operations.map((operation) => ({ clientCount, operation }))
+  );
+  for (let repetition = 0; repetition < settings.repetitionCount; repetition++) {
+    for (const load of loads) {
+      const metric = `${counted(nodeCount, "node")}, ${
+        counted(load.clientCount, "client")
+      }: ${load.operation}`;
+      metrics.add(metric);
+      for (const [system, port] of ports) {
+        const value = await generators[system].run({ ...load, port, seconds, directory });
+        samples.add({ metric, system, value, unit: "1/s" });
+        settings.onStep(`${metric}, ${system}: ${figure(value)}`);
+      }
+    }
+  }
+  return metrics;
+}
+
+function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
+}

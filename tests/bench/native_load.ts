@@ -1,0 +1,104 @@
+/**
+ * Puts or gets of one key, each system over its own protocol and by a load generator written in C: wrk, h2load
+ * (Debian's `nghttp2-client`) and redis-benchmark. h2load can only repeat one body, hence the single key.
+ *
+ * @module
+ */
+import { ok } from "node:assert/strict";
+
+/** A closed-loop load against a port on loopback. */
+export interface NativeLoad {
+  readonly port: number;
+  readonly operation: "puts" | "gets";
+  /** Requests in flight. */
+  readonly clientCount: number;
+  readonly seconds: number;
+  /** A folder for scripts and bodies. */
+  readonly directory: string;
+}
+
+/** The generator of each system. `run` returns requests per second, and throws if one has failed. */
+export const generators = {
+  ankylo: { program: "wrk", run: loadHttp },
+  etcd: { program: "h2load", run: loadGrpc },
+  redis: { program: "redis-benchmark", run: loadResp },
+} as const;
+
+const value = "x".repeat(256);
+const encoder = new TextEncoder();
+
+async function loadHttp(
+  { port, operation, clientCount, seconds, directory }: NativeLoad,
+): Promise<number> {
+  const script = `${directory}/native.lua`;
+  Deno.writeTextFileSync(
+    script,
+    operation === "puts" ? `wrk.method, wrk.body = "PUT", "${value}"` : "",
+  );
+  const url = `http://127.0.0.1:${port}/v1/kv/bench`;
+  const text = await outputOf("wrk", [
+    "-t1",
+    `-c${clientCount}`,
+    `-d${seconds}s`,
+    "--timeout=30s",
+    "-s",
+    script,
+    url,
+  ]);
+  ok(!/Non-2xx|Socket errors/.test(text), text);
+  return numberIn(text, /Requests\/sec: +([\d.]+)/);
+}
+
+async function loadGrpc(
+  { port, operation, clientCount, seconds, directory }: NativeLoad,
+): Promise<number> {
+  // Protobuf: field 1 is the key, field 2 the value.
+  const message = [0x0a, 5, ...encoder.encode("bench")];
+  if (operation === "puts") {
+    message.push(0x12, value.length & 0x7f | 0x80, value.length >> 7, ...encoder.encode(value));
+  }
+  const body = `${directory}/native.grpc`;
+  Deno.writeFileSync(
+    body,
+    Uint8Array.of(0, 0, 0, message.length >> 8, message.length & 0xff, ...message),
+  );
+  // etcd's clients multiplex requests over few connections.
+  const connectionCount = Math.min(4, clientCount);
+  const text = await outputOf("h2load", [
+    ...[`-c${connectionCount}`, `-m${clientCount / connectionCount}`, `-D${seconds}`, "-d", body],
+    ...["-H", "content-type: application/grpc", "-H", "te: trailers"],
+    `http://127.0.0.1:${port}/etcdserverpb.KV/${operation === "puts" ? "Put" : "Range"}`,
+  ]);
+  // A failed call has HTTP status 200 too, but no message.
+  const responseBytes = numberIn(text, /\((\d+)\) data/) / numberIn(text, /(\d+) succeeded/);
+  ok(responseBytes > (operation === "puts" ? 25 : value.length), text);
+  return numberIn(text, /([\d.]+) req\/s/);
+}
+
+async function loadResp({ port, operation, clientCount, seconds }: NativeLoad): Promise<number> {
+  let totalCount = 0;
+  let totalSeconds = 0;
+  // redis-benchmark takes a number of requests, not a duration.
+  for (let count = 2_000; totalSeconds < seconds;) {
+    const text = await outputOf("redis-benchmark", [
+      ...["-p", `${port}`, "-t", operation === "puts" ? "set" : "get", "-d", `${value.length}`],
+      ...["-c", `${clientCount}`, "-n", `${count}`, "--csv"],
+    ]);
+    const rate = numberIn(text, /ET","([\d.]+)/);
+    totalCount += count;
+    totalSeconds += count / rate;
+    count = Math.ceil(rate * (seconds - totalSeconds + 0.2));
+  }
+  return totalCount / totalSeconds;
+}
+
+async function outputOf(program: string, args: string[]): Promise<string> {
+  const { stdout } = await new Deno.Command(program, { args, stderr: "inherit" }).output();
+  return new TextDecoder().decode(stdout);
+}
+
+function numberIn(text: string, pattern: RegExp): number {
+  const found = pattern.exec(text);
+  ok(found, `No ${pattern} in: ${text}`);
+  return Number(found[1]);
+}
