@@ -118,7 +118,8 @@ function tellOfKeys(
   logger.log("info", "encryption_keys", { keys: keys?.join(", ") });
   warnOfKeyFile(path, given);
   if (node.statistics().damage.keptCount === 0) return;
-  const advice = `it keeps the key that it had, or none: remove ${dataDirectory}/*.damaged-*`;
+  const advice =
+    `it still has its previous encryption key, or none: remove ${dataDirectory}/*.damaged-*`;
   logger.log("warn", "damaged_data_not_reencrypted", { advice });
 }
 
@@ -131,10 +132,8 @@ function isPeerPortOpen({ tokens, clusterSecret, peerTls }: Credentials): boolea
 function whyStaysAlone({ credentials, setup, config }: AssembleOptions): string | undefined {
   const hasPeers = setup.founders !== undefined || setup.join !== undefined;
   if (hasPeers || !isPeerPortOpen(credentials)) return undefined;
-  return `${
-    config.word("name")
-  } has access tokens and no cluster secret, so it takes no members: ` +
-    "start both nodes with --cluster-secret-file";
+  return `${config.word("name")} has access tokens and no cluster secret, so it accepts no ` +
+    "new members: start both nodes with --cluster-secret-file";
 }
 
 function warnOfDeprecations({ settings }: ServerConfig, logger: Logger): void {
@@ -150,8 +149,8 @@ function warnOfDeprecations({ settings }: ServerConfig, logger: Logger): void {
 function warnOfJoiners({ credentials, setup }: AssembleOptions, logger: Logger): void {
   if (!isPeerPortOpen(credentials) || setup.machine !== undefined) return;
   logger.log("warn", "peer_port_open", {
-    reason: "any user of this machine can join as a member, and needs no access token then",
-    advice: "give all members --cluster-secret-file",
+    reason: "any user of this machine can join as a member without an access token",
+    advice: "start all members with --cluster-secret-file",
   });
 }
 
@@ -255,7 +254,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   if (transport === undefined && damage === undefined && leaderless !== undefined) {
     await node.close();
     executor.close();
-    throw new Error(`Cannot open ${dataDirectory} alone: ${leaderless}`);
+    throw new Error(`Cannot open ${dataDirectory} as a single node: ${leaderless}`);
   }
   if (parts.disk === undefined) warnOfReaders(dataDirectory, logger);
   if (keyFile !== undefined) tellOfKeys(keyFile, { node, disk, dataDirectory, logger });
@@ -434,7 +433,8 @@ function openArchive(setup: ArchiveSetup, config: ServerConfig): ArchiveTarget &
   for (const name of path === undefined ? [] : ["read", "write"] as const) {
     if (Deno.permissions.querySync({ name, path }).state === "granted") continue;
     const advice = `use \`deno task ankylo serve\`, or give deno --allow-${name}=${path}`;
-    const message = `Cannot use archive=${target}: the process may not ${name} there; ${advice}`;
+    const message =
+      `Cannot use archive=${target}: the process lacks ${name} permission for it; ${advice}`;
     throw new ConfigError("invalid_config", message);
   }
   if (path !== undefined) makeConfinedFolder(path);

@@ -60,6 +60,6 @@ Deno.test("openServer() refuses the folder of a node that needs others", () =>
     await Promise.all(servers.map((server) => server.start()));
     await Promise.all(servers.map((server) => server.stop()));
     await rejects(openServer({ dataDir: `${folder}/0`, name: "n0" }), {
-      message: /^Cannot open .* alone: 1 of 2 voters are there, missing: node 2$/,
+      message: /^Cannot open .* as a single node: 1 of 2 voters are reachable, missing: node 2$/,
     });
   }));

@@ -59,7 +59,7 @@ export class ProtectionLog {
     // The first node that ever works for the archive is the first to use the key.
     if (before === undefined && isEncrypted && state.epoch === 1) {
       const advice =
-        "keep a copy of the key file outside the cluster: without it nothing comes back";
+        "keep a copy of the key file outside the cluster: without it nothing can be restored";
       logger.log("warn", "archive_key", { archive, advice });
     }
     if (isProtected) {
@@ -68,7 +68,7 @@ export class ProtectionLog {
       return;
     }
     if (before === undefined || before === "protected") {
-      const reason = waiting ?? "nothing can be restored until a full backup is there";
+      const reason = waiting ?? "nothing can be restored until a full backup has completed";
       logger.log("warn", "not_protected_yet", { archive, reason });
       this.#told.set(archive, "not yet");
       return;

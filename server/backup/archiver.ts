@@ -351,7 +351,8 @@ export class Archiver {
     // An older program would stop at the first archive.
     const older = state.archives.length > 0 ? undefined : olderMember(node);
     if (older?.name !== this.#olderName && older !== undefined) {
-      const reason = `${older.name} runs a version that knows no archives: upgrade it first`;
+      const reason =
+        `${older.name} runs a version that does not support archives: upgrade it first`;
       logger.log("warn", "archive_waits", { target, reason });
     }
     this.#olderName = older?.name;
@@ -513,5 +514,5 @@ function placeLost(): PlaceLostError {
 }
 
 function stopped(): ShardError {
-  return new ShardError("stopped", "Cannot go on with the archive: the node is closing");
+  return new ShardError("stopped", "Cannot continue the archive: the node is shutting down");
 }

@@ -147,7 +147,8 @@ export class Archives implements ArchiveAdmin {
     }
     const { jobs, shipping } = this.#workOn(target);
     if (jobs !== undefined) return await jobs.run(kind, onProgress);
-    const reason = shipping.figures.waiting ?? "its archive is not compared with the cluster yet";
+    const reason = shipping.figures.waiting ??
+      "its archive has not been compared with the cluster yet";
     throw new ShardError("overloaded", `Cannot run a job for ${target} now: ${reason}`);
   }
 
@@ -161,7 +162,7 @@ export class Archives implements ArchiveAdmin {
     const wanted = Math.max(data, shipping.configurationVersion);
     const late = Promise.withResolvers<never>();
     const timer = clock.setTimer(Math.max(0, deadlineMs - clock.monotonicMs()), () => {
-      const message = `Cannot tell in time: ${target} has not got all yet`;
+      const message = `Timed out waiting for the archive ${target} to catch up`;
       late.reject(new ShardError("deadline_exceeded", message));
     });
     try {
@@ -178,16 +179,16 @@ export class Archives implements ArchiveAdmin {
   ): Promise<AdminOutcome> {
     const archive = this.states().find((state) => state.target === target);
     if (archive === undefined) {
-      return { isDone: false, code: "not_found", reason: `No archive is called ${target}` };
+      return { isDone: false, code: "not_found", reason: `No archive is named ${target}` };
     }
     const { archiverId } = archive;
     if (await this.#isWorkedFor(archive)) {
       const name = this.#config.machine.state.members
         .find(({ nodeId }) => nodeId === archiverId)?.name ?? `node ${archiverId}`;
-      const reason = `${name} ships to ${target}: start it without this archive first`;
+      const reason = `${name} archives to ${target}: restart it without this archive first`;
       return { isDone: false, code: "in_use", reason };
     }
-    return await this.#forget(archive, "asked by an operator", options);
+    return await this.#forget(archive, "requested by an operator", options);
   }
 
   async #isWorkedFor({ target, archiverId }: ArchiveState): Promise<boolean> {
@@ -202,7 +203,10 @@ export class Archives implements ArchiveAdmin {
   #workOn(target: string): NonNullable<Archiver["work"]> {
     const work = this.#archivers.get(target)?.archiver.work;
     if (work !== undefined) return work;
-    throw new ShardError("not_archiver", `Cannot do this here: another node ships to ${target}`);
+    throw new ShardError(
+      "not_archiver",
+      `Cannot run on this node: another node archives to ${target}`,
+    );
   }
 
   /** Waits for a condition, but not beyond a deadline or the stop. */
@@ -238,7 +242,7 @@ export class Archives implements ArchiveAdmin {
         if (this.#archivers.has(target) || !this.#isTooMuch(position)) continue;
         if (await this.#isWorkedFor(archive)) continue;
         const deadlineMs = clock.monotonicMs() + proposalMsMax;
-        await this.#forget(archive, "too much was written since", { deadlineMs });
+        await this.#forget(archive, "the backlog is too large", { deadlineMs });
       } catch (error) {
         if (this.#stopping.signal.aborted) return;
         logger.log("info", "archive_kept", { reason: String(error) });
@@ -259,7 +263,7 @@ export class Archives implements ArchiveAdmin {
     options: { readonly deadlineMs: number },
   ): Promise<AdminOutcome> {
     const reason =
-      `nobody ships to ${target} any more, and it no longer keeps old versions: ${why}`;
+      `no node archives to ${target} any more, so it no longer pins old versions: ${why}`;
     const event = eventOf("archive_forgotten", reason);
     return this.#config.control.propose(
       { kind: "archive", change: { target, epoch, past }, event },

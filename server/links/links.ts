@@ -67,7 +67,12 @@ type Outcome = { value?: unknown; error?: Pick<LinkError, "code" | "message" | "
 
 /** The defaults, and a caller that reaches nobody. */
 export const linksConfigDefault: LinksConfig = {
-  caller: { call: () => Promise.reject(new LinkError("unreachable", "This node calls nobody")) },
+  caller: {
+    call: () =>
+      Promise.reject(
+        new LinkError("unreachable", "This node cannot make outgoing link connections"),
+      ),
+  },
   logSizeBytesMax: 10 * 1_073_741_824,
   awayMs: 7 * 86_400_000,
 };
@@ -187,7 +192,9 @@ export class Links implements LinkAdmin {
     const answer = this.#isLeading
       ? await this.#answer(question, signal)
       : await untilStopped(this.#track(calls.atLeader(call, options)), signal);
-    if (answer === undefined) throw new ShardError("stopped", "Cannot answer: the request is over");
+    if (answer === undefined) {
+      throw new ShardError("stopped", "Cannot serve the request: it has already ended");
+    }
     if (answer[0] !== 0) return answer;
     throw new LinkError("invalid", new TextDecoder().decode(answer.subarray(1)), "message");
   }
@@ -231,7 +238,7 @@ export class Links implements LinkAdmin {
 
   async #answer(message: Uint8Array, signal = new AbortController().signal): Promise<Uint8Array> {
     if (this.#config.standbyReason() !== undefined) {
-      const detail = "Cannot link: the peer follows an archive";
+      const detail = "Cannot link: the peer is a standby";
       return encodeMessage({ refusal: { reason: "standby", detail } });
     }
     try {
@@ -245,7 +252,7 @@ export class Links implements LinkAdmin {
   async #run<Value>(call: (orders: Orders) => Promise<Value>): Promise<Value> {
     const reason = this.#config.standbyReason();
     if (reason !== undefined) throw new ShardError("standby", `Cannot use links: ${reason}`);
-    if (!this.#isLeading) throw new ShardError("no_leader", "Cannot use links: no node leads");
+    if (!this.#isLeading) throw new ShardError("no_leader", "Cannot use links: there is no leader");
     try {
       return await this.#track(call(this.#begin()));
     } finally {

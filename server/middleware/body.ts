@@ -123,7 +123,7 @@ export class BodyReader {
 
   #reserve(owner: BodyOwner, sizeBytes: number): void {
     if (!this.#memory.hasRoom(owner.caller.tenant, sizeBytes)) {
-      throw new RequestError("overloaded", "Cannot take the body: too many are in work");
+      throw new RequestError("overloaded", "Too many request bodies are in flight; retry later");
     }
     this.#memory.take(owner.caller.tenant, sizeBytes);
     owner.reservedSizeBytes += sizeBytes;
@@ -143,7 +143,7 @@ export class BodyReader {
         onTimeout: (reason) => {
           onTimeout?.();
           if (reason === "revoked") return reject(tokenEnded());
-          reject(new RequestError("request_timeout", "Cannot wait for the body any longer"));
+          reject(new RequestError("request_timeout", "Timed out waiting for the request body"));
         },
       };
       this.#timeouts.add(reading, owner.caller);
@@ -154,8 +154,14 @@ export class BodyReader {
         this.#timeouts.remove(reading);
         reject(
           this.#timeouts.isClosed || owner.startedAtMs <= this.listenerClosedAtMs
-            ? new RequestError("stopping", "Cannot read the body: the server closes the connection")
-            : new RequestError("invalid_request", "Cannot read the body: the client broke it off"),
+            ? new RequestError(
+              "stopping",
+              "Cannot read the body: the server is closing the connection",
+            )
+            : new RequestError(
+              "invalid_request",
+              "Cannot read the body: the client aborted the request",
+            ),
         );
       });
     });
@@ -203,7 +209,7 @@ function refuseCoding(coding: string): void {
   if (coding.trim().toLowerCase() === "identity") return;
   throw new RequestError(
     "unsupported_media_type",
-    "Cannot take a body with a Content-Encoding",
+    "Content-Encoding is not supported for request bodies",
     { header: "Content-Encoding" },
   );
 }
@@ -221,7 +227,7 @@ function declaredLength(header: string | null, limits: BodyLimits): number | und
 function tooLarge({ code, sizeBytesMax }: BodyLimits, found: string): RequestError {
   return new RequestError(
     code,
-    `Cannot take a body of ${found}: the limit is ${sizeBytesMax} bytes`,
+    `Cannot accept a body of ${found}: the limit is ${sizeBytesMax} bytes`,
     { limit: sizeBytesMax },
   );
 }

@@ -137,7 +137,7 @@ export class RequestServer implements ExchangeHost {
 
   /** Answers a request that another node passes on. Set by the application. */
   answer: (request: Request) => Response | Promise<Response> = () => {
-    throw new RequestError("no_leader", "Cannot answer: the node is starting");
+    throw new RequestError("no_leader", "Cannot serve the request: the node is starting");
   };
 
   /** Number of requests in work. */
@@ -363,10 +363,13 @@ export class RequestServer implements ExchangeHost {
     }
     if (!this.#places.hasRoom(exchange.caller.tenant)) {
       this.admission.counts.shedCount++;
-      throw new RequestError("overloaded", "Cannot take the request: too many are in work");
+      throw new RequestError("overloaded", "Too many requests are in flight; retry later");
     }
     if (cluster.removal !== undefined && isAboutNode !== true) {
-      throw new RequestError("removed", `Cannot answer: ${cluster.removal}; ask another node`);
+      throw new RequestError(
+        "removed",
+        `Cannot serve the request: ${cluster.removal}; use another node`,
+      );
     }
     const { made } = exchange.caller;
     if ((made?.requestsPerSecond ?? made?.makerRates) !== undefined) {

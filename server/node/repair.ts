@@ -228,7 +228,7 @@ export class Repair {
     const isLeaderless = error instanceof ShardError && error.code === "no_leader";
     if (!isLeaderless || !isCorruption(applyFailure) || this.#others().length > 0) return;
     const message = `Cannot apply the log: ${applyFailure.message}. Only reads with ` +
-      "consistency=eventual are answered, from the state before";
+      "consistency=eventual are served, from the last applied state";
     throw new ShardError("storage_failed", message, { cause: applyFailure });
   }
 
@@ -257,13 +257,15 @@ export class Repair {
     if (this.#damage === undefined) return;
     const isUnread = this.#config.clock.monotonicMs() - this.#unreadAtMs < unreadKeptMs;
     // A merge may have dropped it, or the disk reads again.
-    if (found === undefined && !isUnread) return this.#repaired("no damage is left");
+    if (found === undefined && !isUnread) return this.#repaired("no corruption remains");
     const how = found === undefined ? undefined : await this.#repairBlocks();
     if (how !== undefined) return this.#repaired(how);
     const healths = await this.#askOthers();
     if (group.role === "leader") await this.#handOver(healths);
     const source = group.role === "leader" ? undefined : await this.#fetch(healths);
-    if (source !== undefined) return this.#repaired(`all was fetched from node ${source}`);
+    if (source !== undefined) {
+      return this.#repaired(`a full snapshot was fetched from node ${source}`);
+    }
     this.#hasHope = this.#others().some((nodeId) => healths.get(nodeId)?.isSound !== false);
     if (!this.#hasHope) { for (const { resolve } of this.#waiting) resolve(false); }
   }
@@ -277,7 +279,7 @@ export class Repair {
       this.#counts.fetchedBytes += fetchedBytes;
       // A merge has met bytes that are right again.
       if (blockCount === 0) {
-        return group.applyFailure === undefined ? "no damage is left" : undefined;
+        return group.applyFailure === undefined ? "no corruption remains" : undefined;
       }
       logger.log("info", "blocks_repaired", { blockCount, leftCount, fetchedBytes });
       for (const { resolve } of this.#waiting) resolve(true);
@@ -346,7 +348,7 @@ export class Repair {
       return health?.isSound === true || (!isApplying && health?.isApplying === true);
     });
     if (target === undefined) return;
-    logger.log("warn", "hand_over", { target, reason: "its replica is damaged" });
+    logger.log("warn", "hand_over", { target, reason: "its replica is corrupt" });
     try {
       await group.transfer(target, { deadlineMs: clock.monotonicMs() + askMs });
     } catch (error) {

@@ -169,8 +169,8 @@ export function whyLeaderless(parts: ClusterParts): string | undefined {
   const missing = all.filter((nodeId) =>
     nodeId !== identity.nodeId && !channel.isConnected(nodeId)
   );
-  if (all.length === 0) return "no member has named the voters yet";
-  const found = `${all.length - missing.length} of ${all.length} voters are there`;
+  if (all.length === 0) return "no member has reported the voters yet";
+  const found = `${all.length - missing.length} of ${all.length} voters are reachable`;
   if (missing.length === 0) return found;
   const names = missing.map((nodeId) =>
     memberOfId(machine.state, nodeId)?.name ?? `node ${nodeId}`

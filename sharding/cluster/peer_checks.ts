@@ -93,9 +93,10 @@ export async function checkSameCluster(
   if (peers === "") return;
   throw new ConsensusError(
     "refused",
-    `Cannot open ${dataDirectory}: it holds a cluster of its own, but --cluster or --join names a ` +
-      `member of another cluster: ${peers}. Restore on one node only, and start the others with ` +
-      "empty data folders. To run this folder separately, omit the flag",
+    `Cannot open ${dataDirectory}: it holds a cluster of its own, but --cluster or ` +
+      `--join names a member of another cluster: ${peers}. Restore on one node only, and ` +
+      "start the others with empty data directories. To run this directory separately, " +
+      "omit the flag",
   );
 }
 
@@ -117,7 +118,8 @@ export function watchConfiguredPeers(
     if (task.isStopped) return;
     if (peers !== "") {
       const advice =
-        "these nodes do not share their data with this one: correct --cluster or --join, or keep one cluster and let the other nodes join it with empty data folders";
+        "these nodes do not share their data with this one: correct --cluster or --join, " +
+        "or keep one cluster and let the other nodes join it with empty data directories";
       logger.log("error", "peer_in_another_cluster", { peers, advice });
     }
     if (!isAlone()) return "idle";
@@ -126,7 +128,8 @@ export function watchConfiguredPeers(
   if (addresses.length > 0) {
     task.start();
     if (isAlone()) {
-      const advice = "this node accepts writes alone until the others join with empty data folders";
+      const advice =
+        "this node accepts writes alone until the others join with empty data directories";
       logger.log("warn", "peers_not_members", { addresses: addresses.join(", "), advice });
     }
   }

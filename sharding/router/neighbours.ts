@@ -143,7 +143,7 @@ export class Neighbours {
   stop(): void {
     this.#task.stop();
     this.#newsTimer?.cancel();
-    const stopped = new ConsensusError("stopped", "Cannot go on: the node is closing");
+    const stopped = new ConsensusError("stopped", "Cannot continue: the node is shutting down");
     for (const giveUp of this.#waits.keys()) giveUp(stopped);
   }
 
@@ -245,7 +245,9 @@ export class Neighbours {
     for (const nodeId of this.#heard.keys()) if (!this.isThere(nodeId)) onLed(nodeId, []);
     for (const [giveUp, { nodeId, sinceMs }] of this.#waits) {
       if (this.isThere(nodeId) || clock.monotonicMs() - sinceMs < tellMs) continue;
-      giveUp(new ConsensusError("unreachable", `Cannot wait for node ${nodeId}: it is silent`));
+      giveUp(
+        new ConsensusError("unreachable", `Cannot wait for node ${nodeId}: it is unreachable`),
+      );
     }
   }
 }

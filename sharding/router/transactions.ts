@@ -379,7 +379,7 @@ export class Transactions implements AcrossShards {
     if (plan.shards !== this.#shards || replica.tenure.cededAt > 0) throw resharding();
     // A candidate would keep its term, while the leader before it says that this attempt never commits.
     if (!group.isLeader) {
-      throw new ConsensusError("not_leader", "Cannot coordinate: another node may lead");
+      throw new ConsensusError("not_leader", "Cannot coordinate: the leader may have changed");
     }
     const bytes = this.#config.random.bytes(identitySizeBytes);
     new DataView(bytes.buffer, bytes.byteOffset).setUint32(0, group.groupId);
@@ -536,7 +536,7 @@ export class Transactions implements AcrossShards {
     await group.confirmByQuorum({ deadlineMs });
     // It forgets its attempts with the leadership, though the next leader may commit their entries.
     if (!group.isLeader || group.term !== term) {
-      throw new ConsensusError("not_leader", "Cannot tell the outcome: another node may lead");
+      throw new ConsensusError("not_leader", "The outcome is unknown: the leader may have changed");
     }
     // Its targets, which have larger ids, may run the attempt. A merge waits for the outcomes of all others.
     const homeId = parseInt(name.slice(0, 8), 16);
@@ -606,18 +606,21 @@ async function runBefore(
   } catch (error) {
     // Prepared or not, it will not be committed.
     if (!isUncertain(error)) throw error;
-    const message = "Cannot commit: a shard has not answered in time";
+    const message = "Cannot commit: a shard has not responded in time";
     throw new ShardError("deadline_exceeded", message, { cause: error });
   }
 }
 
 function contention(): ShardError {
-  return new ShardError("contended", "Cannot commit: other transactions hold one of the keys");
+  return new ShardError(
+    "contended",
+    "Cannot commit: other transactions have locked one of the keys",
+  );
 }
 
 function checkKeyCount(count: number): void {
   if (count <= lockCountMax) return;
-  const message = `Cannot run: ${lockCountMax} keys are the limit over several shards`;
+  const message = `Cannot run: a cross-shard transaction is limited to ${lockCountMax} keys`;
   throw new ShardError("request_too_large", message);
 }
 

@@ -315,7 +315,7 @@ export class ClusterKeeper {
     );
     if (dead === undefined || spare === undefined) return;
     const seconds = Math.round(autoReplaceAfterMs / 1_000);
-    const reason = `${dead.name} was not heard for ${seconds} s; ${spare.name} takes its place`;
+    const reason = `${dead.name} was unreachable for ${seconds} s; ${spare.name} replaces it`;
     await proposeMeta(
       this.#parts,
       { kind: "replace", nodeId: dead.nodeId, spareId: spare.nodeId, reason },

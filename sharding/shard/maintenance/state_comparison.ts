@@ -114,7 +114,7 @@ export class StateComparison {
   /** Stops. Resolves once no read of the tree is running. */
   async stop(): Promise<void> {
     this.#task.stop();
-    this.#stopping.reject(new ShardError("stopped", "Cannot compare: the node is closing"));
+    this.#stopping.reject(new ShardError("stopped", "Cannot compare: the node is shutting down"));
     await Promise.allSettled(this.#hashes);
   }
 
@@ -191,7 +191,9 @@ export class StateComparison {
     options: { readonly deadlineMs: number },
   ): Promise<StateHash> {
     const { replica, group } = this.#config;
-    if (this.#isServing) throw new PeerCallError("overloaded", "Cannot hash: another is under way");
+    if (this.#isServing) {
+      throw new PeerCallError("overloaded", "Cannot hash: another is in progress");
+    }
     this.#isServing = true;
     try {
       await group.whenApplied(index, options);

@@ -130,7 +130,7 @@ export class Upkeep {
   /** Stops. Resolves once no work is running. Waits for no other nodes: all of them may stop now. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    const stopped = new ShardError("stopped", "Cannot go on: the node is closing");
+    const stopped = new ShardError("stopped", "Cannot continue: the node is shutting down");
     for (const stopWait of this.#stopWaits) stopWait(stopped);
     this.#expiryTimer?.cancel();
     this.#horizonTask.stop();

@@ -212,7 +212,7 @@ export function decodeChangeRecord(record: Uint8Array): ChangeCommit[] {
   const reader = new ByteReader(record);
   const format = reader.u8();
   if (format !== recordFormat) {
-    throw new UnknownFormatError(`A change record has format ${format}, known is 1`);
+    throw new UnknownFormatError(`A change record has format ${format}, expected 1`);
   }
   const commits: ChangeCommit[] = [];
   let version = reader.u64();
@@ -235,7 +235,7 @@ function decodeChange(reader: ByteReader): Change {
   const key = reader.latin1(Math.floor(head / 4));
   if (kind !== entryCode) return { kind, key };
   if (key[0] !== linkSpace) {
-    throw new UnknownFormatError("A change is of a space that only a later version knows");
+    throw new UnknownFormatError("A change is of a space that requires a newer release");
   }
   return { kind: ChangeKind.link, key: linkedKeyOf(key), entry: key };
 }

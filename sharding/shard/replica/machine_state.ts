@@ -80,7 +80,7 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
   const format = reader.u8();
   if (![stateFormat, stateFormatWithPlace, stateFormatWithFields].includes(format)) {
     throw new UnknownFormatError(
-      `A replica's state has format ${format}, known is ${stateFormatWithFields}`,
+      `A replica's state has format ${format}, expected ${stateFormatWithFields}`,
     );
   }
   const windowEnd = reader.u64();
@@ -88,7 +88,7 @@ export function decodeMachineState(bytes: Uint8Array): MachineState {
   const fields = format === stateFormatWithFields ? reader.u8() : 0;
   if (fields > fieldsKnown) {
     throw new UnknownFormatError(
-      `A replica's state has fields ${fields}, known are ${fieldsKnown}`,
+      `A replica's state has fields ${fields}, expected only ${fieldsKnown}`,
     );
   }
   const abandoned = (fields & fieldAbandoned) === 0

@@ -516,7 +516,7 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     if (version < oldestVersion) {
       throw new ShardError(
         "version_vacuumed",
-        `Cannot read at version ${version}: kept are those from ${oldestVersion} on`,
+        `Cannot read at version ${version}: the oldest retained is ${oldestVersion}`,
         { oldestVersion },
       );
     }

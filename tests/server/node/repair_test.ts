@@ -112,7 +112,7 @@ Deno.test("Repair.met() has damage told once, and the replica fetched from a sou
   deepEqual(it.calls, [
     `told: ${damage.message}`,
     "repair from 3",
-    "told: repaired: all was fetched from node 3",
+    "told: repaired: a full snapshot was fetched from node 3",
   ]);
   deepEqual(it.repair.counts, {
     damageCount: 1,
@@ -156,7 +156,7 @@ Deno.test("Repair counts damage as repaired once the tree knows of none", async 
   await it.scheduler.run(100);
   it.treeDamage = undefined;
   await it.scheduler.run(3_000);
-  equal(it.calls.at(-1), "told: repaired: no damage is left");
+  equal(it.calls.at(-1), "told: repaired: no corruption remains");
   await it.repair.stop();
 });
 
@@ -168,7 +168,7 @@ Deno.test("Repair fetches nothing if a merge has met bytes that are right again,
     it.isRight = true;
     await it.scheduler.run(100);
     const asked = `blocks from ${voters.slice(1)}`;
-    deepEqual(it.calls.slice(1), [asked, "told: repaired: no damage is left"]);
+    deepEqual(it.calls.slice(1), [asked, "told: repaired: no corruption remains"]);
     await it.repair.stop();
   }
 });

@@ -58,10 +58,10 @@ Deno.test("ClusterJournal names the voters that are missing while nobody leads, 
   const { cluster, lines, written, parts } = await journal();
   equal(whyLeaderless(parts), undefined);
   cluster.meta.ledBy(undefined);
-  equal(whyLeaderless(parts), "3 of 3 voters are there");
+  equal(whyLeaderless(parts), "3 of 3 voters are reachable");
   for (const nodeId of [2, 3]) cluster.channel.connected.delete(nodeId);
   await cluster.pass(70_000);
-  const missing = "warn leader_missing 1 of 3 voters are there, missing: n2, n3";
+  const missing = "warn leader_missing 1 of 3 voters are reachable, missing: n2, n3";
   deepEqual(lines(), ["warn member_lost n2", "warn member_lost n3", missing, missing]);
   cluster.meta.ledBy(1);
   await cluster.pass(2_000);

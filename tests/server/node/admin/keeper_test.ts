@@ -180,7 +180,7 @@ Deno.test("ClusterKeeper puts a learner in the place of a voter that is dead for
   deepEqual([kind, node, reason], [
     "replace",
     "n3",
-    "n3 was not heard for 2 s; n4 takes its place",
+    "n3 was unreachable for 2 s; n4 replaces it",
   ]);
   await keeper.stop();
 });
