@@ -7,7 +7,13 @@
  *
  * @module
  */
-import { joinedPages, type KeyRange, prefixRange, type QueryOptions } from "../node/mod.ts";
+import {
+  type Database,
+  type KeyRange,
+  prefixRange,
+  type QueryOptions,
+  rangeReads,
+} from "../node/mod.ts";
 import type { AppDatabase } from "../http/context.ts";
 import type { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -16,7 +22,9 @@ import { pageSizeBytesMax } from "../wire/limits.ts";
 import { forbidden, type Span } from "./rights.ts";
 
 /** The reads of a database that take a range. */
-export type RangeReads = Pick<AppDatabase, "scan" | "count" | "query" | "conflicts" | "watch">;
+export type RangeReads =
+  & Pick<AppDatabase, "scan" | "count" | "query" | "watch">
+  & Pick<Database, "read">;
 
 /**
  * Returns a range from its first to its last key that may be read. If that is not all, the answer says so.
@@ -33,7 +41,27 @@ export function cutRange(exchange: Exchange, range: KeyRange): KeyRange {
 }
 
 /** Returns the reads of a caller. They know no key that it may not read. */
-export function readsOf({ caller: { rights }, context: { database } }: Exchange): RangeReads {
+export function readsOf(
+  exchange: Exchange,
+): RangeReads & {
+  conflicts(
+    request: Parameters<Database["read"]>[1],
+    options: Parameters<Database["read"]>[2],
+  ): ReturnType<Database["read"]>;
+} {
+  const reads = filteredReads(exchange);
+  return {
+    scan: reads.scan.bind(reads),
+    count: reads.count.bind(reads),
+    query: reads.query.bind(reads),
+    watch: reads.watch.bind(reads),
+    read: reads.read.bind(reads),
+    conflicts: (request, options) => reads.read("conflicts", request, options),
+  };
+}
+
+function filteredReads({ caller: { rights }, context }: Exchange): RangeReads {
+  const database = context.database as Omit<AppDatabase, "read"> & RangeReads;
   if (rights.isAll || rights.covers("read", {})) return database;
   const within = rights.cut({});
   const query = (range: KeyRange, options: QueryOptions) => {
@@ -58,16 +86,16 @@ export function readsOf({ caller: { rights }, context: { database } }: Exchange)
       const { matchedCount: count, version } = await walk(range, { ...options, limit: 0 });
       return { count, version };
     },
-    async conflicts(question, options) {
-      const parts = rights.cut(question.range);
+    async read(name, request, options) {
+      const { split, merge } = rangeReads[name];
+      const parts = rights.cut(request.range);
       const at = options.at ?? await database.fresh(options);
-      const sizeBytesMax = question.sizeBytesMax / parts.length;
-      const pages = await Promise.all(
-        parts.map((range) =>
-          database.conflicts({ ...question, range, sizeBytesMax }, { ...options, at })
-        ),
+      const whole = { ...request, at };
+      const part = split?.(whole, parts.length) ?? whole;
+      const results = await Promise.all(
+        parts.map((range) => database.read(name, { ...part, range }, { ...options, at })),
       );
-      return { ...joinedPages(pages, question.limit), version: at };
+      return merge(results, whole);
     },
     watch: (request) => database.watch({ ...request, within }),
   };

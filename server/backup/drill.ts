@@ -32,9 +32,10 @@ import { hashState, type StateHash } from "../../sharding/shard/maintenance/stat
 import { expiryFlag } from "../../sharding/shard/model/value.ts";
 import type { JobProgress } from "./archive_admin.ts";
 import type { ArchiveWork } from "./archive_work.ts";
-import { unlessAborted } from "./ending_store.ts";
 import { restoreFolder, type RestoreRequest } from "./restored_folder.ts";
 import { runScratchJob } from "./scratch_job.ts";
+import { dispatch } from "../../sharding/shard/reads/dispatcher.ts";
+import { hashPauseMs, hashRead } from "./hash_read.ts";
 
 /** The report of a drill. On disk since format 1. */
 export interface DrillReport {
@@ -57,8 +58,6 @@ export interface DrillReport {
 
 /** Requests get the rest of the thread's time. */
 const restoreThreadShare = 0.25;
-/** Pause after each slice of 2 ms of hashing. */
-const hashPauseMs = 18;
 
 /**
  * Runs a drill.
@@ -112,14 +111,8 @@ async function hashCluster(
   version: number,
   isWanted: () => boolean,
 ): Promise<StateHash> {
-  const hold = () => replica.hold({ kind: "backup", owner: "drill" }, { version });
-  if (placed?.isPlaced === true) {
-    const { release } = hold();
-    return await unlessAborted(signal, () => placed.hashState(version, isWanted)).finally(release);
-  }
-  const { store } = replica;
-  const options = { store, clock, version, deadlineMs: Infinity, pauseMs: hashPauseMs };
-  return await hashState({ ...options, isWanted, hold });
+  const context = { replica, placed: placed?.reads, clock, signal, isWanted, deadlineMs: Infinity };
+  return await dispatch(hashRead, version, context);
 }
 
 /** Restores a version into a scratch folder. Returns the reason if it is not what the cluster has. */

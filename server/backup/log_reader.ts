@@ -1,5 +1,5 @@
 /**
- * Reads the writes of a span of versions from the trees of this node.
+ * Reads the writes of a span of versions from all shards.
  *
  * Change records name the keys of each commit, and the trees have the entries. A hold at the beginning of the
  * span keeps both from VACUUM, and the drops and declarations of the catalog too. A commit is never cut:
@@ -9,12 +9,27 @@
  */
 import { ConsensusError } from "../../consensus/mod.ts";
 import type { Clock } from "../../storage/env/mod.ts";
-import { type CatalogChanges, changesWithin, type PieceWrite, Slices } from "../../storage/mod.ts";
+import {
+  type CatalogChanges,
+  changesWithin,
+  joinedChanges,
+  type PieceWrite,
+  Slices,
+} from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { changesOf } from "../../sharding/shard/model/change_record.ts";
 import type { SnapshotHold } from "../../sharding/shard/api/database.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import { treeKeyOf } from "../../sharding/shard/model/key_codec.ts";
+import { reachHere } from "../../sharding/shard/reads/calls.ts";
+import {
+  dispatch,
+  type DispatchContext,
+  isPlaced,
+  type PlacedExecutor,
+  type ShardCall,
+  type ShardRead,
+} from "../../sharding/shard/reads/dispatcher.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
 
 /** A span of versions that is read. */
@@ -43,12 +58,12 @@ export interface LogReading {
   /** The part of the usual size at which it ends; all by default. */
   readonly share?: number;
   /** The way to all shards, once they are placed. */
-  readonly placed?: {
-    readonly isPlaced: boolean;
-    readLog(span: LogSpan, owner: string): Promise<LogPart | undefined>;
-  };
+  readonly placed?: { readonly reads: PlacedExecutor };
 }
 
+type LogContext = Omit<LogReading, "placed"> & DispatchContext;
+
+const gatherMsMax = 10_000;
 /** Bytes and writes after which a part ends with the commit. */
 const sizeBytesMax = 8_388_608;
 const writeCountMax = 65_536;
@@ -57,6 +72,34 @@ const writesPerStep = 32;
 /** The part of the thread that shipping may take, so that requests hardly feel it. */
 export const shippingThreadShare = 0.25;
 
+const logCall: ShardCall<LogSpan & { owner: string; share: number }, LogPart | undefined> = {
+  name: "log",
+  async answer({ after, through, owner, share }, { shard, clock, deadlineMs }) {
+    await reachHere(shard, through, { deadlineMs });
+    return await readLog({ replica: shard.replica, clock, owner, share }, { after, through });
+  },
+};
+
+/** The descriptor of {@linkcode readLog}. A merged part ends where the shortest part ends. */
+export const logRead: ShardRead<LogSpan, LogPart | undefined, LogContext> = {
+  call: logCall,
+  read: readLocal,
+  async gather(span, placed, { owner, deadlineMs }) {
+    const shards = placed.shardsOf({});
+    const payload = { ...span, owner, share: 1 / shards.length };
+    const parts = await Promise.all(
+      shards.map((shard) => shard.ask(logCall, payload, { deadlineMs })),
+    );
+    const read = parts.filter((part) => part !== undefined);
+    if (read.length < parts.length) return undefined;
+    const through = Math.min(...read.map((part) => part.through));
+    const writes = read.flatMap((part) => part.writes).filter(({ version }) => version <= through);
+    const all = joinedChanges(read.map((part) => part.changes));
+    const changes = changesWithin(all, { after: span.after, to: through });
+    return { writes, through, ...changes && { changes } };
+  },
+};
+
 /**
  * Reads the writes of a span, up to about 8 MiB. Lets requests in between.
  *
@@ -64,15 +107,20 @@ export const shippingThreadShare = 0.25;
  * @throws {ShardError} @throws {StorageError} as reads of the tree do.
  */
 export async function readLog(reading: LogReading, span: LogSpan): Promise<LogPart | undefined> {
-  const { placed } = reading;
-  if (placed?.isPlaced === true) return await placed.readLog(span, reading.owner);
+  const { replica, clock, owner, share, placed } = reading;
+  const deadlineMs = clock.monotonicMs() + gatherMsMax;
+  const context = { replica, clock, owner, share, placed: placed?.reads, deadlineMs };
+  return await dispatch(logRead, span, context);
+}
+
+async function readLocal(span: LogSpan, reading: LogContext): Promise<LogPart | undefined> {
   const hold = holdAt(reading, span.after);
   if (hold === undefined) return undefined;
   try {
     const part = await readHeld(reading, span);
     const nothing = { writes: [], through: span.after };
     // From now on only the holders of the shards know their catalog.
-    if (reading.placed?.isPlaced) return nothing;
+    if (isPlaced(reading.placed)) return nothing;
     // A raft snapshot may have put another tree in place: an older one, or one that was vacuumed.
     if (reading.replica.closedVersion < span.through) return nothing;
     const again = holdAt(reading, span.after);
@@ -88,13 +136,13 @@ export async function readLog(reading: LogReading, span: LogSpan): Promise<LogPa
   }
 }
 
-function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogReading): LogPart {
+function withChanges(part: LogPart, { after }: LogSpan, { replica }: LogContext): LogPart {
   const changes = changesWithin(replica.horizons.catalog, { after, to: part.through });
   return changes === undefined ? part : { ...part, changes };
 }
 
 /** Holds all that is newer than a version. Returns undefined if a horizon has passed it. */
-function holdAt({ replica, owner }: LogReading, version: number): SnapshotHold | undefined {
+function holdAt({ replica, owner }: LogContext, version: number): SnapshotHold | undefined {
   try {
     return replica.hold({ kind: "backup", owner }, { version, readsChanges: true });
   } catch (error) {
@@ -104,7 +152,7 @@ function holdAt({ replica, owner }: LogReading, version: number): SnapshotHold |
 }
 
 async function readHeld(
-  { replica: { store }, clock, share = 1 }: LogReading,
+  { replica: { store }, clock, share = 1 }: LogContext,
   { after, through }: LogSpan,
 ): Promise<LogPart | undefined> {
   const writes: PieceWrite[] = [];

@@ -4,7 +4,7 @@
  * | for           | the holder                                                                         |
  * | ------------- | ---------------------------------------------------------------------------------- |
  * | the log       | reads a part of its writes (`log_reader.ts`)                                       |
- * | a drill       | hashes its state                                                                   |
+ * | a drill       | hashes its state (`hash_read.ts`)                                                  |
  * | a full backup | keeps a snapshot of its tree under a **lease**, and sends its tables step by step  |
  *
  * So only the archiver needs the store. A lease ends a minute after it was last used, with its node, and if the disk
@@ -19,7 +19,6 @@ import {
   type ArchivedTable,
   type Backup,
   type CatalogChanges,
-  changesWithin,
   type CopyPacer,
   encodeManifest,
   type EngineSnapshot,
@@ -31,21 +30,18 @@ import {
 } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
 import type { HolderKind } from "../../sharding/router/holder_calls.ts";
-import { type PlacedShard, reachHere } from "../../sharding/router/placed_shard.ts";
+import type { PlacedShard } from "../../sharding/router/placed_shard.ts";
+import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import type { PlacedShards } from "../../sharding/router/placed_shards.ts";
 import type { RoutedShard } from "../../sharding/router/routed_shard.ts";
 import type { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
-import {
-  hashState,
-  type StateHash,
-  sumOfHashes,
-} from "../../sharding/shard/maintenance/state_hash.ts";
-import { type LogPart, type LogSpan, readLog } from "./log_reader.ts";
+import { hashRead } from "./hash_read.ts";
+import { logRead } from "./log_reader.ts";
 import { changesOfTrees, takeSnapshots } from "./tree_snapshots.ts";
 
 /** Dependencies of {@linkcode PlacedData}. */
 export interface PlacedDataConfig {
-  readonly placed: Pick<PlacedShards, "shards" | "holders" | "neighbours">;
+  readonly placed: Pick<PlacedShards, "shards" | "holders" | "neighbours" | "reads">;
   readonly calls: Pick<GroupCalls, "retry">;
   readonly clock: Clock;
 }
@@ -72,39 +68,11 @@ interface LeaseQuestion {
   readonly isEnd?: boolean;
 }
 
-const askMsMax = 10_000;
 /** Time for a holder to flush, or to come back for the next step of a table. */
 const tablesMsMax = 30_000;
 const leaseMs = 60_000;
 const renewMs = 10_000;
 const stepSizeBytes = 524_288;
-/** Pause after each slice of 2 ms of hashing. */
-const hashPauseMs = 18;
-
-const logKind: HolderKind<LogSpan & { owner: string; share: number }, LogPart | undefined> = {
-  name: "log",
-  async answer({ after, through, owner, share }, { shard, clock, deadlineMs }) {
-    await reachHere(shard, through, { deadlineMs });
-    return await readLog({ replica: shard.replica, clock, owner, share }, { after, through });
-  },
-};
-
-const hashKind: HolderKind<number, StateHash> = {
-  name: "hash",
-  async answer(version, { shard, clock, deadlineMs }) {
-    const { replica } = shard;
-    await reachHere(shard, version, { deadlineMs });
-    return await hashState({
-      store: replica.store,
-      clock,
-      version,
-      deadlineMs,
-      pauseMs: hashPauseMs,
-      isWanted: () => replica.isServing,
-      hold: () => replica.hold({ kind: "backup", owner: "drill" }, { version }),
-    });
-  },
-};
 
 /** Asks the holders of all shards for an archiver, and answers for those on this node. */
 export class PlacedData {
@@ -147,14 +115,19 @@ export class PlacedData {
     this.#config = config;
     // No number of an earlier process comes again.
     this.#lastNumber = config.clock.wallMicros();
-    for (const kind of [logKind, hashKind, this.#leaseKind, this.#leasedKind]) {
+    for (const kind of [logRead.call, hashRead.call, this.#leaseKind, this.#leasedKind]) {
       config.placed.holders.serve<never, unknown>(kind);
     }
   }
 
   /** False while all nodes with data hold all shards. */
   get isPlaced(): boolean {
-    return this.#config.placed.shards.length > 0;
+    return this.reads.isPlaced;
+  }
+
+  /** The executor for reads of placed shards. */
+  get reads(): PlacedShards["reads"] {
+    return this.#config.placed.reads;
   }
 
   /** The state of the other nodes. */
@@ -170,34 +143,6 @@ export class PlacedData {
     }
   }
 
-  /** Reads the writes of a span, or of its beginning; see `readLog`. @throws {ShardError} */
-  async readLog(span: LogSpan, owner: string): Promise<LogPart | undefined> {
-    const parts = await this.#atAll(askMsMax, (shard, options, { length }) => {
-      return shard.ask(logKind, { ...span, owner, share: 1 / length }, options);
-    });
-    const read = parts.filter((part) => part !== undefined);
-    if (read.length < parts.length) return undefined;
-    const through = Math.min(...read.map((part) => part.through));
-    const writes = read.flatMap((part) => part.writes).filter(({ version }) => version <= through);
-    const all = joinedChanges(read.map((part) => part.changes));
-    const changes = changesWithin(all, { after: span.after, to: through });
-    return { writes, through, ...changes && { changes } };
-  }
-
-  /** Hashes all keys at a version, which the caller holds. @throws {ShardError} */
-  async hashState(version: number, isWanted: () => boolean): Promise<StateHash> {
-    const { placed, calls, clock } = this.#config;
-    const hashes: StateHash[] = [];
-    // One after the other: together they would take as many shares of a thread.
-    for (const shard of placed.shards) {
-      const attempt = () => shard.ask(hashKind, version, { deadlineMs: Infinity });
-      if (!isWanted()) throw new ShardError("stopped", "Cannot hash: it is not wanted any more");
-      const deadlineMs = clock.monotonicMs() + tablesMsMax;
-      hashes.push(await calls.retry(attempt, { deadlineMs, effect: "read" }));
-    }
-    return sumOfHashes(hashes);
-  }
-
   /**
    * Has a holder of each shard keep its tables, with all that a read at a version needs. The caller holds it.
    *
@@ -208,14 +153,20 @@ export class PlacedData {
     version: number,
     factsOf: (groupIds: readonly number[]) => Omit<Backup, "tables"> & { readonly piece: Piece },
   ): Promise<LeasedTables | undefined> {
-    const leases = await this.#atAll(tablesMsMax, async (shard, options) => {
+    const { placed, clock } = this.#config;
+    const deadlineMs = clock.monotonicMs() + tablesMsMax;
+    const take = async (shard: PlacedShard) => {
       const nodeId = shard.holderFor({});
-      const lease = await shard.ask(this.#leaseKind, version, { ...options, nodeId });
+      const lease = await shard.ask(this.#leaseKind, version, { deadlineMs, nodeId });
       return lease && { ...lease, shard, nodeId };
-    });
+    };
+    const leases = await this.reads.retry(
+      { deadlineMs },
+      () => Promise.all(placed.shards.map(take)),
+    );
     const taken = leases.filter((lease) => lease !== undefined);
     const tables = new LeasedTables({
-      clock: this.#config.clock,
+      clock,
       leases: taken,
       facts: factsOf(taken.map(({ shard }) => shard.groupId)),
       ask: (lease, question) => this.#askLease(lease, question),
@@ -234,22 +185,6 @@ export class PlacedData {
       (question.sizeBytes === undefined ? 1_000 : tablesMsMax);
     return calls.retry(
       () => shard.ask(this.#leasedKind, { ...question, number }, { deadlineMs, nodeId }),
-      { deadlineMs, effect: "read" },
-    );
-  }
-
-  #atAll<Answer>(
-    withinMs: number,
-    ask: (
-      shard: PlacedShard,
-      options: { readonly deadlineMs: number },
-      all: readonly PlacedShard[],
-    ) => Promise<Answer>,
-  ): Promise<Answer[]> {
-    const { placed, calls, clock } = this.#config;
-    const deadlineMs = clock.monotonicMs() + withinMs;
-    return calls.retry(
-      () => Promise.all(placed.shards.map((shard, _, all) => ask(shard, { deadlineMs }, all))),
       { deadlineMs, effect: "read" },
     );
   }

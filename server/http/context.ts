@@ -87,7 +87,9 @@ export type ReadPolicy =
   | "nearest-zone";
 
 /** A {@linkcode Database} that may be in another thread. Then holds and watches begin a little later. */
-export interface AppDatabase extends Omit<Database, "hold" | "watch"> {
+export interface AppDatabase extends Omit<Database, "hold" | "watch" | "read"> {
+  /** `Database.read`, typed so that a route cannot call it. Use `readsOf`, which filters by permission. */
+  read(name: never, request: never, options: never): Promise<unknown>;
   hold(...asked: Parameters<Database["hold"]>): SnapshotHold | Promise<SnapshotHold>;
   watch(request: WatchRequest): Watch | Promise<Watch>;
 }

@@ -1,19 +1,24 @@
 /**
- * The way of links to the data: a read runs once on the merged trees of this node, or on a holder of each placed
- * shard. Either way it gets a list of answers, and puts them together.
+ * Turns the reads of links into descriptors for the read dispatcher. Each pins its versions, reads, and checks
+ * that the tree was not replaced meanwhile. The result lists one response per tree, which `reads.ts` merges.
  *
  * @module
  */
 import type { Clock } from "../../storage/env/mod.ts";
 import { Slices } from "../../storage/mod.ts";
 import { ShardError } from "../../sharding/shard/model/errors.ts";
-import type { HolderKind } from "../../sharding/router/holder_calls.ts";
-import { reachHere } from "../../sharding/router/placed_shard.ts";
+import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import type { Router } from "../../sharding/router/router.ts";
 import type { LocalDatabase } from "../../sharding/shard/database_local.ts";
 import { checkDeadline, resharding } from "../../sharding/shard/model/failures.ts";
 import type { GroupCalls } from "../../sharding/shard/rpc/group_calls.ts";
 import type { ReplicaView } from "../../sharding/shard/replica/replica_view.ts";
+import {
+  dispatch,
+  isPlaced,
+  type ShardCall,
+  type ShardRead,
+} from "../../sharding/shard/reads/dispatcher.ts";
 import type { LinkDeadline } from "./link_admin.ts";
 
 /** The versions that a read needs. */
@@ -44,7 +49,7 @@ export interface TreeRead<Question extends Versions, Answer> {
 
 /** Dependencies of {@linkcode Trees}. */
 export interface TreesConfig {
-  readonly router: Pick<Router, "replica" | "placed" | "isPlaced">;
+  readonly router: Pick<Router, "replica" | "placed">;
   readonly database: Pick<LocalDatabase, "fresh" | "reach" | "mending">;
   readonly calls: Pick<GroupCalls, "retry">;
   readonly clock: Clock;
@@ -66,7 +71,7 @@ export class Trees {
 
   constructor(config: TreesConfig, kinds: readonly TreeRead<never, unknown>[]) {
     this.#config = config;
-    for (const kind of kinds) config.router.placed.holders.serve(this.#atHolder(kind));
+    for (const kind of kinds) config.router.placed.holders.serve(this.#descriptor(kind).call);
   }
 
   /** Returns the answer of each tree. @throws {ShardError} `version_vacuumed` if VACUUM was there before. */
@@ -75,31 +80,22 @@ export class Trees {
     question: Question,
     { deadlineMs }: LinkDeadline,
   ): Promise<Answer[]> {
-    const { router, database, calls } = this.#config;
-    const attempt = async () => {
-      if (router.isPlaced) {
-        const { shards } = router.placed;
-        const asked = { question, share: 1 / shards.length };
-        const atHolder = this.#atHolder(kind);
-        return await Promise.all(shards.map((shard) => shard.ask(atHolder, asked, { deadlineMs })));
-      }
-      const { replica } = router;
-      if (question.at > replica.closedVersion) await database.reach(question.at, { deadlineMs });
-      const answer = await this.#held(kind, { question, share: 1 }, { replica, deadlineMs });
-      // From now on only the holders know their catalog.
-      if (router.isPlaced) throw resharding();
-      return [answer];
-    };
+    const { database, calls } = this.#config;
+    const read = this.#descriptor(kind);
     return database.mending(
       { deadlineMs },
-      () => calls.retry(attempt, { deadlineMs, effect: "read" }),
+      (context) =>
+        calls.retry(async () => await dispatch(read, question, context), {
+          deadlineMs,
+          effect: "read",
+        }),
     );
   }
 
-  #atHolder<Question extends Versions, Answer>(
+  #descriptor<Question extends Versions, Answer>(
     kind: TreeRead<Question, Answer>,
-  ): HolderKind<Asked<Question>, Answer> {
-    return {
+  ): ShardRead<Question, Answer[]> {
+    const call: ShardCall<Asked<Question>, Answer> = {
       name: kind.name,
       answer: (asked, { shard, deadlineMs }) =>
         shard.reads.mending({ deadlineMs }, async () => {
@@ -109,6 +105,24 @@ export class Trees {
             if (!replica.isServing) throw resharding();
           });
         }),
+    };
+    return {
+      call,
+      // A local read is retried too.
+      hasOwnRetries: true,
+      read: async (question, { replica, placed, deadlineMs }) => {
+        const { database } = this.#config;
+        if (question.at > replica.closedVersion) await database.reach(question.at, { deadlineMs });
+        const answer = await this.#held(kind, { question, share: 1 }, { replica, deadlineMs });
+        // From now on only the holders know their catalog.
+        if (isPlaced(placed)) throw resharding();
+        return [answer];
+      },
+      gather(question, placed, { deadlineMs }) {
+        const shards = placed.shardsOf({});
+        const asked = { question, share: 1 / shards.length };
+        return Promise.all(shards.map((shard) => shard.ask(call, asked, { deadlineMs })));
+      },
     };
   }
 

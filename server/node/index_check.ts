@@ -16,7 +16,7 @@ import {
 import { groupDirectory } from "../../sharding/cluster/data_folder.ts";
 import { heldShards, readIdentity } from "../../sharding/cluster/identity.ts";
 import { threadDirectory, threadsIn } from "../../sharding/cluster/thread_folders.ts";
-import { reachHere } from "../../sharding/router/placed_shard.ts";
+import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import { toShardError } from "../../sharding/shard/model/failures.ts";
 import { checkIndexes, type IndexCheckReport } from "../../sharding/shard/maintenance/check.ts";
 import { spanOf, type SpanReader } from "../../sharding/shard/maintenance/claim_check.ts";

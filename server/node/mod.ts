@@ -235,8 +235,14 @@ export {
   type Conflict,
   type ConflictName,
   type ConflictSide,
-  joinedPages,
 } from "../../sharding/shard/conflicts/conflicts.ts";
+export type {
+  RangeReadName,
+  RangeReadOptions,
+  RangeRequest,
+  RangeResult,
+} from "../../sharding/shard/api/database.ts";
+export { rangeReads } from "../../sharding/shard/reads/registry.ts";
 export {
   type ConflictPolicy,
   linksOf,

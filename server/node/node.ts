@@ -119,7 +119,7 @@ export class Node {
           : "shard_by_shard";
       },
       standbyReason: () => parts.standby?.reason,
-      distant: () => router.isPlaced ? router.placed.reads : undefined,
+      placed: router.placed.reads,
       // The holders of placed shards mend their own reads.
       mend: async (error, options) =>
         (!router.isPlaced || error instanceof StorageError) &&

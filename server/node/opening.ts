@@ -517,7 +517,7 @@ function openShards(
     ...{ replica: router.replica, leader: router.leader, gate: router.gate },
     ...{ watches: router.watches, clock, valueSizeBytesMax: 0, nodeName: config.nodeName },
     identify: (touched) => router.identify(touched),
-    distant: () => router.isPlaced ? router.placed.reads : undefined,
+    placed: router.placed.reads,
   });
   const start = (shard: ShardGroup): ShardParts => {
     const { groupId, replica } = shard;

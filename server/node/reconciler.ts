@@ -16,7 +16,7 @@ import type {
   ReconciliationChange,
 } from "../../sharding/cluster/reconciliation_state.ts";
 import type { HolderKind } from "../../sharding/router/holder_calls.ts";
-import { reachHere } from "../../sharding/router/placed_shard.ts";
+import { reachHere } from "../../sharding/shard/reads/calls.ts";
 import { reconciliationRequest } from "../../sharding/shard/commands/declare.ts";
 import type { Database } from "../../sharding/shard/api/database.ts";
 import { isBeingBuilt } from "../../sharding/shard/model/declarations.ts";
@@ -31,7 +31,7 @@ import {
 
 /** Dependencies of a {@linkcode Reconciler}. */
 export interface ReconcilerConfig {
-  readonly parts: Pick<NodeParts, "machine" | "control" | "router" | "shards" | "calls">;
+  readonly parts: Pick<NodeParts, "machine" | "control" | "router" | "shards">;
   readonly database: Pick<Database, "fresh" | "run" | "catalog">;
   readonly clock: Clock;
   readonly random: Random;
@@ -139,18 +139,11 @@ export class Reconciler {
 
   /** Reads the definitions of all shards once they have closed a version, the home of declarations first. */
   #definitions(version: number): Promise<ShardDefinitions[]> {
-    const { parts, parts: { router, calls, control }, clock } = this.#config;
-    const options = { ...this.#deadline, effect: "read" } as const;
-    return calls.retry(async () => {
-      const all = await Promise.all(
-        router.isPlaced
-          ? router.placed.shards.map((shard) => shard.ask(definitionsKind, version, options))
-          : parts.shards.map((shard) =>
-            definitionsKind.answer(version, { ...options, shard, clock })
-          ),
-      );
+    const { router, control } = this.#config.parts;
+    return router.placed.reads.eachShard({}, this.#deadline, async (shards) => {
+      const all = await Promise.all(shards.map((ask) => ask(definitionsKind, version)));
       return [...all.splice(control.shardMap.shardOf(""), 1), ...all];
-    }, options);
+    });
   }
 
   async #record(change: ReconciliationChange): Promise<boolean> {

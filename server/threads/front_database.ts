@@ -28,6 +28,9 @@ import {
   type KeyRange,
   type QueryOptions,
   type QueryResult,
+  type RangeReadName,
+  type RangeRequest,
+  type RangeResult,
   type RetentionView,
   type ScanResult,
   ShardError,
@@ -197,8 +200,12 @@ export class FrontDatabase implements AppDatabase {
     return this.#call(this.#first, "catalog", [], options);
   }
 
-  conflicts(...[question, options]: Parameters<Database["conflicts"]>) {
-    return this.#call(this.#first, "conflicts", [question], options);
+  read<Name extends RangeReadName>(
+    name: Name,
+    request: RangeRequest<Name>,
+    options: Options<"read">,
+  ): Promise<RangeResult<Name>> {
+    return this.#call(this.#first, "read", [name, request], options) as Promise<RangeResult<Name>>;
   }
 
   run(command: Command, options: Options<"run">): Promise<CommandResult> {

@@ -49,7 +49,7 @@ export type PlainMethod = keyof Pick<
   | "count"
   | "query"
   | "catalog"
-  | "conflicts"
+  | "read"
   | "batch"
   | "fresh"
   | "reach"

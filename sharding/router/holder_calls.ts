@@ -20,25 +20,12 @@ import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";
 import { resharding, toCallError } from "../shard/model/failures.ts";
+import type { ShardCall } from "../shard/reads/dispatcher.ts";
 import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
-/** A kind of call to a holder. Questions and answers are plain data, with bytes. */
-export interface HolderKind<Question, Answer> {
-  /** On the wire: never rename. */
-  readonly name: string;
-  /** Answers on the holder. */
-  answer(question: Question, context: HolderContext): Answer | Promise<Answer>;
-}
-
-/** The means of a holder's answer. */
-export interface HolderContext {
-  readonly shard: RoutedShard;
-  readonly clock: Clock;
-  readonly deadlineMs: number;
-  /** Throws once the caller has cancelled the call. */
-  onStep?(): void;
-}
+/** A call to a replica that may use everything the router knows of its shard. */
+export type HolderKind<Question, Answer> = ShardCall<Question, Answer, RoutedShard>;
 
 /** Options of a call to a holder. */
 export interface HolderCallOptions {

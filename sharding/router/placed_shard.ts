@@ -18,6 +18,7 @@ import { resharding } from "../shard/model/failures.ts";
 import type { GroupCalls } from "../shard/rpc/group_calls.ts";
 import { type Leader, type Offer, runElsewhere } from "../shard/replica/leader.ts";
 import type { GateOptions, ReadGate } from "../shard/replica/read_gate.ts";
+import { reachHere } from "../shard/reads/calls.ts";
 import type { HolderCallOptions, HolderCalls, HolderKind } from "./holder_calls.ts";
 import type { Neighbours, ShardReport } from "./neighbours.ts";
 import type { RoutedShard } from "./routed_shard.ts";
@@ -61,16 +62,6 @@ const noHorizons: Horizons = {
   requestVersion: 0,
   rules: [],
 };
-
-/** Resolves once a version can be read in a shard of this node. @throws {ShardError} @throws {ConsensusError} */
-export async function reachHere(
-  { gate, replica }: RoutedShard,
-  version: number,
-  options: { readonly deadlineMs: number },
-): Promise<void> {
-  await gate.reach(version, options);
-  if (!replica.isServing) throw resharding();
-}
 
 /** A shard of a cluster whose shards are placed. */
 export class PlacedShard implements KnownGroup {

@@ -24,12 +24,13 @@ import type { HashRange, ShardMap } from "../shard/model/shard_map.ts";
 import { prefixRange } from "../shard/model/key_codec.ts";
 import type { PrefixStatistics } from "../shard/statistics/summary.ts";
 import type { Replica } from "../shard/replica/replica.ts";
+import { refuseOlderHolder } from "../shard/reads/calls.ts";
 import { HolderCalls } from "./holder_calls.ts";
 import { Neighbours, type NeighboursConfig, type NodeReport } from "./neighbours.ts";
 import { PlacedHolds } from "./placed_holds.ts";
-import { PlacedReads, readKinds, refuseOlderHolder } from "./placed_reads.ts";
+import { PlacedReads } from "./placed_reads.ts";
 import { PlacedShard, type PlacedShardConfig, reachKind, versionKind } from "./placed_shard.ts";
-import { type AskShard, prefixStatistics, statisticsKinds } from "./prefix_statistics.ts";
+import { prefixStatistics, statisticsKinds } from "./prefix_statistics.ts";
 import { changesKind, PulledChanges } from "./pulled_changes.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
@@ -95,8 +96,14 @@ export class PlacedShards {
     const versionNow = () => Math.max(time.wallMicros(), neighbours.newestVersion);
     this.holds = new PlacedHolds({ ...config, shardsOf, versionNow });
     const shardOf = (key: string) => this.#shards[this.#map?.shardOf(key) ?? 0];
-    this.reads = new PlacedReads({ ...config, shardOf, shardsOf });
-    for (const kind of [...readKinds, this.reads.queryKind, versionKind, reachKind, changesKind]) {
+    this.reads = new PlacedReads({
+      ...config,
+      shardOf,
+      shardsOf,
+      isPlaced: () => this.#map !== undefined,
+      locals: () => this.#locals,
+    });
+    for (const kind of [...this.reads.calls, versionKind, reachKind, changesKind]) {
       this.holders.serve<never, unknown>(kind);
     }
     for (const kind of statisticsKinds) this.holders.serve<never, unknown>(kind);
@@ -183,17 +190,12 @@ export class PlacedShards {
     prefix: string,
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<PrefixStatistics> {
-    const { calls, clock } = this.#config;
-    const here = (shard: RoutedShard): AskShard => async (kind, question) =>
-      await kind.answer(question, { shard, clock, deadlineMs });
-    const placed = (shard: PlacedShard): AskShard => (kind, question) =>
-      shard.ask(kind, question, { deadlineMs }).catch(refuseOlderHolder);
-    return calls.retry(() => {
-      const shards = this.#map === undefined
-        ? this.#locals.map(here)
-        : this.#shardsOf(prefixRange(prefix)).map(placed);
-      return prefixStatistics(prefix, { shards, clock, deadlineMs });
-    }, { deadlineMs, effect: "read" });
+    const { clock } = this.#config;
+    return this.reads.eachShard(
+      prefixRange(prefix),
+      { deadlineMs },
+      (shards) => prefixStatistics(prefix, { shards, clock, deadlineMs }).catch(refuseOlderHolder),
+    );
   }
 
   #use(shard: PlacedShard, record: ShardRecord): void {

@@ -16,12 +16,7 @@ import {
   summarize,
 } from "../shard/statistics/summary.ts";
 import type { HolderKind } from "./holder_calls.ts";
-
-/** Asks one shard. */
-export type AskShard = <Question, Answer>(
-  kind: HolderKind<Question, Answer>,
-  question: Question,
-) => Promise<Answer>;
+import type { AskShard } from "./placed_reads.ts";
 
 /** The entries that are counted in all shards together, and at least in each. */
 const countedMax = 8_192;

@@ -25,8 +25,11 @@ import { type CatchUpRequest, commitsOf } from "../shard/watch/catch_up.ts";
 import { ChangeEvents, isWithin, type SharedEvent } from "../shard/watch/event.ts";
 import type { PulledWatches } from "../shard/watch/hub.ts";
 import { type Watchers, WatchIndex } from "../shard/watch/key_index.ts";
-import type { HolderContext, HolderKind } from "./holder_calls.ts";
-import { type PlacedShard, reachHere } from "./placed_shard.ts";
+import type { CallContext } from "../shard/reads/dispatcher.ts";
+import type { HolderKind } from "./holder_calls.ts";
+import type { PlacedShard } from "./placed_shard.ts";
+import { reachHere } from "../shard/reads/calls.ts";
+import type { RoutedShard } from "./routed_shard.ts";
 
 /** Dependencies of {@linkcode PulledChanges}. */
 export interface PulledChangesConfig {
@@ -335,7 +338,7 @@ function rangesOf(all: readonly KeyRange[]): readonly KeyRange[] {
 /** Reads events on a holder. @param isEnded Tells whether the tree is no longer held. */
 async function readChanges(
   { after, through, ranges, ...wishes }: ChangesQuestion,
-  { shard: { engine: store, replica, has }, clock }: HolderContext,
+  { shard: { engine: store, replica, has }, clock }: CallContext<RoutedShard>,
   isEnded: () => boolean,
 ): Promise<Changes> {
   const index = new WatchIndex<KeyRange>();

@@ -4,8 +4,7 @@
  * @module
  */
 import type { Membership } from "../../consensus/mod.ts";
-import type { Engine } from "../../storage/mod.ts";
-import type { LocalDatabase } from "../shard/database_local.ts";
+import type { ServingShard } from "../shard/reads/dispatcher.ts";
 import type { Leader } from "../shard/replica/leader.ts";
 import type { ReadGate } from "../shard/replica/read_gate.ts";
 import type { Replica } from "../shard/replica/replica.ts";
@@ -13,9 +12,8 @@ import type { Sample } from "../shard/statistics/sample.ts";
 import type { TransactionShard } from "./transactions.ts";
 
 /** An open shard. */
-export interface RoutedShard extends TransactionShard {
+export interface RoutedShard extends TransactionShard, ServingShard {
   readonly groupId: number;
-  readonly engine: Engine;
   readonly replica: Replica;
   readonly leader: Leader;
   readonly gate: Pick<ReadGate, "version" | "versionNow" | "reach">;
@@ -23,20 +21,6 @@ export interface RoutedShard extends TransactionShard {
     readonly membership: Membership;
     readonly isChanging: boolean;
   };
-  /** The reads of this shard alone. They fail with `no_leader` once it does not serve here any more. */
-  readonly reads: Pick<
-    LocalDatabase,
-    | "get"
-    | "getNow"
-    | "scan"
-    | "count"
-    | "queryStep"
-    | "history"
-    | "remembers"
-    | "reach"
-    | "mending"
-    | "conflicts"
-  >;
   /** Returns a sample that tells enough of a prefix; draws one if it must. */
   sampleOf(prefix: string, deadlineMs: number): Promise<Sample>;
   /** Tells whether a key is one of this shard. */

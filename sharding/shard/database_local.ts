@@ -1,24 +1,17 @@
 /**
  * The {@linkcode Database} of one replica, on the leader or a follower.
  *
- * Writes go through the leader's log (`leader.ts`). Reads use the tree of this node, at a version that
- * `read_gate.ts` decides. Once shards are placed, the nodes that hold them read at that version.
+ * Writes go through the leader's log (`replica/leader.ts`). For a read, this class selects the version
+ * (`replica/read_gate.ts`) and has corruption repaired; `reads/dispatcher.ts` decides where it runs.
  *
  * @module
  */
 import { protocolSince } from "../../consensus/mod.ts";
-import {
-  type ByteWriter,
-  type Clock,
-  invariant,
-  runSteps,
-  type Steps,
-} from "../../storage/env/mod.ts";
-import { type Catalog, emptyCatalog, linkSpaces, StorageError } from "../../storage/mod.ts";
+import { type ByteWriter, type Clock, invariant, runSteps } from "../../storage/env/mod.ts";
+import type { Catalog } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./commands/command.ts";
 import { protocolFor } from "./commands/mutation.ts";
-import { evaluateReads, evaluateReadsInSteps, readsSizeBytesMax } from "./commands/transaction.ts";
 import { type AbandonedSpan, checkKept } from "./model/abandoned_span.ts";
 import type {
   BatchOperation,
@@ -35,6 +28,10 @@ import type {
   KeyRange,
   QueryOptions,
   QueryResult,
+  RangeReadName,
+  RangeReadOptions,
+  RangeRequest,
+  RangeResult,
   ReadOptions,
   ReadScope,
   RequestIdentity,
@@ -43,77 +40,42 @@ import type {
   ScanResult,
   SnapshotHold,
   SnapshotHolder,
-  StoredEntry,
   StoredValue,
   Watch,
   WatchRequest,
   WriteOptions,
 } from "./api/database.ts";
 import { runBatch } from "./database_batch.ts";
-import { checkDeadline, resharding, toShardError } from "./model/failures.ts";
+import { checkDeadline, toShardError } from "./model/failures.ts";
 import { firstKey, type Footprint, probeInSlices } from "./commands/footprint.ts";
-import { readHistory } from "./history.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
-import { treeKeyOf, treeRange, userKeyOf } from "./model/key_codec.ts";
 import type { Leader, OrderedCommand, ProbedReplica } from "./replica/leader.ts";
-import { type ConflictPage, type ConflictQuestion, readConflicts } from "./conflicts/conflicts.ts";
-import { linksOf, mayHaveRecord } from "./conflicts/settings.ts";
 import { documentOf, valueForm } from "./documents/fields.ts";
 import { type Rank, rankInSteps } from "./query/ranking.ts";
-import { runQuery, StepQueue, type VersionedQuery } from "./query/run.ts";
-import { type QueryStep, type StepResult, walkStep } from "./query/step.ts";
-import { walkRange } from "./model/range_walk.ts";
+import { StepQueue } from "./query/run.ts";
 import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
-import type { StoreValue } from "./model/replica_store.ts";
 import type { ReplicaView } from "./replica/replica_view.ts";
-import { requestMemoryMicros, requestTreeKey } from "./model/request_memory.ts";
+import { WriterTexts } from "./model/value.ts";
+import { catalogRead } from "./reads/catalog.ts";
 import {
-  decodeValue,
-  expiresAtOf,
-  valueBodyStart,
-  valueContentType,
-  WriterTexts,
-} from "./model/value.ts";
+  type DatabaseContext,
+  dispatch,
+  isPlaced,
+  type PlacedExecutor,
+  type ReadLimits,
+  type ShardReader,
+} from "./reads/dispatcher.ts";
+import { getLocal, getPlaced, historyRead, remembersRead, versionNowOf } from "./reads/key.ts";
+import { queryRead } from "./reads/query.ts";
+import { readHolder } from "./reads/range_read.ts";
+import { rangeReads } from "./reads/registry.ts";
+import { countRead, scanRead } from "./reads/scan.ts";
+import { transactionRead, valuesRead } from "./reads/values.ts";
 
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
 const overdueMicros = 1_000_000;
 const ruleSettledMsMax = 1_000;
-const noBytes = new Uint8Array(0);
-const ownRead: SnapshotHolder = { kind: "read", owner: "node" };
-
-/** Keys whose stored values are wanted. */
-export interface ValuesQuestion {
-  readonly keys: readonly string[];
-  readonly at: number;
-  /** Values behind so many bytes, in the order of the keys, may be left out. */
-  readonly sizeBytesMax: number;
-  /** Leaves `bytes` empty. */
-  readonly keysOnly?: boolean;
-}
-
-/** Reads of shards that need not be on this node. */
-export interface DistantReads extends Pick<Database, "get" | "getNow" | "history"> {
-  remembers: LocalDatabase["remembers"];
-  values(
-    question: ValuesQuestion,
-    options: { readonly deadlineMs: number },
-  ): Promise<ReadonlyMap<string, StoreValue | undefined>>;
-  scan(
-    range: KeyRange,
-    options: ScanOptions & { readonly at: number; readonly sizeBytesMax: number },
-  ): Promise<ScanResult>;
-  count(
-    range: KeyRange,
-    options: { readonly at: number; readonly deadlineMs: number },
-  ): Promise<number>;
-  query(range: KeyRange, options: VersionedQuery): Promise<QueryResult>;
-  catalog(options: { readonly at: number; readonly deadlineMs: number }): Promise<Catalog>;
-  conflicts(
-    question: ConflictQuestion,
-    options: { readonly at: number; readonly deadlineMs: number },
-  ): Promise<ConflictPage>;
-}
 
 /** Dependencies of {@linkcode LocalDatabase}. */
 export interface LocalDatabaseConfig {
@@ -127,8 +89,8 @@ export interface LocalDatabaseConfig {
   /** Name of this node, for the writer of values. */
   readonly nodeName: string;
   readonly watches: { watch(request: WatchRequest): Watch };
-  /** Returns who reads in place of the replica; undefined while that has all keys. It may change during a wait. */
-  distant?(): DistantReads | undefined;
+  /** Runs the reads once shards are placed. Absent in the database of a single shard. */
+  readonly placed?: PlacedExecutor;
   /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
   olderMember?(version: number): string | undefined;
   /** Tells whether there are several shards, and whether all members are known to support `set_retention`. */
@@ -146,7 +108,7 @@ export interface LocalDatabaseConfig {
 }
 
 /** A {@linkcode Database} over one replica. */
-export class LocalDatabase implements Database {
+export class LocalDatabase implements Database, ShardReader {
   readonly #replica: ReplicaView;
   readonly #config: LocalDatabaseConfig;
   readonly #clock: Clock;
@@ -166,8 +128,7 @@ export class LocalDatabase implements Database {
   }
 
   get versionNow(): number {
-    const replica = this.#replica;
-    return replica.isFollowing ? replica.closedVersion : replica.versionNow;
+    return versionNowOf(this.#replica);
   }
 
   get isStill(): boolean {
@@ -176,25 +137,25 @@ export class LocalDatabase implements Database {
 
   get(key: string, options: ReadOptions): Promise<GetResult> {
     const read = (version: number) => {
-      const distant = this.#getDistant(key, options);
-      if (distant !== undefined) return distant;
-      const found = this.#find(key, version);
+      const remote = this.#getPlaced(key, options);
+      if (remote !== undefined) return remote;
+      const found = getLocal(this.#replica, key, version);
       const end = this.#overdue(found.value, options);
       return end === undefined ? found : this.#getAfter(end, { key, found }, options);
     };
     return this.#attempt(
       options,
-      () => this.#getDistant(key, options) ?? this.#look(options, read, key),
+      () => this.#getPlaced(key, options) ?? this.#look(options, read, key),
     );
   }
 
   getNow(key: string): GetResult | undefined {
     try {
-      const distant = this.#config.distant?.();
-      if (distant !== undefined) return distant.getNow(key);
+      const { placed } = this.#config;
+      if (isPlaced(placed)) return placed.getNow(key);
       const version = this.#config.gate.versionNow(key);
       if (version === undefined) return undefined;
-      const found = this.#find(key, version);
+      const found = getLocal(this.#replica, key, version);
       return this.#overdue(found.value) === undefined ? found : undefined;
     } catch {
       // `get` meets the same failure, and has its cause mended.
@@ -206,77 +167,35 @@ export class LocalDatabase implements Database {
     keys: readonly string[],
     options: ReadOptions,
   ): Promise<{ values: readonly (StoredValue | undefined)[]; version: number }> {
-    return this.#attempt(options, () =>
-      this.#look({ ...options, keys }, (version) => {
-        const question = { keys, at: version, sizeBytesMax: Infinity };
-        return this.#config.distant?.()?.values(question, options).then((found) => ({
-          values: keys.map((key) => decoded(found.get(key))),
-          version,
-        })) ?? { values: keys.map((key) => this.#read(key, version)), version };
-      }));
+    return this.atVersion(
+      { ...options, keys },
+      (at, context) => dispatch(valuesRead, { keys, at }, context),
+    );
   }
 
   scan(range: KeyRange, options: ScanOptions): Promise<ScanResult> {
-    return this.#attempt(options, async () => {
-      const { limit, reverse, keysOnly, sizeBytesMax = scanSizeBytesDefault } = options;
+    const { limit, reverse, keysOnly, sizeBytesMax = scanSizeBytesDefault } = options;
+    return this.atVersion({ ...options, range }, (at, context) => {
       invariant(limit >= 1, () => `A scan has a limit from 1: ${limit}`);
-      const version = await this.#look({ ...options, range }, (version) => version);
-      const distant = this.#config.distant?.();
-      if (distant !== undefined) {
-        return await distant.scan(range, { ...options, at: version, sizeBytesMax });
-      }
-      const entries: StoredEntry[] = [];
-      let sizeBytes = 0;
-      let hasMore = false;
-      await walkRange(this.#walk(range, { ...options, version, reverse }), (cursor) => {
-        const { key, source, valueStart, valueEnd } = cursor;
-        sizeBytes += key.length + (keysOnly === true ? 0 : valueEnd - valueStart);
-        hasMore = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
-        if (hasMore) return false;
-        const bodyStart = valueBodyStart(source, valueStart, valueEnd);
-        entries.push({
-          key: userKeyOf(key),
-          bytes: keysOnly === true ? noBytes : source.subarray(bodyStart, valueEnd),
-          contentType: valueContentType(source, valueStart, valueEnd),
-          version: cursor.version,
-          expiresAt: expiresAtOf(source, valueStart, valueEnd),
-        });
-        return true;
-      });
-      return { entries, hasMore, version };
+      return dispatch(scanRead, { range, at, limit, sizeBytesMax, reverse, keysOnly }, context);
     });
   }
 
   count(range: KeyRange, options: ReadOptions): Promise<{ count: number; version: number }> {
-    return this.#attempt(options, async () => {
-      const version = await this.#look({ ...options, range }, (version) => version);
-      const distant = this.#config.distant?.();
-      if (distant !== undefined) {
-        return { count: await distant.count(range, { ...options, at: version }), version };
-      }
-      let count = 0;
-      await walkRange(this.#walk(range, { ...options, version }), () => {
-        count++;
-        return true;
-      });
-      return { count, version };
-    });
+    return this.atVersion({ ...options, range }, async (at, context) => ({
+      count: await dispatch(countRead, { range, at }, context),
+      version: at,
+    }));
   }
 
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult> {
-    return this.#attempt(options, async () => {
-      const { deadlineMs, snapshot } = options;
-      const at = await this.#look({ ...options, range }, (version) => version);
-      const held = snapshot ? undefined : this.#replica.hold(ownRead, { version: at, range });
+    return this.atVersion({ ...options, range }, async (at, context) => {
+      const held = options.snapshot
+        ? undefined
+        : this.#replica.hold(readHolder, { version: at, range });
       try {
         const asked = { ...options, at, after: await this.#rankAfter(options, at) };
-        const lane = (step: QueryStep) =>
-          this.#steps.run(deadlineMs, () => this.#walkStep(step, deadlineMs));
-        const distant = () => this.#config.distant?.()?.query(range, asked);
-        return await (distant() ??
-          // The shards may have been placed between two steps.
-          runQuery(range, asked, { lanes: [lane], clock: this.#clock })
-            .catch((error) => distant() ?? Promise.reject(error)));
+        return await dispatch(queryRead, { range, options: asked, steps: this.#steps }, context);
       } finally {
         held?.release();
       }
@@ -284,51 +203,34 @@ export class LocalDatabase implements Database {
   }
 
   catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog> {
-    return this.#attempt(
+    return this.atVersion(options, (at, context) => dispatch(catalogRead, { at }, context));
+  }
+
+  read<Name extends RangeReadName>(
+    name: Name,
+    request: RangeRequest<Name>,
+    options: RangeReadOptions,
+  ): Promise<RangeResult<Name>> {
+    return this.atVersion(
       options,
-      () =>
-        this.#look(
-          options,
-          (at) =>
-            this.#config.distant?.()?.catalog({ at, deadlineMs: options.deadlineMs }) ??
-              this.#replica.horizons.catalog ?? emptyCatalog,
-        ),
+      (at, context) => dispatch(rangeReads[name], { ...request, at }, context),
     );
   }
 
-  /** Runs a read of the tree itself, and again if damage could be mended. @throws {ShardError} */
-  mending<Answer>(
-    options: { readonly deadlineMs: number },
-    read: () => Promise<Answer>,
-  ): Promise<Answer> {
-    return this.#attempt(options, read);
+  mending<Result>(
+    limits: ReadLimits,
+    read: (context: DatabaseContext) => Result | Promise<Result>,
+  ): Promise<Result> {
+    return this.#attempt(limits, () => read(this.#context(limits)));
   }
 
-  conflicts(question: ConflictQuestion, options: ReadOptions): Promise<ConflictPage> {
-    const { deadlineMs } = options;
-    return this.#attempt(options, async () => {
-      const version = await this.#look(options, (version) => version);
-      const distant = this.#config.distant?.();
-      if (distant !== undefined) {
-        return await distant.conflicts(question, { at: version, deadlineMs });
-      }
-      const { store, horizons, abandoned } = this.#replica;
-      const links = linksOf(horizons.catalog, abandoned);
-      if (links === undefined) return { conflicts: [], hasMore: false, version };
-      return await readConflicts(question, {
-        ...this.#walk({}, { version, deadlineMs }),
-        store,
-        links,
-      });
-    });
-  }
-
-  /** Takes a step of a query that another node runs. */
-  queryStep(step: QueryStep, { deadlineMs }: { readonly deadlineMs: number }): Promise<StepResult> {
-    const options = { at: step.at, range: step.range, deadlineMs };
+  atVersion<Result>(
+    options: ReadOptions & ReadScope,
+    read: (at: number, context: DatabaseContext) => Result | Promise<Result>,
+  ): Promise<Result> {
     return this.#attempt(
       options,
-      () => this.#look(options, () => this.#walkStep(step, deadlineMs)),
+      () => this.#look(options, (at) => read(at, this.#context(options))),
     );
   }
 
@@ -338,7 +240,7 @@ export class LocalDatabase implements Database {
     }
     const isReadOnly = command.kind === "transaction" && command.mutations.length === 0;
     return isReadOnly && options.request === undefined
-      ? this.#attempt(options, () => this.#readTransaction(command, options))
+      ? this.#readTransaction(command, options)
       : this.#unlessRefused(command, options, () => this.#propose(command, options));
   }
 
@@ -347,14 +249,10 @@ export class LocalDatabase implements Database {
     key: string,
     options: { readonly id: Uint8Array; readonly deadlineMs: number },
   ): Promise<boolean> {
-    const { gate, distant } = this.#config;
-    return this.#attempt(options, async () => {
-      const version = distant?.() === undefined ? await gate.version(options, key) : 0;
-      const found = distant?.()?.remembers(key, options);
-      if (found !== undefined) return await found;
-      const record = this.#replica.store.get(requestTreeKey(key, options), version);
-      return record !== undefined && this.versionNow - record.version <= requestMemoryMicros;
-    });
+    return this.mending(
+      options,
+      (context) => dispatch(remembersRead, { key, id: options.id }, context),
+    );
   }
 
   batch(
@@ -397,15 +295,9 @@ export class LocalDatabase implements Database {
   }
 
   history(key: string, options: HistoryOptions): Promise<KeyHistory> {
-    return this.#attempt(options, async () => {
-      const { gate, distant } = this.#config;
-      const version = distant?.() === undefined ? await gate.version(options, key) : 0;
-      const found = distant?.()?.history(key, options);
-      if (found !== undefined) return await found;
-      const { store, horizons } = this.#replica;
-      const tree = { store, clock: this.#clock, horizons, version };
-      return await readHistory(treeKeyOf(key), options, tree);
-    });
+    const { freshness, limit, before, withoutValues } = options;
+    const request = { key, freshness, limit, before, withoutValues };
+    return this.mending(options, (context) => dispatch(historyRead, request, context));
   }
 
   watch(request: WatchRequest): Watch {
@@ -564,53 +456,24 @@ export class LocalDatabase implements Database {
     checkKept(this.abandoned, version);
   }
 
-  async #readTransaction(
+  #readTransaction(
     command: Extract<Command, { kind: "transaction" }>,
     options: WriteOptions,
   ): Promise<CommandResult> {
-    const { reads } = footprint(command);
-    const version = await this.#look({ ...options, keys: reads }, (version) => version);
-    const sizeBytesMax = readsSizeBytesMax;
-    const distant = this.#config.distant?.();
-    if (distant === undefined) {
-      const steps = evaluateReadsInSteps(command, {
-        store: this.#replica.store,
-        version,
-        sizeBytesMax,
-      });
-      return await this.#readInSlices(steps, { version, keys: reads });
-    }
-    const asked = { at: version, sizeBytesMax };
-    const keys = command.checks.map(({ key }) => key);
-    const [checked, read] = await Promise.all([
-      distant.values({ ...asked, keys, keysOnly: true }, options),
-      distant.values({ ...asked, keys: command.reads }, options),
-    ]);
-    const get = (treeKey: string) =>
-      read.get(userKeyOf(treeKey)) ?? checked.get(userKeyOf(treeKey));
-    return evaluateReads(command, { store: { get }, version, sizeBytesMax });
+    const { reads: keys } = footprint(command);
+    return this.atVersion(
+      { ...options, keys },
+      (at, context) => dispatch(transactionRead, { command, keys, at }, context),
+    );
   }
 
-  /** Runs the steps of a read. If they pause, their version is held meanwhile. */
-  #readInSlices<Answer>(steps: Steps<Answer>, scope: HoldOptions): Answer | Promise<Answer> {
-    let held: SnapshotHold | undefined;
-    const answer = runSteps(steps, {
-      monotonicMs: () => this.#clock.monotonicMs(),
-      yield: () => {
-        held ??= this.#replica.hold(ownRead, scope);
-        return this.#clock.yield();
-      },
-    });
-    return answer instanceof Promise ? answer.finally(() => held?.release()) : answer;
-  }
-
-  /** Has a holder of its shard read a key; undefined while this node has all shards. */
-  #getDistant(key: string, options: ReadOptions): Promise<GetResult> | undefined {
-    const distant = this.#config.distant?.();
-    if (distant === undefined) return undefined;
+  /** Reads a key on a replica of its shard; undefined while this node has all shards. */
+  #getPlaced(key: string, options: ReadOptions): Promise<GetResult> | undefined {
+    const { placed } = this.#config;
+    if (!isPlaced(placed)) return undefined;
     const { snapshot, at, deadlineMs } = options;
     checkDeadline(this.#clock.monotonicMs(), deadlineMs);
-    return distant.get(key, { ...options, at: snapshot ? this.#heldVersion(snapshot) : at });
+    return getPlaced(placed, key, { ...options, at: snapshot ? this.#heldVersion(snapshot) : at });
   }
 
   /** Returns the end of a value that should be gone by now: the time of its shard stands still without the oracle. */
@@ -637,7 +500,7 @@ export class LocalDatabase implements Database {
     } as const;
     try {
       const version = await this.#config.gate.version(options, key);
-      return await this.#getDistant(key, options) ?? this.#find(key, version);
+      return await this.#getPlaced(key, options) ?? getLocal(this.#replica, key, version);
     } catch (error) {
       const failure = toShardError(error);
       const code = failure instanceof ShardError ? failure.code : undefined;
@@ -658,12 +521,6 @@ export class LocalDatabase implements Database {
     return await runSteps(rankInSteps(query.order, afterKey, document), this.#clock);
   }
 
-  #walkStep(step: QueryStep, deadlineMs: number): Promise<StepResult> {
-    if (this.#config.distant?.() !== undefined) throw resharding();
-    const { clock, hold } = this.#walk(step.range, { version: step.at, deadlineMs });
-    return walkStep({ replica: this.#replica, clock, deadlineMs, hold }, step);
-  }
-
   #heldVersion(snapshot: SnapshotHold): number {
     if (!snapshot.isEnded) return snapshot.version;
     throw new ShardError(
@@ -673,45 +530,9 @@ export class LocalDatabase implements Database {
     );
   }
 
-  /** Reads a key, and its marker if it may have one. */
-  #find(key: string, version: number): GetResult {
-    const replica = this.#replica;
-    const value = this.#read(key, version);
-    const links = linksOf(replica.catalogOf?.(key));
-    if (links === undefined || !mayHaveRecord(links, key)) return { value, version };
-    try {
-      const hasConflicts = replica.store.get(linkSpaces.marker + key, version) !== undefined;
-      return { value, version, hasConflicts };
-    } catch (error) {
-      // A rule keeps old values, but not their markers.
-      if (error instanceof StorageError && error.code === "version_vacuumed") {
-        return { value, version };
-      }
-      throw error;
-    }
-  }
-
-  #read(key: string, version: number): StoredValue | undefined {
-    return decoded(this.#replica.store.get(treeKeyOf(key), version));
-  }
-
-  #walk(
-    range: KeyRange,
-    options:
-      & { version: number; deadlineMs: number; reverse?: boolean }
-      & Pick<ReadOptions, "onStep">,
-  ): Parameters<typeof walkRange>[0] {
-    const { version, deadlineMs, reverse } = options;
-    return {
-      store: this.#replica.store,
-      clock: this.#clock,
-      range: treeRange(range),
-      version,
-      deadlineMs,
-      reverse,
-      onPause: () => options.onStep?.(0),
-      hold: () => this.#replica.hold(ownRead, { version, range }),
-    };
+  #context({ deadlineMs, onStep }: ReadLimits): DatabaseContext {
+    const { replica, gate, clock, placed } = this.#config;
+    return { replica, gate, clock, placed, deadlineMs, onStep };
   }
 
   /**
@@ -758,10 +579,6 @@ function protocolOf(command: Command): number {
   }
   if (command.kind === "resolve") return protocolSince.links;
   return command.kind === "transaction" ? protocolFor(command.mutations) : 0;
-}
-
-function decoded(found: StoreValue | undefined): StoredValue | undefined {
-  return found === undefined ? undefined : decodeValue(found.bytes, found.version);
 }
 
 /** Place of a command among those on its key. */

@@ -34,6 +34,7 @@ const layers: readonly (readonly string[])[] = [
   ["sharding/shard/query"],
   ["sharding/shard/watch"],
   ["sharding/shard/maintenance"],
+  ["sharding/shard/reads"],
   ["sharding/shard"],
   ["sharding/cluster"],
   ["sharding/placement"],

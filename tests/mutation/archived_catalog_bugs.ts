@@ -38,7 +38,7 @@ export const archivedCatalogBugs: readonly PlantedBug[] = [
   },
   {
     name: "the log of placed shards has no drops",
-    file: "server/backup/placed_data.ts",
+    file: "server/backup/log_reader.ts",
     find: "through, ...changes && { changes } }",
     replace: "through }",
     tests: restored,

@@ -57,8 +57,8 @@ export const linkReadsBugs: readonly PlantedBug[] = [
   {
     name: "damage is not mended for links",
     file: "sharding/shard/database_local.ts",
-    find: "return this.#attempt(options, read);",
-    replace: "return read();",
+    find: "return this.#attempt(limits, () => read(this.#context(limits)));",
+    replace: "return Promise.resolve(read(this.#context(limits)));",
     tests: ["tests/server/links/trees_test.ts"],
   },
   {

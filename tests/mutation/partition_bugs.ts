@@ -56,17 +56,17 @@ export const partitionBugs: readonly PlantedBug[] = [
   },
   {
     name: "a history shows the last drop of a partition, not the one that ended the value",
-    file: "sharding/shard/history.ts",
+    file: "sharding/shard/reads/history.ts",
     find: "drops.findLast(",
     replace: "drops.find(",
     tests: routes,
   },
   {
     name: "a rule by number shows values of a partition after their retention",
-    file: "sharding/shard/history.ts",
+    file: "sharding/shard/reads/history.ts",
     find: "if (entry.version <= goneVersion) return;",
     replace: "",
-    tests: ["tests/sharding/shard/history_test.ts"],
+    tests: ["tests/sharding/shard/reads/history_test.ts"],
   },
   {
     name: "the repeated drop of a partition takes later writes",

@@ -55,12 +55,14 @@ export const placedRouterBugs: readonly PlantedBug[] = [
   {
     ...reads,
     name: "a page lacks the keys of a shard that has more than its share",
+    file: "sharding/shard/reads/scan.ts",
     find: "await fill(lane, { ...range, ...rest });",
     replace: "",
   },
   {
     ...reads,
     name: "a holder reads a key of the past at the newest version",
+    file: "sharding/shard/reads/key.ts",
     find: "{ key, at, freshness }",
     replace: "{ key, freshness }",
   },
@@ -86,6 +88,7 @@ export const placedRouterBugs: readonly PlantedBug[] = [
   {
     ...data,
     name: "the log is shipped as far as the shard that has told most",
+    file: "server/backup/log_reader.ts",
     find: "const through = Math.min(",
     replace: "const through = Math.max(",
   },

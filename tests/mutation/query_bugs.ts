@@ -62,7 +62,7 @@ export const queryBugs: readonly PlantedBug[] = [
   },
   {
     name: "a query asks only the first placed shard",
-    file: "sharding/router/placed_reads.ts",
+    file: "sharding/shard/reads/query.ts",
     find: "runQuery(range, options, { lanes, clock })",
     replace: "runQuery(range, options, { lanes: lanes.slice(0, 1), clock })",
     tests: ["tests/sharding/router/placed_reads_test.ts"],

@@ -14,7 +14,7 @@ export async function settled(): Promise<void> {
 /** Holds up the calls of a method of the database until `open` is called, and counts them. */
 export function heldUp(
   h: Harness,
-  method: "batch" | "run" | "scan" | "count" | "history" | "conflicts",
+  method: "batch" | "run" | "scan" | "count" | "history" | "read",
 ) {
   const { promise, resolve: open } = Promise.withResolvers<void>();
   const calls = { count: 0, open };

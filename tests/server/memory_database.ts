@@ -20,6 +20,10 @@ import {
   type KeyRange,
   type QueryOptions,
   type QueryResult,
+  type RangeReadName,
+  rangeReads,
+  type RangeRequest,
+  type RangeResult,
   type RetentionView,
   type ScanResult,
   ShardError,
@@ -340,8 +344,12 @@ export class MemoryDatabase implements Database {
     return result;
   }
 
-  conflicts(): ReturnType<Database["conflicts"]> {
-    return Promise.resolve({ conflicts: [], hasMore: false, version: this.#close() });
+  /** Returns the result of a range without keys. */
+  read<Name extends RangeReadName>(
+    name: Name,
+    request: RangeRequest<Name>,
+  ): Promise<RangeResult<Name>> {
+    return Promise.resolve(rangeReads[name].merge([], { ...request, at: this.#close() }));
   }
 
   catalog(): Promise<Catalog> {

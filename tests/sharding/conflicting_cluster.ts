@@ -109,7 +109,7 @@ export class ConflictingCluster {
   /** Returns all conflicts. */
   async conflicts(): Promise<readonly Conflict[]> {
     const question = { range: {}, limit: 1_000, sizeBytesMax: 1e6 };
-    return (await this.database.conflicts(question, this.#soon())).conflicts;
+    return (await this.database.read("conflicts", question, this.#soon())).conflicts;
   }
 
   async #settingsVersion(): Promise<number> {

@@ -68,11 +68,12 @@ export interface Database {
   query(range: KeyRange, options: QueryOptions): Promise<QueryResult>;
   /** Returns the catalog of all shards as one. It has every declaration that such a read would see. */
   catalog(options: Pick<ReadOptions, "deadlineMs" | "freshness">): Promise<Catalog>;
-  /** Reads a page of the lost writes of linked keys. The command `resolve` decides about one. */
-  conflicts(
-    question: ConflictQuestion,
-    options: Pick<ReadOptions, "deadlineMs" | "freshness" | "at">,
-  ): Promise<ConflictPage>;
+  /** Runs one of {@linkcode RangeReadTypes} at one version. */
+  read<Name extends RangeReadName>(
+    name: Name,
+    request: RangeRequest<Name>,
+    options: RangeReadOptions,
+  ): Promise<RangeResult<Name>>;
   /** Runs one command. Resolves once it is durable and applied. */
   run(command: Command, options: WriteOptions): Promise<CommandResult>;
   /** Runs operations independently of each other, except that those on one key keep their order. */
@@ -108,6 +109,26 @@ export interface Database {
   /** Ends a hold. Returns false if there is none of that id, or it cannot be ended. */
   releaseHolder(id: string): boolean;
 }
+
+/** The reads of `Database.read`. Requests and results are plain data and may contain bytes. */
+export interface RangeReadTypes {
+  /** A page of the lost writes of linked keys. The command `resolve` decides about one. */
+  conflicts: { request: ConflictQuestion; result: ConflictPage };
+}
+
+/** The name of a range read. */
+export type RangeReadName = keyof RangeReadTypes;
+
+/** The request of a range read. It always has a range, which access filtering narrows. */
+export type RangeRequest<Name extends RangeReadName> = RangeReadTypes[Name]["request"] & {
+  readonly range: KeyRange;
+};
+
+/** The result of a range read. */
+export type RangeResult<Name extends RangeReadName> = RangeReadTypes[Name]["result"];
+
+/** Options of a range read. */
+export type RangeReadOptions = Pick<ReadOptions, "deadlineMs" | "freshness" | "at">;
 
 /** Options of a write. */
 export interface WriteOptions {

@@ -95,10 +95,11 @@ Deno.test("readLog() reads nothing if the shards are placed meanwhile: their dro
   clock.micros += 10;
   leader.run({ kind: "declare", declaration: { action: "drop", prefix: "a" } });
   const span = { after: 0, through: replica.closedVersion };
-  const placed = { isPlaced: false, readLog: () => Promise.resolve(undefined) };
+  const reads = { isPlaced: false };
+  const placed = { reads } as never;
   const read = () => readLog({ replica, placed, clock, owner: "" }, span);
   equal((await read())?.changes?.drops.length, 1);
   const reading = read();
-  placed.isPlaced = true;
+  reads.isPlaced = true;
   deepEqual(await reading, { writes: [], through: 0 });
 });

@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import type { DrillReport } from "../../../server/backup/drill.ts";
-import { PlacedData } from "../../../server/backup/placed_data.ts";
+import { readLog } from "../../../server/backup/log_reader.ts";
 import { restoreFolder } from "../../../server/backup/restored_folder.ts";
 import { SeededRandom, silentLogger, SystemClock } from "../../../storage/env/mod.ts";
 import { MemoryDisk } from "../../storage/memory_disk.ts";
@@ -72,7 +72,7 @@ Deno.test("An archiver that holds no shard, or some, ships, backs up and drills 
   }
 });
 
-Deno.test("PlacedData.readLog() ends where the first shard does, and has nothing if one has nothing", async () => {
+Deno.test("readLog() of placed shards ends where the first shard does, and has nothing if one has nothing", async () => {
   const read = async (...parts: ([through: number, ...versions: number[]] | undefined)[]) => {
     const shards = parts.map((part) => ({
       ask: () =>
@@ -80,12 +80,10 @@ Deno.test("PlacedData.readLog() ends where the first shard does, and has nothing
           part && { through: part[0], writes: part.slice(1).map((version) => ({ version })) },
         ),
     }));
-    const data = new PlacedData({
-      placed: { shards, holders: { serve() {} } } as never,
-      calls: { retry: (attempt) => attempt() },
-      clock: new SystemClock(),
-    });
-    const found = await data.readLog({ after: 0, through: 9 }, "test");
+    const retry = (_: unknown, attempt: () => unknown) => attempt();
+    const placed = { reads: { isPlaced: true, shardsOf: () => shards, retry } };
+    const reading = { placed, clock: new SystemClock(), owner: "test" } as never;
+    const found = await readLog(reading, { after: 0, through: 9 });
     return found && [found.through, ...found.writes.map(({ version }) => version).sort()];
   };
   deepEqual(await read([9, 2, 5, 6], [5, 1, 5]), [5, 1, 2, 5, 5]);

@@ -18,8 +18,10 @@ Deno.test("Trees.read() holds its version, reads again if the tree was replaced,
   };
   const closing = new AbortController();
   const trees = new Trees({
-    router: { replica, isPlaced: false } as never,
-    database: { mending: (_: unknown, read: () => unknown) => read() } as never,
+    router: { replica } as never,
+    database: {
+      mending: (limits: object, read: (context: object) => unknown) => read({ ...limits, replica }),
+    } as never,
     calls: { retry: (run, options) => retry(run, { ...options, clock, isClosing: () => false }) },
     clock,
     signal: closing.signal,

@@ -91,7 +91,7 @@ const cases = [
         headers,
       }),
   },
-  ...([["scan", "kv"], ["history", "history/a"], ["conflicts", "conflicts"]] as const).map((
+  ...([["scan", "kv"], ["history", "history/a"], ["read", "conflicts"]] as const).map((
     [method, path],
   ) => ({
     name: `pages of /v1/${path}`,

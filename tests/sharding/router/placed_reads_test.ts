@@ -304,7 +304,7 @@ Deno.test("PlacedReads cancels a count or scan on local and remote holders when 
   const { node: { database }, soon, scheduler, clock } = cluster.member("b");
   const { prototype } = LocalDatabase;
   for (const method of ["count", "scan"] as const) {
-    const original = prototype[method];
+    const original = prototype.atVersion;
     const read = database[method].bind(database);
     let runningCount = 0;
     let isGone = false;
@@ -313,16 +313,16 @@ Deno.test("PlacedReads cancels a count or scan on local and remote holders when 
     };
     const reading = rejects(read({}, { ...soon, limit: 1, onStep }), /disconnected/);
     // The holders now read as if their shards were endless.
-    prototype[method] = async (
-      _range: KeyRange,
-      options: Pick<ScanOptions, "onStep">,
-    ): Promise<never> => {
+    const endless = async (_at: number, options: Pick<ScanOptions, "onStep">): Promise<never> => {
       runningCount++;
       try {
         for (;; await clock.sleep(10)) options.onStep?.(0);
       } finally {
         runningCount--;
       }
+    };
+    prototype.atVersion = function (options) {
+      return Reflect.apply(original, this, [options, endless]);
     };
     try {
       await cluster.run(500);
@@ -332,7 +332,7 @@ Deno.test("PlacedReads cancels a count or scan on local and remote holders when 
       equal(runningCount, 0);
       await scheduler.until(reading);
     } finally {
-      Object.assign(prototype, { [method]: original });
+      prototype.atVersion = original;
     }
   }
 });

@@ -44,7 +44,7 @@ export function readSite(site: Site): Promise<Reading> {
   return site.insist(async ({ database }, options) => {
     const { entries, version } = await database.scan({}, { ...options, limit });
     const question = { range: {}, limit, sizeBytesMax: 2 ** 24 };
-    const { conflicts } = await database.conflicts(question, { ...options, at: version });
+    const { conflicts } = await database.read("conflicts", question, { ...options, at: version });
     return {
       site: site.name,
       version,

@@ -62,7 +62,7 @@ for (const [layout, open] of Object.entries(layouts)) {
           limit,
           sizeBytesMax,
         };
-        const page = await until(database.conflicts(question, member.soon));
+        const page = await until(database.read("conflicts", question, member.soon));
         ok(page.conflicts.length >= 1 && page.conflicts.length <= longest);
         paged.push(...page.conflicts);
         hasMore = page.hasMore;

@@ -1,13 +1,17 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import type { Command, HistoryOptions, KeyHistory } from "../../../sharding/shard/api/database.ts";
-import { readHistory } from "../../../sharding/shard/history.ts";
-import { WriterTexts } from "../../../sharding/shard/model/value.ts";
-import { SystemClock } from "../../../storage/env/mod.ts";
-import { EntryKind } from "../../../storage/mod.ts";
-import { AppliedStore, putLiving } from "../applied_store.ts";
-import { buildEntry, putText } from "../entry_building.ts";
-import { TestNode } from "../test_node.ts";
-import * as fc from "../../fast_check.ts";
+import type {
+  Command,
+  HistoryOptions,
+  KeyHistory,
+} from "../../../../sharding/shard/api/database.ts";
+import { readHistory } from "../../../../sharding/shard/reads/history.ts";
+import { WriterTexts } from "../../../../sharding/shard/model/value.ts";
+import { SystemClock } from "../../../../storage/env/mod.ts";
+import { EntryKind } from "../../../../storage/mod.ts";
+import { AppliedStore, putLiving } from "../../applied_store.ts";
+import { buildEntry, putText } from "../../entry_building.ts";
+import { TestNode } from "../../test_node.ts";
+import * as fc from "../../../fast_check.ts";
 
 /** A clock on which every look takes two milliseconds. */
 class SlowClock extends SystemClock {

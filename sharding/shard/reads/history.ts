@@ -10,7 +10,7 @@
  *
  * @module
  */
-import type { Clock } from "../../storage/env/mod.ts";
+import type { Clock } from "../../../storage/env/mod.ts";
 import {
   dropsOf,
   dropsOver,
@@ -19,10 +19,10 @@ import {
   horizonOf,
   type Horizons,
   ruleOf,
-} from "../../storage/mod.ts";
-import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "./api/database.ts";
-import { checkDeadline } from "./model/failures.ts";
-import type { ReadStore, StoreEntry } from "./model/replica_store.ts";
+} from "../../../storage/mod.ts";
+import type { HistoryOptions, KeyHistory, KeyVersion, StoredValue } from "../api/database.ts";
+import { checkDeadline } from "../model/failures.ts";
+import type { ReadStore, StoreEntry } from "../model/replica_store.ts";
 import {
   decodeTombstone,
   decodeValue,
@@ -31,7 +31,7 @@ import {
   valueExpiry,
   valueWriter,
   writerNames,
-} from "./model/value.ts";
+} from "../model/value.ts";
 
 const noBytes = new Uint8Array(0);
 const sizeBytesMax = 16_777_216;

@@ -1,0 +1,33 @@
+/**
+ * Reads the catalog of all shards as one.
+ *
+ * @module
+ */
+import { type Catalog, emptyCatalog } from "../../../storage/mod.ts";
+import { joinedCatalog } from "../model/declarations.ts";
+import { isUnknownCall, reachHere } from "./calls.ts";
+import type { ShardCall, ShardRead } from "./dispatcher.ts";
+
+const catalogCall: ShardCall<{ readonly at: number }, Catalog> = {
+  name: "catalog",
+  async answer({ at }, { shard, deadlineMs }) {
+    await reachHere(shard, at, { deadlineMs });
+    return shard.replica.catalog;
+  },
+};
+
+/** Returns a catalog that has every declaration up to a version. */
+export const catalogRead: ShardRead<{ readonly at: number }, Catalog> = {
+  call: catalogCall,
+  read: (_, { replica }) => replica.horizons.catalog ?? emptyCatalog,
+  async gather({ at }, placed, { deadlineMs }) {
+    const asked = placed.shardsOf({}).map((shard) =>
+      shard.ask(catalogCall, { at }, { deadlineMs }).catch((error) => {
+        // Nothing is declared while an older program is a member.
+        if (isUnknownCall(error)) return emptyCatalog;
+        throw error;
+      })
+    );
+    return joinedCatalog(await Promise.all(asked)) ?? emptyCatalog;
+  },
+};

@@ -1,0 +1,107 @@
+/**
+ * Reads of one key. The replica that has the key also chooses the version, so they take one hop at most.
+ *
+ * @module
+ */
+import { linkSpaces, StorageError } from "../../../storage/mod.ts";
+import type { GetResult, HistoryOptions, KeyHistory, ReadOptions } from "../api/database.ts";
+import { linksOf, mayHaveRecord } from "../conflicts/settings.ts";
+import { treeKeyOf } from "../model/key_codec.ts";
+import { requestMemoryMicros, requestTreeKey } from "../model/request_memory.ts";
+import type { ReplicaView } from "../replica/replica_view.ts";
+import {
+  dispatch,
+  isPlaced,
+  type PlacedExecutor,
+  type ReadContext,
+  type ShardCall,
+  type ShardRead,
+} from "./dispatcher.ts";
+import { readHistory } from "./history.ts";
+import { decoded } from "./values.ts";
+
+/** A key and the freshness of its read. */
+export interface KeyRequest extends Pick<ReadOptions, "freshness"> {
+  readonly key: string;
+}
+
+/** The call of a get. A get has no descriptor, so that a local one allocates no request or context. */
+export const getCall: ShardCall<KeyRequest & Pick<ReadOptions, "at">, GetResult> = {
+  name: "get",
+  answer: ({ key, ...options }, { shard, deadlineMs }) =>
+    shard.reads.get(key, { ...options, deadlineMs }),
+};
+
+/** Reads the retained versions of a key. */
+export const historyRead: ShardRead<KeyRequest & Omit<HistoryOptions, "deadlineMs">, KeyHistory> =
+  keyRead("history", (request, version, { replica: { store, horizons }, clock, deadlineMs }) => {
+    const source = { store, clock, horizons, version };
+    return readHistory(treeKeyOf(request.key), { ...request, deadlineMs }, source);
+  });
+
+/** Checks for the idempotency record of a request, which is stored with its first key. */
+export const remembersRead: ShardRead<KeyRequest & { readonly id: Uint8Array }, boolean> = keyRead(
+  "remembers",
+  (request, version, { replica }) => {
+    const record = replica.store.get(requestTreeKey(request.key, request), version);
+    return record !== undefined && versionNowOf(replica) - record.version <= requestMemoryMicros;
+  },
+);
+
+/** Returns the current time as a version; on a standby, the time of its data. */
+export function versionNowOf(replica: ReplicaView): number {
+  return replica.isFollowing ? replica.closedVersion : replica.versionNow;
+}
+
+/** Reads a key on this node, and its conflict marker if it may have one. */
+export function getLocal(replica: ReplicaView, key: string, version: number): GetResult {
+  const value = decoded(replica.store.get(treeKeyOf(key), version));
+  const links = linksOf(replica.catalogOf?.(key));
+  if (links === undefined || !mayHaveRecord(links, key)) return { value, version };
+  try {
+    const hasConflicts = replica.store.get(linkSpaces.marker + key, version) !== undefined;
+    return { value, version, hasConflicts };
+  } catch (error) {
+    // A rule keeps old values, but not their markers.
+    if (error instanceof StorageError && error.code === "version_vacuumed") {
+      return { value, version };
+    }
+    throw error;
+  }
+}
+
+/** Reads a key on a replica of its shard. */
+export function getPlaced(
+  placed: PlacedExecutor,
+  key: string,
+  { at, freshness, deadlineMs }: ReadOptions,
+): Promise<GetResult> {
+  const options = { freshness, deadlineMs };
+  return placed.retry(
+    options,
+    () => placed.shardOf(key).ask(getCall, { key, at, freshness }, options),
+  );
+}
+
+function keyRead<Request extends KeyRequest, Result>(
+  name: string,
+  read: (request: Request, version: number, context: ReadContext) => Result | Promise<Result>,
+): ShardRead<Request, Result> {
+  const call: ShardCall<Request, Result> = {
+    name,
+    answer: (request, { shard, deadlineMs }) =>
+      shard.reads.mending({ deadlineMs }, (context) => descriptor.read(request, context)),
+  };
+  const descriptor: ShardRead<Request, Result> = {
+    call,
+    async read(request, context) {
+      const { gate, deadlineMs, placed } = context;
+      const version = await gate.version({ deadlineMs, freshness: request.freshness }, request.key);
+      if (isPlaced(placed)) return await dispatch(descriptor, request, context);
+      return await read(request, version, context);
+    },
+    gather: (request, placed, { deadlineMs }) =>
+      placed.shardOf(request.key).ask(call, request, { deadlineMs, freshness: request.freshness }),
+  };
+  return descriptor;
+}

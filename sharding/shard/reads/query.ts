@@ -1,0 +1,72 @@
+/**
+ * Runs a query in steps. Each replica evaluates the conditions on its own entries.
+ *
+ * @module
+ */
+import type { Clock } from "../../../storage/env/mod.ts";
+import type { KeyRange, QueryResult } from "../api/database.ts";
+import { resharding } from "../model/failures.ts";
+import { runQuery, StepQueue, type VersionedQuery } from "../query/run.ts";
+import { type QueryStep, type StepResult, walkStep } from "../query/step.ts";
+import { refuseOlderHolder } from "./calls.ts";
+import {
+  dispatch,
+  isPlaced,
+  type ReadContext,
+  type ShardCall,
+  type ShardRead,
+} from "./dispatcher.ts";
+import { walkOf } from "./range_read.ts";
+
+/** A query at a version that the caller has pinned. */
+export interface QueryRequest {
+  readonly range: KeyRange;
+  readonly options: VersionedQuery;
+  /** The queue for local steps. */
+  readonly steps: StepQueue;
+}
+
+/** Runs a query. Its call is the executor's `queryCall`. */
+export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
+  read(request, context) {
+    const { range, options, steps } = request;
+    const { clock, deadlineMs, placed } = context;
+    const lane = (step: QueryStep) => steps.run(deadlineMs, () => readStep(step, context));
+    return runQuery(range, options, { lanes: [lane], clock }).catch((error) =>
+      // The shards may have been placed between two steps.
+      isPlaced(placed) ? dispatch(queryRead, request, context) : Promise.reject(error)
+    );
+  },
+  gather({ range, options }, placed, { clock, deadlineMs }) {
+    const lanes = placed.shardsOf(range).map((shard) => (step: QueryStep) =>
+      shard.ask(placed.queryCall, step, { deadlineMs }).catch(refuseOlderHolder)
+    );
+    return runQuery(range, options, { lanes, clock });
+  },
+};
+
+/** Creates the call for query steps, with one queue for all shards that it serves. */
+export function createQueryCall(clock: Clock): ShardCall<QueryStep, StepResult> {
+  const steps = new StepQueue(clock);
+  return {
+    name: "query",
+    async answer(step, { shard, deadlineMs }) {
+      // Outside the queue: a shard without a leader would keep the others waiting.
+      await shard.reads.reach(step.at, { deadlineMs });
+      return await steps.run(deadlineMs, () => {
+        // It may have left this node meanwhile.
+        if (!shard.replica.isServing) throw resharding();
+        return shard.reads.atVersion(
+          { at: step.at, deadlineMs },
+          (_, context) => readStep(step, context),
+        );
+      });
+    },
+  };
+}
+
+function readStep(step: QueryStep, context: ReadContext): Promise<StepResult> {
+  const { replica, clock, deadlineMs, placed } = context;
+  if (isPlaced(placed)) throw resharding();
+  return walkStep({ replica, clock, deadlineMs, hold: walkOf(step, context).hold }, step);
+}

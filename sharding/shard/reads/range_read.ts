@@ -1,0 +1,84 @@
+/**
+ * Builds the descriptor of a read that runs once on each shard of a key range.
+ *
+ * @module
+ */
+import type { KeyRange, SnapshotHolder } from "../api/database.ts";
+import { treeRange } from "../model/key_codec.ts";
+import type { WalkOptions } from "../model/range_walk.ts";
+import { refuseOlderHolder } from "./calls.ts";
+import type { ReadContext, ShardCall, ShardRead } from "./dispatcher.ts";
+
+/** A key range at a closed version. */
+export interface RangeAt {
+  readonly range: KeyRange;
+  readonly at: number;
+}
+
+/** The parts of a range read that differ between operations. */
+export interface RangeReadSpec<Request, Result> {
+  /** The name of the peer call. It never changes. */
+  readonly name: string;
+  /** Set if every release serves the call. A peer that lacks it is then starting, and is retried. */
+  readonly isInEveryRelease?: boolean;
+  /** Reads one shard, or all merged. Access filtering relies on it to stay within `request.range`. */
+  read(request: Request, context: ReadContext): Result | Promise<Result>;
+  /** Returns the request for one of several parts, to divide a size limit among them. */
+  split?(request: Request, partCount: number): Request;
+  /** Merges the results of disjoint sets of keys: shards, or permitted ranges. There may be none. */
+  merge(parts: readonly Result[], request: Request): Result;
+}
+
+/** The descriptor of a range read. */
+export type RangeRead<Request, Result> =
+  & RangeReadSpec<Request, Result>
+  & ShardRead<Request, Result>;
+
+/** The owner of the snapshot that a long read pins. */
+export const readHolder: SnapshotHolder = { kind: "read", owner: "node" };
+
+/** Completes a range read with its peer call. */
+export function rangeRead<Request extends RangeAt, Result>(
+  spec: RangeReadSpec<Request, Result>,
+): RangeRead<Request, Result> {
+  const call: ShardCall<Request, Result> = {
+    name: spec.name,
+    answer: (request, { shard, deadlineMs, onStep }) =>
+      shard.reads.atVersion(
+        { at: request.at, deadlineMs, onStep },
+        (_, context) => spec.read(request, context),
+      ),
+  };
+  return {
+    ...spec,
+    call,
+    async gather(request, placed, { deadlineMs, onStep }) {
+      const shards = placed.shardsOf(request.range);
+      const payload = spec.split?.(request, shards.length) ?? request;
+      const parts = Promise.all(
+        shards.map((shard) => shard.ask(call, payload, { deadlineMs, onStep })),
+      );
+      return spec.merge(
+        await (spec.isInEveryRelease ? parts : parts.catch(refuseOlderHolder)),
+        request,
+      );
+    },
+  };
+}
+
+/** Returns the options for `walkRange` over the keys of a request. */
+export function walkOf(
+  { range, at: version, reverse }: RangeAt & { readonly reverse?: boolean },
+  { replica, clock, deadlineMs, onStep }: ReadContext,
+): WalkOptions {
+  return {
+    store: replica.store,
+    clock,
+    range: treeRange(range),
+    version,
+    deadlineMs,
+    reverse,
+    onPause: () => onStep?.(0),
+    hold: () => replica.hold(readHolder, { version, range }),
+  };
+}

@@ -1,0 +1,29 @@
+/**
+ * The reads of a database. `dispatcher.ts` describes how to add one.
+ *
+ * @module
+ */
+import type { RangeReadName, RangeRequest, RangeResult } from "../api/database.ts";
+import { catalogRead } from "./catalog.ts";
+import { conflictsRead } from "./conflicts.ts";
+import type { ShardCall } from "./dispatcher.ts";
+import { getCall, historyRead, remembersRead } from "./key.ts";
+import type { RangeAt, RangeRead } from "./range_read.ts";
+import { countRead, scanRead } from "./scan.ts";
+import { valuesRead } from "./values.ts";
+
+/** The reads that `Database.read` runs by name. */
+export const rangeReads: {
+  readonly [Name in RangeReadName]: RangeRead<RangeRequest<Name> & RangeAt, RangeResult<Name>>;
+} = {
+  conflicts: conflictsRead,
+};
+
+/** The reads that have a method of their own. */
+const methodReads = [historyRead, remembersRead, scanRead, countRead, valuesRead, catalogRead];
+
+/** The peer calls that every node serves for these reads. */
+export const readCalls: readonly ShardCall<never, unknown>[] = [
+  getCall,
+  ...[...methodReads, ...Object.values(rangeReads)].map(({ call }) => call),
+];

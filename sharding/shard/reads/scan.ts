@@ -1,0 +1,144 @@
+/**
+ * Lists and counts the keys of a range.
+ *
+ * A placed list requests a share of the page from each shard, and more from a shard whose keys run out.
+ *
+ * @module
+ */
+import type { KeyRange, ScanOptions, ScanResult, StoredEntry } from "../api/database.ts";
+import { userKeyOf } from "../model/key_codec.ts";
+import { walkRange } from "../model/range_walk.ts";
+import { expiresAtOf, valueBodyStart, valueContentType } from "../model/value.ts";
+import type {
+  PlacedExecutor,
+  ReadContext,
+  ShardCall,
+  ShardClient,
+  ShardRead,
+} from "./dispatcher.ts";
+import { type RangeAt, type RangeRead, rangeRead, walkOf } from "./range_read.ts";
+
+/** A request for one page. */
+export interface ScanRequest extends RangeAt, Pick<ScanOptions, "limit" | "reverse" | "keysOnly"> {
+  readonly sizeBytesMax: number;
+}
+
+const noBytes = new Uint8Array(0);
+/** Each shard is asked for so much more than its share of a page: then few are asked again. */
+const shareFactor = 1.25;
+const spareCount = 8;
+
+/** The entries of one shard for a page. */
+interface Lane {
+  readonly shard: ShardClient;
+  entries: readonly StoredEntry[];
+  place: number;
+  hasMore: boolean;
+}
+
+const scanCall: ShardCall<ScanRequest, ScanResult> = {
+  name: "scan",
+  answer: ({ range, ...options }, { shard, deadlineMs, onStep }) =>
+    shard.reads.scan(range, { ...options, deadlineMs, onStep }),
+};
+
+/** Reads one page of a range. */
+export const scanRead: ShardRead<ScanRequest, ScanResult> = {
+  call: scanCall,
+  read: readPage,
+  gather: gatherPage,
+};
+
+/** Counts the keys of a range. */
+export const countRead: RangeRead<RangeAt, number> = rangeRead({
+  name: "count",
+  isInEveryRelease: true,
+  async read(request, context) {
+    let count = 0;
+    await walkRange(walkOf(request, context), () => {
+      count++;
+      return true;
+    });
+    return count;
+  },
+  merge: (counts) => counts.reduce((sum, count) => sum + count, 0),
+});
+
+async function readPage(request: ScanRequest, context: ReadContext): Promise<ScanResult> {
+  const { at: version, limit, sizeBytesMax, keysOnly } = request;
+  const entries: StoredEntry[] = [];
+  let sizeBytes = 0;
+  let hasMore = false;
+  await walkRange(walkOf(request, context), (cursor) => {
+    const { key, source, valueStart, valueEnd } = cursor;
+    sizeBytes += key.length + (keysOnly === true ? 0 : valueEnd - valueStart);
+    hasMore = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
+    if (hasMore) return false;
+    const bodyStart = valueBodyStart(source, valueStart, valueEnd);
+    entries.push({
+      key: userKeyOf(key),
+      bytes: keysOnly === true ? noBytes : source.subarray(bodyStart, valueEnd),
+      contentType: valueContentType(source, valueStart, valueEnd),
+      version: cursor.version,
+      expiresAt: expiresAtOf(source, valueStart, valueEnd),
+    });
+    return true;
+  });
+  return { entries, hasMore, version };
+}
+
+async function gatherPage(
+  { range, at, limit, sizeBytesMax, reverse, keysOnly }: ScanRequest,
+  placed: PlacedExecutor,
+  { deadlineMs, onStep }: ReadContext,
+): Promise<ScanResult> {
+  const shards = placed.shardsOf(range);
+  const share = (all: number) => Math.min(all, Math.ceil(shareFactor * all / shards.length));
+  const asked = {
+    at,
+    reverse,
+    keysOnly,
+    limit: Math.min(limit, share(limit) + spareCount),
+    sizeBytesMax: share(sizeBytesMax),
+  };
+  const fill = async (lane: Lane, rest: KeyRange) => {
+    const part = await lane.shard.ask(scanCall, { ...asked, range: rest }, {
+      deadlineMs,
+      onStep,
+    });
+    return Object.assign(lane, { entries: part.entries, place: 0, hasMore: part.hasMore });
+  };
+  const lanes = await Promise.all(
+    shards.map((shard) => fill({ shard, entries: [], place: 0, hasMore: false }, range)),
+  );
+  if (lanes.length === 1) {
+    return { entries: lanes[0].entries, hasMore: lanes[0].hasMore, version: at };
+  }
+  const entries: StoredEntry[] = [];
+  let sizeBytes = 0;
+  for (let lane = firstOf(lanes, reverse); lane !== undefined; lane = firstOf(lanes, reverse)) {
+    const entry = lane.entries[lane.place++];
+    sizeBytes += entry.key.length + entry.bytes.length;
+    const isFull = entries.length === limit || (sizeBytes > sizeBytesMax && entries.length > 0);
+    if (isFull) return { entries, hasMore: true, version: at };
+    entries.push(entry);
+    if (lane.place < lane.entries.length || !lane.hasMore) continue;
+    if (entries.length === limit) return { entries, hasMore: true, version: at };
+    const rest = reverse === true ? { end: entry.key } : { start: `${entry.key}\0` };
+    await fill(lane, { ...range, ...rest });
+  }
+  return { entries, hasMore: false, version: at };
+}
+
+/** Returns the lane whose next key comes first; undefined if all are at their ends. */
+function firstOf(lanes: readonly Lane[], isReverse = false): Lane | undefined {
+  let first: Lane | undefined;
+  let firstKey = "";
+  for (const lane of lanes) {
+    if (lane.place === lane.entries.length) continue;
+    const { key } = lane.entries[lane.place];
+    if (first !== undefined && (isReverse ? key < firstKey : key > firstKey)) continue;
+    [first, firstKey] = [lane, key];
+  }
+  return first;
+}

@@ -1,0 +1,119 @@
+/**
+ * Reads several keys at one version: multi-gets and read-only transactions.
+ *
+ * @module
+ */
+import { runSteps } from "../../../storage/env/mod.ts";
+import type { Command, CommandResult, SnapshotHold, StoredValue } from "../api/database.ts";
+import { evaluateReads, evaluateReadsInSteps, readsSizeBytesMax } from "../commands/transaction.ts";
+import { treeKeyOf, userKeyOf } from "../model/key_codec.ts";
+import type { StoreValue } from "../model/replica_store.ts";
+import { decodeValue } from "../model/value.ts";
+import { reachHere } from "./calls.ts";
+import type { PlacedExecutor, ReadLimits, ShardCall, ShardRead } from "./dispatcher.ts";
+import { readHolder } from "./range_read.ts";
+
+/** Keys at a closed version. */
+export interface KeysAt {
+  readonly keys: readonly string[];
+  readonly at: number;
+}
+
+interface ValuesRequest extends KeysAt {
+  /** Values after this many bytes, in the order of the keys, may be left out. */
+  readonly sizeBytesMax: number;
+  /** Leaves `bytes` empty. */
+  readonly keysOnly?: boolean;
+}
+
+const noBytes = new Uint8Array(0);
+
+const valuesCall: ShardCall<ValuesRequest, readonly (StoreValue | undefined)[]> = {
+  name: "values",
+  async answer({ keys, at, sizeBytesMax, keysOnly }, { shard, deadlineMs }) {
+    await reachHere(shard, at, { deadlineMs });
+    const values: (StoreValue | undefined)[] = [];
+    let sizeBytes = 0;
+    for (const key of keys) {
+      let found: StoreValue | undefined;
+      try {
+        found = sizeBytes > sizeBytesMax ? undefined : shard.engine.get(treeKeyOf(key), at);
+      } catch {
+        // This meets the same failure, and has its cause mended.
+        await shard.reads.get(key, { at, deadlineMs });
+        await reachHere(shard, at, { deadlineMs });
+        found = shard.engine.get(treeKeyOf(key), at);
+      }
+      const bytes = keysOnly === true ? noBytes : found?.bytes ?? noBytes;
+      sizeBytes += bytes.length;
+      values.push(found && { version: found.version, bytes });
+    }
+    return values;
+  },
+};
+
+/** Reads the values of several keys. */
+export const valuesRead: ShardRead<
+  KeysAt,
+  { values: readonly (StoredValue | undefined)[]; version: number }
+> = {
+  call: valuesCall,
+  read: ({ keys, at }, { replica: { store } }) => ({
+    values: keys.map((key) => decoded(store.get(treeKeyOf(key), at))),
+    version: at,
+  }),
+  async gather({ keys, at }, placed, context) {
+    const found = await gatherValues({ keys, at, sizeBytesMax: Infinity }, placed, context);
+    return { values: keys.map((key) => decoded(found.get(key))), version: at };
+  },
+};
+
+/** Evaluates a transaction without mutations. `keys` are all that it checks or reads. */
+export const transactionRead: ShardRead<
+  KeysAt & { readonly command: Extract<Command, { kind: "transaction" }> },
+  CommandResult
+> = {
+  call: valuesCall,
+  read({ command, keys, at: version }, { replica, clock }) {
+    const source = { store: replica.store, version, sizeBytesMax: readsSizeBytesMax };
+    let held: SnapshotHold | undefined;
+    const result = runSteps(evaluateReadsInSteps(command, source), {
+      monotonicMs: () => clock.monotonicMs(),
+      yield: () => {
+        held ??= replica.hold(readHolder, { version, keys });
+        return clock.yield();
+      },
+    });
+    return result instanceof Promise ? result.finally(() => held?.release()) : result;
+  },
+  async gather({ command, at }, placed, context) {
+    const sizeBytesMax = readsSizeBytesMax;
+    const keys = command.checks.map(({ key }) => key);
+    const [checked, read] = await Promise.all([
+      gatherValues({ at, sizeBytesMax, keys, keysOnly: true }, placed, context),
+      gatherValues({ at, sizeBytesMax, keys: command.reads }, placed, context),
+    ]);
+    const get = (treeKey: string) =>
+      read.get(userKeyOf(treeKey)) ?? checked.get(userKeyOf(treeKey));
+    return evaluateReads(command, { store: { get }, version: at, sizeBytesMax });
+  },
+};
+
+/** Decodes a stored value, if there is one. */
+export function decoded(found: StoreValue | undefined): StoredValue | undefined {
+  return found === undefined ? undefined : decodeValue(found.bytes, found.version);
+}
+
+async function gatherValues(
+  request: ValuesRequest,
+  placed: PlacedExecutor,
+  { deadlineMs }: ReadLimits,
+): Promise<ReadonlyMap<string, StoreValue | undefined>> {
+  const byShard = Map.groupBy(request.keys, (key) => placed.shardOf(key));
+  const found = await Promise.all([...byShard].map(async ([shard, keys]) => {
+    const values = await shard.ask(valuesCall, { ...request, keys }, { deadlineMs });
+    return keys.map((key, place) => [key, values[place]] as const);
+  }));
+  // A key that comes twice may be left out the second time.
+  return new Map(found.flat().reverse());
+}
