@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Clock, Logger, Timer } from "../../storage/env/mod.ts";
+import { type Clock, type Logger, PeriodicTask } from "../../storage/env/mod.ts";
 import type { ServerConfig } from "./config.ts";
 import { type AccessToken, readTokens } from "./credentials.ts";
 
@@ -25,7 +25,6 @@ export function followTokenFile(config: ServerConfig, parts: TokenFileParts): vo
   if (path === undefined || closing.aborted) return;
   let toldReason: string | undefined;
   const look = () => {
-    timer = clock.setTimer(lookMs, look);
     let tokens: readonly AccessToken[];
     try {
       // A pipe has been read to its end, and might never answer again.
@@ -40,6 +39,12 @@ export function followTokenFile(config: ServerConfig, parts: TokenFileParts): vo
     toldReason = undefined;
     onRead(tokens);
   };
-  let timer: Timer = clock.setTimer(lookMs, look);
-  closing.addEventListener("abort", () => timer.cancel(), { once: true });
+  const task = new PeriodicTask({
+    clock,
+    periodMs: lookMs,
+    run: look,
+    signal: closing,
+    continuesAfterError: true,
+  });
+  task.start();
 }
