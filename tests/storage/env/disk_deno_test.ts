@@ -47,6 +47,7 @@ Deno.test({
   },
 });
 
+// Guarantee: DUR-8
 Deno.test({
   name: "DenoDisk makes files and folders that only their user can read",
   ignore: Deno.build.os === "windows",
