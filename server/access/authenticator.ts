@@ -162,12 +162,16 @@ export class Authenticator {
   #find(authorization: string | null): Caller {
     if (this.#isUnknown(authorization)) {
       const { removal } = this.#context.cluster;
-      const found = removal ?? "the node has not heard from its cluster which access tokens count";
+      const found = removal ??
+        "the node has not received the current access tokens from its cluster";
       const code = removal === undefined ? "no_leader" : "removed";
-      throw new RequestError(code, `Cannot answer: ${found}`);
+      throw new RequestError(code, `Cannot authenticate: ${found}`);
     }
     if (authorization === null) {
-      throw new RequestError("unauthorized", "Cannot answer without Authorization: Bearer <token>");
+      throw new RequestError(
+        "unauthorized",
+        "Authentication required: send Authorization: Bearer <token>",
+      );
     }
     const token = tokenIn(authorization);
     if (token === undefined) {
@@ -179,7 +183,8 @@ export class Authenticator {
     const caller = this.#given.get(digestOf(token)) ??
       (token.startsWith(madePrefix) ? this.#made.get(hash("sha256", token)) : undefined);
     if (caller === undefined) {
-      const message = "Cannot answer: the access token is unknown, has expired or was revoked";
+      const message =
+        "Authentication failed: the access token is unknown, has expired or was revoked";
       throw new RequestError("unauthorized", message);
     }
     if (caller.made !== undefined) this.uses.note(caller.id);
@@ -255,7 +260,7 @@ export function checkReach(tokenName: string, path: string): void {
   if (database === undefined || `${path}/`.startsWith(`/db/${database}/`)) return;
   throw new RequestError(
     "forbidden",
-    `Cannot answer: the access token opens the database ${database} of Deno KV only`,
+    `Permission denied: the access token is valid only for the Deno KV database ${database}`,
   );
 }
 

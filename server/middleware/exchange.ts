@@ -101,7 +101,7 @@ export interface Message {
 type AnswerBody = string | Uint8Array<ArrayBuffer> | ReadableStream<Uint8Array> | null;
 
 const requestIdPattern = /^[\x21-\x7e]{1,128}$/;
-const sessionHeader = textField("the Ankylo-Session of an earlier answer", parseVersionstamp);
+const sessionHeader = textField("the Ankylo-Session of an earlier response", parseVersionstamp);
 const timeoutHeader = time(1, timeoutMsMax);
 /** Only a longer query looks for its client: the runtime makes a signal when it is first asked for. */
 const longQueryMs = 500;
@@ -424,7 +424,7 @@ export class Exchange {
    */
   admitStream(kind: "streams" | "watches", count = 1): void {
     if (this.#host[kind].hasRoom(this.caller.tenant, count)) return;
-    throw new RequestError("overloaded", `Cannot answer: too many ${kind} are open`);
+    throw new RequestError("overloaded", `Cannot serve the request: too many ${kind} are open`);
   }
 
   /** Counts a stream of this client until the returned function is called. */
@@ -455,13 +455,13 @@ export class Exchange {
         giveBack();
         const isLong = clock.monotonicMs() - startedAtMs > longQueryMs;
         if (isEnded || (isLong && request.signal.aborted)) {
-          throw new RequestError("request_timeout", "Cannot go on with the query: the client left");
+          throw new RequestError("request_timeout", "Query cancelled: the client disconnected");
         }
         if (closing.aborted) {
-          throw new RequestError("stopping", "Cannot go on with the query: the server is stopping");
+          throw new RequestError("stopping", "Query cancelled: the server is stopping");
         }
         if (!queries.hasRoom(tenant, sizeBytes)) {
-          throw new RequestError("overloaded", "Cannot go on with the query: too many are in work");
+          throw new RequestError("overloaded", "Query cancelled: too many queries are running");
         }
         queries.take(tenant, takenBytes = sizeBytes);
       },
@@ -627,9 +627,8 @@ export class Exchange {
 }
 
 function sessionAbandoned(): RequestError {
-  const message =
-    "Cannot go on with the session: a restore of the cluster has undone what it has seen; " +
-    "begin a new one with 20 zeros";
+  const message = "The session is no longer valid: a restore has undone writes that it observed; " +
+    "start a new one with 20 zeros";
   return new RequestError("version_abandoned", message, { header: "Ankylo-Session" });
 }
 

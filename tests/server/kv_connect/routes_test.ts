@@ -211,7 +211,7 @@ Deno.test("a token of a database opens that one, and nothing else", async () => 
       deepEqual([refused.status, refused.headers.get("content-type")], [401, "text/plain"]);
       equal(
         await refused.text(),
-        "Cannot answer: the access token is unknown, has expired or was revoked",
+        "Authentication failed: the access token is unknown, has expired or was revoked",
       );
     }, { accessTokenFile });
   } finally {
@@ -226,7 +226,7 @@ Deno.test("any trouble that may pass is 5xx, since Deno gives up after a 4xx", a
   const first = await watch();
   const second = await watch();
   deepEqual([second.status, second.headers.get("content-type")], [503, "text/plain"]);
-  equal(await second.text(), "Cannot answer: too many watches are open");
+  equal(await second.text(), "Cannot serve the request: too many watches are open");
   await first.body?.cancel();
   equal(database.watches.size, 0);
 });
