@@ -118,6 +118,11 @@ export class BodyReader {
       this.#reserve(owner, value.length);
       chunks.push(value);
     }
+    if (
+      chunks.length === 1 && chunks[0].buffer.byteLength === sizeBytes && limits.isCrowded === true
+    ) {
+      return received(owner, chunks[0] as Uint8Array<ArrayBuffer>);
+    }
     return received(owner, joinBytes(chunks, sizeBytes));
   }
 
@@ -191,17 +196,49 @@ function smallReads(
   declaredBytes: number,
 ): Pick<ReadableStreamDefaultReader<Uint8Array>, "read" | "cancel"> {
   // Each read has a fixed cost, so larger bodies take larger ones.
-  const readBytes = declaredBytes > 2 * smallSizeBytes ? 32_768 : 12_288;
+  const readBytes = declaredBytes > 2 * smallSizeBytes ? 32_768 : 8_192;
   try {
     const reader = body.getReader({ mode: "byob" });
+    let leftBytes = declaredBytes || Infinity;
     return {
-      read: () => reader.read(new Uint8Array(readBytes)),
+      async read() {
+        // The byte beyond the declared length is for reading the end of the body.
+        const blockBytes = leftBytes >= 0
+          ? Math.min(leftBytes || 1, smallSizeBytes)
+          : smallSizeBytes;
+        const value = await readBlock(reader, blockBytes, readBytes);
+        leftBytes -= value.length;
+        return value.length === 0 ? { done: true, value: undefined } : { done: false, value };
+      },
       cancel: () => reader.cancel(),
     };
   } catch {
     // A body from another node or thread is no byte stream.
     return body.getReader();
   }
+}
+
+/** Fills one buffer by several reads. The result is shorter if the body ends. */
+async function readBlock(
+  reader: ReadableStreamBYOBReader,
+  blockBytes: number,
+  readBytes: number,
+): Promise<Uint8Array> {
+  let buffer = new ArrayBuffer(blockBytes);
+  let filled = 0;
+  while (filled < blockBytes) {
+    const view: Uint8Array<ArrayBuffer> = new Uint8Array(
+      buffer,
+      filled,
+      Math.min(readBytes, blockBytes - filled),
+    );
+    const { done, value } = await reader.read(view);
+    if (value === undefined) throw new Error("The read was cancelled");
+    buffer = value.buffer;
+    filled += value.length;
+    if (done) break;
+  }
+  return new Uint8Array(buffer, 0, filled);
 }
 
 /** Refuses compressed bodies: values are stored as they come, and answers would not name the coding. */

@@ -3,7 +3,11 @@
  *
  * @module
  */
-import { equal } from "node:assert/strict";
+import { deepEqual, equal } from "node:assert/strict";
+import { BodyReader } from "../../../server/middleware/body.ts";
+import { Shares } from "../../../server/middleware/shares.ts";
+import { Timeouts } from "../../../server/middleware/timeouts.ts";
+import { ManualClock } from "../manual_clock.ts";
 import { type Harness, harness, problem } from "../harness.ts";
 
 const mebibyte = 1_048_576;
@@ -86,4 +90,29 @@ Deno.test("a body that came over a listener closed since may be sent again, howe
   after.stop();
   await problem(await early, 503, "stopping");
   await problem(await late, 400, "invalid_request");
+});
+
+Deno.test("small reads deliver a body intact, whatever its size and declared length", async () => {
+  const timeouts = new Timeouts(new ManualClock(), new AbortController().signal);
+  const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false));
+  const limits = { sizeBytesMax: mebibyte, code: "request_too_large", isCrowded: true } as const;
+  for (const size of [0, 1, 8_192, 20_000, 65_535, 65_536, 65_537, 131_072, 300_001]) {
+    const sent = Uint8Array.from({ length: size }, (_, at) => at % 251);
+    for (const declared of [null, size, size >> 1, size + 9]) {
+      const owner = {
+        request: new Request("http://localhost", {
+          method: "PUT",
+          body: new Blob([sent]).stream(),
+        }),
+        startedAtMs: 0,
+        deadlineMs: Infinity,
+        reservedSizeBytes: 0,
+        caller: { tenant: "" },
+        header: (name: string) => name === "content-length" ? declared?.toString() ?? null : null,
+      };
+      deepEqual(await bodies.read(owner, limits), sent, `${size} bytes, declared ${declared}`);
+      equal(bodies.sizeBytesInFlight, size);
+      bodies.release(owner);
+    }
+  }
 });
