@@ -154,7 +154,7 @@ class MemoryStore {
     const found = before?.versionstamp ?? null;
     if (op === "get") {
       return before === undefined
-        ? { status: 404, code: "key_not_found", detail: "Cannot read the key: it has no value" }
+        ? { status: 404, code: "key_not_found", detail: "The key does not exist" }
         : { status: 200, key, ...before };
     }
     const isMet = (ifNoneMatch === undefined || found === null) &&
@@ -182,7 +182,7 @@ class MemoryStore {
       (this.#values.get(String(key))?.versionstamp ?? null) === versionstamp ? [] : [at]
     );
     if (failedChecks.length > 0) {
-      const detail = `Cannot commit: ${failedChecks.length} of the checks did not hold`;
+      const detail = `Cannot commit: ${failedChecks.length} of the checks failed`;
       throw new RefusalError(409, "check_failed", detail, { ok: false, failedChecks });
     }
     const found = reads.map(String).map((key) => {

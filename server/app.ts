@@ -129,13 +129,13 @@ export function buildApp(context: AppContext, server = new RequestServer(context
 function answerUnknown(exchange: Exchange, samePath: readonly Route[]): Response {
   const { method } = exchange.request;
   if (samePath.length === 0) {
-    throw new RequestError("not_found", `Cannot answer ${method}: there is no such path`);
+    throw new RequestError("not_found", `No such path for ${method}`);
   }
   const methods = samePath.flatMap(({ method }) => method === "GET" ? ["GET", "HEAD"] : method);
   const allowed = [...methods, "OPTIONS"];
   const response = method === "OPTIONS"
     ? exchange.answerEmpty(204)
-    : exchange.problem("method_not_allowed", `Cannot answer ${method} here`, { allowed });
+    : exchange.problem("method_not_allowed", `This path does not support ${method}`, { allowed });
   response.headers.append("allow", allowed.join(", "));
   return response;
 }

@@ -225,7 +225,7 @@ function checkedVersion(versionstamp: KvCheck["versionstamp"]): number | null {
 /** Returns the mutation; none for a stamped key whose time is over before it begins. */
 function mutationOf(given: KvMutation, kv: KvDatabase, nowMicros: number): Mutation[] {
   const { type, data, encoding, expireAtMs } = given;
-  if (!isKvKey(given.key)) refuse("Invalid key: it is no list of parts");
+  if (!isKvKey(given.key)) refuse("Invalid key: it is not a list of key parts");
   const key = kv.storedKey(given.key);
   if (type === MutationType.delete) return [{ op: "delete", key }];
   const value = data && storedValue(data, encoding);
@@ -262,7 +262,7 @@ function messageOf(given: KvEnqueue, kv: KvDatabase, { nowMicros, versionNow }: 
   const { payload: bytes, dueMs, undelivered } = given;
   // Protobuf cannot tell an empty schedule from none.
   const { pausesMs } = given.pausesMs.length > 0 ? given : termsDefault;
-  if (!undelivered.every(isKvKey)) refuse("Invalid key: it is no list of parts");
+  if (!undelivered.every(isKvKey)) refuse("Invalid key: it is not a list of key parts");
   // Clients refuse a longer delay, and their clocks may be ahead.
   const delayMicros = Math.min(Math.max(0, dueMs * 1_000 - nowMicros), queueDelayMsMax * 1_000);
   const name = itemName({ due: versionNow + delayMicros, serial: newSerial(), tryCount: 0 });

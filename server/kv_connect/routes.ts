@@ -118,7 +118,7 @@ async function answerMetadata(exchange: Exchange): Promise<Response> {
   const { context: { cluster, clock }, deadlineMs, path, request } = exchange;
   const kv = new KvDatabase(path);
   if (path.replace(/\/$/, "") !== kv.path) {
-    throw new RequestError("not_found", "Cannot answer POST: there is no such path");
+    throw new RequestError("not_found", "No such path");
   }
   const { rights } = exchange.caller;
   const ranges = [kv.storedRange("", "\xff"), prefixRange(kv.queuePrefix)];
@@ -159,7 +159,7 @@ async function negotiate(exchange: Exchange): Promise<number> {
   const common = Array.isArray(supported)
     ? versions.find((version) => supported.includes(version))
     : undefined;
-  return common ?? refuse("Cannot agree on a version of KV Connect: this server knows 1, 2 and 3");
+  return common ?? refuse("Unsupported KV Connect version: this server supports 1, 2 and 3");
 }
 
 function originOf(exchange: Exchange, url: string): string {

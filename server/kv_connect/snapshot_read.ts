@@ -141,7 +141,7 @@ async function scan(
 }
 
 function refuseSize(): never {
-  const message = `Cannot answer with more than ${answerSizeBytesMax} bytes: use a smaller ` +
+  const message = `The response would exceed ${answerSizeBytesMax} bytes: use a smaller ` +
     "batchSize";
   throw new RequestError("invalid_request", message);
 }

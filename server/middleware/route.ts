@@ -9,6 +9,7 @@ import type { Exchange } from "./exchange.ts";
 import type { Fields, JsonSchema, ValuesOf } from "../wire/fields.ts";
 import type { BodyForm } from "../wire/forms.ts";
 import type { RouteTraits } from "./route_traits.ts";
+import type { ResponseHeader, Tag } from "../openapi/vocabulary.ts";
 
 /** One route. */
 export interface Route<Query extends Fields = Fields> {
@@ -19,6 +20,8 @@ export interface Route<Query extends Fields = Fields> {
   /** Name in metrics, logs and the OpenAPI document. */
   readonly operation: string;
   readonly traits: RouteTraits;
+  /** Its group in the OpenAPI document. Only undocumented routes have none. */
+  readonly tag?: Tag;
   /** One line for the OpenAPI document. */
   readonly summary: string;
   /**
@@ -37,6 +40,10 @@ export interface Route<Query extends Fields = Fields> {
   readonly query?: Query | "any";
   /** Headers with a meaning for this route only. */
   readonly headers?: readonly string[];
+  /** Descriptions of parameters, adding to or overriding those in `openapi/parameters.ts`. */
+  readonly parameters?: Readonly<Record<string, string>>;
+  /** Headers of a successful response, besides the common ones. */
+  readonly responseHeaders?: readonly ResponseHeader[];
   /** Body of the request. `bytes` are taken as they are. */
   readonly body?: JsonSchema | "bytes";
   /** Forms of the answer. The client chooses one by `Accept` if there are several. */

@@ -5,21 +5,22 @@
  */
 import { type ProblemCode, problemKinds } from "../wire/errors.ts";
 import type { Route } from "../middleware/route.ts";
-import { describedSchema, type JsonSchema } from "../wire/fields.ts";
+import type { JsonSchema } from "../wire/fields.ts";
 import { mediaTypes } from "../wire/forms.ts";
 import { problem } from "../wire/schemas.ts";
+import { examples, problemExample } from "./examples.ts";
+import { parametersOf, responseHeadersOf } from "./parameters.ts";
+import { responseHeaders, tags } from "./vocabulary.ts";
 
 /** An OpenAPI document, as plain data. */
 export interface OpenApiDocument {
   readonly openapi: string;
   readonly info: { readonly title: string; readonly version: string };
+  readonly tags: readonly object[];
   readonly security: readonly object[];
   readonly paths: Readonly<Record<string, Readonly<Record<string, unknown>>>>;
   readonly components: Readonly<Record<string, object>>;
 }
-
-/** Headers that every route takes. */
-const commonHeaders = ["Ankylo-Session", "Ankylo-Timeout", "Ankylo-Explain", "X-Request-Id"];
 
 /** Returns the document of some routes. */
 export function openApiDocument(routes: readonly Route[]): OpenApiDocument {
@@ -32,11 +33,17 @@ export function openApiDocument(routes: readonly Route[]): OpenApiDocument {
   return {
     openapi: "3.1.0",
     info: { title: "Ankylo", version: "1" },
+    tags: Object.entries(tags).map(([name, description]) => ({ name, description })),
     // The empty requirement is for a node without access tokens.
     security: [{ accessToken: [] }, {}],
     paths,
     components: {
       schemas,
+      headers: Object.fromEntries(
+        Object.entries(responseHeaders).map((
+          [name, description],
+        ) => [name, { description, schema: { type: "string" } }]),
+      ),
       securitySchemes: { accessToken: { type: "http", scheme: "bearer" } },
     },
   };
@@ -69,53 +76,78 @@ function needsToken({ access }: Route): boolean {
 }
 
 function operationOf(route: Route): object {
-  const { operation, summary, body, forms, answer, line, status = 200, others = {} } = route;
+  const { operation, tag, summary, body, forms, answer, line, status = 200, others = {} } = route;
+  const example = examples[operation];
+  const values = exampleValues(route, example?.url ?? "");
+  const responses: Record<string, object> = {
+    [status]: {
+      description: status === 202 ? "The job has started, or was already running" : "Success",
+      content: contentOf(forms, { schema: answer, line, example: example?.response }),
+    },
+    ...Object.fromEntries(
+      Object.entries(others).map(([status, other]) => [
+        status,
+        typeof other === "string"
+          ? { description: other }
+          : { description: "Success", content: contentOf(["json"], { schema: other }) },
+      ]),
+    ),
+    ...problemResponsesOf(route),
+  };
   return {
     operationId: operation,
+    tags: [tag],
     summary,
-    ...route.access === undefined && { description: "Needs the right admin on all keys" },
+    ...route.access === undefined && { description: "Requires the admin permission on all keys" },
     ...(needsToken(route) ? {} : { security: [] }),
-    parameters: parametersOf(route),
+    parameters: parametersOf(route).map((one) => ({ ...one, example: values.get(one.name) })),
     ...(body === undefined ? {} : {
       requestBody: {
-        content: body === "bytes" ? { "*/*": {} } : contentOf(["json", "msgpack"], body),
+        content: body === "bytes"
+          ? { "*/*": { example: example?.body } }
+          : contentOf(["json", "msgpack"], { schema: body, example: example?.body }),
       },
     }),
-    responses: {
-      [status]: { description: "Done", content: contentOf(forms, answer, line) },
-      ...Object.fromEntries(
-        Object.entries(others).map(([status, other]) => [
-          status,
-          typeof other === "string"
-            ? { description: other }
-            : { description: "Done", content: contentOf(["json"], other) },
-        ]),
-      ),
-      ...problemResponsesOf(route),
-    },
+    responses: Object.fromEntries(
+      Object.entries(responses).map((
+        [status, response],
+      ) => [status, { ...response, headers: headersOf(route, Number(status)) }]),
+    ),
   };
 }
 
-function parametersOf({ path, query = {}, headers = [] }: Route): readonly object[] {
-  const text = { type: "string" };
-  const fields = query === "any" ? [] : Object.entries(query);
-  return [
-    ...[...path.matchAll(/\{(\w+)\}/g)]
-      .map(([, name]) => ({ name, in: "path", required: true, schema: text })),
-    ...fields.map(([name, field]) => ({ name, in: "query", schema: describedSchema(field) })),
-    ...[...headers, ...commonHeaders].map((name) => ({ name, in: "header", schema: text })),
-  ];
+/** Returns the parameter values in the URL of an example. */
+function exampleValues({ path }: Route, url: string): ReadonlyMap<string, string> {
+  const [given, query] = url.split("?");
+  const values = new Map(new URLSearchParams(query));
+  const [before, name, after] = path.split(/[{}]/);
+  if (name !== undefined) values.set(name, given.slice(before.length, given.length - after.length));
+  return values;
 }
 
-function contentOf(forms: Route["forms"], schema?: JsonSchema, line?: JsonSchema): object {
-  return Object.fromEntries(forms.map((form) => {
-    const shown = form === "ndjson" ? line : schema;
-    return [mediaTypes[form][0], shown === undefined ? {} : { schema: shown }];
-  }));
+function headersOf(route: Route, status: number): object {
+  return Object.fromEntries(
+    responseHeadersOf(route, status).map((
+      name,
+    ) => [name, { $ref: `#/components/headers/${name}` }]),
+  );
+}
+
+/** The example belongs to the first form, which is the default. */
+function contentOf(
+  forms: Route["forms"],
+  { schema, line, example }: { schema?: JsonSchema; line?: JsonSchema; example?: unknown },
+): object {
+  return Object.fromEntries(forms.map((form, index) => [
+    mediaTypes[form][0],
+    { schema: form === "ndjson" ? line : schema, ...index === 0 && { example } },
+  ]));
 }
 
 function problemResponsesOf(route: Route): object {
-  const content = { "application/problem+json": { schema: problem } };
+  const content = {
+    "application/problem+json": { schema: { ...problem, examples: [problemExample] } },
+  };
   const byStatus = Map.groupBy(problemsOf(route), (code) => problemKinds[code].status);
   return Object.fromEntries(
     [...byStatus].map(([status, codes]) => [status, { description: codes.join(", "), content }]),
@@ -127,7 +159,12 @@ function withReferences(value: unknown, schemas: Record<string, object>): unknow
   if (Array.isArray(value)) return value.map((item) => withReferences(item, schemas));
   if (typeof value !== "object" || value === null) return value;
   const copy: Record<string, unknown> = Object.fromEntries(
-    Object.entries(value).map(([name, field]) => [name, withReferences(field, schemas)]),
+    Object.entries(value).map((
+      [name, field],
+    ) => [
+      name,
+      name === "example" || name === "examples" ? field : withReferences(field, schemas),
+    ]),
   );
   if (typeof copy.title !== "string") return copy;
   schemas[copy.title] = copy;

@@ -11,6 +11,15 @@ import type { Exchange } from "../middleware/exchange.ts";
 import type { Route } from "../middleware/route.ts";
 import { mediaTypes } from "../wire/forms.ts";
 import { problemsOf } from "./document.ts";
+import { examples, problemExample } from "./examples.ts";
+import {
+  commonHeaders,
+  commonResponseHeaders,
+  type Parameter,
+  parametersOf,
+  responseHeadersOf,
+} from "./parameters.ts";
+import { type ResponseHeader, responseHeaders, tags } from "./vocabulary.ts";
 
 const contentSecurityPolicy =
   "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; " +
@@ -20,6 +29,7 @@ const style = `
 body { font: 16px/1.5 system-ui, sans-serif; max-width: 60rem; margin: 2rem auto; padding: 0 1rem;
   color: #1c2430; background: #fff }
 code { font: 14px/1.4 ui-monospace, monospace }
+pre { overflow-x: auto; padding: .75rem; background: #8882 } summary { cursor: pointer }
 h2 { margin-top: 2.5rem }
 article { border-top: 1px solid #d5dae1; padding: .75rem 0 }
 article p, article ul { margin: .25rem 0 }
@@ -51,14 +61,23 @@ export function answerPage(exchange: Exchange, html: string): Response {
 /** Returns the page at `/docs`. */
 export function docsPage(routes: readonly Route[]): string {
   const codes = Object.entries(problemKinds).map(([code, kind]) => problemRow(code, kind));
+  const links = [...Object.keys(tags), "Errors"].map((tag) => `<a href="#${tag}">${tag}</a>`);
+  const sections = Object.entries(tags).flatMap(([tag, description]) => [
+    `<h2 id="${tag}">${tag}</h2><p>${escaped(description)}</p>`,
+    ...routes.filter((route) => route.tag === tag).map(routeArticle),
+  ]);
   return page(
-    "Ankylo: the API",
-    `<h1>Ankylo: the API</h1>
-<p>The same for tools: <a href="/openapi.json">/openapi.json</a></p>
-<h2>Requests</h2>
-${routes.map(routeArticle).join("\n")}
-<h2>Errors</h2>
+    "Ankylo HTTP API",
+    `<h1>Ankylo HTTP API</h1>
+<p>Also available as <a href="/openapi.json">OpenAPI</a>.</p>
+<nav>${links.join(" · ")}</nav>
+<h2>Common headers</h2>
+<ul>${parametersOf({ path: "" }).map(parameterItem).join("")}</ul>
+<ul>${commonResponseHeaders.map(responseHeaderItem).join("")}</ul>
+${sections.join("\n")}
+<h2 id="Errors">Errors</h2>
 <p>Every error is <code>application/problem+json</code> with a stable <code>code</code>.</p>
+${codeBlock(problemExample)}
 <table><tr><th>code<th>status<th>meaning<th>retry?</tr>
 ${codes.join("\n")}
 </table>`,
@@ -66,19 +85,46 @@ ${codes.join("\n")}
 }
 
 function routeArticle(route: Route): string {
-  const { method, path, summary, query = {}, headers = [], body, answer, status = 200 } = route;
-  const fields = query === "any" ? [] : Object.entries(query);
-  const parameters = fields.map(([name, { rule }]) => `<li><code>${name}=</code> ${escaped(rule)}`);
+  const { method, path, operation, summary, body, answer, status = 200 } = route;
+  const parameters = parametersOf(route).filter(({ name }) => !commonHeaders.includes(name));
+  const headers = responseHeadersOf(route, status).filter((name) =>
+    !commonResponseHeaders.includes(name)
+  );
   const types = route.forms.map((form) => mediaTypes[form][0]);
-  return `<article>
+  return `<article id="${operation}">
 <p><code><span class="method">${method}</span>${escaped(path)}</code></p>
 <p>${escaped(summary)}</p>
-<ul>${parameters.join("")}</ul>
-${listLine("Headers", headers)}
+<ul>${parameters.map(parameterItem).join("")}</ul>
 ${listLine("Body", body === undefined ? [] : [typeof body === "string" ? body : body.title])}
-${listLine(`Answer ${status}`, answer === undefined ? types : [answer.title, ...types])}
+${listLine(`Response ${status}`, answer === undefined ? types : [answer.title, ...types])}
+<ul>${headers.map(responseHeaderItem).join("")}</ul>
 ${listLine("Errors", problemsOf(route))}
+${exampleDetails(route)}
 </article>`;
+}
+
+function parameterItem({ name, in: place, required, description, schema }: Parameter): string {
+  const text = [description, schema.description].filter(Boolean).join(". Format: ");
+  return `<li><code>${name}</code> (${place}${required ? ", required" : ""}): ${escaped(text)}`;
+}
+
+function responseHeaderItem(name: ResponseHeader): string {
+  return `<li><code>${name}</code> (response header): ${escaped(responseHeaders[name])}`;
+}
+
+function exampleDetails({ method, operation, status = 200 }: Route): string {
+  const example = examples[operation];
+  if (example === undefined) return "";
+  const request = codeBlock(`${method} ${example.url}`, example.body);
+  const response = codeBlock(`HTTP ${status}`, example.response);
+  return `<details><summary>Example</summary>${request}${response}</details>`;
+}
+
+function codeBlock(...parts: readonly unknown[]): string {
+  const texts = parts.filter((part) => part !== undefined).map((part) =>
+    typeof part === "string" ? part : JSON.stringify(part, null, 2)
+  );
+  return `<pre><code>${escaped(texts.join("\n\n"))}</code></pre>`;
 }
 
 function listLine(title: string, items: readonly unknown[]): string {
@@ -87,8 +133,12 @@ function listLine(title: string, items: readonly unknown[]): string {
   return `<p>${title}: ${codes.join(", ")}</p>`;
 }
 
-function problemRow(code: string, { status, title, isRetryable }: ProblemKind): string {
-  return `<tr id="${code}"><td><code>${code}</code><td>${status}<td>${escaped(title)}<td>${
+function problemRow(
+  code: string,
+  { status, title, description, isRetryable }: ProblemKind,
+): string {
+  const meaning = escaped(`${title}. ${description}`).replaceAll(/`(.*?)`/g, "<code>$1</code>");
+  return `<tr id="${code}"><td><code>${code}</code><td>${status}<td>${meaning}<td>${
     isRetryable ? "yes" : "no"
   }</tr>`;
 }

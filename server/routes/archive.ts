@@ -18,14 +18,14 @@ import { shellWord } from "./query_plans.ts";
 const archiveSchema = objectSchema("Archive", {
   target: described("string", "URL of the archive, without secrets"),
   url: described("string|null", "With endpoint, region and addressing style, if they are known"),
-  node: described("string|null", "Node that works for it; null if that one was removed"),
-  past: described("string", "Folder in the archive to which it writes"),
+  node: described("string|null", "Archiver node; null if it was removed"),
+  past: described("string", "Timeline being written"),
   phase: { type: "string", enum: ["watching", "comparing", "shipping", "waiting", "silent"] },
-  waiting: described("string|null", "Reason why the log is not archived right now"),
-  protected: described("boolean", "True once a full backup is there, and the log behind it"),
-  rpoMs: described("number|null", "Age of the newest moment that can be restored; null for none"),
-  archivedTo: described(time, "Everything up to here is in the archive, but for gaps"),
-  backlogBytes: described("number|null", "Log that the archive still lacks"),
+  waiting: described("string|null", "Why archiving is paused"),
+  protected: described("boolean", "True once a full backup and the log after it are archived"),
+  rpoMs: described("number|null", "Age of the latest recovery point; null if there is none"),
+  archivedTo: described(time, "All writes up to this time are archived, except for gaps"),
+  backlogBytes: described("number|null", "Bytes of log not yet archived"),
   gaps: listSchema(objectSchema("ArchiveGap", { from: time, to: time, reason: "string" })),
   job: nullable(objectSchema("ArchiveJob", {
     type: "string",
@@ -60,8 +60,11 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       path: "/v1/admin/archive",
       operation: "getArchive",
       traits: traits.localRead,
-      summary: "Shows how far the log is archived, and what would be lost with the cluster. With " +
-        "up_to_now, everything up to now is archived first, if the store answers",
+      tag: "Backup",
+      summary: "Get archiving progress and the recovery point of each archive",
+      parameters: {
+        up_to_now: "First wait until all writes so far are archived, if the store is reachable",
+      },
       query: { up_to_now: flag },
       forms: ["json"],
       answer: objectSchema("Archives", { archives: listSchema(archiveSchema) }),
@@ -100,7 +103,9 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
       path: "/v1/admin/archive",
       operation: "forgetArchive",
       traits: traits.localAdmin,
-      summary: "Forgets an archive that no node works for any more: nothing is kept for it",
+      tag: "Backup",
+      summary: "Deregister an unused archive and release the versions retained for it",
+      parameters: { target: "Archive URL" },
       query: { target: required(archiveTarget) },
       forms: ["json"],
       answer: objectSchema("ArchiveForgotten", { forgotten: { const: true } }),
@@ -121,10 +126,10 @@ export function archiveRoutes(archivers: Archivers): readonly Route[] {
 
 /** Says what may be wrong where no node tells of an archive. */
 function unattended(target: string, node: string | null): string {
-  return `nobody works for it: ${
+  return `no active archiver: ${
     node ?? "its node"
-  } is away, was started without it, or lacks a majority. Only if the archive is ` +
-    `not used any more: ankylo archive forget ${shellWord(target)}`;
+  } is unreachable, was started without this archive, or has no quorum. If the archive is ` +
+    `no longer in use, run: ankylo archive forget ${shellWord(target)}`;
 }
 
 function archiveObject(

@@ -18,17 +18,18 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/audit",
       operation: "getAuditSeals",
       traits: traits.localRead,
-      summary: "Shows the seals of the audit that the cluster keeps",
+      tag: "Security",
+      summary: "List the audit log seals stored in the cluster",
       forms: ["json"],
       answer: objectSchema("AuditSeals", {
         clusterId: "string",
         seals: listSchema(objectSchema("AuditSeal", {
           node: "string",
           nodeId: "integer",
-          trail: described("string", "Random name of the trail"),
-          line: described("integer", "Number of the seal's line in the trail"),
+          trail: described("string", "Random ID of the audit log"),
+          line: described("integer", "Line number of the seal in the audit log"),
           digest: "string",
-          broken: described("boolean", "True if the node did not find it in its trail"),
+          broken: described("boolean", "True if the seal is missing from the node's audit log"),
         })),
       }),
       async handle(exchange) {
@@ -45,7 +46,8 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/audit/verify",
       operation: "startAuditCheck",
       traits: traits.localAdmin,
-      summary: "Starts to check the audit of this node against its seals and those of the cluster",
+      tag: "Security",
+      summary: "Start verifying this node's audit log against its seals",
       isAboutNode: true,
       forms: ["json"],
       status: 202,
@@ -54,7 +56,10 @@ export function auditRoutes(jobs: Jobs): readonly Route[] {
       handle(exchange) {
         const { trailPlace, cluster, clock } = exchange.context;
         if (trailPlace === undefined) {
-          throw new RequestError("not_found", "Cannot check the audit: this node has no folder");
+          throw new RequestError(
+            "not_found",
+            "Cannot verify the audit log: this node has no data directory",
+          );
         }
         const run = () => verifyTrail(trailPlace, { seals: cluster.access.seals, clock });
         return jobs.start(exchange, { kind: "auditCheck", parameters: {}, run });

@@ -45,7 +45,8 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: "/v1/admin/backups",
       operation: "getBackups",
       traits: traits.localRead,
-      summary: "Shows what can be restored, and all backups",
+      tag: "Backup",
+      summary: "List backups and the point-in-time recovery window",
       query: { target: archiveTarget },
       forms: ["json"],
       answer: backupsSchema,
@@ -63,7 +64,18 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: "/v1/admin/backups",
       operation: "startBackupJob",
       traits: traits.localAdmin,
-      summary: "Makes a backup, tries out a restore, or looks after the archive",
+      tag: "Backup",
+      summary: "Start a backup, a restore drill or archive maintenance",
+      parameters: {
+        type: "Kind of backup or maintenance task",
+        name: "For keep: name of the permanent backup",
+        at: "For keep: point in time to preserve",
+        keep: "For expire: recovery window to retain",
+        keep_full: "For expire: minimum number of full backups to retain",
+        past: "For verify, expire, keep and check: timeline to work on",
+        drop_past: "For expire: timeline to delete entirely",
+        dry_run: "For expire: only report what would be deleted",
+      },
       query: {
         type: required(word(...makings, ...archiveTasks)),
         target: archiveTarget,
@@ -115,7 +127,8 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: pointsPath,
       operation: "getRestorePoints",
       traits: traits.localRead,
-      summary: "Shows the names that moments were given",
+      tag: "Backup",
+      summary: "List restore points",
       query: { target: archiveTarget },
       forms: ["json"],
       answer: objectSchema("RestorePoints", { points: listSchema(pointSchema) }),
@@ -133,7 +146,9 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: pointsPath,
       operation: "createRestorePoint",
       traits: traits.localAdmin,
-      summary: "Names the present moment. Answers once the archive has everything up to it",
+      tag: "Backup",
+      summary: "Create a restore point and wait until it is archived",
+      parameters: { name: "Name of the restore point" },
       query: { name: required(pointName), target: archiveTarget },
       forms: ["json"],
       answer: pointSchema,
@@ -146,15 +161,15 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
           const folder = `${archive.past}/`;
           const before = archives.status(archive.target);
           if (before?.isProtected !== true) {
-            throw refused("nothing can be restored before the first full backup is there");
+            throw refused("the first full backup has not completed");
           }
           if ((await points(store, folder)).some((point) => point.name === name)) {
-            throw refused(`there is a restore point ${name}; delete it first`);
+            throw refused(`${name} already exists; delete it first`);
           }
           const version = await archives.archived(archive.target, { deadlineMs });
           const after = archives.status(archive.target);
           if (after?.gapCount !== before.gapCount || after.state.past !== archive.past) {
-            throw refused("the log in the archive was broken off just now; try again");
+            throw refused("log archiving was interrupted; try again");
           }
           await putPoint(store, folder, { name, version });
           return exchange.answerObject({ name, time: timeText(version) });
@@ -165,7 +180,9 @@ export function backupRoutes(jobs: Jobs, archivers: Archivers): readonly Route[]
       path: pointsPath,
       operation: "deleteRestorePoint",
       traits: traits.localAdmin,
-      summary: "Forgets a name. The moment itself stays as long as its backups",
+      tag: "Backup",
+      summary: "Delete a restore point, keeping its backups",
+      parameters: { name: "Name of the restore point" },
       query: { name: required(pointName), target: archiveTarget },
       forms: ["json"],
       answer: objectSchema("RestorePointDeleted", { deleted: "boolean" }),
@@ -195,9 +212,9 @@ function withTimes(result: object): object {
 function storeOf({ node }: AppContext, { target }: ArchiveState): ObjectStore {
   const store = node.archives.store(target);
   if (store !== undefined) return store;
-  throw new RequestError("no_leader", `Cannot answer: this node no longer works for ${target}`);
+  throw new RequestError("no_leader", `This node is no longer the archiver of ${target}`);
 }
 
 function refused(reason: string): RequestError {
-  return new RequestError("refused", `Cannot make a restore point: ${reason}`);
+  return new RequestError("refused", `Cannot create the restore point: ${reason}`);
 }

@@ -80,8 +80,8 @@ const result = {
     objectSchema("WriteResult", {
       status,
       "deleted?": "boolean",
-      "value?": described("number", "New number of add, min and max"),
-      "touched?": described("boolean", "False if touch has met no value"),
+      "value?": described("number", "Result of add, min or max"),
+      "touched?": described("boolean", "False if the key did not exist"),
       versionstamp,
     }),
     problem,
@@ -100,7 +100,8 @@ export const batchRoutes: readonly Route[] = [route({
   },
   workload: "batch",
   access: "token",
-  summary: "Runs many operations, each on its own",
+  tag: "Transactions",
+  summary: "Run independent operations in one request",
   query: freshnessQuery,
   headers: ["Idempotency-Key"],
   body: { title: "Batch", ...schemaOf(batchFields) },
@@ -199,7 +200,7 @@ function readOperation(given: unknown, where: string, sizeBytesMax: number): Bat
     case "set": {
       refuseFields(fields, where, ["window"]);
       if (ifMatch !== undefined && ifNoneMatch !== undefined) {
-        throw unreadable({ field: `${where}.ifNoneMatch` }, "ifMatch is given as well");
+        throw unreadable({ field: `${where}.ifNoneMatch` }, "it cannot be combined with ifMatch");
       }
       const value = { ...readValue(fields, { where, sizeBytesMax }), ttlMicros };
       return { op, key, value, condition: ifNoneMatch ? { kind: "absent" } : ifMatch };
@@ -251,13 +252,16 @@ function* buildResults(
     const { key } = operation;
     exchange.sawVersion(version, key);
     if (value === undefined) {
-      const detail = "Cannot read the key: it has no value";
+      const detail = "The key does not exist";
       return problemBody("key_not_found", detail, keyDetails(key));
     }
     meter.add(value.bytes.length);
     room -= value.bytes.length;
     if (room < 0) {
-      return problemBody("overloaded", "Cannot show the value: the answer is full, ask again");
+      return problemBody(
+        "overloaded",
+        "The batch response size limit was reached; retry this read",
+      );
     }
     return exchange.form === "msgpack"
       ? { status: 200, ...entryObject(key, value) }
@@ -290,7 +294,7 @@ function writeResult(
     const { problem } = problemOf(result.error);
     // The node that has passed the batch on does not look into its answer.
     if (op === "get" || exchange.header(inDoubtHeader) === null) return problem;
-    const message = `Cannot tell whether an earlier attempt was applied (${problem.detail})`;
+    const message = `An earlier attempt may have been applied (${problem.detail})`;
     return problemBody("outcome_unknown", message);
   }
   if (result.result.outcome !== "committed") {

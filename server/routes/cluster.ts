@@ -17,6 +17,7 @@ import {
 import { formatHostPort, parseHostPort } from "../config/values.ts";
 import { RequestError } from "../wire/errors.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
+import { eventKinds } from "../telemetry/event_kinds.ts";
 import { traits } from "../middleware/route_traits.ts";
 import {
   boolean,
@@ -122,14 +123,14 @@ const orders: Readonly<Record<string, Order>> = {
     ({ autoReplaceAfter: autoReplaceAfterMs, ...others }) => {
       if (autoReplaceAfterMs && autoReplaceAfterMs < replaceAfterMsMin) {
         const message =
-          "Cannot replace nodes that are away for less than 5s: a restart takes as long";
+          "autoReplaceAfter must be at least 5s, so that a restart does not trigger a replacement";
         throw new RequestError("invalid_request", message);
       }
       const given = Object.entries({ autoReplaceAfterMs, ...others })
         .filter(([, value]) => value !== undefined);
       if (given.length > 0) return { kind: "set", settings: Object.fromEntries(given) };
       const names = "autoReplaceAfter, splitSizeBytes or splitWritesPerSecond";
-      throw new RequestError("invalid_request", `Cannot change the settings: name ${names}`);
+      throw new RequestError("invalid_request", `No setting given: specify ${names}`);
     },
   ),
 };
@@ -143,11 +144,11 @@ const memberProperties = {
     enum: ["voter", "learner", "witness", "router", "joining", "expected", "removed"],
   },
   zone: "string",
-  alive: described("boolean", "True if the node that answers is connected to the member"),
+  alive: described("boolean", "True if the responding node is connected to it"),
   draining: "boolean",
-  lagEntries: described("integer|null", "Log entries that the member lacks; null where unknown"),
-  shardCount: described("integer", "Shards of which the member has a copy"),
-  comingCount: described("integer", "Shards that are on their way to the member"),
+  lagEntries: described("integer|null", "Replication lag in log entries; null if unknown"),
+  shardCount: described("integer", "Shard replicas on the member"),
+  comingCount: described("integer", "Replicas being moved to the member"),
   peerAddress: "string",
   url: "string",
 } as const;
@@ -155,36 +156,42 @@ const memberSchema = objectSchema("Member", {
   ...memberProperties,
   "threads?": described(
     listSchema(objectSchema("DataThread", memberProperties)),
-    "Its data threads if it has several, the first one first. Its counts are their sums",
+    "The member's data threads, if it has several; its counts are their sums",
   ),
 });
 const clusterSchema = objectSchema("Cluster", {
   clusterId: "string",
-  node: described("string", "Node that answers"),
+  node: described("string", "Responding node"),
   nodeId: "integer",
   role: role.schema,
-  removed: described("string|null", "Reason why the node that answers is no member any more"),
+  removed: described("string|null", "Why the responding node was removed from the cluster"),
   metaLeader: described("string|null", "Leader of the meta group; null where unknown"),
-  dataLeader: described("string|null", "Leader of all shards; null where unknown or several lead"),
+  dataLeader: described(
+    "string|null",
+    "Leader of all shards; null if unknown or if their leaders differ",
+  ),
   shardLeaders: described(
     listSchema({ type: ["string", "null"] }),
     "Leader of each shard, in order; null where unknown. Empty on a router",
   ),
   metaTerm: "integer",
   dataTerm: "integer",
-  changing: described("boolean", "True while a change of the members is under way"),
+  changing: described("boolean", "True while a membership change is in progress"),
   settings: objectSchema("ClusterSettings", {
     autoReplaceAfterMs: described("number", "0 for never"),
-    splitSizeBytes: described("integer", "Size from which a shard is split; 0 for never"),
-    splitWritesPerSecond: described("integer", "Load from which a shard is split; 0 for never"),
+    splitSizeBytes: described("integer", "Shard size that triggers a split; 0 disables it"),
+    splitWritesPerSecond: described("integer", "Write rate that triggers a split; 0 disables it"),
   }),
-  replicas: described("integer|null", "Replicas of each shard; null while all data nodes hold all"),
+  replicas: described(
+    "integer|null",
+    "Replication factor; null if every data node stores every shard",
+  ),
   members: listSchema(memberSchema),
 });
 const eventSchema = objectSchema("ClusterEvent", {
   sequence: "integer",
   time: "string",
-  kind: described("string", "Such as election, transfer, failover, join, remove or drain"),
+  kind: described("string", `One of ${Object.keys(eventKinds).join(", ")}`),
   node: "string",
   group: described("integer", "1 for the meta group, 2 for the first shard, 0 for none"),
   groupName: described("string", "meta, data, or shard 2 if there are several; empty for none"),
@@ -200,7 +207,8 @@ export const clusterRoutes: readonly Route[] = [
     operation: "getCluster",
     traits: traits.localRead,
     access: "token",
-    summary: "Shows the members and their state, as this node sees them",
+    tag: "Cluster",
+    summary: "Get cluster membership as seen by this node",
     isAboutNode: true,
     forms: jsonOrMsgpack,
     answer: clusterSchema,
@@ -214,7 +222,11 @@ export const clusterRoutes: readonly Route[] = [
     path: "/v1/events",
     operation: "getEvents",
     traits: traits.localRead,
-    summary: "Shows elections, transfers and changes of the members, oldest first",
+    tag: "Cluster",
+    summary: "List cluster events, oldest first",
+    parameters: {
+      after: "Return the events after this sequence number instead of the latest ones",
+    },
     isAboutNode: true,
     query: { limit: integerText(1, 1_000), after: integerText(0, Number.MAX_SAFE_INTEGER) },
     forms: jsonOrMsgpack,
@@ -232,7 +244,9 @@ export const clusterRoutes: readonly Route[] = [
     path: "/v1/admin/cluster/{verb}",
     operation: "runClusterVerb",
     traits: traits.localAdmin,
-    summary: `Changes the cluster. The verbs are ${Object.keys(orders).join(", ")}`,
+    tag: "Cluster",
+    summary: "Change membership, leadership, shards or cluster settings",
+    parameters: { verb: `One of ${Object.keys(orders).join(", ")}` },
     body: {
       title: "ClusterOrder",
       anyOf: Object.entries(orders).map(([verb, { fields }]) => ({
@@ -246,11 +260,11 @@ export const clusterRoutes: readonly Route[] = [
       nodeId: described("integer|null", "Id of a member that was added"),
       "changing?": described(
         "boolean",
-        "True while the groups still count a removed member, or a recovered shard has no leader",
+        "True while a removed member is still in a Raft group, or a recovered shard has no leader",
       ),
       "ranges?": described(
         listSchema(objectSchema("HashRange", { start: "integer", end: "integer" })),
-        "Hashes of the shards that a split or a merge makes",
+        "Hash ranges of the resulting shards",
       ),
       "moves?": described(
         listSchema(objectSchema("ShardMove", {
@@ -258,13 +272,13 @@ export const clusterRoutes: readonly Route[] = [
           from: listSchema({ type: "string" }),
           to: listSchema({ type: "string" }),
         })),
-        "Shards that move: the nodes that give each up, and those that get it",
+        "Replica moves, with source and destination nodes",
       ),
       "recoveries?": described(
         listSchema(objectSchema("ShardRecovery", {
           shard: "integer",
-          from: described("string", "Node whose copy it goes on from"),
-          lastWrite: described("string|null", "Time up to which that copy surely has its writes"),
+          from: described("string", "Node whose replica the shard recovers from"),
+          lastWrite: described("string|null", "That replica has all writes up to this time"),
         })),
         "Shards that have lost their majority",
       ),
@@ -278,7 +292,7 @@ export const clusterRoutes: readonly Route[] = [
     async handle(exchange) {
       const verb = exchange.path.slice(pathPrefix.length);
       if (!Object.hasOwn(orders, verb)) {
-        throw new RequestError("not_found", `Cannot answer POST: there is no verb ${verb}`);
+        throw new RequestError("not_found", `Unknown cluster operation: ${verb}`);
       }
       const { fields, commandOf } = orders[verb];
       const { value } = await exchange.readMessage({ isOptional: true });
@@ -305,7 +319,7 @@ export const clusterRoutes: readonly Route[] = [
         : code === "changing"
         ? "changing"
         : "refused";
-      return exchange.problem(problemCode, `Cannot do it: ${reason}`, { reason: code });
+      return exchange.problem(problemCode, `Operation refused: ${reason}`, { reason: code });
     },
   }),
 ];

@@ -125,7 +125,7 @@ export function refusalOf(
     }
     case "check_failed": {
       const { failedChecks } = result;
-      const message = `Cannot commit: ${failedChecks.length} of the checks did not hold`;
+      const message = `Cannot commit: ${failedChecks.length} of the checks failed`;
       return refusal("check_failed", message, { ok: false, failedChecks });
     }
     case "invalid": {
@@ -133,7 +133,7 @@ export function refusalOf(
       return refusal("invalid_request", message, keyDetails(result.key));
     }
     case "value_too_large": {
-      const message = "Cannot apply a mutation: the value would grow past the limit";
+      const message = "Cannot apply a mutation: the value would exceed the size limit";
       return refusal("value_too_large", message, keyDetails(result.key));
     }
     case "too_many_keys": {
@@ -146,7 +146,7 @@ export function refusalOf(
     }
     case "no_value": {
       if (command?.kind === "resolve") {
-        return refusal("not_found", "Cannot decide: there is no such conflict, or it is over");
+        return refusal("not_found", "The conflict does not exist or is already resolved");
       }
       const message = "Cannot revert: the key had no value at that version";
       return refusal("key_not_found", message, keyDetails(result.key));
@@ -168,7 +168,7 @@ export function refusalOf(
     case "request_mismatch":
       return refusal(
         "idempotency_mismatch",
-        "Cannot answer: the Idempotency-Key was used for another request",
+        "The Idempotency-Key was already used for a different request",
       );
   }
 }
@@ -182,13 +182,13 @@ function refusalByLinks(
     return new RequestError(reason, message, { ...keyDetails(key), home, url: url ?? null });
   }
   if (reason === "conflicts_open") {
-    const message = `Cannot write ${shown}: decide some of its conflicts first`;
+    const message = `Cannot write ${shown}: resolve some of its conflicts first`;
     return new RequestError(reason, message, keyDetails(key));
   }
   const message = {
-    linked: `Cannot declare it: the prefix ${shown} is linked`,
-    indexed_unique: `Cannot link it: the prefix ${shown} has a unique index`,
-    partitioned: `Cannot link it: the prefix ${shown} has partitions`,
+    linked: `Cannot create the index or partitioning rule: the prefix ${shown} is linked`,
+    indexed_unique: `Cannot create the link: the prefix ${shown} has a unique index`,
+    partitioned: `Cannot create the link: the prefix ${shown} has partitions`,
   }[reason];
   return new RequestError("refused", message, { reason });
 }
@@ -203,6 +203,6 @@ function tooManyText(limit: number, command: Command | undefined): string {
     case "set_partitions":
       return `Cannot set the rule: ${limit} prefixes have one already`;
     default:
-      return `Cannot drop it: ${limit} drops are within the retention; try again once it has passed some`;
+      return `Cannot drop the partition: the limit is ${limit} drops per retention period; retry later`;
   }
 }

@@ -103,7 +103,7 @@ const sideSchema = objectSchema("ConflictSide", {
   cluster: "string",
   versionstamp: described(
     nullable(versionstamp),
-    "Of shown that of the key here; of lost that in its cluster",
+    "For shown, the local version; for lost, the version in the origin cluster",
   ),
   time,
   node: "string",
@@ -119,14 +119,16 @@ export const conflictRoutes: readonly Route[] = [
     operation: "listConflicts",
     traits: traits.dataRead,
     workload: "scan",
-    summary: "Lists writes that have lost to those of linked clusters",
+    tag: "Replication",
+    summary: "List unresolved replication conflicts",
+    responseHeaders: ["Ankylo-Cut"],
     access: "token",
     query: {
       ...freshnessQuery,
       prefix: text,
       key: text,
       limit: integerText(1, conflictCountMax),
-      cursor: textField("the cursor of the page before", parseId),
+      cursor: textField("the cursor of the previous page", parseId),
       exact: flag,
     },
     forms: jsonOrMsgpack,
@@ -139,13 +141,13 @@ export const conflictRoutes: readonly Route[] = [
           lost: sideSchema,
         }),
       ),
-      cursor: described("string|null", "Names the next page; null on the last one"),
+      cursor: described("string|null", "Cursor of the next page; null on the last page"),
     }),
     problems: [...readProblems, "key_too_large", "upgrading"],
     async handle(exchange, query) {
       const { key, prefix, limit = pageEntryCountDefault, cursor: after, exact: isExact } = query;
       if (key !== undefined && prefix !== undefined) {
-        throw unreadable({ parameter: "key" }, "it does not go with prefix=");
+        throw unreadable({ parameter: "key" }, "it cannot be combined with prefix=");
       }
       if (key !== undefined) exchange.caller.rights.checkKey("read", checkKey(key));
       const range = key === undefined
@@ -180,7 +182,10 @@ export const conflictRoutes: readonly Route[] = [
     traits: traits.dataWrite,
     workload: "write",
     access: "token",
-    summary: "Ends a conflict: writes the lost value again, or keeps the one that is shown",
+    tag: "Replication",
+    summary: "Resolve a conflict in favor of the losing or the current value",
+    parameters: { id: "Conflict ID" },
+    responseHeaders: ["ETag"],
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Decision", ...schemaOf(decisionFields) },
     forms: jsonOrMsgpack,
@@ -193,7 +198,7 @@ export const conflictRoutes: readonly Route[] = [
       const { take } = readFields(decisionFields, value);
       const named = parseId(id);
       if (named === undefined) {
-        throw new RequestError("not_found", "Cannot decide: no conflict has such an id");
+        throw new RequestError("not_found", "No conflict has this ID");
       }
       const request = identityOfWrite(exchange, {
         pathPrefix,
@@ -211,7 +216,8 @@ export const conflictRoutes: readonly Route[] = [
     path: policyPath,
     operation: "listPolicies",
     traits: traits.dataRead,
-    summary: "Lists the policies for conflicts that touch the keys under a prefix",
+    tag: "Replication",
+    summary: "List the conflict policies that overlap a prefix",
     query: { prefix: text },
     forms: jsonOrMsgpack,
     answer: objectSchema("Policies", {
@@ -219,7 +225,7 @@ export const conflictRoutes: readonly Route[] = [
         ...prefixProperties,
         policy: policyKind.schema,
         "home?": "string",
-        "url?": described("string|null", "Address of the home, if it is known"),
+        "url?": described("string|null", "URL of the home cluster, if known"),
         keep: durationSchema,
       })),
     }),
@@ -236,14 +242,18 @@ export const conflictRoutes: readonly Route[] = [
     method: "PUT",
     operation: "setPolicy",
     traits: traits.dataAdmin,
-    summary: "Sets the policy for conflicts under a prefix, on all linked clusters",
+    tag: "Replication",
+    summary: "Set the conflict policy of a prefix on all linked clusters",
     body: { title: "PolicyWish", ...schemaOf(policyFields) },
     async handle(exchange, { prefix = "", force }) {
       const given = readFields(policyFields, (await exchange.readMessage()).value);
       const { policy, keep, force: isForced = force } = given;
       const [kind, home = given.home] = policy;
       if ((kind === "home") !== (home !== undefined) || home !== (given.home ?? home)) {
-        throw unreadable({ field: "home" }, "the policy home needs one, and no other has it");
+        throw unreadable(
+          { field: "home" },
+          "it is required for the home policy and not allowed for others",
+        );
       }
       return await changePolicy(exchange, {
         prefix,
@@ -259,7 +269,8 @@ export const conflictRoutes: readonly Route[] = [
     method: "DELETE",
     operation: "removePolicy",
     traits: traits.dataAdmin,
-    summary: "Removes the policy for conflicts of a prefix, on all linked clusters",
+    tag: "Replication",
+    summary: "Remove the conflict policy of a prefix on all linked clusters",
     handle: (exchange, { prefix = "", force: isForced }) =>
       changePolicy(exchange, { prefix, kind: "none", isForced }),
   }),
@@ -284,7 +295,7 @@ async function changePolicy(exchange: Exchange, wish: PolicyWish): Promise<Respo
       const { prefix, home, url = null } = changed.foreign;
       const message =
         `Cannot change the policy here: the home of ${keyShown(prefix)} is ${home}; ` +
-        "force it only if that is lost for good";
+        "use force only if that cluster is permanently lost";
       throw new RequestError("not_home", message, { ...prefixDetails(prefix), home, url });
     }
     const { version: before, isRestored: _, ...settings } = { ...links, ...changed };

@@ -176,7 +176,7 @@ export class CursorLeases {
     for (const lease of this.#leases.values()) {
       if (lease.tenant === tenant && !lease.isShared && lease.endsAtMs <= endMs) return lease;
     }
-    throw new RequestError("overloaded", "Cannot begin the list: too many cursors are open");
+    throw new RequestError("overloaded", "Too many open cursors; retry later");
   }
 
   /** Holds all keys; the wanted ones alone if others have lost the version. */
@@ -209,7 +209,7 @@ export class CursorLeases {
     const isWideEnough = this.#widest !== undefined && this.#widest.hold.version <= version;
     const lease = isWideEnough ? this.#widest : this.#youngestFor({ version, range });
     if (lease === undefined) {
-      throw new RequestError("overloaded", "Cannot hold a version for the cursor: too many do");
+      throw new RequestError("overloaded", "Too many cursors are pinning snapshots; retry later");
     }
     lease.isShared = true;
     return this.#extended(lease, version);
@@ -275,7 +275,7 @@ export class CursorLeases {
       await this.#context.database.reach(version, { deadlineMs, range });
     } catch (error) {
       if (!(error instanceof ShardError) || error.code !== "version_to_come") throw error;
-      const message = "Cannot use the cursor: its version lies in the future";
+      const message = "Cannot use the cursor: its version is in the future";
       throw new RequestError("invalid_request", message, { parameter: "cursor" });
     }
   }
@@ -289,7 +289,7 @@ export class CursorLeases {
 
 /** Returns the error for a cursor whose lease an operator has ended. */
 export function cursorEnded(): RequestError {
-  const message = "Cannot use the cursor: an operator has released its version";
+  const message = "Cannot use the cursor: an operator released its snapshot";
   return new RequestError("cursor_expired", message);
 }
 

@@ -31,7 +31,9 @@ export const dashboardRoutes: readonly Route[] = [
     operation: "getHome",
     traits: traits.localRead,
     access: "token",
-    summary: "Returns the dashboard to a browser, and links to the documents to others",
+    tag: "Documentation",
+    summary: "Get the dashboard, or an index page if the client is not a browser",
+    responseHeaders: ["ETag"],
     isAboutNode: true,
     // Browsers and trackers may add parameters.
     query: "any",
@@ -48,17 +50,20 @@ export const dashboardRoutes: readonly Route[] = [
     path: `${pathPrefix}{file}`,
     operation: "getDashboardFile",
     traits: traits.localUnaudited,
-    summary: "Returns a file of the dashboard",
+    tag: "Documentation",
+    summary: "Get a dashboard asset",
+    parameters: { file: "File name" },
+    responseHeaders: ["ETag"],
     access: "open",
     isAboutNode: true,
     query: "any",
     forms: ["text"],
-    others: { 304: "The client has the file" },
+    others: { 304: "Not modified" },
     problems: ["not_found"],
     handle(exchange) {
       const file = dashboardFiles.get(exchange.path.slice(pathPrefix.length));
       if (file === undefined) {
-        throw new RequestError("not_found", "Cannot find the file: the dashboard has none of it");
+        throw new RequestError("not_found", "No such dashboard file");
       }
       return answerFile(exchange, file, 200);
     },

@@ -28,7 +28,8 @@ export const healthRoutes: readonly Route[] = [
     path: "/livez",
     operation: "getLive",
     traits: traits.localUnaudited,
-    summary: "Answers while the process does",
+    tag: "Monitoring",
+    summary: "Check that the process is responding",
     answer: objectSchema("Live", { live: yes }),
     handle: (exchange) => exchange.answerJson('{"live":true}'),
   }),
@@ -37,7 +38,8 @@ export const healthRoutes: readonly Route[] = [
     path: "/readyz",
     operation: "getReady",
     traits: traits.localUnaudited,
-    summary: "Answers 200 while the node can serve reads",
+    tag: "Monitoring",
+    summary: "Check that the node can serve reads",
     answer: objectSchema("Ready", { ready: yes, "warning?": "string" }),
     problems,
     handle: answerReady,
@@ -47,17 +49,18 @@ export const healthRoutes: readonly Route[] = [
     path: "/leader",
     operation: "getLeader",
     traits: traits.localUnaudited,
-    summary: "Answers 200 on the node that leads the meta group",
+    tag: "Monitoring",
+    summary: "Check that the node is the meta group leader",
     answer: objectSchema("Leader", { leader: yes }),
     problems,
     handle(exchange) {
       const { closing, cluster } = exchange.context;
       if (closing.aborted) {
-        return exchange.problem("stopping", "Not leading: the server is stopping");
+        return exchange.problem("stopping", "Not the leader: the server is stopping");
       }
       return cluster.isMetaLeader
         ? exchange.answerJson('{"leader":true}')
-        : exchange.problem("no_leader", "Not leading: another node does, or none", {
+        : exchange.problem("no_leader", "This node is not the meta group leader", {
           leader: false,
         });
     },
@@ -67,7 +70,9 @@ export const healthRoutes: readonly Route[] = [
     path: "/replica",
     operation: "getReplica",
     traits: traits.localUnaudited,
-    summary: "Answers 200 if the data of the node is no further behind than max_lag",
+    tag: "Monitoring",
+    summary: "Check that the node's replication lag is within max_lag",
+    parameters: { max_lag: "Maximum acceptable replication lag; unlimited by default" },
     query: { max_lag: duration() },
     answer: objectSchema("Replica", { replica: yes, lagMs: "integer" }),
     problems,
@@ -75,7 +80,7 @@ export const healthRoutes: readonly Route[] = [
       const { lagMs = Infinity, absence } = await machineState(exchange.context);
       const { closing, cluster: { removal } } = exchange.context;
       const refuse = (code: ProblemCode, reason: string, details?: ProblemDetails) =>
-        exchange.problem(code, `No replica: ${reason}`, { replica: false, ...details });
+        exchange.problem(code, `Replica unavailable: ${reason}`, { replica: false, ...details });
       if (closing.aborted) return refuse("stopping", "the server is stopping");
       if (removal !== undefined) return refuse("removed", removal);
       if (lagMs === Infinity) {
@@ -137,8 +142,8 @@ async function answerYes(exchange: Exchange, lack?: string): Promise<Response> {
   const { clockProblem } = exchange.context.cluster;
   const warnings = [
     lack,
-    absence && `A data thread takes no part: ${absence}`,
-    damage && `Data is damaged: ${damage}`,
+    absence && `A data thread is unavailable: ${absence}`,
+    damage && `Data is corrupt: ${damage}`,
     shortage && `The disk is full: ${shortage}`,
     slowSyncMs && slowSyncs(slowSyncMs),
     clockProblem,

@@ -72,11 +72,13 @@ export const historyRoutes: readonly Route[] = [
     },
     workload: "scan",
     access: "token",
-    summary: "Lists the versions of a key that are still kept, newest first",
+    tag: "Keys",
+    summary: "List the retained versions of a key, newest first",
+    parameters: { values: "Set to false to omit the values" },
     query: {
       ...freshnessQuery,
       limit: integerText(1, historyVersionCountMax),
-      cursor: textField("a versionstamp: the list goes on with older versions", parseVersionstamp),
+      cursor: textField("a versionstamp", parseVersionstamp),
       values: flag,
       exact: flag,
     },
@@ -90,14 +92,14 @@ export const historyRoutes: readonly Route[] = [
         ...valueProperties,
         "contentType?": "string",
         "expiresAt?": expiresAt,
-        node: described("string", "Node that took the request; empty for an expiry and a drop"),
+        node: described("string", "Node that received the write; empty for expire and drop"),
         token: described("string", "Name of the access token; empty without one"),
         "label?": described("string", "Label of the transaction, if it had one"),
-        "cluster?": described("string", "Cluster that took the write, if it came over a link"),
+        "cluster?": described("string", "Origin cluster of a replicated write"),
       })),
-      oldest: described(versionstamp, "Older versions may be gone"),
+      oldest: described(versionstamp, "Older versions may have been vacuumed"),
       oldestTime: time,
-      cursor: described(nullable(versionstamp), "Names the next page; null on the last one"),
+      cursor: described(nullable(versionstamp), "Cursor of the next page; null on the last page"),
       versionstamp,
     }),
     problems: [...readProblems, "key_not_found"],
@@ -118,7 +120,7 @@ export const historyRoutes: readonly Route[] = [
           });
           exchange.sawVersion(history.version, key);
           if (history.versions.length === 0 && before === undefined) {
-            const detail = "Cannot show the history: no version of the key is kept";
+            const detail = "The key has no retained versions";
             return exchange.problem("key_not_found", detail, keyDetails(key));
           }
           const shape = { isKeysOnly: !values, isExact: exact };
@@ -139,7 +141,9 @@ export const historyRoutes: readonly Route[] = [
     traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
-    summary: "Writes the value that a key had at a version or time once more",
+    tag: "Keys",
+    summary: "Revert a key to its value at an earlier version or time",
+    responseHeaders: ["ETag"],
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: { title: "Revert", ...schemaOf(revertFields) },
     forms: jsonOrMsgpack,

@@ -21,7 +21,7 @@ import {
 const askMsMax = 500;
 const countDefault = 10;
 
-const perSecond = described("number", "Requests a second over the last half minute; estimated");
+const perSecond = described("number", "Estimated requests per second over the last 30 seconds");
 
 /** Routes of what is asked for most. */
 export function hotRoutes(server: RequestServer): readonly Route[] {
@@ -42,7 +42,9 @@ export function hotRoutes(server: RequestServer): readonly Route[] {
     operation: "getHot",
     traits: traits.localRead,
     access: "token",
-    summary: "Shows the keys and prefixes that clients ask for most",
+    tag: "Monitoring",
+    summary: "List the most requested keys and prefixes",
+    responseHeaders: ["Ankylo-Cut"],
     query: { limit: integerText(1, 100) },
     forms: jsonOrMsgpack,
     answer: objectSchema("Hot", {

@@ -63,10 +63,10 @@ const indexSchema = objectSchema("Index", {
   state: { type: "string", enum: ["building", "ready", "failed"] },
   holders: nullable(listSchema(objectSchema("IndexHolder", keyProperties))),
   progress: nullable(progressSchema),
-  entries: described("integer", "An estimate, unless they are few"),
+  entries: described("integer", "Estimated, except for small indexes"),
   sizeBytes: described("integer", "An estimate, for one replica of each shard"),
   createdAt: time,
-  usedAt: described("string|null", "Last use by a query that a running node knows of"),
+  usedAt: described("string|null", "Last use by a query on any running node"),
 });
 
 /** Returns the figures of indexes, from all nodes that answer. */
@@ -92,7 +92,8 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       path,
       operation: "listIndexes",
       traits: traits.dataRead,
-      summary: "Lists the indexes with their state, size and last use",
+      tag: "Indexes",
+      summary: "List indexes with their state, size and last use",
       forms: ["json"],
       answer: objectSchema("Indexes", { indexes: listSchema(indexSchema) }),
       problems: [...readProblems, "upgrading"],
@@ -108,8 +109,8 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       path,
       operation: "createIndex",
       traits: traits.dataAdmin,
-      summary:
-        "Declares an index. Returns a job that follows its build, or the index if it is ready",
+      tag: "Indexes",
+      summary: "Create an index; returns its build job, or the index if it is ready",
       query: nameParameters,
       body: { title: "IndexTerms", ...schemaOf(termFields) },
       forms: ["json"],
@@ -137,9 +138,9 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
           if (deletedCount > 0) logger.log("info", "index_created", logged(exchange, name));
         }
         const index = known ?? await find();
-        if (index === undefined) throw refused("it was dropped at once");
+        if (index === undefined) throw refused("it was dropped concurrently");
         if (index.isUnique !== isUnique) {
-          throw refused(`it is there and is ${isUnique ? "not " : ""}unique; drop it first`);
+          throw refused(`it already exists and is ${isUnique ? "not " : ""}unique; drop it first`);
         }
         if (known?.wholeVersion) {
           const [figures] = await measure([index], exchange.deadlineMs);
@@ -157,7 +158,8 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       path,
       operation: "dropIndex",
       traits: traits.dataAdmin,
-      summary: "Drops an index, also one that is being built",
+      tag: "Indexes",
+      summary: "Drop an index, canceling any build in progress",
       query: nameParameters,
       forms: ["json"],
       answer: deleted,
@@ -175,8 +177,8 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       path: `${path}/check`,
       operation: "startIndexCheck",
       traits: traits.dataAdmin,
-      summary:
-        "Starts to compare indexes and keys in the shards of a node, or returns the running job",
+      tag: "Indexes",
+      summary: "Start checking a node's indexes against its keys",
       forms: ["json"],
       status: 202,
       answer: jobSchema,
@@ -212,7 +214,7 @@ async function follow(
     if (index?.clash !== undefined) {
       const [one, other] = index.clash.map(keyShown);
       throw new Error(
-        `Cannot build it: ${one} and ${other} have the same ${keyText(index.fields)}`,
+        `Cannot build the unique index: ${one} and ${other} have the same ${keyText(index.fields)}`,
       );
     }
     if (index !== undefined) {
@@ -222,7 +224,7 @@ async function follow(
     }
     await pause(lookMs, { clock, signal });
   }
-  throw new Error("The node stops. The build goes on");
+  throw new Error("The node is shutting down; the index build continues");
 }
 
 function nameObject({ prefix, fields, isUnique }: DeclaredIndex): object {

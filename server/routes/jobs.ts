@@ -83,7 +83,7 @@ export const progressSchema = objectSchema("Progress", {
 export const jobSchema = objectSchema("Job", {
   id: described("string", "NODE-NUMBER"),
   kind: { type: "string", enum: jobKinds },
-  parameters: described("object", "What the work was started with"),
+  parameters: described("object", "Parameters of the job"),
   state: { type: "string", enum: ["running", "done", "failed"] },
   startedAt: "string",
   finishedAt: "string|null",
@@ -193,7 +193,8 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       path: "/v1/admin/check",
       operation: "startCheck",
       traits: traits.dataAdmin,
-      summary: "Starts to read every byte on disk, or returns the running check",
+      tag: "Maintenance",
+      summary: "Start an integrity check of all data on disk",
       isAboutNode: true,
       forms: ["json"],
       status: 202,
@@ -210,7 +211,8 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       path: "/v1/admin/jobs",
       operation: "listJobs",
       traits: traits.localRead,
-      summary: "Lists the jobs of all nodes that answer, without their results",
+      tag: "Maintenance",
+      summary: "List the jobs of all reachable nodes, without results",
       isAboutNode: true,
       forms: ["json"],
       answer: objectSchema("Jobs", {
@@ -224,7 +226,9 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
       path: "/v1/admin/jobs/{id}",
       operation: "getJob",
       traits: traits.localRead,
-      summary: "Shows a job of any node",
+      tag: "Maintenance",
+      summary: "Get a job from any node",
+      parameters: { id: "Job ID, as NODE-NUMBER" },
       isAboutNode: true,
       forms: ["json"],
       answer: jobSchema,
@@ -236,16 +240,18 @@ export function jobRoutes(jobs: Jobs, proxy: Proxy): readonly Route[] {
         const [, name] = /^([A-Za-z0-9][A-Za-z0-9._-]{0,62})-\d{1,15}$/.exec(id) ?? [];
         if (name === undefined) throw notFound("its id must be NODE-NUMBER");
         if (name === exchange.context.config.nodeName) {
-          throw notFound(`${name} does not know it; a job is forgotten when its node stops`);
+          throw notFound(`${name} has no record of it; jobs do not survive a restart`);
         }
         const answer = await proxy.forwardTo(name, exchange);
         if (answer !== undefined) return answer;
-        throw notFound(`its node ${name} is not there any more, and a job ends with its node`);
+        throw notFound(
+          `its node ${name} is no longer available, and jobs do not outlive their node`,
+        );
       },
     }),
   ];
 }
 
 function notFound(reason: string): RequestError {
-  return new RequestError("not_found", `Cannot show the job: ${reason}`);
+  return new RequestError("not_found", `Job not found: ${reason}`);
 }

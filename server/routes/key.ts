@@ -52,11 +52,17 @@ export const keyRoutes: readonly Route[] = [
     },
     workload: "read",
     access: "token",
-    summary: "Reads a value",
+    tag: "Keys",
+    summary: "Get a value",
+    parameters: {
+      wait: "Long-poll up to this long for a version newer than after",
+      after: "Last version that the client has seen; requires wait",
+    },
+    responseHeaders: ["ETag", "Last-Modified", "Expires", "Ankylo-Expires-At", "Ankylo-Conflicts"],
     query: { ...freshnessQuery, at: moment, ...waitQuery },
     headers: ["If-Match", "If-None-Match"],
     forms: ["bytes"],
-    others: { 304: "The client has the newest value: by If-None-Match, or as after= says" },
+    others: { 304: "Not modified" },
     problems: [...readProblems, "key_not_found", "version_vacuumed"],
     handle(exchange, query) {
       const { context: { database }, deadlineMs } = exchange;
@@ -65,7 +71,9 @@ export const keyRoutes: readonly Route[] = [
       const freshness = exchange.freshness(query);
       if (waitMs !== undefined || after !== undefined) {
         if (waitMs === undefined) throw unreadable({ parameter: "after" }, "it needs wait=");
-        if (at !== undefined) throw unreadable({ parameter: "at" }, "the past does not change");
+        if (at !== undefined) {
+          throw unreadable({ parameter: "at" }, "it cannot be combined with wait=");
+        }
         return whenNewer(exchange, key, { after, waitMs, freshness })
           .then(({ found, isNews }) =>
             isNews ? answerValue(exchange, key, found) : answerSame(exchange, key, found)
@@ -85,7 +93,10 @@ export const keyRoutes: readonly Route[] = [
     traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
-    summary: "Writes a value",
+    tag: "Keys",
+    summary: "Set a value",
+    parameters: { ttl: "Time to live, counted from the commit" },
+    responseHeaders: ["ETag"],
     query: { ttl },
     headers: ["If-Match", "If-None-Match", "Idempotency-Key"],
     body: "bytes",
@@ -105,7 +116,8 @@ export const keyRoutes: readonly Route[] = [
     traits: { ...traits.dataWrite, hasKeyInPath: true, latencySeries: ["write"] },
     workload: "write",
     access: "token",
-    summary: "Deletes a key",
+    tag: "Keys",
+    summary: "Delete a key",
     headers: ["If-Match", "Idempotency-Key"],
     forms: jsonOrMsgpack,
     answer: deleted,
@@ -114,7 +126,7 @@ export const keyRoutes: readonly Route[] = [
       const key = keyOfPath(exchange, keyPathPrefix, "write");
       const condition = readCondition(exchange);
       if (condition?.kind === "absent") {
-        const message = "Cannot take If-None-Match: a delete takes If-Match";
+        const message = "DELETE supports If-Match but not If-None-Match";
         throw new RequestError("invalid_request", message, { header: "If-None-Match" });
       }
       const request = identityOfWrite(exchange, {
@@ -153,7 +165,7 @@ function answerRead(exchange: Exchange, key: string, { value, version }: GetResu
   exchange.sawVersion(version, key);
   const ifMatch = exchange.header("if-match");
   if (ifMatch !== null && !matchesVersion("If-Match", ifMatch, value?.version)) {
-    return exchange.problem("precondition_failed", "Cannot read the key: it has changed", {
+    return exchange.problem("precondition_failed", "The key's version does not match If-Match", {
       ...keyDetails(key),
       versionstamp: value === undefined ? null : versionstampText(value.version),
     });
@@ -162,7 +174,7 @@ function answerRead(exchange: Exchange, key: string, { value, version }: GetResu
   const isKnown = ifNoneMatch !== null &&
     matchesVersion("If-None-Match", ifNoneMatch, value?.version);
   if (value === undefined) {
-    const detail = "Cannot read the key: it has no value";
+    const detail = "The key does not exist";
     return exchange.problem("key_not_found", detail, keyDetails(key));
   }
   if (isKnown) return withValidators(exchange.answerEmpty(304), value);

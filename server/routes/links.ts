@@ -88,23 +88,26 @@ const linkFields = {
 
 const linkSchema = objectSchema("Link", {
   name: described("string", "Name of the other cluster"),
-  url: described("string|null", "Null if the other cluster calls this one"),
+  url: described("string|null", "Null if the remote cluster initiates the connection"),
   prefixes: listSchema(objectSchema("LinkPrefix", prefixProperties)),
   direction: linkFields.direction.schema,
   bytesPerSecond: described("integer", "Limit of each direction; 0 for none"),
   state: { type: "string", enum: states },
-  reason: described("string|null", "A word for programs, such as restored or peer_rolled_back"),
+  reason: described("string|null", "Reason code, such as restored or peer_rolled_back"),
   detail: "string|null",
   since: time,
-  lagMs: described("number", "Age of the oldest write that the peer lacks"),
+  lagMs: described("number", "Age of the oldest write not yet replicated to the remote cluster"),
   waitingKeys: described("number", "Estimated"),
   waitingBytes: described("number", "Estimated"),
   copies: listSchema(objectSchema("LinkCopy", {
     direction: { type: "string", enum: ["in", "out"] },
     progress: described("number", "From 0 to 1; estimated"),
   })),
-  clockAheadMs: described("number|null", "The peer's clock less ours; null until they have spoken"),
-  conflicts: described("integer", "Lost writes under its prefixes"),
+  clockAheadMs: described(
+    "number|null",
+    "Remote clock minus local clock; null before first contact",
+  ),
+  conflicts: described("integer", "Unresolved conflicts under the link's prefixes"),
 });
 
 /** Routes of links. */
@@ -115,7 +118,9 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: kind === "remove" ? `${path}/{name}` : `${path}/{name}/${kind}`,
       operation: `${kind}Link`,
       traits: traits.localAdmin,
+      tag: "Replication",
       summary,
+      parameters: { name: "Name of the remote cluster" },
       forms: jsonOrMsgpack,
       answer: objectSchema("LinkDone", { done: { const: true } }),
       problems: ["not_found", "refused", ...writeProblems],
@@ -131,7 +136,8 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path,
       operation: "getLinks",
       traits: traits.localRead,
-      summary: "Shows the links to other clusters, and how far each is",
+      tag: "Replication",
+      summary: "List replication links and their progress",
       forms: jsonOrMsgpack,
       answer: objectSchema("Links", {
         name: described("string|null", "Name of this cluster; null until it has had a link"),
@@ -149,7 +155,9 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: `${path}/{name}`,
       operation: "getLink",
       traits: traits.localRead,
-      summary: "Shows one link",
+      tag: "Replication",
+      summary: "Get a replication link",
+      parameters: { name: "Name of the remote cluster" },
       forms: jsonOrMsgpack,
       answer: linkSchema,
       problems: ["not_found", ...readProblems],
@@ -162,7 +170,9 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: `${path}/{name}`,
       operation: "putLink",
       traits: traits.localAdmin,
-      summary: "Links this cluster with another, or changes address, token, certificate or rate",
+      tag: "Replication",
+      summary: "Create a link, or update its URL, token, CA certificate or rate limit",
+      parameters: { name: "Name of the remote cluster" },
       body: { title: "LinkWish", ...schemaOf(linkFields) },
       forms: jsonOrMsgpack,
       answer: linkSchema,
@@ -171,9 +181,11 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
         const name = nameOf(exchange);
         const { value } = await exchange.readMessage({ sizeBytesMax: 262_144 });
         const { prefix, prefixes, rate, bytesPerSecond, ...others } = readFields(linkFields, value);
-        if (prefix && prefixes) throw unreadable({ field: "prefix" }, "prefixes is given too");
+        if (prefix && prefixes) {
+          throw unreadable({ field: "prefix" }, "it cannot be combined with prefixes");
+        }
         if (rate !== undefined && bytesPerSecond !== undefined) {
-          throw unreadable({ field: "rate" }, "bytesPerSecond is given too");
+          throw unreadable({ field: "rate" }, "it cannot be combined with bytesPerSecond");
         }
         const wish = {
           ...others,
@@ -185,15 +197,17 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
         return exchange.answerObject(linkObject(link));
       },
     }),
-    order("remove", "Ends a link. The keys stay on both sides"),
-    order("pause", "Stops a link in both directions"),
-    order("resume", "Has a link go on, also after a restore"),
+    order("remove", "Remove a link, keeping the keys on both sides"),
+    order("pause", "Pause a link in both directions"),
+    order("resume", "Resume a link after a pause or a restore"),
     route({
       method: "POST",
       path: `${path}/{name}/check`,
       operation: "checkLink",
       traits: traits.localAdmin,
-      summary: "Starts to compare both sides of a link, or returns the running comparison",
+      tag: "Replication",
+      summary: "Start comparing the data on both sides of a link",
+      parameters: { name: "Name of the remote cluster" },
       forms: ["json"],
       status: 202,
       answer: jobSchema,
@@ -216,7 +230,8 @@ export function linkRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/link",
       operation: "answerLink",
       traits: { ...traits.localAdmin, auditLevel: "all" },
-      summary: "Answers a message of a linked cluster. Not for clients",
+      tag: "Replication",
+      summary: "Receive a replication message from a linked cluster (internal)",
       body: "bytes",
       forms: ["msgpack"],
       problems: ["request_too_large", "refused", ...writeProblems],
@@ -248,12 +263,12 @@ async function answerPeer(
   const causes = [context.closing, request.signal];
   const ending = new AbortController();
   const ended = Promise.withResolvers<never>();
-  const stopping = () => new RequestError("stopping", "Cannot answer: the server is stopping");
+  const stopping = () => new RequestError("stopping", "The server is stopping");
   const end = () => {
     ended.reject(
       context.closing.aborted
         ? stopping()
-        : new RequestError("request_timeout", "Cannot answer: the peer has left"),
+        : new RequestError("request_timeout", "The remote cluster disconnected"),
     );
     ending.abort();
   };

@@ -42,8 +42,8 @@ const diskSchema = objectSchema("DiskFigures", {
   freeBytes: "number|null",
   liveBytes: described("number", "Newest values; estimated"),
   historyBytes: described("number", "Old versions; estimated"),
-  logBytes: described("number", "The log, which has the newest writes again"),
-  reclaimableBytes: described("number", "Part of the old versions that VACUUM would give back now"),
+  logBytes: described("number", "Write-ahead log"),
+  reclaimableBytes: described("number", "Bytes of old versions that VACUUM can reclaim now"),
 });
 const nodeSchema = objectSchema("NodeOverview", {
   name: "string",
@@ -52,35 +52,38 @@ const nodeSchema = objectSchema("NodeOverview", {
   url: "string",
   peerAddress: "string",
   version: "string|null",
-  alive: described("boolean", "True if the node that answers is connected to it"),
-  seenAt: described("string|null", "Time when the node that answers last heard from it"),
+  alive: described("boolean", "True if the responding node is connected to it"),
+  seenAt: described("string|null", "Last contact with the responding node"),
   draining: "boolean",
   leadsCount: described("integer", "Shards that it leads"),
-  shardCount: described("integer", "Shards that it has a copy of"),
+  shardCount: described("integer", "Shard replicas on the node"),
   lagMs: "number|null",
   getsPerSecond: "number|null",
   putsPerSecond: "number|null",
-  cpuRatio: described("number|null", "CPU time as a part of one core"),
+  cpuRatio: described("number|null", "CPU usage as a fraction of one core"),
   disk: nullable(diskSchema),
-  "threadCount?": described("integer", "Its data threads, if several. The figures are of all"),
+  "threadCount?": described(
+    "integer",
+    "Number of data threads, if several; the statistics cover all of them",
+  ),
 });
 const archiveSchema = objectSchema("ArchiveOverview", {
   target: "string",
-  node: described("string|null", "Node that works for it"),
+  node: described("string|null", "Archiver node"),
   phase: {
     type: "string",
     enum: ["watching", "comparing", "shipping", "waiting", "silent"],
   },
   protected: described("boolean|null", "True once the cluster can be restored from it"),
-  rpoMs: described("number|null", "Age of the newest moment that can be restored"),
-  waiting: described("string|null", "Reason why nothing is archived now"),
+  rpoMs: described("number|null", "Age of the latest recovery point; null if there is none"),
+  waiting: described("string|null", "Why archiving is paused"),
   lastDrill: nullable(objectSchema("DrillOverview", { time: "string", passed: "boolean" })),
 });
 const standbySchema = objectSchema("StandbyOverview", {
   from: "string",
-  isRestore: described("boolean", "True if it ends by itself, at a moment of the archive"),
+  isRestore: described("boolean", "True for a point-in-time restore, false for a standby"),
   lagMs: described("number|null", "Age of the data; null while there is none"),
-  delayMs: described("number", "Part of the lag that is wanted"),
+  delayMs: described("number", "Configured apply delay"),
 });
 const membersWaitMsMax = 3_000;
 const membersPollMs = 10;
@@ -111,34 +114,37 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       operation: "getOverview",
       traits: traits.localRead,
       access: "token",
-      summary:
-        "Tells in one answer if all is well: nodes, shards, archives, and what needs somebody",
+      tag: "Monitoring",
+      summary: "Get a health summary of nodes, shards and archives",
       isAboutNode: true,
       forms: jsonOrMsgpack,
       answer: objectSchema("Overview", {
-        node: described("string", "Node that answers"),
+        node: described("string", "Responding node"),
         metaLeader: "string|null",
         metaLeaderSince: described(
           "string|null",
-          "Null where no event tells it any more, and without admin on all keys",
+          "Null if the event has expired or the caller lacks admin on all keys",
         ),
         canWrite: described("boolean", "True if every shard has a leader"),
-        canLoseCount: described("integer", "More nodes, whichever they are, that may fail now"),
+        canLoseCount: described(
+          "integer",
+          "Number of additional node failures that the cluster can tolerate",
+        ),
         standby: described(
           nullable(standbySchema),
-          "The archive that the cluster follows. It takes no writes then",
+          "Set while the cluster is a read-only standby",
         ),
         nodes: listSchema(nodeSchema),
         shards: objectSchema("ShardsOverview", {
           count: "integer",
-          copies: described("integer", "Nodes that have a copy of each"),
+          copies: described("integer", "Replicas per shard"),
           latest: described(
             nullable(objectSchema("LatestCopy", {
               shard: "integer",
               node: "string",
               lagMs: "number",
             })),
-            "The copy that is furthest behind its leader",
+            "Replica with the highest lag",
           ),
         }),
         archives: listSchema(archiveSchema),
@@ -169,7 +175,9 @@ export function overviewRoutes(server: RequestServer): readonly Route[] {
       operation: "getSeries",
       traits: traits.localRead,
       access: "token",
-      summary: "Returns reads, writes and their durations over time, of the whole cluster",
+      tag: "Monitoring",
+      summary: "Get cluster-wide throughput and latency as time series",
+      parameters: { window: "Time span; 5m by default" },
       isAboutNode: true,
       query: { window: word("5m", "1h") },
       forms: jsonOrMsgpack,

@@ -74,7 +74,7 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
     add(
       "node_silent",
       silent,
-      `${silent.join(", ")} ${silent.length > 1 ? "do" : "does"} not answer`,
+      `${silent.join(", ")} ${silent.length > 1 ? "are" : "is"} unreachable`,
     );
   }
   const late = shards.filter(({ state }) => state === "lagging");
@@ -84,10 +84,10 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
         .map(({ node }) => node)
     );
     const some = late.length === 1 ? `Shard ${late[0].id} has` : `${late.length} shards have`;
-    add("shard_lagging", [...new Set(names)], `${some} a copy that is behind`);
+    add("shard_lagging", [...new Set(names)], `${some} a lagging replica`);
   }
   for (const [name, { damage, shortage, clockProblem, slowSyncMs, disk }] of told) {
-    if (damage !== null) add("data_damaged", [name], `Data on ${name} is damaged: ${damage}`);
+    if (damage !== null) add("data_damaged", [name], `Data on ${name} is corrupt: ${damage}`);
     if (shortage !== null) add("disk_full", [name], `The disk of ${name} is full: ${shortage}`);
     if (clockProblem !== null) add("clock_wrong", [name], `${name}: ${clockProblem}`);
     if (slowSyncMs !== undefined) {
@@ -106,14 +106,14 @@ export function findProblems(facts: ClusterFacts): ClusterProblem[] {
   for (const { target, phase, rpoMs, waiting, lastDrill } of archives) {
     // After a start of all nodes an archive is watched and compared first, which is no reason to worry.
     const isLate = phase === "shipping" && rpoMs !== null && rpoMs > rpoMsMax;
-    if (phase === "silent") add("archive_late", [], `No node answers for the archive ${target}`);
+    if (phase === "silent") add("archive_late", [], `No archiver is responding for ${target}`);
     const why = waiting === null ? "" : `: ${waiting}`;
-    if (phase === "waiting") add("archive_late", [], `Nothing goes to ${target}${why}`);
+    if (phase === "waiting") add("archive_late", [], `Archiving to ${target} is stalled${why}`);
     if (isLate) {
       add("archive_late", [], `The archive ${target} is ${Math.round(rpoMs / 1_000)} s behind`);
     }
     if (lastDrill?.passed === false) {
-      add("drill_failed", [], `The last test restore from ${target} has failed`);
+      add("drill_failed", [], `The last restore drill from ${target} failed`);
     }
   }
   for (const { name, state, reason, detail = reason, lagMicros } of links) {

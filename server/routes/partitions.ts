@@ -70,11 +70,11 @@ const ruleSchema = objectSchema("PartitionRule", {
   keep: nullable(durationSchema),
   partitions: listSchema(objectSchema("Partition", {
     "name?": described("string", "The name, where its bytes are UTF-8"),
-    "nameBase64?": described("string", "Any other name"),
+    "nameBase64?": described("string", "Base64 of a name that is not valid UTF-8"),
     ...prefixProperties,
-    "keptUntil?": described(time, "Time from which on `keep` drops it"),
+    "keptUntil?": described(time, "When the partition is dropped automatically"),
   })),
-  more: described("boolean", "Set if there are more partitions behind the last one"),
+  more: described("boolean", "True if there is another page"),
 });
 
 /** Routes of local partitions. */
@@ -84,10 +84,15 @@ export const partitionRoutes: readonly Route[] = [
     path,
     operation: "listPartitions",
     traits: traits.dataRead,
-    summary: "Lists the rules of partitions, each with the partitions that have keys",
+    tag: "Indexes",
+    summary: "List partitioning rules and their non-empty partitions",
+    parameters: {
+      after: "Continue after this partition; requires prefix",
+      limit: "Maximum number of partitions per rule",
+    },
     query: {
       ...ruleParameter,
-      after: { ...text, rule: "the name of the last partition of the page before" },
+      after: { ...text, rule: "the name of the last partition of the previous page" },
       limit: integerText(0, partitionCountMax),
     },
     forms: ["json"],
@@ -110,7 +115,8 @@ export const partitionRoutes: readonly Route[] = [
     path,
     operation: "setPartitions",
     traits: traits.dataAdmin,
-    summary: "Cuts the keys under a prefix into partitions, and sets how long those are kept",
+    tag: "Indexes",
+    summary: "Partition a prefix and set the retention of its partitions",
     query: ruleParameter,
     body: { title: "PartitionTerms", ...schemaOf(ruleFields) },
     forms: ["json"],
@@ -120,7 +126,7 @@ export const partitionRoutes: readonly Route[] = [
       const prefix = checkPrefix(query.prefix);
       const { by: unit, keep = 0 } = readFields(ruleFields, (await exchange.readMessage()).value);
       if (unit === "segment" && keep > 0) {
-        throw unreadable({ field: "keep" }, "a segment has no end in time");
+        throw unreadable({ field: "keep" }, "it requires time-based partitions");
       }
       const rule = { prefix, unit, keepMicros: keep * 1_000 };
       const { version } = await runDeclaration(exchange, { action: "set_partitions", ...rule });
@@ -132,7 +138,8 @@ export const partitionRoutes: readonly Route[] = [
     path,
     operation: "removePartitions",
     traits: traits.dataAdmin,
-    summary: "Removes the rule of a prefix. Its keys stay",
+    tag: "Indexes",
+    summary: "Remove a partitioning rule, keeping the keys",
     query: ruleParameter,
     forms: ["json"],
     answer: deleted,
@@ -152,7 +159,8 @@ export const partitionRoutes: readonly Route[] = [
     path,
     operation: "dropPartition",
     traits: traits.dataAdmin,
-    summary: "Deletes all keys of a partition, in one commit",
+    tag: "Indexes",
+    summary: "Atomically delete all keys of a partition",
     query: ruleParameter,
     headers: ["Idempotency-Key"],
     body: { title: "PartitionDrop", ...schemaOf(dropFields) },
@@ -170,7 +178,7 @@ export const partitionRoutes: readonly Route[] = [
       if (rule === undefined) {
         throw unreadable(
           { parameter: "prefix" },
-          "it has no rule for partitions; `ankylo partition list` shows them",
+          "it has no partitioning rule; `ankylo partition list` shows them",
         );
       }
       const { prefix } = named(rule, name, { field: "drop" });

@@ -198,7 +198,9 @@ async function fieldAdvice(
     const operand = operands.find((one) => typeof one !== "string");
     if (operand === undefined) continue;
     if ((await tryFirst({ operator: "^=", operands: [""] })).matchedCount === 0) continue;
-    return `The field ${fieldText(field)} has text, which only text can meet: write "${operand}" ` +
+    return `The field ${
+      fieldText(field)
+    } contains strings, which only match strings: write "${operand}" ` +
       "in quotes";
   }
   return undefined;
@@ -339,7 +341,7 @@ async function checkWhole(
       examined: examinedCount,
       limit,
       advice: indexAdvice(request, await catalogOf(exchange)) ??
-        `${narrowAdvice}, or ask for a stream without an order`,
+        `${narrowAdvice}, or stream the results without order=`,
     });
   }
   if (stoppedBy === "groups") {
@@ -353,11 +355,11 @@ async function checkWhole(
 }
 
 async function tooManyOrdered(exchange: Exchange, request: QueryRequest): Promise<RequestError> {
-  return tooLarge(`an order without an index gives at most ${orderedCountMax} results`, {
+  return tooLarge(`sorting without an index returns at most ${orderedCountMax} results`, {
     parameter: "order",
     limit: orderedCountMax,
     advice: indexAdvice(request, await catalogOf(exchange)) ??
-      "Give a limit, or go on with a condition on the first field of the order",
+      "Set a limit, or continue with a condition on the first sort field",
   });
 }
 
@@ -365,5 +367,5 @@ function tooLarge(
   reason: string,
   facts: { readonly advice: string; readonly [fact: string]: unknown },
 ): RequestError {
-  return new RequestError("query_too_large", `Cannot answer the query: ${reason}`, facts);
+  return new RequestError("query_too_large", `Cannot run the query: ${reason}`, facts);
 }

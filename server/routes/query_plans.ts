@@ -45,9 +45,15 @@ export interface QueryRequest extends ListRequest {
 }
 
 const planProperties = {
-  plan: described("string", "scan, or index and its fields; with 'and sort' if it reads all"),
+  plan: described(
+    "string",
+    "scan, or index and its fields; 'and sort' means that all matches are sorted",
+  ),
   estimated: described("integer", "Entries that it was expected to examine"),
-  cost: described("integer", "Of those: 1 for each, or 3 if its value is fetched through an index"),
+  cost: described(
+    "integer",
+    "Estimated cost: 1 per entry, or 3 if its value is fetched through an index",
+  ),
 };
 
 /** Answer to `explain`. */
@@ -55,7 +61,7 @@ export const explanationSchema = objectSchema("Explanation", {
   ...planProperties,
   rivals: listSchema(objectSchema("Rival", planProperties)),
   examined: described("integer", "Entries that were read"),
-  matched: described("integer", "Those of them that met the conditions"),
+  matched: described("integer", "Entries that matched the conditions"),
   partitions: nullable(objectSchema("PartitionsRead", { read: "integer", of: "integer" })),
   statistics: nullable(objectSchema("SampleState", { age: durationSchema, changed: "number" })),
   advice: "string|null",
@@ -115,7 +121,7 @@ export async function explanationOf(
     },
     advice: advice ??
       (isWasteful
-        ? indexAdvice(request, catalog) ?? `${narrowAdvice}: most entries were read in vain`
+        ? indexAdvice(request, catalog) ?? `${narrowAdvice}: most examined entries were discarded`
         : null),
     versionstamp: versionstampText(version),
   };

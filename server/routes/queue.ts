@@ -36,7 +36,7 @@ const nameSizeBytesMax = "dead/".length +
 const holdMsDefault = 30_000;
 const lineCountMax = 1_000;
 
-const id = described("string", "Names the item until another worker gets it");
+const id = described("string", "Item ID; changes with each lease");
 
 /** Routes of queues. */
 export function queueRoutes(context: AppContext): readonly Route[] {
@@ -62,7 +62,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: traits.dataWrite,
       workload: "write",
       access: "token",
-      summary: "Puts an item at the end of a queue",
+      tag: "Queues",
+      summary: "Enqueue an item",
+      parameters: { delay: "Time before the item becomes available" },
       query: { delay: time(0, queueDelayMsMax) },
       headers: ["Idempotency-Key"],
       body: "bytes",
@@ -102,17 +104,19 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: { ...traits.dataWrite, isLongPoll: true },
       workload: "queue",
       access: "token",
-      summary: "Gives the next item to one worker, for some time",
+      tag: "Queues",
+      summary: "Lease the next available item",
+      parameters: { wait: "Long-poll up to this long for an item" },
       query: { for: time(1, queueHoldMsMax), wait: time(0, waitMsMax), exact: flag },
       forms: jsonOrMsgpack,
       answer: objectSchema("Taken", {
         id,
         ...valueProperties,
         contentType: "string",
-        tries: described("integer", "Workers that got it, this one included"),
-        until: described("string", "Time from which on another worker may get it"),
+        tries: described("integer", "Delivery attempts, including this one"),
+        until: described("string", "When the lease expires"),
       }),
-      others: { 204: "Nothing is due" },
+      others: { 204: "No item is available" },
       problems: [...keyWriteProblems, "key_too_large"],
       async handle(exchange, { for: holdMs = holdMsDefault, wait: waitMs = 0, exact: isExact }) {
         const { path } = exchange;
@@ -149,12 +153,14 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: traits.dataWrite,
       workload: "write",
       access: "token",
-      summary: "Gives a worker more time for the item whose id follows the queue and a slash",
+      tag: "Queues",
+      summary: "Extend the lease on an item",
+      parameters: { queue: "Queue name, a slash, and the item ID" },
       query: { for: time(1, queueHoldMsMax) },
       forms: jsonOrMsgpack,
       answer: objectSchema("Kept", {
         id,
-        until: described("string", "Time from which on another worker may get it"),
+        until: described("string", "When the lease expires"),
         versionstamp,
       }),
       problems: [...keyWriteProblems, "not_found", "key_too_large"],
@@ -162,7 +168,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         const key = itemKeyOf(exchange);
         const kept = await keepItem(exchange, key, holdMs * 1_000);
         if (kept === undefined) {
-          const message = "Cannot keep the item: it was ended, or another worker has it";
+          const message = "Cannot extend the lease: the item was acknowledged or redelivered";
           throw new RequestError("not_found", message);
         }
         exchange.sawVersion(kept.version, key);
@@ -181,7 +187,9 @@ export function queueRoutes(context: AppContext): readonly Route[] {
       traits: traits.dataWrite,
       workload: "write",
       access: "token",
-      summary: "Ends the item whose id follows the queue and a slash",
+      tag: "Queues",
+      summary: "Acknowledge and delete an item",
+      parameters: { queue: "Queue name, a slash, and the item ID" },
       headers: ["Idempotency-Key"],
       forms: jsonOrMsgpack,
       answer: deleted,

@@ -27,8 +27,11 @@ const quotaFields = {
 };
 const quotaSchema = objectSchema("Quota", {
   ...prefixProperties,
-  bytes: described("integer", "The bound"),
-  used: described("integer", "Bytes in one copy of each shard, old versions too; up to 10 s old"),
+  bytes: described("integer", "Quota in bytes"),
+  used: described(
+    "integer",
+    "Bytes in one replica of each shard, including old versions; up to 10 s stale",
+  ),
   exceeded: described("boolean", "True while writes are refused"),
 });
 
@@ -41,7 +44,8 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       operation: "listQuotas",
       traits: traits.dataRead,
       access: "token",
-      summary: "Shows the quotas of all prefixes that the token may read",
+      tag: "Security",
+      summary: "List the quotas of the prefixes that the token can read",
       query: { prefix: text },
       forms: jsonOrMsgpack,
       answer: objectSchema("Quotas", { quotas: listSchema(quotaSchema) }),
@@ -58,7 +62,8 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       path,
       operation: "setQuota",
       traits: traits.dataAdmin,
-      summary: "Bounds the bytes that the keys under a prefix take on disk",
+      tag: "Security",
+      summary: "Set the storage quota of a prefix",
       query: { prefix: text },
       body: { title: "QuotaBound", ...schemaOf(quotaFields) },
       forms: jsonOrMsgpack,
@@ -79,7 +84,8 @@ export function quotaRoutes(quotas: Quotas): readonly Route[] {
       path,
       operation: "removeQuota",
       traits: traits.dataAdmin,
-      summary: "Removes the quota of a prefix",
+      tag: "Security",
+      summary: "Remove the storage quota of a prefix",
       query: { prefix: text },
       forms: jsonOrMsgpack,
       answer: objectSchema("QuotaRemoved", { deleted: "boolean" }),

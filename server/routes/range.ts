@@ -117,7 +117,7 @@ const unboundedPattern = /(?:^|&)(?:where|order|group|count_only)\b/;
 
 const page = objectSchema("Page", {
   entries: listSchema(entry),
-  cursor: described(nullable({ type: "string" }), "Names the next page; null on the last one"),
+  cursor: described(nullable({ type: "string" }), "Cursor of the next page; null on the last page"),
   versionstamp,
 });
 const folders = objectSchema("Folders", {
@@ -125,7 +125,7 @@ const folders = objectSchema("Folders", {
   entries: listSchema(objectSchema("FolderEntry", { ...keyProperties, versionstamp })),
   next: described(
     "string|null",
-    "The rest begins there: pass it on as start=. Null without a rest",
+    "Pass as start= for the next page; null on the last page",
   ),
   versionstamp,
 });
@@ -145,8 +145,21 @@ export function rangeRoutes(
       operation: "listKeys",
       traits: { ...traits.dataRead, servedBy: "replica", latencySeries: ["read"] },
       workload: (query) => unboundedPattern.test(query) ? "query" : "scan",
-      summary:
-        "Lists or queries a range of keys, page by page, as folders or as a stream, or counts them",
+      tag: "Keys",
+      summary: "List, query, count or stream a key range",
+      parameters: {
+        reverse: "List in descending key order",
+        keys_only: "Omit the values",
+        count_only: "Return only the number of matching keys",
+        delimiter: "Group keys into folders at the first occurrence of this text after the prefix",
+        where: "Filter condition; repeat it to combine conditions with AND",
+        order: "Sort fields; a leading - sorts in descending order",
+        select: "Fields to return from each value",
+        group: "Count the matches for each value of this field",
+        index: "Force an index, or a range scan with none",
+        explain: "Run the query and return its plan instead of its results",
+      },
+      responseHeaders: ["Ankylo-Cut"],
       access: "token",
       query: listQuery,
       forms: [...jsonOrMsgpack, "ndjson"],
@@ -174,7 +187,10 @@ export function rangeRoutes(
         }
         if (hasQuery(request) && (explain || group !== undefined)) {
           if (exchange.form === "ndjson") {
-            throw unreadable({ parameter: explain ? "explain" : "group" }, "it is no stream");
+            throw unreadable(
+              { parameter: explain ? "explain" : "group" },
+              "it does not support streaming",
+            );
           }
           exchange.admitAnswer();
           if (!explain) return await answerCounts(exchange, request);
@@ -191,7 +207,7 @@ export function rangeRoutes(
             return await openStream(exchange, timeouts, { ...request, piecesAt });
           }
           if (exchange.form === "ndjson") {
-            throw unreadable({ parameter: "count_only" }, "a count is no stream");
+            throw unreadable({ parameter: "count_only" }, "counts cannot be streamed");
           }
           if (hasQuery(request)) return await answerCounts(exchange, request);
           return await answerCount(exchange, request);
@@ -221,7 +237,9 @@ const deleteRange = route({
   traits: { ...traits.dataWrite, latencySeries: ["write"] },
   workload: "rangeDelete",
   access: "token",
-  summary: `Deletes the keys of a range in one step, up to ${rangeDeleteKeyCountMax}`,
+  tag: "Keys",
+  summary: "Atomically delete a key range",
+  parameters: { limit: "Delete only about this many keys, and report whether more remain" },
   query: { ...rangeQuery, limit: integerText(1, rangeDeleteKeyCountMax) },
   headers: ["Idempotency-Key"],
   forms: jsonOrMsgpack,
@@ -323,7 +341,7 @@ function refuseClashes(query: ListQuery): void {
   const isGiven = (name: keyof ListQuery) => query[name] !== undefined && query[name] !== false;
   for (const [parameter, others] of clashes) {
     const other = isGiven(parameter) ? others.find(isGiven) : undefined;
-    if (other !== undefined) throw unreadable({ parameter }, `it does not go with ${other}`);
+    if (other !== undefined) throw unreadable({ parameter }, `it cannot be combined with ${other}`);
   }
 }
 
@@ -339,7 +357,7 @@ function readToken(
 ): CursorToken {
   const token = { ...decoded, range: orderedRange(decoded.range) };
   if (at !== undefined && at !== token.version) {
-    throw unreadable({ parameter: "at" }, "the cursor's pages see another version");
+    throw unreadable({ parameter: "at" }, "it differs from the cursor's version");
   }
   const isSame = (!hasRange(query) ||
     (range.start === token.range.start && range.end === token.range.end)) &&
@@ -350,7 +368,7 @@ function readToken(
       JSON.stringify(query[name]) === JSON.stringify(token.query?.[name])
     );
   if (isSame) return token;
-  throw unreadable({ parameter: "cursor" }, "it was made for another list");
+  throw unreadable({ parameter: "cursor" }, "it belongs to a different query");
 }
 
 async function answerFolders(
@@ -361,7 +379,7 @@ async function answerFolders(
   const { prefix = "", delimiter = "", cursor, reverse, count_only } = query;
   if (delimiter === "") throw unreadable({ parameter: "delimiter" }, "it is empty");
   if (cursor !== undefined || reverse || count_only || exchange.form === "ndjson") {
-    const message = "it goes without cursor, reverse and count_only, and is no stream";
+    const message = "it cannot be combined with cursor, reverse, count_only or streaming";
     throw unreadable({ parameter: "delimiter" }, message);
   }
   const { deadlineMs, context: { clock } } = exchange;
@@ -458,7 +476,7 @@ function cutCursor(
   const isOwn = before === undefined
     ? rights.covers("read", range) || rights.cut(range).length > 0
     : rights.has("read", before.key);
-  if (!isOwn) throw forbidden("read", "the keys at which the cursor goes on");
+  if (!isOwn) throw forbidden("read", "the remaining keys of the cursor");
   return cutRange(exchange, token.range);
 }
 

@@ -84,7 +84,7 @@ export async function openStream(
   const hold = await database.hold({ kind: "stream", owner }, {
     version,
     range,
-    onEnded: () => stream?.fail("version_vacuumed", "an operator has released its version"),
+    onEnded: () => stream?.fail("version_vacuumed", "an operator released its snapshot"),
   });
   unanswered.defer(() => hold.release());
   exchange.sawVersion(hold.version, range);
@@ -182,12 +182,12 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   onTimeout(reason: TimeoutReason): void {
     if (reason === "revoked") this.#fail(problemOf(tokenEnded()).problem);
     else if (reason === "closing") this.fail("stopping", "the server is stopping");
-    else this.fail("request_timeout", "the client did not read for too long");
+    else this.fail("request_timeout", "the client stopped reading");
   }
 
   /** Ends the stream early. */
   fail(code: "stopping" | "request_timeout" | "version_vacuumed", reason: string): void {
-    this.#fail(problemBody(code, `Cannot go on with the stream: ${reason}`));
+    this.#fail(problemBody(code, `Stream aborted: ${reason}`));
   }
 
   start(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): void {

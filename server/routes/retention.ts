@@ -56,7 +56,8 @@ export const retentionRoutes: readonly Route[] = [
     path,
     operation: "getRetention",
     traits: traits.dataRead,
-    summary: "Shows how long versions are kept",
+    tag: "Maintenance",
+    summary: "Get the version retention settings",
     forms: jsonOrMsgpack,
     answer: retentionSchema,
     async handle(exchange) {
@@ -79,7 +80,8 @@ export const retentionRoutes: readonly Route[] = [
     path,
     operation: "setRetention",
     traits: traits.dataAdmin,
-    summary: "Sets how long the versions of keys with a prefix are kept: a duration or a number",
+    tag: "Maintenance",
+    summary: "Set the version retention of a prefix, by duration or count",
     query: { prefix: text },
     body: { title: "RetentionTerm", ...schemaOf(termFields) },
     forms: jsonOrMsgpack,
@@ -98,7 +100,8 @@ export const retentionRoutes: readonly Route[] = [
     path,
     operation: "removeRetention",
     traits: traits.dataAdmin,
-    summary: "Removes the retention rule of a prefix",
+    tag: "Maintenance",
+    summary: "Remove the retention rule of a prefix",
     query: { prefix: text },
     forms: jsonOrMsgpack,
     answer: deleted,
@@ -125,7 +128,7 @@ function checkPrefix(prefix = ""): string {
 export function readTerm(body: unknown): RetentionTerm {
   const { retention, versions } = readFields(termFields, body);
   if (retention !== undefined && versions !== undefined) {
-    throw unreadable({ field: "versions" }, "retention is given as well");
+    throw unreadable({ field: "versions" }, "it cannot be combined with retention");
   }
   if (versions !== undefined) return { kind: "versions", versionCount: versions };
   if (retention !== undefined) return { kind: "duration", retentionMicros: retention * 1_000 };

@@ -16,7 +16,7 @@ const countMax = 1_000;
 const state = { type: "string", enum: shardStates } as const;
 const hashRange = {
   start: described("integer", "First hash"),
-  end: described("integer", "Hash behind the last one; 4294967296 at the end"),
+  end: described("integer", "Exclusive end of the hash range, at most 4294967296"),
 };
 const shardSchema = objectSchema("Shard", {
   id: "integer",
@@ -24,16 +24,16 @@ const shardSchema = objectSchema("Shard", {
   leader: described("string|null", "Node that leads the shard; null where unknown"),
   state: described(
     state,
-    "short: a copy is away or missing. lagging: a copy is a second late, or silent",
+    "short: a replica is unreachable or missing. lagging: one is over 1 s behind or unresponsive",
   ),
-  sizeBytes: described("integer|null", "Size of one copy with its old versions"),
+  sizeBytes: described("integer|null", "Size of one replica, including old versions"),
   putsPerSecond: described("number|null", "Writes of any kind, over the last seconds"),
-  replicas: listSchema(objectSchema("Replica", {
+  replicas: listSchema(objectSchema("ShardReplica", {
     node: "string",
-    "machine?": described("string", "Set on a further data thread: the node that it belongs to"),
+    "machine?": described("string", "For an additional data thread, the node that it belongs to"),
     zone: "string",
-    alive: described("boolean", "True if the node that answers is connected to this one"),
-    lagMs: described("integer|null", "Time by which the copy may be behind; null where unknown"),
+    alive: described("boolean", "True if the responding node is connected to it"),
+    lagMs: described("integer|null", "Upper bound on replication lag; null if unknown"),
     "move?": described(
       { type: "string", enum: ["coming", "leaving"] },
       "Set while the shard moves to this node, or away from it",
@@ -42,7 +42,7 @@ const shardSchema = objectSchema("Shard", {
   "job?": objectSchema("ShardJob", {
     kind: { type: "string", enum: ["split", "merge"] },
     into: described(listSchema({ type: "integer" }), "The new shards; none before the work begins"),
-    copiedBytes: described("integer", "Their size by now. It nears that of the old ones"),
+    copiedBytes: described("integer", "Bytes copied to the new shards so far"),
   }),
 });
 const binSchema = objectSchema("ShardBin", {
@@ -59,7 +59,12 @@ export const shardRoutes: readonly Route[] = [
     operation: "getShards",
     traits: traits.localRead,
     access: "token",
-    summary: "Shows the shards: their hashes, leaders, copies and state",
+    tag: "Cluster",
+    summary: "List shards with their hash ranges, leaders and replicas",
+    parameters: {
+      order: "List unhealthy shards first",
+      bins: "Summarize adjacent shards in this many groups",
+    },
     query: {
       limit: integerText(1, countMax),
       order: word("worst"),
@@ -69,11 +74,11 @@ export const shardRoutes: readonly Route[] = [
     answer: objectSchema("Shards", {
       count: described("integer", "Number of all shards"),
       "shards?": listSchema(shardSchema),
-      "bins?": described(listSchema(binSchema), "Shards gathered in order, if asked for"),
+      "bins?": described(listSchema(binSchema), "Groups of adjacent shards, if bins= was given"),
     }),
     async handle(exchange, { limit, order, bins: binCount }) {
       if (binCount !== undefined && (limit !== undefined || order !== undefined)) {
-        throw unreadable({ parameter: "bins" }, "it goes without limit and order");
+        throw unreadable({ parameter: "bins" }, "it cannot be combined with limit or order");
       }
       const { deadlineMs, context: { cluster } } = exchange;
       const shards = await cluster.shards({ deadlineMs });
@@ -92,7 +97,8 @@ export const shardRoutes: readonly Route[] = [
     operation: "locateKey",
     traits: traits.localRead,
     access: "token",
-    summary: "Tells the shard of a key, and its leader",
+    tag: "Cluster",
+    summary: "Get the shard and leader of a key",
     query: { key: text },
     forms: jsonOrMsgpack,
     answer: objectSchema("Location", { shard: "integer", leader: "string|null" }),

@@ -41,30 +41,31 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/standby",
       operation: "getStandby",
       traits: traits.dataRead,
-      summary: "Shows the archive that the cluster takes its data from, and how far it is",
+      tag: "Backup",
+      summary: "Get the progress of a standby or a restore",
       forms: jsonOrMsgpack,
       answer: objectSchema("Standby", {
         from: described("string", "URL of the archive"),
-        past: described("string", "Folder of the archived cluster in it"),
+        past: described("string", "Source timeline"),
         time: described(
           nullable(time),
-          "Clients see the data of then, or the cluster has begun with it; null while there is none",
+          "Point in time restored so far; null until there is data",
         ),
         lagMs: described("number", "Time since then"),
-        delay: described(durationSchema, "Time by which the cluster stays behind on purpose"),
-        until: described(nullable(time), "Moment at which a restore ends; null for a standby"),
-        ended: described("string|null", "Reason why the cluster does not follow any more"),
+        delay: described(durationSchema, "Configured apply delay"),
+        until: described(nullable(time), "Recovery target; null for a standby"),
+        ended: described("string|null", "Why the standby or restore ended"),
         notRestored: described(
           listSchema({ type: "string" }),
-          "Things that did not come back, once it has ended",
+          "What could not be restored; set at the end",
         ),
-        waiting: described("string|null", "Reason why nothing goes on, if it does not"),
+        waiting: described("string|null", "Why replay is stalled, if it is"),
       }),
       problems: ["not_found", "no_leader"],
       async handle(exchange) {
         const view = await standbyOf(exchange).view({ deadlineMs: exchange.deadlineMs });
         if (view === undefined) {
-          throw new RequestError("not_found", "Cannot show it: the cluster follows no archive");
+          throw new RequestError("not_found", "The cluster is not a standby");
         }
         return exchange.answerObject(standbyObject(view));
       },
@@ -74,7 +75,8 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/standby",
       operation: "startRestore",
       traits: traits.dataAdmin,
-      summary: "Restores an empty cluster from an archive, to a moment or to the newest there is",
+      tag: "Backup",
+      summary: "Start a point-in-time restore into an empty cluster",
       body: { title: "Restore", ...schemaOf(restoreFields) },
       forms: ["json"],
       status: 202,
@@ -104,7 +106,8 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
       path: "/v1/admin/standby/promote",
       operation: "promoteStandby",
       traits: traits.dataAdmin,
-      summary: "Has a cluster that follows an archive go on by itself, with the data it has",
+      tag: "Backup",
+      summary: "Promote a standby to a writable cluster",
       forms: ["json"],
       status: 202,
       answer: jobSchema,
@@ -128,13 +131,13 @@ function standbyOf({ context: { node } }: Exchange): Pick<
 > {
   // Nodes without data pass these requests on.
   if (node.standby !== undefined) return node.standby;
-  throw new RequestError("not_found", "Cannot do it here: this node holds no data");
+  throw new RequestError("not_found", "This operation requires a data node");
 }
 
 function checkDone(outcome: Awaited<ReturnType<Standby["promote"]>>): void {
   if (outcome.isDone) return;
   const { code, reason } = outcome;
-  throw new RequestError("refused", `Cannot do it: ${withTimes(reason)}`, { reason: code });
+  throw new RequestError("refused", `Operation refused: ${withTimes(reason)}`, { reason: code });
 }
 
 function standbyObject(view: StandbyView): Record<string, unknown> {

@@ -22,7 +22,7 @@ const analyzeFields = { prefix: plainBytes, prefixBase64: encodedBytes };
 
 const value = {
   anyOf: [{ type: ["string", "number", "boolean"] }, objectSchema("Bytes", { base64: "string" })],
-  description: "An object stands for text that is no UTF-8",
+  description: "Text that is not valid UTF-8 is returned as an object",
 };
 
 const fieldSchema = objectSchema("FieldStatistics", {
@@ -30,9 +30,9 @@ const fieldSchema = objectSchema("FieldStatistics", {
   types: listSchema({ type: "string", enum: fieldTypes }),
   present: described("number", "Share of the entries that have it"),
   distinct: described("integer", "Distinct values"),
-  indexed: described("boolean", "True if an index has told the distinct values"),
+  indexed: described("boolean", "True if the distinct count comes from an index"),
   common: listSchema(objectSchema("CommonValue", { value, share: "number" })),
-  quantiles: described(listSchema(value), "The smallest value, the tenths, and the largest"),
+  quantiles: described(listSchema(value), "Minimum, deciles and maximum"),
 });
 
 /** Routes of statistics. */
@@ -48,7 +48,8 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
       path: "/v1/admin/analyze",
       operation: "startAnalyze",
       traits: traits.dataAdmin,
-      summary: "Starts to draw samples of a prefix on all nodes, or returns the running job",
+      tag: "Indexes",
+      summary: "Start collecting planner statistics on all nodes",
       body: { title: "Analyze", ...schemaOf(analyzeFields) },
       forms: ["json"],
       status: 202,
@@ -75,14 +76,15 @@ export function statisticsRoutes(context: AppContext, jobs: Jobs): readonly Rout
       path: "/v1/admin/statistics",
       operation: "getStatistics",
       traits: traits.dataRead,
-      summary: "Shows the number of entries under a prefix, and the values of their fields",
+      tag: "Indexes",
+      summary: "Get the planner statistics of a prefix",
       query: { prefix: text },
       forms: ["json"],
       answer: objectSchema("Statistics", {
         entries: described("integer", "Live entries; exact if it equals sampled"),
-        bytes: described("integer", "Of their keys and values"),
-        sampled: described("integer", "Entries that the figures rest on"),
-        age: described(durationSchema, "Of the oldest sample"),
+        bytes: described("integer", "Total size of keys and values"),
+        sampled: described("integer", "Sample size"),
+        age: described(durationSchema, "Age of the oldest sample"),
         changed: described("number", "Share of the entries written, dropped or expired since"),
         fields: listSchema(fieldSchema),
       }),

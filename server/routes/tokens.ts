@@ -78,24 +78,27 @@ const createFields = {
 };
 const rotateFields = { keepOld: limitedTime(0, 7 * dayMs) };
 
-const expiresAt = described(nullable(schemas.time), "End of the token; null for none");
+const expiresAt = described(nullable(schemas.time), "Expiration time; null if it never expires");
 const tokenSchema = objectSchema("Token", {
-  id: described("string", "Stands in histories and in the audit. Empty where the API is open"),
+  id: described(
+    "string",
+    "Recorded in key history and the audit log; empty without authentication",
+  ),
   name: "string",
   source: described(
     { type: "string", enum: ["made", "given", "open"] },
-    "Made at run time, given by flag or file, or none needed",
+    "made: API-issued. given: configured by flag or file. open: no authentication",
   ),
   rights: listSchema(
     objectSchema("Right", { ...schemas.prefixProperties, can: rightFields.can.schema }),
   ),
-  tenant: described("string", "Id of the token whose shares it uses"),
+  tenant: described("string", "ID of the token whose fair share it uses"),
   expiresAt,
   requestsPerSecond: "integer|null",
-  "createdBy?": described("string", "Id of its maker"),
+  "createdBy?": described("string", "ID of the issuing token"),
   "createdAt?": schemas.time,
   "lastUsedAt?": described(nullable(schemas.time), "Beginning of the last hour with a request"),
-  "oldSecretUntil?": described(nullable(schemas.time), "End of the secret before the rotation"),
+  "oldSecretUntil?": described(nullable(schemas.time), "When the previous secret expires"),
 });
 const secretSchema = objectSchema("TokenSecret", {
   id: "string",
@@ -130,7 +133,8 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       path: "/v1/token",
       operation: "getToken",
       traits: traits.localRead,
-      summary: "Shows who asks, and what it may do",
+      tag: "Security",
+      summary: "Get the caller's identity and permissions",
       isAboutNode: true,
       answer: tokenSchema,
       handle(exchange) {
@@ -157,7 +161,8 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       operation: "listTokens",
       // A leaked token can exhaust its issuer's rate limit; the issuer must still find it.
       traits: { ...traits.localRead, auditLevel: "admin", isRateLimited: false },
-      summary: "Lists the made tokens whose rights lie where the caller has admin, oldest first",
+      tag: "Security",
+      summary: "List the API-issued tokens that the caller administers, oldest first",
       answer: objectSchema("Tokens", { tokens: listSchema(tokenSchema) }),
       problems: ["no_leader", "stopping", "deadline_exceeded"],
       async handle(exchange) {
@@ -175,14 +180,15 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       path,
       operation: "createToken",
       traits: traits.localAdmin,
-      summary: "Makes a token, and shows its secret once",
+      tag: "Security",
+      summary: "Create a token; the secret is returned only once",
       body: { title: "TokenOrder", ...schemaOf(createFields) },
       answer: secretSchema,
       problems,
       async handle(exchange) {
         checkIsAdmin(exchange.caller);
         if (!authenticator.hasGiven) {
-          const message = "Cannot make a token: this node has none from --access-token or " +
+          const message = "Cannot create a token: this node has none from --access-token or " +
             "--access-token-file, so everybody could be locked out";
           throw new RequestError("refused", message, { reason: "no_root_token" });
         }
@@ -195,7 +201,9 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       path: `${path}/{id}/rotate`,
       operation: "rotateToken",
       traits: traits.localAdmin,
-      summary: "Gives a token a new secret, and shows it once",
+      tag: "Security",
+      summary: "Rotate a token; the new secret is returned only once",
+      parameters: { id: "Token ID" },
       body: { title: "TokenRotation", ...schemaOf(rotateFields) },
       answer: secretSchema,
       problems: [...problems, "not_found", "changing"],
@@ -208,7 +216,7 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
         const token = tokenOfId(caller, await tokensOf(exchange), asked);
         // Another token has a rate and a share of its own too.
         if (token.id !== caller.id && !token.makers.includes(caller.id) && !caller.rights.isAll) {
-          throw forbidden("admin", "all keys to rotate a token that it has not made");
+          throw forbidden("admin", "all keys to rotate a token that it did not issue");
         }
         checkWithin(caller, token);
         const { id, digest: from } = token;
@@ -232,7 +240,9 @@ export function tokenRoutes(authenticator: Authenticator): readonly Route[] {
       operation: "revokeToken",
       // A leaked token can exhaust its issuer's rate limit; the issuer must still revoke it.
       traits: { ...traits.localAdmin, isRateLimited: false },
-      summary: "Revokes a token; with made also those that it has made, and theirs",
+      tag: "Security",
+      summary: "Revoke a token",
+      parameters: { id: "Token ID", made: "Also revoke the tokens that it issued, recursively" },
       query: { made: flag },
       answer: objectSchema("TokensRevoked", { revoked: listSchema({ type: "string" }) }),
       problems: [...problems, "not_found"],
@@ -283,7 +293,7 @@ function readRight(given: unknown, where: string): Right {
   const prefix = text ?? prefixBase64;
   if (prefix === undefined) throw unreadable(place, 'it is missing; "" stands for all keys');
   if (text !== undefined && prefixBase64 !== undefined) {
-    throw unreadable(place, "prefixBase64 is given as well");
+    throw unreadable(place, "it cannot be combined with prefixBase64");
   }
   if (prefix.length <= prefixSizeBytesMax) return { prefix, can };
   const message = `Cannot read ${place.field}: it must be at most ${prefixSizeBytesMax} bytes`;
@@ -297,13 +307,13 @@ function checkIsAdmin({ rights }: Caller): void {
 /** Checks that a token ends no later and runs no faster than the secret of a caller. */
 function checkWithin({ endsAtMicros = Infinity, made }: Caller, token: MadeToken): void {
   const refusal = (field: string, found: string) =>
-    new RequestError("forbidden", `Cannot hand out a token that ${found}`, { field });
+    new RequestError("forbidden", `Cannot issue a token that ${found}`, { field });
   if ((token.expiresAtMicros ?? Infinity) > endsAtMicros) {
-    throw refusal("ttl", `outlasts the one that asks, which ends at ${timeText(endsAtMicros)}`);
+    throw refusal("ttl", `outlives the caller's, which expires at ${timeText(endsAtMicros)}`);
   }
   const rate = made?.requestsPerSecond ?? Infinity;
   if ((token.requestsPerSecond ?? Infinity) > rate) {
-    throw refusal("requestsPerSecond", `runs faster than the one that asks, which has ${rate}`);
+    throw refusal("requestsPerSecond", `exceeds the caller's rate limit of ${rate}`);
   }
 }
 
@@ -330,14 +340,14 @@ function tokenOfId(caller: Caller, tokens: readonly MadeToken[], id: string): Ma
     throw forbidden("admin", "all prefixes of that token");
   }
   // The id is not shown: somebody may have sent a whole token in its place.
-  throw new RequestError("not_found", "Cannot find the token: no made token has this id");
+  throw new RequestError("not_found", "No API-issued token has this ID");
 }
 
 async function run({ context, deadlineMs }: Exchange, change: AccessChange): Promise<void> {
   const outcome = await context.cluster.run({ kind: "access", change }, { deadlineMs });
   if (outcome.isDone) return;
   const { code: reason } = outcome;
-  const message = `Cannot do it: ${outcome.reason}`;
+  const message = `Operation refused: ${outcome.reason}`;
   switch (reason) {
     case "too_many_tokens":
       throw new RequestError("invalid_request", message, {

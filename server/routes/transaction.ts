@@ -89,7 +89,8 @@ export const transactionRoutes: readonly Route[] = [route({
   },
   workload: "transaction",
   access: "token",
-  summary: "Checks, changes and reads keys in one step, all or nothing",
+  tag: "Transactions",
+  summary: "Atomically check, read and modify keys",
   headers: ["Idempotency-Key"],
   body: { title: "Transaction", ...schemaOf(transactionFields) },
   forms: jsonOrMsgpack,
@@ -99,7 +100,7 @@ export const transactionRoutes: readonly Route[] = [route({
     reads: listSchema(nullable(entry)),
     "results?": described(
       listSchema({ type: ["number", "boolean"] }),
-      "New numbers of add, min and max, and for touch if there was a value, in their order",
+      "In mutation order: the result of add, min and max, and whether touch found the key",
     ),
   }),
   problems: [...keyWriteProblems, "key_too_large", "check_failed", "not_unique", "value_too_large"],
@@ -255,5 +256,5 @@ export function readArithmetic(
   }
   if (windowMicros === undefined) return { op, key, operand: value, ttlMicros };
   if (ttlMicros === undefined) return { op, key, operand: value, windowMicros };
-  throw unreadable({ field: `${where}.window` }, "ttl is given as well");
+  throw unreadable({ field: `${where}.window` }, "it cannot be combined with ttl");
 }

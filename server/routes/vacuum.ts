@@ -71,7 +71,7 @@ const holderSchema = objectSchema("Holder", {
   versionstamp,
   time,
   age: nullable(durationSchema),
-  isHoldingBack: described("boolean", "True if the watermark waits for this holder alone"),
+  isHoldingBack: described("boolean", "True if this pin alone holds back the watermark"),
 });
 
 /** Routes of VACUUM. */
@@ -82,9 +82,8 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
       path: "/v1/admin/vacuum",
       operation: "startVacuum",
       traits: traits.dataAdmin,
-      summary:
-        "Starts a vacuum or a report of one, or returns the running one. With release, ends " +
-        "a hold instead",
+      tag: "Maintenance",
+      summary: "Start a vacuum or a bloat report, or release a snapshot pin",
       body: { title: "Vacuum", ...schemaOf(vacuumFields) },
       forms: ["json"],
       status: 202,
@@ -135,7 +134,8 @@ export function vacuumRoutes(jobs: Jobs, rotation: KeyRotation): readonly Route[
       path: "/v1/admin/holders",
       operation: "getHolders",
       traits: traits.dataRead,
-      summary: "Shows what keeps old versions, the oldest version first",
+      tag: "Maintenance",
+      summary: "List the snapshot pins and rules that retain old versions, oldest first",
       forms: jsonOrMsgpack,
       answer: objectSchema("Holders", {
         holders: listSchema(holderSchema),
@@ -158,7 +158,7 @@ export function readPrefix(
   prefixBase64: string | undefined,
 ): string | undefined {
   if (prefix !== undefined && prefixBase64 !== undefined) {
-    throw unreadable({ field: "prefix" }, "prefixBase64 is given as well");
+    throw unreadable({ field: "prefix" }, "it cannot be combined with prefixBase64");
   }
   const given = prefix ?? prefixBase64;
   return given === undefined || given === "" ? undefined : checkKey(given);
@@ -169,16 +169,16 @@ async function release(
   { release: id, ...others }: Record<string, unknown>,
 ): Promise<Response> {
   const [other] = Object.keys(others);
-  if (other !== undefined) throw unreadable({ field: other }, "release is given as well");
+  if (other !== undefined) throw unreadable({ field: other }, "it cannot be combined with release");
   const { database } = exchange.context;
   if (await releaseOnMachine(exchange.context, String(id))) {
     return exchange.answerObject({ released: true });
   }
   if (!database.holders().some((holder) => holderId(holder) === id)) {
-    throw new RequestError("not_found", "Cannot release: there is no holder with that id");
+    throw new RequestError("not_found", "No snapshot pin has this ID");
   }
   const message = String(id).startsWith("link:")
-    ? "Cannot release the position of a link: it goes with `ankylo link remove`"
+    ? "Cannot release the position of a link: use `ankylo link remove`"
     : "Cannot release a retention: change it with `ankylo retention set`";
   throw new RequestError("invalid_request", message, { field: "release" });
 }

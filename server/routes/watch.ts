@@ -50,7 +50,17 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
     path: "/v1/watch",
     operation: "watchKeys",
     traits: traits.dataRead,
-    summary: "Sends changes as server-sent events, from now on or after a version",
+    tag: "Keys",
+    summary: "Stream changes as server-sent events",
+    parameters: {
+      key: "Watch a single key instead of a range",
+      from: "Start after this version or time",
+      initial: "Send the current contents of the range first",
+      prev: "Include the previous value in each event",
+      conflicts: "Include conflict events",
+      progress: "Interval between progress events; 5s by default",
+    },
+    responseHeaders: ["Ankylo-Cut"],
     access: "token",
     query: watchQuery,
     headers: ["Last-Event-ID"],
@@ -62,7 +72,7 @@ export function watchRoutes(context: AppContext, timeouts: Timeouts): readonly R
       const { prev: withPrevious = false, progress: progressMs, initial = false } = query;
       const { exact: isExact = false, conflicts: withConflicts } = query;
       if (initial && query.from !== undefined) {
-        throw unreadable({ parameter: "initial" }, "it does not go with from=");
+        throw unreadable({ parameter: "initial" }, "it cannot be combined with from=");
       }
       const from = lastId ?? query.from;
       if (exchange.isHead) return answer(exchange, null);
@@ -167,7 +177,7 @@ function readWatched(exchange: Exchange, query: ValuesOf<typeof watchQuery>): Ke
   const { key } = query;
   if (key === undefined) return cutRange(exchange, readRange(query));
   if (hasRange(query)) {
-    throw unreadable({ parameter: "key" }, "it does not go with prefix=, start= and end=");
+    throw unreadable({ parameter: "key" }, "it cannot be combined with prefix=, start= and end=");
   }
   exchange.caller.rights.checkKey("read", checkKey(key));
   return { start: key, end: `${key}\0` };

@@ -285,9 +285,9 @@ export function progressText(version: number): string {
 type Reset = Extract<WatchBatch, { kind: "reset" }>;
 
 const resetDetails: Readonly<Record<Reset["reason"], string>> = {
-  vacuumed: "Cannot go on: the next changes are not kept any more",
-  too_slow: "Cannot go on: the client did not read for too long",
-  released: "Cannot go on: an operator has released the version",
+  vacuumed: "Watch reset: the next changes have been vacuumed",
+  too_slow: "Watch reset: the client is reading too slowly",
+  released: "Watch reset: an operator released its snapshot",
 };
 
 /** Returns the event that ends a watch which cannot go on without a gap. */

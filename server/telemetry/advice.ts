@@ -38,25 +38,29 @@ export function adviceOf({ threads, cores, holdsData, hotRatio }: MachineLoad): 
   const data = busiestFirst.filter(({ kind }) => kind === "data");
   const full = data.find(({ busyRatio }) => busyRatio >= fullRatio);
   if (full !== undefined && fronts.length > 0 && hotRatio >= 0.5) {
-    return `${full.name} is full with one key, and no thread helps: see ankylo hot`;
+    return `${full.name} is saturated by one hot key, so more threads will not help: see ankylo hot`;
   }
-  if (cores.busy >= fullRatio * cores.count) return "all cores are full: add nodes, or cores";
+  if (cores.busy >= fullRatio * cores.count) return "all cores are saturated: add nodes or cores";
   const [{ name, busyRatio } = { name: "", busyRatio: 0 }] = busiestFirst;
   if (busyRatio < fullRatio) return undefined;
   // On two cores a further thread costs as much as it brings.
-  if (cores.count <= 2) return `${name} is full: add nodes, or cores`;
+  if (cores.count <= 2) return `${name} is saturated: add nodes or cores`;
   if (full === undefined) {
     const mean = fronts.reduce((sum, { busyRatio }) => sum + busyRatio, 0) / fronts.length;
     return mean < 0.75 * fullRatio
-      ? `${name} is full, and other fronts are not: give the clients more connections`
-      : `the fronts are full: start with --fronts ${fronts.length + 1} or more`;
+      ? `${name} is saturated, but other HTTP workers are not: use more client connections`
+      : `the HTTP workers are saturated: start with --fronts ${fronts.length + 1} or more`;
   }
-  if (!holdsData) return `${full.name} is full: add nodes, or send clients to those with data`;
-  if (fronts.length === 0) return `${full.name} is full, and cores are free: start with --fronts 2`;
+  if (!holdsData) return `${full.name} is saturated: add nodes, or connect clients to data nodes`;
+  if (fronts.length === 0) {
+    return `${full.name} is saturated, but cores are idle: start with --fronts 2`;
+  }
   const more = `start with --data-threads ${data.length + 1}`;
-  if (full.ledShardCount !== 1) return `${full.name} is full: ${more}`;
+  if (full.ledShardCount !== 1) return `${full.name} is saturated: ${more}`;
   const hasRoom = data.some(({ busyRatio }) => busyRatio < fullRatio / 2);
-  return `${full.name} is full with one shard: run ankylo split${hasRoom ? "" : `, and ${more}`}`;
+  return `${full.name} is saturated by one shard: run ankylo split${
+    hasRoom ? "" : `, and ${more}`
+  }`;
 }
 
 /** The part of a thread's statistics that tells the size of its data. */

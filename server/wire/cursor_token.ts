@@ -164,14 +164,14 @@ function tokenBytes(text: string): Uint8Array {
 }
 
 function abandoned(): RequestError {
-  const message = "Cannot use the cursor: it is of the cluster before the restore; list anew";
+  const message = "Cannot use the cursor: it predates a restore; restart the listing";
   return new RequestError("version_abandoned", message, { parameter: "cursor" });
 }
 
 function malformed(): RequestError {
   return new RequestError(
     "invalid_request",
-    "Cannot use the cursor: no list has returned it",
+    "Cannot use the cursor: it is malformed",
     { parameter: "cursor" },
   );
 }

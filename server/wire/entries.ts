@@ -160,7 +160,7 @@ export const contentType: Field<string> = textField(
 );
 
 const anyValue: Field = {
-  rule: "JSON, or text for a type of text",
+  rule: "JSON, or a string for a text media type",
   schema: {},
   parse: (given) => given,
 };
@@ -184,7 +184,7 @@ export function readValue(
   if (sizeBytes <= sizeBytesMax) return value;
   throw new RequestError(
     "value_too_large",
-    `Cannot take a value of ${sizeBytes} bytes: the limit is ${sizeBytesMax}`,
+    `Cannot store a value of ${sizeBytes} bytes: the limit is ${sizeBytesMax}`,
     { limit: sizeBytesMax },
   );
 }
@@ -194,7 +194,7 @@ function decodedValue(
   field: string,
 ): NewValue {
   if (value !== undefined && valueBase64 !== undefined) {
-    throw unreadable({ field }, "valueBase64 is given as well");
+    throw unreadable({ field }, "it cannot be combined with valueBase64");
   }
   const bytes = valueBase64 ?? (value instanceof Uint8Array ? value : undefined);
   if (bytes !== undefined) {

@@ -14,51 +14,223 @@ import { oldestDetails, timeText } from "./times.ts";
 export interface ProblemKind {
   readonly status: number;
   readonly title: string;
+  /** Cause and remedy, in Markdown, for the error reference. */
+  readonly description: string;
   /** True if the same request may succeed later. */
   readonly isRetryable?: boolean;
 }
 
 /** Stable codes. Clients rely on them: never rename one, never change a status. */
 export const problemKinds = {
-  invalid_request: { status: 400, title: "The request is not valid" },
-  key_too_large: { status: 400, title: "The key is too long" },
-  query_too_large: { status: 400, title: "The query is too large" },
-  unauthorized: { status: 401, title: "An access token is needed" },
-  forbidden: { status: 403, title: "This is not allowed" },
-  key_not_found: { status: 404, title: "There is no such key" },
-  not_found: { status: 404, title: "There is no such path, name or id" },
-  method_not_allowed: { status: 405, title: "The path does not have this method" },
-  not_acceptable: { status: 406, title: "The answer does not have this form" },
-  request_timeout: { status: 408, title: "The body came too slowly", isRetryable: true },
-  check_failed: { status: 409, title: "A check did not hold" },
-  not_unique: { status: 409, title: "Another key has this value" },
-  not_home: { status: 409, title: "Another cluster takes the writes of this key" },
-  conflicts_open: { status: 409, title: "The key has too many open conflicts" },
-  refused: { status: 409, title: "The cluster refuses this change" },
-  changing: { status: 409, title: "Another change has to end first", isRetryable: true },
-  cursor_expired: { status: 410, title: "The cursor is too old" },
-  version_vacuumed: { status: 410, title: "The version is not kept any more" },
-  version_abandoned: { status: 410, title: "The version was undone" },
-  precondition_failed: { status: 412, title: "The condition does not hold" },
-  request_too_large: { status: 413, title: "The request is too large" },
-  value_too_large: { status: 413, title: "The value is too large" },
-  unsupported_media_type: { status: 415, title: "The body does not have a supported form" },
-  idempotency_mismatch: { status: 422, title: "The Idempotency-Key came with another request" },
-  overloaded: { status: 429, title: "The node has too much to do", isRetryable: true },
-  storage_failed: { status: 500, title: "The disk failed, or its data is damaged" },
-  internal_error: { status: 500, title: "The server failed" },
-  archive_failed: { status: 502, title: "The archive cannot be used now", isRetryable: true },
-  no_leader: { status: 503, title: "There is no leader", isRetryable: true },
-  standby: { status: 503, title: "The cluster follows an archive", isRetryable: true },
-  upgrading: { status: 503, title: "A member has to be upgraded first", isRetryable: true },
-  repairing: { status: 503, title: "The node's data is being repaired", isRetryable: true },
-  contended: { status: 503, title: "Other writes hold one of the keys", isRetryable: true },
-  removed: { status: 503, title: "The node was removed from its cluster" },
-  stopping: { status: 503, title: "The server is stopping", isRetryable: true },
-  deadline_exceeded: { status: 504, title: "The request took too long", isRetryable: true },
-  outcome_unknown: { status: 504, title: "The write may or may not have happened" },
-  disk_full: { status: 507, title: "The disk is full", isRetryable: true },
-  quota_exceeded: { status: 507, title: "The prefix takes more than its quota", isRetryable: true },
+  invalid_request: {
+    status: 400,
+    title: "Invalid request",
+    description: "A `parameter`, `header` or body `field` is unknown, repeated or invalid.",
+  },
+  key_too_large: {
+    status: 400,
+    title: "Key too large",
+    description: "A key or range bound exceeds `limit` bytes.",
+  },
+  query_too_large: {
+    status: 400,
+    title: "Query too large",
+    description: "The query exceeds `limit`; `advice` suggests an index or a narrower range.",
+  },
+  unauthorized: {
+    status: 401,
+    title: "Authentication required",
+    description: "The bearer token is missing, unknown, expired or revoked.",
+  },
+  forbidden: {
+    status: 403,
+    title: "Permission denied",
+    description: "The token lacks the permission in `needs`, or the host or origin is not allowed.",
+  },
+  key_not_found: {
+    status: 404,
+    title: "Key not found",
+    description: "The key has no value at the requested version.",
+  },
+  not_found: {
+    status: 404,
+    title: "Not found",
+    description: "The path, name or ID does not exist.",
+  },
+  method_not_allowed: {
+    status: 405,
+    title: "Method not allowed",
+    description: "The `Allow` header lists the supported methods.",
+  },
+  not_acceptable: {
+    status: 406,
+    title: "Not acceptable",
+    description: "The route supports none of the media types in `Accept`.",
+  },
+  request_timeout: {
+    status: 408,
+    title: "Request timeout",
+    description: "The client sent the body or read the stream too slowly.",
+    isRetryable: true,
+  },
+  check_failed: {
+    status: 409,
+    title: "Transaction check failed",
+    description: "`failedChecks` lists the failed checks by index. Nothing was applied.",
+  },
+  not_unique: {
+    status: 409,
+    title: "Unique constraint violation",
+    description: "Another `key` has the same value in the unique `field`.",
+  },
+  not_home: {
+    status: 409,
+    title: "Not the home cluster",
+    description: "Only the cluster `home`, at `url`, accepts writes to this key.",
+  },
+  conflicts_open: {
+    status: 409,
+    title: "Too many unresolved conflicts",
+    description: "Resolve some of the key's conflicts before writing it.",
+  },
+  refused: {
+    status: 409,
+    title: "Operation refused",
+    description: "The cluster's state does not allow this change; see `reason`.",
+  },
+  changing: {
+    status: 409,
+    title: "Another change is in progress",
+    description: "Nothing was changed. Retry when the other change completes.",
+    isRetryable: true,
+  },
+  cursor_expired: {
+    status: 410,
+    title: "Cursor expired",
+    description: "The cursor timed out or its snapshot was released. Restart the listing.",
+  },
+  version_vacuumed: {
+    status: 410,
+    title: "Version no longer retained",
+    description: "`oldest` and `oldestTime` give the oldest readable version.",
+  },
+  version_abandoned: {
+    status: 410,
+    title: "Version discarded by a restore",
+    description: "Start again without the old version, cursor or session.",
+  },
+  precondition_failed: {
+    status: 412,
+    title: "Precondition failed",
+    description:
+      "A condition such as `If-Match` failed; `versionstamp` is the current version or null.",
+  },
+  request_too_large: {
+    status: 413,
+    title: "Request too large",
+    description: "The body exceeds the route's size limit.",
+  },
+  value_too_large: {
+    status: 413,
+    title: "Value too large",
+    description: "The value exceeds `--value-size-max`.",
+  },
+  unsupported_media_type: {
+    status: 415,
+    title: "Unsupported media type",
+    description: "`Content-Type` is missing or unsupported, or the body has a `Content-Encoding`.",
+  },
+  idempotency_mismatch: {
+    status: 422,
+    title: "Idempotency key reused",
+    description: "The `Idempotency-Key` was already used for a different request.",
+  },
+  overloaded: {
+    status: 429,
+    title: "Too many requests",
+    description: "Load shedding, a rate limit or a resource limit rejected it. See `Retry-After`.",
+    isRetryable: true,
+  },
+  storage_failed: {
+    status: 500,
+    title: "Storage failure",
+    description: "The disk failed or its data is corrupt.",
+  },
+  internal_error: {
+    status: 500,
+    title: "Internal server error",
+    description: "A write may or may not have been applied.",
+  },
+  archive_failed: {
+    status: 502,
+    title: "Archive unavailable",
+    description: "The archive could not be read or written; see `detail`.",
+    isRetryable: true,
+  },
+  no_leader: {
+    status: 503,
+    title: "No leader",
+    description: "No leader was reachable before the deadline. Nothing was applied.",
+    isRetryable: true,
+  },
+  standby: {
+    status: 503,
+    title: "Cluster is a standby",
+    description: "The cluster is replaying an archive. Nothing was applied.",
+    isRetryable: true,
+  },
+  upgrading: {
+    status: 503,
+    title: "Upgrade required",
+    description: "A member runs a version without this feature. Nothing was applied.",
+    isRetryable: true,
+  },
+  repairing: {
+    status: 503,
+    title: "Repair in progress",
+    description: "The node is repairing corrupt data. Nothing was applied.",
+    isRetryable: true,
+  },
+  contended: {
+    status: 503,
+    title: "Lock contention",
+    description: "Other transactions locked a key until the deadline. Nothing was applied.",
+    isRetryable: true,
+  },
+  removed: {
+    status: 503,
+    title: "Node removed from the cluster",
+    description: "Send the request to another node.",
+  },
+  stopping: {
+    status: 503,
+    title: "Server shutting down",
+    description: "Retry on another node, or after the restart.",
+    isRetryable: true,
+  },
+  deadline_exceeded: {
+    status: 504,
+    title: "Deadline exceeded",
+    description: "The request did not finish within `Ankylo-Timeout`. Nothing was applied.",
+    isRetryable: true,
+  },
+  outcome_unknown: {
+    status: 504,
+    title: "Write outcome unknown",
+    description: "The write may have been applied. Retry only with the same `Idempotency-Key`.",
+  },
+  disk_full: {
+    status: 507,
+    title: "Disk full",
+    description: "Nothing was applied. Reads and deletes still work.",
+    isRetryable: true,
+  },
+  quota_exceeded: {
+    status: 507,
+    title: "Quota exceeded",
+    description: "`prefix` uses more than `limit` bytes. Reads and deletes still work.",
+    isRetryable: true,
+  },
 } as const satisfies Record<string, ProblemKind>;
 
 /** One of the stable codes. */

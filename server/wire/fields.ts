@@ -193,7 +193,7 @@ export const flag: Field<boolean> = textField("true or false", (given) => {
 /** Returns a field for a whole number in a body. */
 export function integer(smallest: number, largest: number): Field<number> {
   return {
-    rule: `a whole number from ${smallest} to ${largest}`,
+    rule: `an integer from ${smallest} to ${largest}`,
     schema: { type: "integer", minimum: smallest, maximum: largest },
     limit: largest,
     parse: (given) =>
@@ -258,7 +258,7 @@ export const ttl: Field<number> = {
 
 /** A version, given by its versionstamp or as a time. */
 export const moment: Field<number> = textField(
-  "a versionstamp, or an RFC 3339 time with up to six digits after the second",
+  "a versionstamp, or an RFC 3339 time with up to six fractional digits",
   parseMoment,
 );
 

@@ -37,7 +37,7 @@ export function negotiate(accept: string | null, offered: readonly BodyForm[]): 
   const types = offered.map((form) => mediaTypes[form][0]);
   throw new RequestError(
     "not_acceptable",
-    `Cannot answer as ${accept.slice(0, 200)}: the forms are ${types.join(", ")}`,
+    `Cannot respond with ${accept.slice(0, 200)}: the supported types are ${types.join(", ")}`,
     { acceptable: types },
   );
 }

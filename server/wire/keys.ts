@@ -89,7 +89,7 @@ export function readKey(
   where: string,
 ): string {
   if (key !== undefined && keyBase64 !== undefined) {
-    throw unreadable({ field: `${where}.key` }, "keyBase64 is given as well");
+    throw unreadable({ field: `${where}.key` }, "it cannot be combined with keyBase64");
   }
   const given = key ?? keyBase64;
   if (given === undefined) throw unreadable({ field: `${where}.key` }, "it is missing");

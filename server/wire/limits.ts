@@ -1,5 +1,5 @@
 /**
- * Limits that clients meet, as `API.md` states them. Those that an operator may change are in
+ * Limits that clients meet, as the API reference states them. Those that an operator may change are in
  * `context.ts`.
  *
  * @module

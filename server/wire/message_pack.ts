@@ -113,7 +113,7 @@ const fixedSizes: readonly number[] = [
 /** Returns the end of the value at `position`. */
 function skipValue(bytes: Uint8Array, position: number, depth: number): number {
   if (depth > jsonDepthMax + 4) throw malformed(`it nests deeper than ${jsonDepthMax}`);
-  if (position >= bytes.length) throw malformed("it ends too early");
+  if (position >= bytes.length) throw malformed("it is truncated");
   const tag = bytes[position];
   const next = position + 1;
   if (tag < 0x80 || tag >= 0xe0) return next;
@@ -153,7 +153,7 @@ interface Items {
 }
 
 function skipMap(bytes: Uint8Array, items: Items): number {
-  if (items.count * 2 > bytes.length - items.start) throw malformed("it ends too early");
+  if (items.count * 2 > bytes.length - items.start) throw malformed("it is truncated");
   let position = items.start;
   for (let item = 0; item < items.count; item++) {
     position = skipValue(bytes, position, items.depth + 1);
@@ -171,7 +171,7 @@ function endsInPrototype(bytes: Uint8Array, end: number): boolean {
 }
 
 function skipMany(bytes: Uint8Array, items: Items): number {
-  if (items.count > bytes.length - items.start) throw malformed("it ends too early");
+  if (items.count > bytes.length - items.start) throw malformed("it is truncated");
   let position = items.start;
   for (let item = 0; item < items.count; item++) {
     position = skipValue(bytes, position, items.depth + 1);
@@ -187,7 +187,7 @@ function readLength(bytes: Uint8Array, position: number, sizeBytes: number): num
 }
 
 function within(bytes: Uint8Array, position: number): number {
-  if (position > bytes.length) throw malformed("it ends too early");
+  if (position > bytes.length) throw malformed("it is truncated");
   return position;
 }
 

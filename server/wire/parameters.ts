@@ -22,7 +22,7 @@ export const freshnessQuery = {
 export const waitQuery = {
   wait: time(0, waitMsMax),
   after: textField(
-    "the ETag or versionstamp of an earlier answer, or empty",
+    "the ETag or versionstamp of an earlier response, or empty",
     // Who has seen nothing waits for anything.
     (given) => given === "" ? 0 : parseMoment(given.replace(/^"(.*)"$/, "$1")),
   ),

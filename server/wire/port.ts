@@ -155,7 +155,7 @@ export class Port {
     return new Promise((resolve, reject) => {
       if (this.#isClosed) throw threadEnded();
       if (this.isFull && !isUrgent) {
-        throw new ShardError("overloaded", "Cannot ask a thread that is far behind");
+        throw new ShardError("overloaded", "An internal thread is overloaded; retry later");
       }
       const id = this.#lastId = this.#lastId % 0x3fffffff + 1;
       this.#add(code, id, write, undefined);
@@ -205,7 +205,7 @@ export class Port {
     this.#flush();
     this.#isClosed = true;
     closePort(this.#end);
-    const message = "Cannot tell whether it was done: a thread ended while it was under way";
+    const message = "An internal thread exited during the operation";
     for (const { reject, isRead } of this.#open.values()) {
       reject(isRead ? threadEnded() : new ShardError("outcome_unknown", message));
     }
@@ -323,7 +323,7 @@ class MessageWriter extends ByteWriter {
 
 /** Returns the failure of a call that has had no effect, since its port is closed. */
 function threadEnded(): ShardError {
-  return new ShardError("stopped", "Cannot ask a thread that has ended");
+  return new ShardError("stopped", "An internal thread has exited");
 }
 
 function writeNamed(out: ByteWriter, name: string, data: unknown): void {

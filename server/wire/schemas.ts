@@ -75,18 +75,18 @@ export const durationSchema: JsonSchema = {
 };
 
 /** Time from which a value is gone. */
-export const expiresAt: JsonSchema = described(nullable(time), "Time from which the value is gone");
+export const expiresAt: JsonSchema = described(nullable(time), "When the value expires");
 
 /** Properties that name a key. */
 export const keyProperties = {
   "key?": described("string", "The key, where its bytes are UTF-8"),
-  "keyBase64?": described("string", "Any other key"),
+  "keyBase64?": described("string", "Base64 of a key that is not valid UTF-8"),
 };
 
 /** Properties that name a prefix. */
 export const prefixProperties = {
   "prefix?": described("string", "The prefix, where its bytes are UTF-8"),
-  "prefixBase64?": described("string", "Any other prefix"),
+  "prefixBase64?": described("string", "Base64 of a prefix that is not valid UTF-8"),
 };
 
 /** Properties that show a value. */
@@ -95,7 +95,7 @@ export const valueProperties = {
     description:
       "JSON for the types application/json and application/x-deno-v8, text for types of text",
   },
-  "valueBase64?": described("string", "Any other value"),
+  "valueBase64?": described("string", "Base64 of a value that is neither JSON nor text"),
 };
 
 /** Properties of a stored value with its key. */

@@ -57,7 +57,7 @@ export async function currentSurface(): Promise<Set<string>> {
     ...await Array.fromAsync(httpEntries()),
     ...sourceEntries(),
     ...Object.entries(problemKinds).map(([code, { status }]) => `error ${code} ${status}`),
-    // The test of METRICS.md checks that a node reports them.
+    // metrics_test.ts checks that a node reports them.
     ...Object.entries(metricCatalog).map(([path, [kind, , name = path]]) =>
       `metric ankylo_${name}${kind === "counter" ? "_total" : ""} ${kind}`
     ),

@@ -61,25 +61,12 @@ export function missingVerbs(tree: Tree, verbs: ReadonlySet<string>): string[] {
   const found: string[] = [];
   for (const path of documentPaths(tree)) {
     const text = tree.get(path) ?? "";
-    for (const match of text.matchAll(/(?:^|`|task )\s*ankylo ([a-z]+)/gm)) {
+    for (const match of text.matchAll(/(?:^|`|task )\s*ankylo ([a-z][a-z-]*)/gm)) {
       if (verbs.has(match[1]) || match[1] === "help") continue;
       found.push(`${path}:${lineAt(text, match.index)}: there is no verb ${match[1]}`);
     }
   }
   return found;
-}
-
-/** Finds codes that the API's table of errors and the server's do not share. */
-export function differentCodes(
-  documented: ReadonlySet<string>,
-  built: ReadonlySet<string>,
-): string[] {
-  return [
-    ...[...built].filter((code) => !documented.has(code))
-      .map((code) => `server/API.md: does not tell of the code ${code}`),
-    ...[...documented].filter((code) => !built.has(code))
-      .map((code) => `server/API.md: tells of the code ${code}, which the server does not have`),
-  ];
 }
 
 function exists(tree: Tree, path: string): boolean {

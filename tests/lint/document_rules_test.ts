@@ -1,11 +1,5 @@
 import { deepEqual, equal, match } from "node:assert/strict";
-import {
-  brokenLinks,
-  differentCodes,
-  missingFiles,
-  missingTasks,
-  missingVerbs,
-} from "./document_rules.ts";
+import { brokenLinks, missingFiles, missingTasks, missingVerbs } from "./document_rules.ts";
 
 const plant = (files: Record<string, string>) => new Map(Object.entries(files));
 
@@ -41,10 +35,4 @@ Deno.test("missingVerbs() finds a verb that the command line does not have", () 
   finds(check("```\ndeno task ankylo gone\n```"), /no verb gone/);
   finds(check("run `ankylo gone`"), /no verb gone/);
   deepEqual(check("`ankylo put` and `ankylo help`; Ankylo is a database"), []);
-});
-
-Deno.test("differentCodes() finds a code on one side only", () => {
-  const documented = new Set(["a", "b"]);
-  finds(differentCodes(documented, new Set(["a", "b", "c"])), /does not tell of the code c/);
-  finds(differentCodes(documented, new Set(["a"])), /tells of the code b/);
 });

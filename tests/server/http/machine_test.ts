@@ -89,7 +89,7 @@ Deno.test("Status and metrics show each data thread, and what all share only onc
     ledShardCount: 3,
     sizeBytes: 321,
   });
-  match(advice, /^node1\.2 is full/);
+  match(advice, /^node1\.2 is saturated/);
   const lines = (await (await one.first.send("GET", "/metrics")).text()).split("\n");
   deepEqual(lines.filter((line) => /^ankylo_(shards_led|disk_free|thread_cpu)/.test(line)), [
     "ankylo_shards_led 1",

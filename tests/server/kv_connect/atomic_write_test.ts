@@ -126,7 +126,7 @@ Deno.test("atomic_write refuses what is beyond Deno's limits, in its words", asy
       ["Value too large (max 65536 bytes)", 2, [set(65_537)]],
       ["Total mutation size too large (max 819200 bytes)", 2, Array(13).fill(set(65_000))],
       ["Total key size too large (max 81920 bytes)", 2, Array(41).fill(set(1, keyOf(2_000)))],
-      ["Invalid key: it is no list of parts", 2, [set(1, "greeting")]],
+      ["Invalid key: it is not a list of key parts", 2, [set(1, "greeting")]],
       ["Enqueue payload too large (max 65536 bytes)", 3, [message([1, new Uint8Array(65_537)])]],
       ["Invalid backoffSchedule, max 10 intervals allowed", 3, [message([4, "x".repeat(11)])]],
       ["Invalid backoffSchedule, interval max is 3600000", 3, [message([4, 3_600_001])]],

@@ -31,11 +31,11 @@ Deno.test("POST / tells where the data is, in the newest version that both know"
   const secure = await ask("{}", "/db/shop", { "x-forwarded-proto": "https" });
   equal(secure.endpoints[0].url, "https://127.0.0.1/db/shop/v2");
   equal(secure.databaseId === databaseId, false);
-  match(await ask('{"supportedVersions":[4]}'), /^Cannot agree on a version/);
+  match(await ask('{"supportedVersions":[4]}'), /^Unsupported KV Connect version/);
   match(await ask("no"), /^Cannot read the body: it must be JSON/);
   match(await ask("{}", "/db/a%20b"), /^Cannot open the database/);
   equal((await ask("{}", "/db/shop/")).databaseId, secure.databaseId);
-  match(await ask("{}", "/db/shop/v2/other"), /^Cannot answer POST/);
+  match(await ask("{}", "/db/shop/v2/other"), /^No such path/);
 });
 
 Deno.test("Deno.openKv() keeps values of every type", async () => {

@@ -77,7 +77,7 @@ Deno.test("There is no restore point before the first full backup", async () => 
   const archives = await smallArchives({ status: () => archiveStatus({ isProtected: false }) });
   const h = harness({}, idleNode({ archives }));
   const { detail } = await problem(await h.send("POST", `${pointsPath}?name=a`), 409, "refused");
-  match(String(detail), /before the first full backup/);
+  match(String(detail), /first full backup has not completed/);
 });
 
 for (
@@ -97,7 +97,7 @@ for (
     });
     const h = harness({}, idleNode({ archives }));
     const { detail } = await problem(await h.send("POST", `${pointsPath}?name=a`), 409, "refused");
-    match(String(detail), /was broken off just now/);
+    match(String(detail), /archiving was interrupted/);
     deepEqual((await (await h.send("GET", pointsPath)).json()).points, []);
   });
 }

@@ -153,7 +153,10 @@ Deno.test("a refused change is 409 with its reason, and an unknown member 404", 
     409,
     "refused",
   );
-  deepEqual([refused.reason, refused.detail], ["last_voter", "Cannot do it: it is the last voter"]);
+  deepEqual([refused.reason, refused.detail], [
+    "last_voter",
+    "Operation refused: it is the last voter",
+  ]);
   h.cluster.outcome = { isDone: false, code: "changing", reason: "wait" };
   const late = await h.post("/v1/admin/cluster/remove", { name: "node1" });
   equal((await problem(late, 409, "changing")).retryable, true);

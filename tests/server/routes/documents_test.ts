@@ -160,7 +160,8 @@ for (const path of ["/docs", "/"]) {
     equal(response.headers.get("content-type"), "text/html; charset=utf-8");
     equal(response.headers.get("content-security-policy")?.startsWith("default-src 'none'"), true);
     const html = await response.text();
-    equal(/https?:\/\/|<script|src=/.test(html), false);
+    // Examples contain URLs as plain text.
+    equal(/https?:\/\/|<script|src=/.test(html.replaceAll(/<pre><code>[^<]*/g, "")), false);
   });
 }
 

@@ -92,7 +92,7 @@ Deno.test("a node with damaged data is ready, and names the damage", async () =>
   const answer = await h.send("GET", "/readyz");
   deepEqual(await answer.json(), {
     ready: true,
-    warning: "Data is damaged: Cannot read 000001.sst at 4096",
+    warning: "Data is corrupt: Cannot read 000001.sst at 4096",
   });
 });
 

@@ -85,8 +85,8 @@ Deno.test("a job's id says which node knows it, and never names the job of anoth
   const h = harness({ nodeName: "a-1.b" });
   equal((await (await h.send("POST", "/v1/admin/check")).json()).id, `a-1.b-${first}`);
   const lost = await problem(await h.send("GET", "/v1/admin/jobs/a-1.b-7"), 404, "not_found");
-  equal(/forgotten when its node stops$/.test(String(lost.detail)), true);
+  equal(/do not survive a restart$/.test(String(lost.detail)), true);
   const gone = await problem(await h.send("GET", "/v1/admin/jobs/node9-7"), 404, "not_found");
-  equal(/node9 is not there any more/.test(String(gone.detail)), true);
+  equal(/node9 is no longer available/.test(String(gone.detail)), true);
   await problem(await h.send("GET", "/v1/admin/jobs/7"), 404, "not_found");
 });

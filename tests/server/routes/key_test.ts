@@ -99,8 +99,8 @@ Deno.test("a problem has the expected bytes", async () => {
   const response = await harness().send("GET", "/v1/kv/none");
   equal(
     await response.text(),
-    '{"type":"/docs#key_not_found","title":"There is no such key","status":404,' +
-      '"detail":"Cannot read the key: it has no value","code":"key_not_found","retryable":false,' +
+    '{"type":"/docs#key_not_found","title":"Key not found","status":404,' +
+      '"detail":"The key does not exist","code":"key_not_found","retryable":false,' +
       '"key":"none"}',
   );
 });

@@ -132,15 +132,21 @@ Deno.test("a message that is held takes no place of a client, and ends with a st
   await problem(await answer, 503, "stopping");
 });
 
-Deno.test("metrics of links are those of METRICS.md", async () => {
+Deno.test("metrics of links are those of the reference", async () => {
   const text = await (await linked({ list: listOf(west) }).send("GET", "/metrics")).text();
-  const document = Deno.readTextFileSync(new URL("../../../server/METRICS.md", import.meta.url));
+  const document = Deno.readTextFileSync(
+    new URL("../../../docs/reference/metrics.md", import.meta.url),
+  );
   const rows = /^\| `(ankylo_link_\w+)`[^|]*\| (\w+) *\|[^|]*\| (.*?) *\|$/gm;
   deepEqual(
     [...text.matchAll(/^# HELP (ankylo_link_\w+) (.*)\n# TYPE \w+ (\w+)/gm)]
       .map(([, name, help, type]) => `${name} ${type} ${help}`).sort(),
     [...document.matchAll(rows)].map((row) => row.slice(1).join(" ")).sort(),
   );
+  for (const [, name, labels = ""] of text.matchAll(/^(ankylo_link_\w+)(\{.*\})? /gm)) {
+    const names = [...labels.matchAll(/(\w+)=/g)].map(([, label]) => `\`${label}\``);
+    equal(document.split(`\n| \`${name}\``)[1].split("|")[2].trim(), names.join(", "), name);
+  }
   ok(text.includes('ankylo_link_state{link="west",state="running"} 1\n'));
   ok(text.includes('ankylo_link_lag_seconds{link="west"} 1.5\n'));
 });

@@ -1,5 +1,5 @@
 /**
- * Random entries and queries, and their answers by the words of `API.md`. It uses nothing of the source.
+ * Random entries and queries, and their answers by the words of the API reference. It uses nothing of the source.
  *
  * @module
  */

@@ -128,7 +128,7 @@ Deno.test("explain tells what was read, and that a field has text or is not ther
   deepEqual(await explain('where=zip="1010"&count_only'), figures);
   deepEqual(await explain('where=zip="1010"&order=zip'), { ...figures, plan: "scan and sort" });
   deepEqual(await explain("limit=1"), { ...figures, estimated: 2, cost: 2, examined: 2 });
-  match((await explain("where=zip=1010")).advice, /zip has text.*"1010"/);
+  match((await explain("where=zip=1010")).advice, /zip contains strings.*"1010"/);
   match((await explain("where=zip&where=size=1010")).advice, /have no field size: check/);
   equal((await explain('where=zip="9"&where=size!=1')).advice, null);
   equal((await explain("where=size=1&prefix=none")).advice, null);

@@ -100,7 +100,7 @@ Deno.test("startRestore and promoteStandby say why the cluster refuses", async (
   const refuse = () => Promise.resolve(refusal);
   const h = withStandby({ follow: refuse, promote: refuse });
   const refused = await problem(await h.post(path, { from: "file:b" }), 409, "refused");
-  deepEqual([refused.reason, refused.detail], ["not_empty", "Cannot do it: It has keys"]);
+  deepEqual([refused.reason, refused.detail], ["not_empty", "Operation refused: It has keys"]);
   await problem(await h.send("POST", `${path}/promote`), 409, "refused");
   const job = await (await withStandby({}).send("POST", `${path}/promote`)).json();
   equal(job.kind, "promotion");

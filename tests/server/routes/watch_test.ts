@@ -89,7 +89,7 @@ Deno.test("from= with a vacuumed version is answered with a reset that names the
     oldest,
     first,
   ]);
-  match(String(reset?.data?.detail), /not kept/);
+  match(String(reset?.data?.detail), /have been vacuumed/);
   equal(await listener.next(), undefined);
 });
 

@@ -10,29 +10,32 @@ interface Case extends Partial<Omit<MachineLoad, "threads">> {
 
 const cases: readonly (readonly [Case, string | undefined])[] = [
   [{ data: [0.79], fronts: [0.79], hotRatio: 1 }, undefined],
-  [{ data: [0.8] }, "d0 is full, and cores are free: start with --fronts 2"],
-  [{ data: [1], hotRatio: 1 }, "d0 is full, and cores are free: start with --fronts 2"],
-  [{ data: [1], cores: { count: 2, busy: 1.2 } }, "d0 is full: add nodes, or cores"],
-  [{ data: [1], holdsData: false }, "d0 is full: add nodes, or send clients to those with data"],
-  [{ data: [0.5], fronts: [0.7, 0.9] }, "the fronts are full: start with --fronts 3 or more"],
+  [{ data: [0.8] }, "d0 is saturated, but cores are idle: start with --fronts 2"],
+  [{ data: [1], hotRatio: 1 }, "d0 is saturated, but cores are idle: start with --fronts 2"],
+  [{ data: [1], cores: { count: 2, busy: 1.2 } }, "d0 is saturated: add nodes or cores"],
+  [{ data: [1], holdsData: false }, "d0 is saturated: add nodes, or connect clients to data nodes"],
+  [
+    { data: [0.5], fronts: [0.7, 0.9] },
+    "the HTTP workers are saturated: start with --fronts 3 or more",
+  ],
   [
     { data: [0.5], fronts: [0.1, 0.9] },
-    "f1 is full, and other fronts are not: give the clients more connections",
+    "f1 is saturated, but other HTTP workers are not: use more client connections",
   ],
-  [{ data: [0.8, 0.9], fronts: [1] }, "d1 is full: start with --data-threads 3"],
-  [{ data: [0.9], fronts: [0.5], led: 0 }, "d0 is full: start with --data-threads 2"],
+  [{ data: [0.8, 0.9], fronts: [1] }, "d1 is saturated: start with --data-threads 3"],
+  [{ data: [0.9], fronts: [0.5], led: 0 }, "d0 is saturated: start with --data-threads 2"],
   [
     { data: [0.9], fronts: [0.5], led: 1 },
-    "d0 is full with one shard: run ankylo split, and start with --data-threads 2",
+    "d0 is saturated by one shard: run ankylo split, and start with --data-threads 2",
   ],
-  [{ data: [0.9, 0], fronts: [0.5], led: 1 }, "d0 is full with one shard: run ankylo split"],
+  [{ data: [0.9, 0], fronts: [0.5], led: 1 }, "d0 is saturated by one shard: run ankylo split"],
   [
     { data: [0.9], fronts: [0.5], hotRatio: 0.5, cores: { count: 8, busy: 8 } },
-    "d0 is full with one key, and no thread helps: see ankylo hot",
+    "d0 is saturated by one hot key, so more threads will not help: see ankylo hot",
   ],
   [
     { data: [0.5], fronts: [0.5], cores: { count: 8, busy: 7 } },
-    "all cores are full: add nodes, or cores",
+    "all cores are saturated: add nodes or cores",
   ],
 ];
 

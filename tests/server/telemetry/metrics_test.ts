@@ -1,5 +1,5 @@
 /**
- * Statistics as Prometheus text, and that `METRICS.md` describes what a real node reports.
+ * Statistics as Prometheus text, and that the reference describes what a real node reports.
  *
  * @module
  */
@@ -152,11 +152,13 @@ Deno.test("metrics of a node count what happens to it, and never fall", async ()
   });
 });
 
-Deno.test("METRICS.md has every family of a node, with its type and meaning", async () => {
-  const document = await Deno.readTextFile(new URL("../../../server/METRICS.md", import.meta.url));
+Deno.test("The metric reference has every family of a node, with its type, labels and meaning", async () => {
+  const document = await Deno.readTextFile(
+    new URL("../../../docs/reference/metrics.md", import.meta.url),
+  );
   const documented = new Map(
-    [...document.matchAll(/^\| `(ankylo_\w+)`[^|]*\| (\w+) *\|[^|]*\| (.*?) *\|$/gm)]
-      .map(([, name, type, meaning]) => [name, `${type}: ${meaning}`]),
+    [...document.matchAll(/^\| `(ankylo_\w+)`[^|]*\| (\w+) *\| ([^|]*) \| (.*?) *\|$/gm)]
+      .map(([, name, type, labels, meaning]) => [name, `${type} ${labels}: ${meaning}`]),
   );
   const archive = await Deno.makeTempDir({ prefix: "ankylo_archive_" });
   await withNode(async (run, server) => {
@@ -164,8 +166,11 @@ Deno.test("METRICS.md has every family of a node, with its type and meaning", as
     let families = await scrape(server);
     // A moment passes until the node works for its archive.
     while (!families.has("ankylo_archive_job_successes_total")) families = await scrape(server);
-    for (const { name, type, help } of families.values()) {
-      equal(documented.get(name), `${type}: ${help}`, name);
+    for (const { name, type, help, samples } of families.values()) {
+      const labels = Object.keys(samples[0].labels).filter((label) => label !== "le").map((label) =>
+        `\`${label}\``
+      ).join(", ");
+      equal(documented.get(name), `${type} ${labels}: ${help}`, name);
     }
     const missing = [...documented.keys()].filter((name) => !families.has(name));
     // The test of the routes of links compares theirs.

@@ -99,7 +99,7 @@ Deno.test("schemaOf() states fields, their rules and which are required", () => 
         type: "integer",
         minimum: 1,
         maximum: 5,
-        description: "a whole number from 1 to 5",
+        description: "an integer from 1 to 5",
       },
     },
     required: ["name"],

@@ -1,0 +1,749 @@
+/**
+ * An example request and response for each documented route.
+ *
+ * `tests/server/openapi/document_test.ts` validates them against the schemas and sends the requests in
+ * this order.
+ *
+ * @module
+ */
+import { problemBody } from "../wire/errors.ts";
+
+interface Example {
+  /** Path and query. */
+  readonly url: string;
+  /** A string stands for raw bytes, here and in `response`. */
+  readonly body?: string | object;
+  /** Omitted for pages, assets and binary messages. */
+  readonly response?: string | object;
+}
+
+/** An example of an error response. */
+export const problemExample: object = problemBody("key_not_found", "The key does not exist", {
+  key: "greeting",
+});
+
+const versionstamp = "0006639c0fafe4110000";
+const link = {
+  name: "west",
+  url: "https://west.example:4512",
+  prefixes: [{ prefix: "city/" }],
+  direction: "both",
+  bytesPerSecond: 0,
+  state: "running",
+  reason: null,
+  detail: null,
+  since: "2026-12-27T11:43:09.497361Z",
+  lagMs: 40,
+  waitingKeys: 2,
+  waitingBytes: 96,
+  copies: [],
+  clockAheadMs: 1,
+  conflicts: 0,
+};
+
+function startedJob(kind: string, parameters: object): object {
+  return {
+    id: "node1-1798371791",
+    kind,
+    parameters,
+    state: "running",
+    startedAt: "2026-12-27T11:43:10.120Z",
+    finishedAt: null,
+    progress: null,
+    result: null,
+    reason: null,
+  };
+}
+
+/** The examples by operation. Long arrays and the node's statistics are abridged. */
+export const examples: Readonly<Record<string, Example>> = {
+  putKey: { url: "/v1/kv/greeting?ttl=1h", body: "hello", response: { versionstamp } },
+  getKey: { url: "/v1/kv/greeting", response: "hello" },
+  getHistory: {
+    url: "/v1/history/greeting?limit=10",
+    response: {
+      key: "greeting",
+      versions: [{
+        versionstamp,
+        time: "2026-12-27T11:43:09.497361Z",
+        op: "set",
+        value: "hello",
+        contentType: "text/plain",
+        expiresAt: "2026-12-27T12:43:09.497361Z",
+        node: "node1",
+        token: "token",
+      }],
+      oldest: "00000000000000000000",
+      oldestTime: "1970-01-01T00:00:00.000000Z",
+      cursor: null,
+      versionstamp: "0006639c0fb042660000",
+    },
+  },
+  revertKey: {
+    url: "/v1/history/greeting",
+    body: { revertTo: versionstamp },
+    response: { versionstamp: "0006639c0fb061d50000" },
+  },
+  deleteKey: {
+    url: "/v1/kv/greeting",
+    response: { deleted: true, versionstamp: "0006639c0fb07b1f0000" },
+  },
+  runTransaction: {
+    url: "/v1/txn",
+    body: {
+      checks: [{ key: "city/vienna", versionstamp: null }],
+      mutations: [{ op: "set", key: "city/vienna", value: { country: "AT" } }, {
+        op: "add",
+        key: "cities",
+        value: 1,
+      }],
+    },
+    response: { ok: true, versionstamp: "0006639c0fb0a6280000", reads: [], results: [1] },
+  },
+  runBatch: {
+    url: "/v1/batch",
+    body: {
+      operations: [{ op: "get", key: "city/vienna" }, {
+        op: "set",
+        key: "log/2026-11-01/a",
+        value: "started",
+      }],
+    },
+    response: {
+      results: [{
+        status: 200,
+        key: "city/vienna",
+        value: { country: "AT" },
+        contentType: "application/json",
+        versionstamp: "0006639c0fb0a6280000",
+        expiresAt: null,
+      }, { status: 200, versionstamp: "0006639c0fb0da540000" }],
+    },
+  },
+  listKeys: {
+    url: "/v1/kv?prefix=city/&limit=10",
+    response: {
+      entries: [{
+        key: "city/vienna",
+        value: { country: "AT" },
+        contentType: "application/json",
+        versionstamp: "0006639c0fb0a6280000",
+        expiresAt: null,
+      }],
+      cursor: null,
+      versionstamp: "0006639c0fb0f44b0000",
+    },
+  },
+  putItem: {
+    url: "/v1/queue/mail",
+    body: "welcome ada",
+    response: { id: "0006639c0fb109ba-3c58b014-00", versionstamp: "0006639c0fb10f200000" },
+  },
+  takeItem: {
+    url: "/v1/queue/mail/take?for=1m",
+    response: {
+      id: "0006639c134632d1-3c58b014-01",
+      value: "welcome ada",
+      contentType: "text/plain",
+      tries: 1,
+      until: "2026-12-27T11:44:09.579569Z",
+    },
+  },
+  keepItem: {
+    url: "/v1/queue/mail/0006639c134632d1-3c58b014-01?for=1m",
+    response: {
+      id: "0006639c134695bf-3c58b014-01",
+      until: "2026-12-27T11:44:09.604895Z",
+      versionstamp: "0006639c0fb18af70000",
+    },
+  },
+  endItem: {
+    url: "/v1/queue/mail/0006639c134695bf-3c58b014-01",
+    response: { deleted: true, versionstamp: "0006639c0fb201830000" },
+  },
+  createIndex: {
+    url: "/v1/admin/indexes?prefix=city/&fields=country",
+    body: { unique: false },
+    response: startedJob("index", {
+      prefix: "city/",
+      fields: "country",
+      unique: false,
+      createdAt: "2026-12-27T11:43:09.675633Z",
+    }),
+  },
+  listIndexes: {
+    url: "/v1/admin/indexes",
+    response: {
+      indexes: [{
+        prefix: "city/",
+        fields: "country",
+        unique: false,
+        state: "ready",
+        holders: null,
+        progress: null,
+        entries: 1,
+        sizeBytes: 26,
+        createdAt: "2026-12-27T11:43:09.675633Z",
+        usedAt: null,
+      }],
+    },
+  },
+  startIndexCheck: { url: "/v1/admin/indexes/check", response: startedJob("indexCheck", {}) },
+  dropIndex: {
+    url: "/v1/admin/indexes?prefix=city/&fields=country",
+    response: { deleted: true, versionstamp: "0006639c0fb938560000" },
+  },
+  startAnalyze: {
+    url: "/v1/admin/analyze",
+    body: { prefix: "city/" },
+    response: startedJob("analyze", { prefix: "city/" }),
+  },
+  getJob: {
+    url: "/v1/admin/jobs/node1-1798371791",
+    response: {
+      id: "node1-1798371791",
+      kind: "analyze",
+      parameters: { prefix: "city/" },
+      state: "done",
+      startedAt: "2026-12-27T11:43:10.120Z",
+      finishedAt: "2026-12-27T11:43:10.125Z",
+      progress: null,
+      result: { nodes: [{ name: "node1", shards: 1, sampled: 1 }] },
+      reason: null,
+    },
+  },
+  getStatistics: {
+    url: "/v1/admin/statistics?prefix=city/",
+    response: {
+      entries: 1,
+      bytes: 27,
+      sampled: 1,
+      age: "206ms",
+      changed: 0,
+      fields: [{
+        field: "country",
+        types: ["text"],
+        present: 1,
+        distinct: 1,
+        indexed: false,
+        common: [],
+        quantiles: ["AT", "AT", "AT", "AT", "AT", "AT", "AT", "AT", "AT", "AT", "AT"],
+      }],
+    },
+  },
+  setPartitions: {
+    url: "/v1/admin/partitions?prefix=log/",
+    body: { by: "day" },
+    response: { versionstamp: "0006639c0fbc9f1e0000" },
+  },
+  listPartitions: {
+    url: "/v1/admin/partitions?prefix=log/",
+    response: {
+      rules: [{
+        prefix: "log/",
+        by: "day",
+        keep: null,
+        partitions: [{ name: "2026-11-01", prefix: "log/2026-11-01" }],
+        more: false,
+      }],
+    },
+  },
+  dropPartition: {
+    url: "/v1/admin/partitions?prefix=log/",
+    body: { drop: "2026-11-01" },
+    response: { prefix: "log/2026-11-01", versionstamp: "0006639c0fbcbcb80000" },
+  },
+  removePartitions: {
+    url: "/v1/admin/partitions?prefix=log/",
+    response: { deleted: true, versionstamp: "0006639c0fbcd20b0000" },
+  },
+  setRetention: {
+    url: "/v1/admin/retention?prefix=city/",
+    body: { retention: "1d" },
+    response: { versionstamp: "0006639c0fbce0e00000" },
+  },
+  getRetention: {
+    url: "/v1/admin/retention",
+    response: {
+      retention: "10m",
+      oldest: "0006639bebf99ae00000",
+      oldestTime: "2026-12-27T11:33:10.348512Z",
+      rules: [{
+        prefix: "city/",
+        retention: "1d",
+        oldest: "0006639bebf98c0b0000",
+        oldestTime: "2026-12-27T11:33:10.344715Z",
+      }],
+    },
+  },
+  removeRetention: {
+    url: "/v1/admin/retention?prefix=city/",
+    response: { deleted: true, versionstamp: "0006639c0fbcfece0000" },
+  },
+  startVacuum: {
+    url: "/v1/admin/vacuum",
+    body: { prefix: "city/" },
+    response: startedJob("vacuum", { prefix: "city/" }),
+  },
+  getHolders: {
+    url: "/v1/admin/holders",
+    response: {
+      holders: [{
+        id: "retention",
+        kind: "retention",
+        owner: "",
+        versionstamp: "0006639bebfcea5b0000",
+        time: "2026-12-27T11:33:10.565467Z",
+        age: null,
+        isHoldingBack: true,
+      }, {
+        id: "archive:file:///backups/shop",
+        kind: "backup",
+        owner: "file:///backups/shop",
+        versionstamp: "0006639c0fb340970000",
+        time: "2026-12-27T11:43:09.717655Z",
+        age: null,
+        isHoldingBack: false,
+      }],
+      watermark: "0006639bebf9dd1b0000",
+      watermarkTime: "2026-12-27T11:33:10.365467Z",
+    },
+  },
+  startCheck: { url: "/v1/admin/check", response: startedJob("check", {}) },
+  listJobs: {
+    url: "/v1/admin/jobs",
+    response: {
+      jobs: [{
+        id: "node1-1798371793",
+        kind: "check",
+        parameters: {},
+        state: "done",
+        startedAt: "2026-12-27T11:43:10.569Z",
+        finishedAt: "2026-12-27T11:43:10.575Z",
+        progress: { doneBytes: 1573, totalBytes: 1573 },
+        result: null,
+        reason: null,
+      }],
+    },
+  },
+  setQuota: {
+    url: "/v1/admin/quotas?prefix=city/",
+    body: { bytes: "10GiB" },
+    response: { prefix: "city/", bytes: 10737418240, used: 49, exceeded: false },
+  },
+  listQuotas: {
+    url: "/v1/admin/quotas",
+    response: { quotas: [{ prefix: "city/", bytes: 10737418240, used: 49, exceeded: false }] },
+  },
+  removeQuota: { url: "/v1/admin/quotas?prefix=city/", response: { deleted: true } },
+  deleteRange: {
+    url: "/v1/kv?prefix=city/",
+    response: { deleted: 1, versionstamp: "0006639c0fc3d10f0000" },
+  },
+  createToken: {
+    url: "/v1/admin/tokens",
+    body: { name: "app", rights: [{ prefix: "city/", can: "write" }], ttl: "30d" },
+    response: {
+      id: "aceb41ecc33bd91a",
+      token: "ank_aceb41ecc33bd91a_SECRET",
+      expiresAt: "2027-01-26T11:43:10.807234Z",
+    },
+  },
+  listTokens: {
+    url: "/v1/admin/tokens",
+    response: {
+      tokens: [{
+        id: "aceb41ecc33bd91a",
+        name: "app",
+        source: "made",
+        rights: [{ prefix: "city/", can: "write" }],
+        tenant: "aceb41ecc33bd91a",
+        expiresAt: "2027-01-26T11:43:10.807234Z",
+        requestsPerSecond: null,
+        createdBy: "token",
+        createdAt: "2026-12-27T11:43:10.807234Z",
+        lastUsedAt: null,
+        oldSecretUntil: null,
+      }],
+    },
+  },
+  rotateToken: {
+    url: "/v1/admin/tokens/aceb41ecc33bd91a/rotate",
+    body: { keepOld: "1h" },
+    response: {
+      id: "aceb41ecc33bd91a",
+      token: "ank_aceb41ecc33bd91a_SECRET",
+      expiresAt: "2027-01-26T11:43:10.807234Z",
+    },
+  },
+  revokeToken: {
+    url: "/v1/admin/tokens/aceb41ecc33bd91a",
+    response: { revoked: ["aceb41ecc33bd91a"] },
+  },
+  getToken: {
+    url: "/v1/token",
+    response: {
+      id: "token",
+      name: "token",
+      source: "given",
+      rights: [{ prefix: "", can: "admin" }],
+      tenant: "token",
+      expiresAt: null,
+      requestsPerSecond: null,
+    },
+  },
+  getAuditSeals: {
+    url: "/v1/admin/audit",
+    response: { clusterId: "239462c263566bca377b5666bc53900b", seals: [] },
+  },
+  startAuditCheck: { url: "/v1/admin/audit/verify", response: startedJob("auditCheck", {}) },
+  getArchive: {
+    url: "/v1/admin/archive?up_to_now=true",
+    response: {
+      archives: [{
+        target: "file:///backups/shop",
+        url: "file:///backups/shop",
+        node: "node1",
+        past: "20261227T114309-0b8d37e5",
+        phase: "shipping",
+        waiting: null,
+        protected: true,
+        rpoMs: 0,
+        archivedTo: "2026-12-27T11:43:10.565467Z",
+        backlogBytes: 80,
+        gaps: [],
+        job: null,
+        lastFull: "2026-12-27T11:43:09.625410Z",
+        lastBackup: "2026-12-27T11:43:09.625410Z",
+        lastDrill: null,
+      }],
+    },
+  },
+  getBackups: {
+    url: "/v1/admin/backups",
+    response: {
+      target: "file:///backups/shop",
+      past: "20261227T114309-0b8d37e5",
+      from: "2026-12-27T11:43:09.625410Z",
+      to: "2026-12-27T11:43:11.059154Z",
+      gaps: [],
+      backups: [{
+        name: "20261227T114309.625410-0-5af5735e",
+        type: "full",
+        time: "2026-12-27T11:43:09.625410Z",
+        versionstamp: "0006639c0fb1d8420000",
+        from: null,
+        tookMs: 101,
+        sizeBytes: 2684,
+        verified: true,
+        flaw: null,
+        restorable: true,
+      }],
+      logSizeBytes: 1926,
+      points: [],
+      kept: [],
+      older: [],
+      url: "file:///backups/shop",
+    },
+  },
+  createRestorePoint: {
+    url: "/v1/admin/restore-points?name=before-migration",
+    response: { name: "before-migration", time: "2026-12-27T11:43:11.094764Z" },
+  },
+  getRestorePoints: {
+    url: "/v1/admin/restore-points",
+    response: { points: [{ name: "before-migration", time: "2026-12-27T11:43:11.094764Z" }] },
+  },
+  deleteRestorePoint: {
+    url: "/v1/admin/restore-points?name=before-migration",
+    response: { deleted: true },
+  },
+  startBackupJob: {
+    url: "/v1/admin/backups?type=full",
+    response: startedJob("backup", { type: "full", target: "file:///backups/shop" }),
+  },
+  setPolicy: {
+    url: "/v1/admin/conflicts?prefix=city/",
+    body: { policy: "last", keep: "30d" },
+    response: { versionstamp: "0006639c0fcbe7ac0000" },
+  },
+  listPolicies: {
+    url: "/v1/admin/conflicts?prefix=city/",
+    response: { policies: [{ prefix: "city/", policy: "last", keep: "30d" }] },
+  },
+  removePolicy: {
+    url: "/v1/admin/conflicts?prefix=city/",
+    response: { versionstamp: "0006639c0fcc21870000" },
+  },
+  getCluster: {
+    url: "/v1/cluster",
+    response: {
+      clusterId: "239462c263566bca377b5666bc53900b",
+      node: "node1",
+      nodeId: 1,
+      role: "data",
+      removed: null,
+      metaLeader: "node1",
+      dataLeader: "node1",
+      shardLeaders: ["node1"],
+      metaTerm: 1,
+      dataTerm: 1,
+      changing: false,
+      settings: { autoReplaceAfterMs: 0, splitSizeBytes: 0, splitWritesPerSecond: 0 },
+      replicas: null,
+      members: [{
+        name: "node1",
+        nodeId: 1,
+        role: "data",
+        state: "voter",
+        zone: "",
+        alive: true,
+        draining: false,
+        lagEntries: 0,
+        shardCount: 1,
+        comingCount: 0,
+        peerAddress: "127.0.0.1:4513",
+        url: "http://127.0.0.1:4512",
+      }],
+    },
+  },
+  runClusterVerb: {
+    url: "/v1/admin/cluster/settings",
+    body: { autoReplaceAfter: "5m" },
+    response: { done: true, nodeId: null },
+  },
+  getEvents: {
+    url: "/v1/events?limit=1",
+    response: {
+      events: [{
+        sequence: 4,
+        time: "2026-12-27T11:43:11.355Z",
+        kind: "settings",
+        node: "",
+        group: 0,
+        groupName: "",
+        term: 0,
+        reason: '{"autoReplaceAfterMs":300000}',
+      }],
+    },
+  },
+  getShards: {
+    url: "/v1/shards",
+    response: {
+      count: 1,
+      shards: [{
+        id: 1,
+        start: 0,
+        end: 4294967296,
+        leader: "node1",
+        state: "ok",
+        sizeBytes: 1965,
+        putsPerSecond: 5.2,
+        replicas: [{ node: "node1", zone: "", alive: true, lagMs: 0 }],
+      }],
+    },
+  },
+  locateKey: { url: "/v1/shards/locate?key=greeting", response: { shard: 1, leader: "node1" } },
+  getHot: {
+    url: "/v1/hot",
+    response: {
+      keys: [{ key: "city/vienna", shard: 1, perSecond: 12.5 }],
+      prefixes: [{ prefix: "city/", perSecond: 40 }],
+    },
+  },
+  getOverview: {
+    url: "/v1/overview",
+    response: {
+      node: "node1",
+      metaLeader: "node1",
+      metaLeaderSince: "2026-12-27T11:43:09.464Z",
+      canWrite: true,
+      canLoseCount: 0,
+      standby: null,
+      nodes: [{
+        name: "node1",
+        role: "data",
+        zone: "",
+        url: "http://127.0.0.1:4512",
+        peerAddress: "127.0.0.1:4513",
+        version: "0.1.0",
+        alive: true,
+        seenAt: "2026-12-27T11:43:11.383Z",
+        draining: false,
+        leadsCount: 1,
+        shardCount: 1,
+        lagMs: 0,
+        getsPerSecond: 11.5,
+        putsPerSecond: 15.3,
+        cpuRatio: 0.488,
+        disk: {
+          totalBytes: 270553174016,
+          freeBytes: 80770658304,
+          liveBytes: 1100,
+          historyBytes: 865,
+          logBytes: 1048576,
+          reclaimableBytes: 0,
+        },
+      }],
+      shards: { count: 1, copies: 1, latest: null },
+      archives: [{
+        target: "file:///backups/shop",
+        node: "node1",
+        phase: "shipping",
+        protected: true,
+        rpoMs: 219,
+        waiting: null,
+        lastDrill: null,
+      }],
+      problems: [],
+    },
+  },
+  getSeries: {
+    url: "/v1/series?window=5m",
+    response: {
+      start: "2026-12-27T11:38:12.000Z",
+      stepMs: 2000,
+      columns: {
+        getsPerSecond: [120, 135],
+        putsPerSecond: [40, 0],
+        getP99Ms: [1.2, 1.4],
+        putP99Ms: [4.8, null],
+      },
+    },
+  },
+  getStatus: {
+    url: "/v1/status",
+    response: {
+      node: "node1",
+      version: "0.1.0",
+      role: "data",
+      leader: true,
+      dataLeader: true,
+      lagMs: 0,
+      standby: null,
+      archives: [{ target: "file:///backups/shop", node: "node1", protected: true, rpoMs: 233 }],
+      encryption: { keyId: null, bytesByKeyId: { none: 1051853 } },
+      threads: [{
+        name: "main",
+        kind: "data",
+        cpuSeconds: 1.21,
+        requestCount: 58,
+        busyRatio: 0.23,
+        delayMs: 4,
+        ledShardCount: 1,
+        sizeBytes: 1965,
+      }],
+      cores: { count: 2, busy: 0.32 },
+      admission: {
+        waitCount: 0,
+        waitMs: 0,
+        shedCount: 0,
+        abandonedCount: 0,
+        queuedCount: 0,
+        queueDelayMs: 0,
+        memoryLimitBytes: 25273536512,
+        memoryPressure: false,
+      },
+      advice: null,
+      stopping: false,
+      removed: null,
+      startedAt: "2026-12-27T11:43:09.479Z",
+      uptimeMs: 1917,
+      statistics: {},
+    },
+  },
+  getLive: { url: "/livez", response: { live: true } },
+  getReady: { url: "/readyz", response: { ready: true } },
+  getLeader: { url: "/leader", response: { leader: true } },
+  getReplica: { url: "/replica?max_lag=2s", response: { replica: true, lagMs: 0 } },
+  watchKeys: {
+    url: "/v1/watch?prefix=city/",
+    response: `event: delete\nid: ${versionstamp}\ndata: ${
+      JSON.stringify({ key: "city/vienna", versionstamp })
+    }\n\n`,
+  },
+  listConflicts: {
+    url: "/v1/conflicts?key=greeting",
+    response: {
+      conflicts: [{
+        id: "hpgt2k0a1b-1x.Z3JlZXRpbmc",
+        key: "greeting",
+        shown: {
+          op: "set",
+          value: "hello",
+          contentType: "text/plain",
+          expiresAt: null,
+          cluster: "east",
+          versionstamp,
+          time: "2026-12-27T11:43:09.497361Z",
+          node: "node1",
+          token: "app",
+        },
+        lost: {
+          op: "set",
+          value: "hi",
+          contentType: "text/plain",
+          expiresAt: null,
+          cluster: "west",
+          versionstamp,
+          time: "2026-12-27T11:43:09.497361Z",
+          node: "node1",
+          token: "app",
+        },
+      }],
+      cursor: null,
+    },
+  },
+  decideConflict: {
+    url: "/v1/conflicts/hpgt2k0a1b-1x.Z3JlZXRpbmc",
+    body: { take: "lost" },
+    response: { versionstamp },
+  },
+  getLinks: { url: "/v1/admin/links", response: { name: "east", links: [link] } },
+  getLink: { url: "/v1/admin/links/west", response: link },
+  putLink: {
+    url: "/v1/admin/links/west",
+    body: { url: "https://west.example:4512", as: "east", prefixes: ["city/"] },
+    response: link,
+  },
+  pauseLink: { url: "/v1/admin/links/west/pause", response: { done: true } },
+  resumeLink: { url: "/v1/admin/links/west/resume", response: { done: true } },
+  removeLink: { url: "/v1/admin/links/west", response: { done: true } },
+  checkLink: {
+    url: "/v1/admin/links/west/check",
+    response: startedJob("linkCheck", { name: "west" }),
+  },
+  answerLink: { url: "/v1/link" },
+  forgetArchive: {
+    url: "/v1/admin/archive?target=file:///backups/old",
+    response: { forgotten: true },
+  },
+  getStandby: {
+    url: "/v1/admin/standby",
+    response: {
+      from: "file:///backups/shop",
+      past: "20261227T114309-0b8d37e5",
+      time: "2026-12-27T11:43:09.497361Z",
+      lagMs: 1200,
+      delay: "0s",
+      until: null,
+      ended: null,
+      notRestored: [],
+      waiting: null,
+    },
+  },
+  startRestore: {
+    url: "/v1/admin/standby",
+    body: { from: "file:///backups/shop", to: "2026-12-27T11:43:09.497361Z" },
+    response: startedJob("restore", { from: "file:///backups/shop" }),
+  },
+  promoteStandby: { url: "/v1/admin/standby/promote", response: startedJob("promotion", {}) },
+  getMetrics: {
+    url: "/metrics",
+    response: "# TYPE ankylo_shards_led gauge\nankylo_shards_led 1\n",
+  },
+  getHome: { url: "/" },
+  getDashboardFile: { url: "/dashboard/logo.svg" },
+  getOpenApi: { url: "/openapi.json" },
+  getDocs: { url: "/docs" },
+};
