@@ -150,7 +150,11 @@ async function* httpEntries(): AsyncGenerator<string> {
 function* sourceEntries(): Generator<string> {
   for (const [path, text] of readTree(new URL("server/", root))) {
     if (!path.endsWith(".ts")) continue;
-    for (const [, name] of text.matchAll(/headers\.append\(\s*"([a-z-]+)"/g)) {
+    for (
+      const [, name] of text.matchAll(
+        /(?:headers\.append\(|appendGenerated\(headers,)\s*"([a-z-]+)"/g,
+      )
+    ) {
       yield `header ${name}`;
     }
     for (const [, code] of text.matchAll(/new CliError\(\s*"(\w+)"/g)) yield `error ${code} cli`;
