@@ -41,26 +41,7 @@ export function cutRange(exchange: Exchange, range: KeyRange): KeyRange {
 }
 
 /** Returns the reads of a caller. They know no key that it may not read. */
-export function readsOf(
-  exchange: Exchange,
-): RangeReads & {
-  conflicts(
-    request: Parameters<Database["read"]>[1],
-    options: Parameters<Database["read"]>[2],
-  ): ReturnType<Database["read"]>;
-} {
-  const reads = filteredReads(exchange);
-  return {
-    scan: reads.scan.bind(reads),
-    count: reads.count.bind(reads),
-    query: reads.query.bind(reads),
-    watch: reads.watch.bind(reads),
-    read: reads.read.bind(reads),
-    conflicts: (request, options) => reads.read("conflicts", request, options),
-  };
-}
-
-function filteredReads({ caller: { rights }, context }: Exchange): RangeReads {
+export function readsOf({ caller: { rights }, context }: Exchange): RangeReads {
   const database = context.database as Omit<AppDatabase, "read"> & RangeReads;
   if (rights.isAll || rights.covers("read", {})) return database;
   const within = rights.cut({});

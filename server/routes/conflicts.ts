@@ -159,7 +159,8 @@ export const conflictRoutes: readonly Route[] = [
         count: limit,
         sizeBytesMax: pageSizeBytesMax,
       }, () =>
-        readsOf(exchange).conflicts(
+        readsOf(exchange).read(
+          "conflicts",
           { range, after, limit, sizeBytesMax: pageSizeBytesMax },
           { deadlineMs: exchange.deadlineMs, freshness },
         ));
