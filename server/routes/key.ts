@@ -24,6 +24,7 @@ import {
 import { traits } from "../middleware/route_traits.ts";
 import { contentType as typeField, parseType } from "../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../wire/etags.ts";
+import { appendGenerated } from "../wire/fast_headers.ts";
 import { moment, ruleBroken, ttl, unreadable } from "../wire/fields.ts";
 import { checkKey, keyDetails } from "../wire/keys.ts";
 import { freshnessQuery, waitQuery } from "../wire/parameters.ts";
@@ -285,15 +286,15 @@ export function answerWritten(exchange: Exchange, version: number): Response {
   const response = exchange.form === "json"
     ? exchange.answerJson(`{"versionstamp":"${versionstamp}"}`)
     : exchange.answerObject({ versionstamp });
-  response.headers.append("etag", entityTag(version));
+  appendGenerated(response.headers, "etag", entityTag(version));
   return response;
 }
 
 /** Appends the headers that tell a client which version it has, and until when. */
 function withValidators(response: Response, { version, expiresAt }: StoredValue): Response {
   const { headers } = response;
-  headers.append("etag", entityTag(version));
-  headers.append("last-modified", httpDate(Math.floor(version / 1_000_000)));
+  appendGenerated(headers, "etag", entityTag(version));
+  appendGenerated(headers, "last-modified", httpDate(Math.floor(version / 1_000_000)));
   if (expiresAt !== undefined) {
     // Rounded up: the value must not be gone before the client expects it.
     headers.append("expires", httpDate(Math.ceil(expiresAt / 1_000_000)));
