@@ -16,6 +16,9 @@
  *  2. Memory is bounded: a full port refuses calls, answers are bounded by their calls, and a full port closes if
  *     notes come faster than they leave.
  *
+ * A thread cannot announce its own exit, so the creator of the two ends calls `closePort`. Time
+ * spent in the ring does not count against a call's deadline.
+ *
  * @module
  */
 import { ArchiveError, LinkError, ShardError } from "../node/mod.ts";
