@@ -5,7 +5,7 @@ import { versionstampText } from "../../../server/wire/times.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { ConflictingCluster } from "../../sharding/conflicting_cluster.ts";
 import { join, placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { createIndexes, loneNode, putAll } from "../../sharding/shard/query/indexed_cluster.ts";
+import { createIndexes, loneNode, putAll } from "../../sharding/indexed_cluster.ts";
 import { numbersTo } from "../../share.ts";
 import { message, textKey } from "../kv_connect/kv_client.ts";
 import { type Answered, eventsIn, hasTold, ServedCluster } from "./served_cluster.ts";

@@ -4,7 +4,7 @@ import { clientCheck } from "../../../server/middleware/time_slice.ts";
 import { simulation } from "../../../storage/env/buggify.ts";
 import { putText } from "../../sharding/entry_building.ts";
 import { commit } from "../../sharding/router/placed_cluster.ts";
-import { loneNode } from "../../sharding/shard/query/indexed_cluster.ts";
+import { loneNode } from "../../sharding/indexed_cluster.ts";
 import { harness, put } from "../harness.ts";
 import { message } from "../kv_connect/kv_client.ts";
 

@@ -5,7 +5,7 @@ import { IndexBuilder } from "../../../sharding/shard/maintenance/builder.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { withRoomForTwoKeys } from "../../sharding/indexed_shard.ts";
 import { placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { createIndexes, loneNode, putAll } from "../../sharding/shard/query/indexed_cluster.ts";
+import { createIndexes, loneNode, putAll } from "../../sharding/indexed_cluster.ts";
 import { jsonEntry } from "../../sharding/shard/query/lanes.ts";
 import { clientOf } from "../cluster_client.ts";
 import { harness, idleNode, problem } from "../harness.ts";

@@ -14,7 +14,7 @@ import { Leader } from "../../../sharding/shard/replica/leader.ts";
 import { ByteWriter } from "../../../storage/env/mod.ts";
 import type { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { commit, keysIn, placedCluster, settle } from "../../sharding/router/placed_cluster.ts";
-import { createIndexes, loneNode, putAll } from "../../sharding/shard/query/indexed_cluster.ts";
+import { createIndexes, loneNode, putAll } from "../../sharding/indexed_cluster.ts";
 import { clientOf, fetchOf } from "../cluster_client.ts";
 import { harness } from "../harness.ts";
 

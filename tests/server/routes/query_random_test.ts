@@ -12,7 +12,7 @@ import { SeededRandom } from "../../../storage/env/mod.ts";
 import { ArchivedCluster } from "../backup/archive_fixture.ts";
 import { transaction } from "../../sharding/entry_building.ts";
 import { commit, placedCluster } from "../../sharding/router/placed_cluster.ts";
-import { built } from "../../sharding/shard/query/indexed_cluster.ts";
+import { built } from "../../sharding/indexed_cluster.ts";
 import { isLongRun, numbersTo, withShare } from "../../share.ts";
 import { fetchOf } from "../cluster_client.ts";
 import {

@@ -21,7 +21,7 @@ import {
   text,
   textsAt,
 } from "../resharding/resharded_cluster.ts";
-import { createIndexes, putAll } from "../shard/query/indexed_cluster.ts";
+import { createIndexes, putAll } from "../indexed_cluster.ts";
 import {
   commit,
   keysIn,

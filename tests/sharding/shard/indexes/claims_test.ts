@@ -26,7 +26,7 @@ import {
   told,
   user,
 } from "../../unique_users.ts";
-import { loneNode } from "../query/indexed_cluster.ts";
+import { loneNode } from "../../indexed_cluster.ts";
 
 const names = [..."abcdefgh"];
 

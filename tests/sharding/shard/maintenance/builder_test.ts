@@ -8,7 +8,7 @@ import { decodeCommand } from "../../../../sharding/shard/commands/command.ts";
 import { createIndex, putJson, transaction } from "../../entry_building.ts";
 import { setAll, text } from "../../resharding/resharded_cluster.ts";
 import { keysIn, placedCluster } from "../../router/placed_cluster.ts";
-import { createIndexes } from "../query/indexed_cluster.ts";
+import { createIndexes } from "../../indexed_cluster.ts";
 import { IndexedShard } from "../../indexed_shard.ts";
 
 /** A builder over a shard with twenty keys, in virtual time. */

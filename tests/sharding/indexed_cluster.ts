@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { Mutation } from "../../../../server/node/mod.ts";
-import { ArchivedCluster, type ArchivedOptions } from "../../../server/backup/archive_fixture.ts";
-import { transaction } from "../../entry_building.ts";
-import { commit } from "../../router/placed_cluster.ts";
-import { jsonEntry } from "./lanes.ts";
+import type { Mutation } from "../../server/node/mod.ts";
+import { ArchivedCluster, type ArchivedOptions } from "../server/backup/archive_fixture.ts";
+import { transaction } from "./entry_building.ts";
+import { commit } from "./router/placed_cluster.ts";
+import { jsonEntry } from "./shard/query/lanes.ts";
 
 /** Opens one node. */
 export async function loneNode(
