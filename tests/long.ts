@@ -22,7 +22,7 @@ function print(text: string): void {
 }
 
 /** Long tests import one of these: the share of time, or the planted bugs, which take a share. */
-const longImport = /\/(share|bite)\.ts"/;
+const longImport = /\/(share|mutant_runner)\.ts"/;
 
 /** Runs the tests of a file and prints what they print. */
 async function runFile(path: string, seconds: number): Promise<boolean> {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const queue = ["tests/server/routes/queue_test.ts"];
 const line = ["tests/server/routes/queue_line_test.ts"];

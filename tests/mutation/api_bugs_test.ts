@@ -1,4 +1,4 @@
 import { apiBugs } from "./api_bugs.ts";
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 
 testBugs("api", apiBugs);

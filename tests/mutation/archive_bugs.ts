@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const source = (name: string): Pick<PlantedBug, "file" | "tests"> => ({
   file: `storage/archive/${name}.ts`,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const restored = ["tests/server/backup/restored_catalog_test.ts"];
 const follower = ["tests/server/backup/archive_follower_test.ts"];

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const restored = { tests: ["tests/server/backup/restored_catalog_test.ts"], filter: "link" };
 const follower = { tests: ["tests/server/backup/archive_follower_test.ts"], filter: "link" };

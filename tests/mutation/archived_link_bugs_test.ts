@@ -1,4 +1,4 @@
 import { archivedLinkBugs } from "./archived_link_bugs.ts";
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 
 testBugs("archived link", archivedLinkBugs);

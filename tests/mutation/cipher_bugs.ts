@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const ring = ["tests/storage/env/key_ring_test.ts"];
 const tree = ["tests/storage/engine_keys_test.ts"];

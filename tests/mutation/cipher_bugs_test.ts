@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { cipherBugs } from "./cipher_bugs.ts";
 
 testBugs("encrypted files", cipherBugs);

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { clientBugs } from "./client_bugs.ts";
 
 testBugs("the client", clientBugs);

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 /** Every one of them. */
 export const clusterBugs: readonly PlantedBug[] = [

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 
 testBugs("a cluster", clusterBugs);

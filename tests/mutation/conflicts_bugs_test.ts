@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { conflictsBugs } from "./conflicts_bugs.ts";
 
 testBugs("conflicts", conflictsBugs);

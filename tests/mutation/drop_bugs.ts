@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const merges = ["tests/storage/compaction/dropped_test.ts"];
 const cursors = ["tests/storage/mvcc/leaping_cursor_test.ts"];

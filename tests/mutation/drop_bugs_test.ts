@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { dropBugs } from "./drop_bugs.ts";
 
 testBugs("drop", dropBugs);

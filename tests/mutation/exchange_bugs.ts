@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const bug = (name: string, file: string, [find, replace, test = file]: string[]): PlantedBug => ({
   name: `exchange: ${name}`,

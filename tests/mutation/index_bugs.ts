@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const maintenance = ["tests/sharding/shard/indexes/maintenance_test.ts"];
 const build = ["tests/sharding/shard/commands/build_test.ts"];

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { indexBugs } from "./index_bugs.ts";
 
 testBugs("indexes", indexBugs);

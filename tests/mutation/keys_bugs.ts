@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const source = (path: string): Pick<PlantedBug, "file" | "tests"> => ({
   file: `${path}.ts`,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const file = "server/kv_connect/atomic_write.ts";
 const tests = ["tests/server/kv_connect/atomic_write_test.ts"];

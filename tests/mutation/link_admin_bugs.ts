@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const routes = { file: "server/routes/links.ts", tests: ["tests/server/routes/links_test.ts"] };
 const caller = {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const tests = ["tests/server/links/reads_test.ts"];
 const treeReads = { file: "server/links/tree_reads.ts", tests };

@@ -1,10 +1,10 @@
 /**
- * `deno task bite [WORD]`: plants every bug, or those with the word in their name, and prints the test that
+ * `deno task mutate [WORD]`: plants every bug, or those with the word in their name, and prints the test that
  * caught each, and how long that took.
  *
  * @module
  */
-import { plantEach, resultRow } from "./bite.ts";
+import { plantEach, resultRow } from "./mutant_runner.ts";
 import { plantedBugs } from "./planted_bugs.ts";
 
 const encoder = new TextEncoder();

@@ -10,7 +10,7 @@
  */
 import type { Mistake } from "../models/shards/scenario.ts";
 import type { DenseKindName } from "../sim/cluster/dense/dense_kinds.ts";
-import type { Change, PlantedBug } from "./bite.ts";
+import type { Change, PlantedBug } from "./mutant_runner.ts";
 import { shardBugs } from "./shard_bugs.ts";
 
 /** A mistake in the code, and the kind of run that shows it, or the narrow test if no client can meet it. */

@@ -1,6 +1,6 @@
 import { deepEqual } from "node:assert/strict";
 import { mistakes } from "../models/shards/scenario.ts";
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { mistakeBugs, plantings } from "./mistake_bugs.ts";
 
 Deno.test("every mistake of the model of shards is planted in the code", () => {

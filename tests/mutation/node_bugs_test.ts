@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { nodeBugs } from "./planted_bugs.ts";
 
 testBugs("a lone node", nodeBugs);

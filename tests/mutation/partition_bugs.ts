@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const watches = ["tests/sharding/shard/watch/hub_drops_test.ts"];
 const keeper = ["tests/sharding/shard/maintenance/partition_keeper_test.ts"];

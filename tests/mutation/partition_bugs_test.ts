@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { partitionBugs } from "./partition_bugs.ts";
 
 testBugs("partition", partitionBugs);

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { placementBugs } from "./placement_bugs.ts";
 
 testBugs("placements and moves", placementBugs);

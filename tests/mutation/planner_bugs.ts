@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const sizes = ["tests/storage/range_size_test.ts"];
 const planner = ["tests/sharding/shard/query/planner_test.ts"];

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { plannerBugs } from "./planner_bugs.ts";
 
 testBugs("planner", plannerBugs);

@@ -10,7 +10,7 @@ import { archivedCatalogBugs } from "./archived_catalog_bugs.ts";
 import { archivedLinkBugs } from "./archived_link_bugs.ts";
 import { auditBugs } from "./audit_bugs.ts";
 import { backupBugs } from "./backup_bugs.ts";
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 import { clientBugs } from "./client_bugs.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { conflictsBugs } from "./conflicts_bugs.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const random = ["tests/server/routes/query_random_test.ts"];
 const routes = ["tests/server/routes/query_test.ts"];

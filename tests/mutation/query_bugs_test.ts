@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { queryBugs } from "./query_bugs.ts";
 
 testBugs("query", queryBugs);

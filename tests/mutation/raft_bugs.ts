@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const scripts = "tests/scripts/raft/scripts_test.ts";
 const random = "tests/scripts/raft/random_test.ts";

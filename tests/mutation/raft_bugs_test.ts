@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { raftBugs } from "./raft_bugs.ts";
 
 testBugs("Raft", raftBugs);

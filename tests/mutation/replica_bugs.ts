@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const source = (name: string): string => `sharding/shard/${name}.ts`;
 const twin = (name: string): string[] => [`tests/sharding/shard/${name}_test.ts`];

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { replicaBugs } from "./replica_bugs.ts";
 
 testBugs("replicas", replicaBugs);

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const file = "server/backup/restored_folder.ts";
 const tests = ["tests/server/backup/restored_folder_test.ts"];

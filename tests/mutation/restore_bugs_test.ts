@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { restoreBugs } from "./restore_bugs.ts";
 
 testBugs("restores", restoreBugs);

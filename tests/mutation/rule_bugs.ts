@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const inModel = { tests: ["tests/models/links/links_test.ts"], filter: "hold the same" };
 const inTwin = (name: string) => ({ tests: [`tests/sharding/shard/conflicts/${name}_test.ts`] });

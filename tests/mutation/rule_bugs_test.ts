@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { ruleBugs } from "./rule_bugs.ts";
 
 testBugs("rule", ruleBugs);

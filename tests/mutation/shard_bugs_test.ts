@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { shardBugs } from "./shard_bugs.ts";
 
 testBugs("several shards", shardBugs);

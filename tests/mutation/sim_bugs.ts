@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Change, PlantedBug } from "./bite.ts";
+import type { Change, PlantedBug } from "./mutant_runner.ts";
 
 const giver = "server/links/giver.ts";
 const taker = "server/links/taker.ts";

@@ -8,7 +8,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 import { clusterBugs } from "./cluster_bugs.ts";
 import { raftBugs } from "./raft_bugs.ts";
 import { replicaBugs } from "./replica_bugs.ts";

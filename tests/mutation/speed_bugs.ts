@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const page = { file: "server/wire/page_json.ts", tests: ["tests/server/wire/page_json_test.ts"] };
 const step = {

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { frontBugs } from "./front_bugs.ts";
 import { portBugs } from "./port_bugs.ts";
 import { speedBugs } from "./speed_bugs.ts";

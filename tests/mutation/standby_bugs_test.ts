@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { standbyBugs } from "./standby_bugs.ts";
 
 testBugs("standbys", standbyBugs);

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const sampling = ["tests/storage/sampling_test.ts"];
 const sampler = ["tests/sharding/shard/maintenance/sampler_test.ts"];

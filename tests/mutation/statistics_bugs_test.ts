@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { statisticsBugs } from "./statistics_bugs.ts";
 
 testBugs("statistics", statisticsBugs);

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { PlantedBug } from "./bite.ts";
+import type { PlantedBug } from "./mutant_runner.ts";
 
 const claims = "sharding/shard/indexes/claims.ts";
 const inClusters = ["tests/sharding/shard/indexes/claims_test.ts"];

@@ -1,4 +1,4 @@
-import { testBugs } from "./bite.ts";
+import { testBugs } from "./mutant_runner.ts";
 import { uniqueBugs } from "./unique_bugs.ts";
 
 testBugs("unique", uniqueBugs);

@@ -1,5 +1,5 @@
 import { deepEqual, ok } from "node:assert/strict";
-import { fits, plantEach, type PlantedBug } from "./bite.ts";
+import { fits, plantEach, type PlantedBug } from "./mutant_runner.ts";
 import { plantedBugs } from "./planted_bugs.ts";
 
 Deno.test("every planted bug fits the tree", () => {

@@ -31,7 +31,7 @@ export interface PlantedBug extends Change {
 }
 
 /** Outcome of one bug. */
-export interface BiteResult {
+export interface MutantResult {
   readonly bug: PlantedBug;
   readonly outcome: "caught" | "missed" | "does_not_fit" | "broken";
   /** The first test that failed. */
@@ -55,8 +55,8 @@ const copied = [
 const runMsMax = 600_000;
 
 /** Plants bugs one after another in one copy of the tree, and yields the outcome of each. */
-export async function* plantEach(bugs: Iterable<PlantedBug>): AsyncGenerator<BiteResult, void> {
-  const root = fs.mkdtempSync(join(tmpdir(), "ankylo-bite-"));
+export async function* plantEach(bugs: Iterable<PlantedBug>): AsyncGenerator<MutantResult, void> {
+  const root = fs.mkdtempSync(join(tmpdir(), "ankylo-mutant-"));
   try {
     for (const name of copied) fs.cpSync(name, join(root, name), { recursive: true });
     for (const bug of bugs) yield await plant(root, bug);
@@ -89,7 +89,7 @@ export function fits(root: string, bug: PlantedBug): boolean {
     bug.tests.every((test) => fs.existsSync(join(root, test)));
 }
 
-async function plant(root: string, bug: PlantedBug): Promise<BiteResult> {
+async function plant(root: string, bug: PlantedBug): Promise<MutantResult> {
   if (!fits(root, bug)) return { bug, outcome: "does_not_fit", caughtBy: "", seconds: 0 };
   using planted = new DisposableStack();
   for (const { file, find, replace } of [bug, ...bug.more ?? []]) {
@@ -115,7 +115,7 @@ async function plant(root: string, bug: PlantedBug): Promise<BiteResult> {
 }
 
 /** Returns one line of the table of outcomes. */
-export function resultRow({ bug, outcome, caughtBy, seconds }: BiteResult): string {
+export function resultRow({ bug, outcome, caughtBy, seconds }: MutantResult): string {
   const test = outcome === "caught" ? caughtBy : outcome.toUpperCase();
   return `${seconds.toFixed(1).padStart(6)} s  ${bug.name.padEnd(52)} ${test}`;
 }
