@@ -3,6 +3,8 @@
  *
  * @module
  */
+import { isAscii } from "node:buffer";
+import { latin1Decode } from "../../storage/env/mod.ts";
 import {
   type Condition,
   type GetResult,
@@ -180,10 +182,24 @@ function answerRead(exchange: Exchange, key: string, { value, version }: GetResu
   }
   if (isKnown) return withValidators(exchange.answerEmpty(304), value);
   const bytes = value.bytes as Uint8Array<ArrayBuffer>;
-  const response = withValidators(exchange.answer(200, value.contentType, bytes), value);
+  const response = withValidators(
+    exchange.answer(200, value.contentType, cheapestBody(bytes, value.contentType)),
+    value,
+  );
   if (exchange.isHead) response.headers.append("content-length", String(bytes.length));
   if (!plainTypes.test(value.contentType)) confine(response);
   return response;
+}
+
+/** Returns short ASCII as a string. The runtime copies bytes to a new buffer, but has a fast path for these types. */
+function cheapestBody(
+  bytes: Uint8Array<ArrayBuffer>,
+  contentType: string,
+): string | Uint8Array<ArrayBuffer> {
+  const isText = contentType === "text/plain" || contentType === "application/json";
+  return isText && bytes.length <= 1_024 && isAscii(bytes)
+    ? latin1Decode(bytes, 0, bytes.length)
+    : bytes;
 }
 
 /**

@@ -433,3 +433,15 @@ Deno.test("what curl -d sends is text, if it is UTF-8", async () => {
   const form = "application/x-www-form-urlencoded;charset=UTF-8";
   equal(await typeOf("a=b", form), form);
 });
+
+Deno.test("GET returns every byte of a text value, ASCII or not", async () => {
+  const h = harness();
+  for (const type of ["text/plain", "application/json"]) {
+    for (const [length, modulus] of [[0, 1], [128, 128], [129, 256], [1_024, 128], [1_025, 128]]) {
+      const body = Uint8Array.from({ length }, (_, at) => at % modulus);
+      await (await h.send("PUT", "/v1/kv/a", { body, headers: { "content-type": type } })).text();
+      const response = await h.send("GET", "/v1/kv/a");
+      deepEqual([response.headers.get("content-type"), await response.bytes()], [type, body]);
+    }
+  }
+});
