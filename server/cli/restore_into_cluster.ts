@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { endWarningsOf } from "../node/mod.ts";
 import { timeText } from "../wire/times.ts";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
@@ -42,7 +43,9 @@ export async function restoreIntoCluster(io: CliIo, restore: ClusterRestore): Pr
     },
   });
   if (output === "json") return await printJson(io, result);
-  for (const note of String(result.ended).split("; ").slice(1)) io.writeError(`${note}\n`);
+  // Older servers send no `warnings`.
+  const warnings = result.warnings as string[] | undefined ?? endWarningsOf(String(result.ended));
+  for (const warning of warnings) io.writeError(`${warning}\n`);
   printNotRestored(io, result.notRestored);
   await io.write(`restored to ${result.time}; the cluster now accepts writes\n`);
 }

@@ -6,6 +6,7 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
+import { reshardOutcomeOf } from "../node/mod.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { printJson, Progress, sizeText } from "./output.ts";
@@ -24,6 +25,14 @@ interface JobOptions extends ServerVerbOptions {
   readonly dryRun?: boolean;
   readonly wait: boolean;
   readonly cancel?: boolean;
+}
+
+interface JobEvent {
+  readonly sequence: number;
+  readonly kind: string;
+  readonly reason: string;
+  /** Absent in the responses of older servers. */
+  readonly outcome?: string | null;
 }
 
 type Verb = "split" | "merge";
@@ -106,7 +115,7 @@ async function run(
   await print(answer, ["done", ...lines].join("\n"));
 }
 
-/** Draws the progress of the job. @returns The new shards. @throws {CliError} if it is given up. */
+/** Draws the progress of the job. @returns The new shards. @throws {CliError} if it is aborted. */
 async function follow(
   io: CliIo,
   client: ServerCalls,
@@ -123,9 +132,7 @@ async function follow(
       if (made.length === ranges.length) return made;
       const events = await eventsOf(client, `limit=1000&after=${after}`);
       after = events.at(-1)?.sequence ?? after;
-      const end = events.find(({ kind, reason }) =>
-        kind === verb && reason.includes("is given up")
-      );
+      const end = events.find((event) => event.kind === verb && outcomeOf(event) === "aborted");
       if (end !== undefined) {
         throw new CliError(`${verb}_failed`, `Resharding aborted: ${end.reason}`);
       }
@@ -155,7 +162,11 @@ export async function shardsOf(client: ServerCalls): Promise<readonly ShardRow[]
 
 async function eventsOf(client: ServerCalls, query: string) {
   const { events } = await client.json(`/v1/events?${query}`);
-  return events as readonly { sequence: number; kind: string; reason: string }[];
+  return events as readonly JobEvent[];
+}
+
+function outcomeOf(event: JobEvent): JobEvent["outcome"] {
+  return event.outcome === undefined ? reshardOutcomeOf(event) : event.outcome;
 }
 
 function sizeOf(shards: readonly ShardRow[]): number {

@@ -67,6 +67,8 @@ export {
   type Standings,
 } from "../../sharding/cluster/member.ts";
 export type { FollowedArchive, OpenArchive, Standby, StandbyView } from "../backup/standby.ts";
+export { reshardOutcomeOf } from "../../sharding/cluster/shards_state.ts";
+export { endWarningsOf } from "../../sharding/cluster/standby_state.ts";
 export type { ShardLayout } from "../../sharding/cluster/shard_layout.ts";
 export { recoverQuorum, type RecoverReport } from "../../sharding/cluster/recover_quorum.ts";
 export {

@@ -12,6 +12,7 @@ import {
   memberRoles,
   type MemberView,
   type RecoveryView,
+  reshardOutcomeOf,
   sumOf,
 } from "../node/mod.ts";
 import { formatHostPort, parseHostPort } from "../config/values.ts";
@@ -197,6 +198,10 @@ const eventSchema = objectSchema("ClusterEvent", {
   groupName: described("string", "meta, data, or shard 2 if there are several; empty for none"),
   term: "integer",
   reason: "string",
+  outcome: described(
+    "string|null",
+    "completed or aborted on the last event of a split or merge; otherwise null",
+  ),
 });
 
 /** Routes of the cluster. */
@@ -388,5 +393,6 @@ function eventObject(event: ClusterEvent, shardCount: number): object {
     groupName: group === 0 ? "" : groupTitle(group, { shardCount }),
     term,
     reason,
+    outcome: reshardOutcomeOf(event) ?? null,
   };
 }

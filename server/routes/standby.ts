@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Standby, type StandbyView, versionMax } from "../node/mod.ts";
+import { endWarningsOf, type Standby, type StandbyView, versionMax } from "../node/mod.ts";
 import { pastName } from "../archive/archive_tasks.ts";
 import { RequestError, withTimes } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -55,6 +55,10 @@ export function standbyRoutes(jobs: Jobs): readonly Route[] {
         delay: described(durationSchema, "Configured apply delay"),
         until: described(nullable(time), "Recovery target; null for a standby"),
         ended: described("string|null", "Why the standby or restore ended"),
+        warnings: described(
+          listSchema({ type: "string" }),
+          "Paused partition rules and failed indexes, once it has ended",
+        ),
         notRestored: described(
           listSchema({ type: "string" }),
           "What could not be restored; set at the end",
@@ -150,6 +154,7 @@ function standbyObject(view: StandbyView): Record<string, unknown> {
     delay: durationText(delayMs),
     until: until === undefined ? null : timeText(until),
     ended: end ?? null,
+    warnings: endWarningsOf(end),
     notRestored: view.notRestored ?? [],
     waiting: waiting === undefined ? null : withTimes(waiting),
   };

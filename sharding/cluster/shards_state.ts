@@ -206,6 +206,21 @@ export function planMerge(
   };
 }
 
+/**
+ * Part of the replicated format, so never reworded: all versions must store identical events, and released CLIs
+ * wait for "is given up".
+ */
+const outcomePhrases = { completed: "is done: ", aborted: "is given up: " } as const;
+
+/** Decodes how a split or a merge ended from its last event, whichever version stored it; undefined for others. */
+export function reshardOutcomeOf(
+  { kind, reason }: { readonly kind: string; readonly reason: string },
+): keyof typeof outcomePhrases | undefined {
+  if (kind !== "split" && kind !== "merge") return undefined;
+  if (reason.includes(outcomePhrases.aborted)) return "aborted";
+  return reason.includes(outcomePhrases.completed) ? "completed" : undefined;
+}
+
 /** Applies a change. @param known Undefined if the cluster has its first shards. */
 export function withShardsChange(
   known: ShardsState | undefined,
@@ -263,10 +278,10 @@ export function withShardsChange(
     case "end":
       return changed(
         { current: withTargets(state.current, job) },
-        `is done: its keys are in ${namesOf(idsOf(job.targets))}`,
+        `${outcomePhrases.completed}its keys are in ${namesOf(idsOf(job.targets))}`,
       );
     case "cancel":
-      return changed({}, `is given up: ${change.reason}`);
+      return changed({}, `${outcomePhrases.aborted}${change.reason}`);
   }
 }
 

@@ -53,6 +53,14 @@ export function isStandby(standby: StandbyState | undefined): standby is Standby
   return standby !== undefined && standby.end === undefined;
 }
 
+/**
+ * Decodes the warnings that follow the reason in {@linkcode StandbyState.end}. The separator is part of the stored
+ * format, and released CLIs split on it.
+ */
+export function endWarningsOf(end: string | undefined): readonly string[] {
+  return end?.split("; ").slice(1) ?? [];
+}
+
 /** Returns the state after a change. The same change twice is one. */
 export function withStandby(
   standby: StandbyState | undefined,

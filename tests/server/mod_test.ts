@@ -111,11 +111,11 @@ Deno.test({
       await server.start();
       const ca = old.ca + other.ca;
       const rounds = [
-        [ended, /^reloaded false,reload_failed .* has ended/],
-        [{ ...other, ca: old.ca }, /^reloaded false,reload_failed .* would refuse/],
-        [other, /^reloaded false,reload_failed .* would refuse/],
+        [ended, /^reloaded false,reload_failed .* expired at/],
+        [{ ...other, ca: old.ca }, /^reloaded false,reload_failed .* would reject/],
+        [other, /^reloaded false,reload_failed .* would reject/],
         [{ ...old, ca }, /^reloaded true$/],
-        [{ ...old, ca: other.ca }, /^reloaded false,reload_failed .* would refuse/],
+        [{ ...old, ca: other.ca }, /^reloaded false,reload_failed .* would reject/],
         [{ ...other, ca }, /^reloaded true$/],
         [other, /^reloaded true$/],
       ] as const;

@@ -56,6 +56,7 @@ Deno.test("GET /v1/events lists the oldest first, after a sequence number", asyn
     group: 2,
     groupName: "data",
     term: 3,
+    outcome: null,
     reason: "election time-out",
   });
   h.cluster.shardMap = new ShardMap(4, { kind: "tag" });

@@ -45,6 +45,7 @@ Deno.test("getStandby shows the archive, and the time whose data clients see", a
     delay: "1h",
     until: null,
     ended: null,
+    warnings: [],
     notRestored: [],
     waiting: null,
   });
