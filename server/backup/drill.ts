@@ -151,8 +151,8 @@ async function restoreAndCompare(
       signal,
     );
     if (there.keyCount === here.keyCount && there.sum === here.sum) return { rtoMs, warnings };
-    const reason = `restored were ${there.keyCount} keys with hash ${there.sum}, ` +
-      `the cluster has ${here.keyCount} with ${here.sum}`;
+    const reason = `the restore produced ${there.keyCount} keys with hash ${there.sum}, but the ` +
+      `cluster has ${here.keyCount} with ${here.sum}`;
     return { rtoMs, reason };
   } catch (error) {
     // It is what a drill is for: the archive cannot give the state back.
@@ -204,7 +204,8 @@ async function hashFolder(
 
 /** The trees are read once: merging them would be for nothing. */
 const noMerges: CompactionExecutor = {
-  run: () => Promise.reject(new StorageError("closed", "Cannot merge: a drill only reads")),
+  run: () =>
+    Promise.reject(new StorageError("closed", "Cannot merge: a test restore is read-only")),
   lift: () => {},
   close: () => {},
 };

@@ -78,7 +78,7 @@ async function hashPlaced(
   // One after the other: together they would take as many shares of a thread.
   for (const shard of placed.shardsOf({})) {
     const attempt = () => shard.ask(hashCall, version, { deadlineMs: Infinity });
-    if (!isWanted()) throw new ShardError("stopped", "Cannot hash: it is not wanted any more");
+    if (!isWanted()) throw new ShardError("stopped", "Cannot hash: the job was cancelled");
     const deadlineMs = clock.monotonicMs() + retryMsMax;
     hashes.push(await placed.retry({ deadlineMs }, attempt));
   }

@@ -271,8 +271,8 @@ export class LeasedTables {
       const sizeBytes = Math.min(stepSizeBytes, bytes.length - start);
       const step = await this.#config.ask(lease, { part, start, sizeBytes });
       if (step?.length !== sizeBytes) {
-        const found = `node ${lease.nodeId} has let its tables go`;
-        throw new ShardError("version_vacuumed", `Cannot go on with the full backup: ${found}`);
+        const found = `node ${lease.nodeId} has released its tables`;
+        throw new ShardError("version_vacuumed", `Cannot continue the full backup: ${found}`);
       }
       bytes.set(step, start);
       checksum = crc32(step, checksum);

@@ -136,7 +136,7 @@ export class Trees {
     const slices = new Slices(clock);
     const pause = async () => {
       await slices.next();
-      if (signal.aborted) throw new ShardError("stopped", "Cannot read: the node is closing");
+      if (signal.aborted) throw new ShardError("stopped", "Cannot read: the node is shutting down");
       checkDeadline(clock.monotonicMs(), deadlineMs);
     };
     const hold = () =>

@@ -96,7 +96,7 @@ async function shardsIn(
   const disk = new CheckDisk(request.disk);
   const identity = readIdentity(disk, dataDirectory);
   if (identity === undefined) {
-    throw new DiskError("not_found", `Cannot check ${dataDirectory}: it has no file NODE`);
+    throw new DiskError("not_found", `Cannot check ${dataDirectory}: it has no NODE file`);
   }
   if (identity.role === "router" || identity.role === "witness") return [];
   const shards = [];

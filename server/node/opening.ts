@@ -548,7 +548,7 @@ function openShards(
       },
       onDifference: (difference) => {
         const { nodeId: other, version } = difference;
-        control.noteDamage(`${about}node ${other} holds something else at version ${version}`);
+        control.noteDamage(`${about}node ${other} has different data at version ${version}`);
         config.onDifference?.(difference);
       },
     });
@@ -681,6 +681,8 @@ const noTransport: Transport = {
   setPeers: () => {},
   send: () => false,
   ask: () =>
-    Promise.reject(new ConsensusError("unreachable", "Cannot ask others: it stands alone")),
+    Promise.reject(
+      new ConsensusError("unreachable", "Cannot contact peers: the node runs standalone"),
+    ),
   close: () => Promise.resolve(),
 };

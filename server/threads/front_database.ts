@@ -314,7 +314,8 @@ export class FrontDatabase implements AppDatabase {
   ): Promise<Answer<Method>> {
     const hold = options.snapshot;
     if (hold?.isEnded === true) {
-      const message = "Cannot read: the snapshot was ended, by an operator or with its rule";
+      const message =
+        "Cannot read: the snapshot was released by an operator or by a retention rule change";
       const { oldestVersion } = this.retention();
       return Promise.reject(new ShardError("version_vacuumed", message, { oldestVersion }));
     }

@@ -126,7 +126,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
   /** Refuses the answer to a read. A front counts only those that have reached it. */
   const checkRoom = () => {
     if (port.unsentSizeBytes < unsentSizeBytesMax) return;
-    throw new ShardError("overloaded", "Cannot answer: too many answers wait to be read");
+    throw new ShardError("overloaded", "Response buffers are full; retry later");
   };
   const writeGet = (out: ByteWriter, found: GetResult) => {
     if ((found.value?.bytes.length ?? 0) > smallSizeBytesMax) checkRoom();
@@ -165,7 +165,7 @@ export function serveDatabase(port: Port, config: ServedConfig): ServedDatabase 
     queries.add(number);
     return (sizeBytes: number) => {
       if (port.isClosed || !queries.has(number)) {
-        throw new ShardError("stopped", "Cannot go on with the query: its front has given it up");
+        throw new ShardError("stopped", "Query cancelled by its HTTP worker");
       }
       port.note("query_step", [number, sizeBytes]);
     };

@@ -198,7 +198,7 @@ export class HolderCalls {
 
   #piece([number, start]: readonly [number, number]): Uint8Array {
     const { bytes, timer } = this.#large.get(number) ?? {};
-    if (bytes === undefined) throw new PeerCallError("not_leader", "Cannot go on with the answer");
+    if (bytes === undefined) throw new PeerCallError("not_leader", "Cannot continue the response");
     timer?.cancel();
     this.#large.delete(number);
     if (start + pieceSizeBytes < bytes.length) this.#keep(number, bytes);

@@ -275,7 +275,7 @@ export class PlacedShard implements KnownGroup {
     const there = [...new Set([...before, ...isLed ? [leaderId] : []])]
       .filter((other) => other !== nodeId && neighbours.isThere(other));
     if (there.length > 0) return there[this.#turn++ % there.length];
-    throw new ConsensusError("not_leader", "Cannot read: no node that holds the shard is there");
+    throw new ConsensusError("not_leader", "Cannot read: no replica of the shard is reachable");
   }
 
   #tellObservers(): void {

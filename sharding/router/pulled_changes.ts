@@ -363,7 +363,7 @@ async function readChanges(
       index.findFor(change, found);
       if (found.length === 0) continue;
       if (change.kind !== ChangeKind.drop && !has(change.key)) {
-        const message = "Cannot watch: an older program has split the shard since that version";
+        const message = "Cannot watch: an older release has split the shard since that version";
         throw new ShardError("version_vacuumed", message);
       }
       const event = new ChangeEvents(change, { store, version, drops }).of(wishes);

@@ -384,8 +384,8 @@ export class LocalDatabase implements Database, ShardReader {
     const protocol = protocolOf(command);
     const older = protocol > 0 ? this.#config.olderMember?.(protocol) : undefined;
     if (older !== undefined) {
-      const message = `Cannot write: ${older} runs an older version that does not know this ` +
-        "operation; upgrade it first";
+      const message =
+        `Cannot write: ${older} runs an older version that does not support this operation; upgrade it first`;
       return Promise.reject(new ShardError("upgrading", message));
     }
     const touched = footprint(command);
@@ -525,7 +525,7 @@ export class LocalDatabase implements Database, ShardReader {
     if (!snapshot.isEnded) return snapshot.version;
     throw new ShardError(
       "version_vacuumed",
-      "Cannot read: the snapshot was ended, by an operator or with its rule",
+      "Cannot read: the snapshot was released by an operator or by a retention rule change",
       { oldestVersion: this.#replica.watermark },
     );
   }

@@ -21,8 +21,8 @@ export async function reachHere(
 /** Rethrows an error, as `upgrading` if the replica runs a release that lacks the call. */
 export function refuseOlderHolder(error: unknown): never {
   if (!isUnknownCall(error)) throw error;
-  const message = "Cannot answer: a node that holds a shard runs an older version; " +
-    "upgrade it first";
+  const message =
+    "Cannot serve the request: a node that holds a shard runs an older version; upgrade it first";
   throw new ShardError("upgrading", message);
 }
 

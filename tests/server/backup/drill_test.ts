@@ -46,7 +46,7 @@ Deno.test("drill() finds an archive that gives back another state", async () => 
   driven.run("key 1", putText("key 1", "lost"));
   const { isPassed, reason } = await drill(lost);
   equal(isPassed, false);
-  match(reason ?? "", /restored were 40 keys .* the cluster has 40/);
+  match(reason ?? "", /the restore produced 40 keys .* the cluster has 40/);
   deepEqual(scratchOf(driven), []);
 });
 

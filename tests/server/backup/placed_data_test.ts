@@ -117,7 +117,7 @@ Deno.test("A lease outlasts a slow store. If it is lost the backup fails, and th
   };
   await backUpDuring(() => cluster.run(65_000));
   const restart = () => cluster.start([[others[1], cluster.kill(others[1])]]);
-  await rejects(backUpDuring(restart), /has let its tables go/);
+  await rejects(backUpDuring(restart), /has released its tables/);
   await rejects(backUpDuring(() => moveTo(cluster, 2, others[0])), { code: "no_leader" });
   await job(archiver, "full");
   const version = await commit(cluster, putText(keys[0], "1"));
