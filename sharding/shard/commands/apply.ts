@@ -265,6 +265,6 @@ export class Applier {
 /** Returns the answer to a client's command that was on its way when the shard began to follow an archive. */
 function refusalOf({ kind }: DecodedCommand["command"]): AppliedResult {
   if (kind === "prepare" || kind === "decide") return { outcome: "blocked" };
-  const reason = "Cannot write: the cluster has just become a standby";
+  const reason = "Cannot write: the cluster has just begun to follow an archive";
   return { outcome: "invalid", key: "", reason };
 }

@@ -165,7 +165,7 @@ export function valueRefusal(
 /** Returns the answer to a time to live that is out of bounds; undefined if it is not. */
 export function ttlRefusal(key: string, ttlMicros: number | undefined): CommandResult | undefined {
   if (ttlMicros === undefined || isAmount(ttlMicros, 1, durationMicrosMax)) return undefined;
-  const reason = `Invalid TTL of ${ttlMicros} µs: it must be 1 to ${durationMicrosMax}`;
+  const reason = `Cannot let a value live ${ttlMicros} µs: it is 1 to ${durationMicrosMax}`;
   return { outcome: "invalid", key, reason };
 }
 

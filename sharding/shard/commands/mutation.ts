@@ -139,8 +139,7 @@ export function mutationRefusal(
     case "set_stamped":
       // Any versionstamp has the same length.
       if (stampedKey(key, 0).length > keySizeBytesMax) {
-        const reason =
-          `Cannot set a key of more than ${keySizeBytesMax} bytes, including its suffix`;
+        const reason = `Cannot set a key of more than ${keySizeBytesMax} bytes, its end included`;
         return { outcome: "invalid", key, reason };
       }
       return valueRefusal(key, mutation.value, valueSizeBytesMax);

@@ -350,7 +350,7 @@ export function joinAnswers(
   }
   if (sizeBytes > rememberedReadsSizeBytesMax) {
     const reason =
-      `Cannot serve the request: the reads exceed ${rememberedReadsSizeBytesMax} bytes`;
+      `Cannot answer: the reads come to more than ${rememberedReadsSizeBytesMax} bytes`;
     return { outcome: "invalid", key: "", reason };
   }
   const committed = {

@@ -46,7 +46,7 @@ export const retention: CommandKind<Retention> = {
     if (isPrefix && isTerm) return undefined;
     const reason = isPrefix
       ? "Cannot set a rule: its duration or count is out of bounds"
-      : `Cannot set a rule: the prefix must have 1 to ${rulePrefixSizeBytesMax} bytes`;
+      : `Cannot set a rule: a prefix has 1 to ${rulePrefixSizeBytesMax} bytes`;
     return { outcome: "invalid", key: prefix, reason };
   },
 

@@ -213,7 +213,7 @@ export function* evaluateReadsInSteps(
     const found = store.get(treeKeyOf(key), version);
     sizeBytes += found?.bytes.length ?? 0;
     if (sizeBytes > sizeBytesMax) {
-      const reason = `Cannot serve the request: the reads exceed ${sizeBytesMax} bytes`;
+      const reason = `Cannot answer: the reads come to more than ${sizeBytesMax} bytes`;
       return { outcome: "invalid", key, reason };
     }
     values.push(found === undefined ? undefined : decodeValue(found.bytes, found.version));
@@ -287,7 +287,7 @@ function* evaluateMutations(
     }
     if (outcome.number !== undefined) numbers.push(outcome.number);
     if (sizeBytes > effectsSizeBytesMax) {
-      const reason = `Cannot apply: the values exceed ${effectsSizeBytesMax} bytes`;
+      const reason = `Cannot apply: the values come to more than ${effectsSizeBytesMax} bytes`;
       return { outcome: "invalid", key, reason };
     }
   }

@@ -56,7 +56,10 @@ export type CommandResult =
   /** The condition did not hold; `current` is the newest version, if any. */
   | { readonly outcome: "condition_failed"; readonly current: number | undefined }
   | { readonly outcome: "check_failed"; readonly failedChecks: readonly number[] }
-  /** A mutation did not fit the value it met, such as `add` on text. */
+  /**
+   * A mutation did not fit the value it met, such as `add` on text. Do not reword a `reason`: it is
+   * stored in idempotency records, which must be identical on replicas of different releases.
+   */
   | { readonly outcome: "invalid"; readonly key: string; readonly reason: string }
   /** A value would have grown past the limit. */
   | { readonly outcome: "value_too_large"; readonly key: string }
