@@ -140,7 +140,9 @@ function fieldsIn(text: string): OrderField[] {
   const found = [...text.matchAll(listedFieldPattern)];
   if (text === "" || found.map(([whole]) => whole).join("") !== text) {
     throw new QuerySyntaxError(
-      `${shown(text)} is no list of fields such as name,address.city; an odd name goes in quotes`,
+      `${
+        shown(text)
+      } is not a list of fields such as name,address.city; quote names with special characters`,
     );
   }
   return found.map(([, sign, path]) => ({ field: pathOf(path), isFalling: sign === "-" }));
@@ -151,7 +153,7 @@ function pathOf(text: string): FieldPath {
   return [...text.matchAll(namePattern)].map(([one]) => {
     const name = one[0] === '"' ? unquoted(one) : one;
     if (name?.isWellFormed() === true) return name;
-    throw new QuerySyntaxError(`the name ${shown(one)} is no JSON string`);
+    throw new QuerySyntaxError(`the name ${shown(one)} is not a JSON string`);
   });
 }
 
