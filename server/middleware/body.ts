@@ -142,10 +142,12 @@ export class BodyReader {
     onTimeout?: () => void,
   ): Promise<Result> {
     return new Promise((resolve, reject) => {
+      let isAbandoned = false;
       const reading: TimeLimited = {
         kind: "body",
         endsAtMs: owner.deadlineMs,
         onTimeout: (reason) => {
+          isAbandoned = true;
           onTimeout?.();
           if (reason === "revoked") return reject(tokenEnded());
           reject(new RequestError("request_timeout", "Timed out waiting for the request body"));
@@ -154,7 +156,8 @@ export class BodyReader {
       this.#timeouts.add(reading, owner.caller);
       work.then((result) => {
         this.#timeouts.remove(reading);
-        resolve(finish(result));
+        // Once the request has failed, nothing would release a slot that `finish` takes, or handle its rejection.
+        if (!isAbandoned) resolve(finish(result));
       }, () => {
         this.#timeouts.remove(reading);
         reject(

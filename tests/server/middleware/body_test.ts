@@ -116,3 +116,32 @@ Deno.test("small reads deliver a body intact, whatever its size and declared len
     }
   }
 });
+
+Deno.test("a small body that arrives after its timeout or revocation takes no admission slot", async () => {
+  for (const outcome of ["received", "request_timeout", "unauthorized"]) {
+    const clock = new ManualClock();
+    const timeouts = new Timeouts(clock, new AbortController().signal);
+    const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false));
+    const body = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
+    const caller = { tenant: "", isEnded: false };
+    let admittedCount = 0;
+    const reading = bodies.read({
+      request: { bytes: () => body.promise } as Request,
+      startedAtMs: clock.monotonicMs(),
+      deadlineMs: clock.monotonicMs() + 1_000,
+      reservedSizeBytes: 0,
+      caller,
+      header: (name) => name === "content-length" ? "1" : null,
+      bodyReceived(bytes) {
+        admittedCount++;
+        return bytes;
+      },
+    }, { sizeBytesMax: mebibyte, code: "request_too_large" });
+    if (outcome === "request_timeout") clock.advance(2_000);
+    caller.isEnded = outcome === "unauthorized";
+    timeouts.endRevoked();
+    body.resolve(Uint8Array.of(1));
+    equal(await reading.then(() => "received", ({ code }) => code), outcome);
+    equal(admittedCount, outcome === "received" ? 1 : 0, outcome);
+  }
+});
