@@ -21,16 +21,23 @@ async function follow(
   adapt: (examples: ShellExample[]) => ShellExample[] = (examples) => examples,
 ): Promise<void> {
   const ports = freePorts(22);
-  const page = Deno.readTextFileSync(root + path).replaceAll("$HOME", home)
-    .replace(/\b45[123][23]\b/g, (port) => String(ports[Number(port) - defaultPort]));
+  const page = Deno.readTextFileSync(root + path)
+    .replace(/\b45[123][23]\b/g, (port) => String(ports[Number(port) - defaultPort]))
+    .replaceAll("$HOME", home);
   const examples = shellExamples(page);
   ok(examples.some(({ output }) => output !== undefined), `${path} shows output`);
+  // npm may need the user's proxy, but requests to the nodes must bypass it.
+  const noProxy = ["127.0.0.1", Deno.env.get("no_proxy"), Deno.env.get("NO_PROXY")].filter(Boolean)
+    .join();
   await runExamples(adapt(examples), {
     cwd: `${home}/checkout`,
     env: {
       ANKYLO_LISTEN: `127.0.0.1:${ports[0]}`,
       ANKYLO_URL: `http://127.0.0.1:${ports[0]}`,
       TMPDIR: home,
+      CURL_HOME: home,
+      no_proxy: noProxy,
+      NO_PROXY: noProxy,
       npm_config_prefer_offline: "true",
       npm_config_audit: "false",
       npm_config_update_notifier: "false",
@@ -47,6 +54,8 @@ function inBackground(command: string): ShellExample {
 Deno.test("the manual's commands work when pasted in order", { ignore: !isLongRun }, async (t) => {
   const home = Deno.makeTempDirSync({ prefix: "ankylo_manual_" });
   try {
+    // Hides the user's own curl configuration.
+    Deno.writeTextFileSync(`${home}/.curlrc`, "");
     for (const name of [...sourceFolders, "deno.json", "deno.lock", "mod.ts", "LICENSE"]) {
       cpSync(root + name, `${home}/checkout/${name}`, { recursive: true });
     }
