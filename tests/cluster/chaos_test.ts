@@ -16,7 +16,7 @@ const allFeatures = {
   ...{ hasAllFeatures: true, hasArchive: true, momentCount: 1 },
 };
 
-// Guarantee: DUR-2, CON-1
+// Guarantee: DUR-2, CON-1, REQ-2
 Deno.test({
   name: "nodes lose nothing and answer in one order, whatever happens to them",
   ignore: !isLongRun,

@@ -47,7 +47,7 @@ Deno.test("an election converges when a needed voter is slower than the longest 
     equal(await cluster.led(60_000), fast);
   }));
 
-// Guarantee: AVL-1
+// Guarantee: CON-1
 Deno.test("slow disks and late heartbeats do not extend a lease", () =>
   TestCluster.run({ count: 3, syncMs: 700 }, async (cluster) => {
     const leader = await cluster.led();

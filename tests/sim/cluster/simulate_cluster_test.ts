@@ -27,7 +27,7 @@ const least: Partial<SeedTotals["counts"]> = {
   dropCount: 1_500,
 };
 
-// Guarantee: CON-1, CON-6, REQ-1
+// Guarantee: CON-1, CON-6, REQ-1, REQ-2
 Deno.test(
   "a cluster keeps its word under faults by chance",
   withShare(1, async (share) => {
