@@ -543,6 +543,7 @@ export class RaftGroup<Result> implements Ticked {
         this.#apply.run();
         this.#reviewMachine();
       } while (node.hasInput && !this.#isStopped);
+      if (!this.#isStopped) node.uncacheApplied(this.#group.machine.appliedIndex);
     } catch (error) {
       this.#crash(error);
     } finally {

@@ -35,6 +35,8 @@ const entryOverheadSizeBytes = 32;
  * rest.
  */
 const cacheKeptFraction = 7 / 8;
+/** Entries that stay cached though nobody needs them now: a new leader may have to send them. */
+const unneededSizeBytesMax = 524_288;
 
 /** A write on its way to disk: a term, and entries up to an index. */
 interface Write {
@@ -215,7 +217,7 @@ export class RaftLog {
       this.storedIndex = Math.max(this.storedIndex, write.index);
       this.durableTerm = Math.max(this.durableTerm, write.term);
     }
-    this.#evict();
+    this.#evict(this.#cacheSizeBytesMax, this.storedIndex);
   }
 
   /**
@@ -280,12 +282,17 @@ export class RaftLog {
     this.membershipIndex = newest?.index ?? 0;
   }
 
-  /** Drops the oldest durable entries from memory, if it is over its bound. */
-  #evict(): void {
-    if (this.#memoryBytes <= this.#cacheSizeBytesMax) return;
-    const keptBytes = this.#cacheSizeBytesMax * cacheKeptFraction;
+  /** Lets entries up to an index leave the cache before it is full. They can still be read from the stored log. */
+  uncache(index: number): void {
+    this.#evict(unneededSizeBytesMax, Math.min(index, this.storedIndex));
+  }
+
+  /** Drops the oldest entries up to a durable index from memory, if it is over a bound. */
+  #evict(sizeBytesMax: number, indexMax: number): void {
+    if (this.#memoryBytes <= sizeBytesMax || this.#memoryIndex > indexMax) return;
+    const keptBytes = sizeBytesMax * cacheKeptFraction;
     let count = 0;
-    while (this.#memoryBytes > keptBytes && this.#memoryIndex + count <= this.storedIndex) {
+    while (this.#memoryBytes > keptBytes && this.#memoryIndex + count <= indexMax) {
       this.#memoryBytes -= entrySizeBytes(this.#memory[count]);
       count++;
     }

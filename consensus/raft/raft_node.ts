@@ -399,6 +399,16 @@ export class RaftNode {
     return this.#core.log.entries(from, { to, sizeBytesMax });
   }
 
+  /** Frees the memory of entries that are applied here and, on a leader, replicated to every follower. */
+  uncacheApplied(appliedIndex: number): void {
+    const { leader, log } = this.#core;
+    let index = appliedIndex;
+    if (leader !== undefined) {
+      for (const { matchIndex } of leader.followers) index = Math.min(index, matchIndex);
+    }
+    log.uncache(index);
+  }
+
   /** Returns the term of an entry; undefined if it is not known. */
   termOf(index: number): number | undefined {
     return this.#core.log.termOf(index);

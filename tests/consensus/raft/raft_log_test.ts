@@ -176,3 +176,22 @@ Deno.test("RaftLog.entries() gives one at least, and about as much as is asked f
   equal(log.entries(4, { to: 5, sizeBytesMax: 1_000 }).length, 2);
   equal(log.entries(11, { to: 20, sizeBytesMax: 1_000 }).length, 0);
 });
+
+Deno.test("RaftLog.uncache() drops only durable entries up to its index, and they stay readable", () => {
+  const { log, stored } = open(undefined, 100_000_000);
+  const all = [1, 2, 3, 4].map((index) => ({
+    ...entryOf(index, 1),
+    payload: new Uint8Array(600_000),
+  }));
+  for (const entry of all.slice(0, 3)) log.append(entry);
+  stored.store({ hardState: undefined, entries: log.handOut(1).map((entry) => ({ ...entry })) });
+  log.acknowledge({ term: 1, index: 3, indexTerm: 1 });
+  log.append(all[3]);
+  const read = ({ index }: Entry) => log.entries(index, { to: index, sizeBytesMax: 1 })[0];
+  const cached = () => all.filter((entry) => read(entry) === entry).map(({ index }) => index);
+  log.uncache(1);
+  deepEqual(cached(), [2, 3, 4]);
+  log.uncache(4);
+  deepEqual(cached(), [4]);
+  deepEqual(all.map(read), all);
+});
