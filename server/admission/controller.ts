@@ -115,7 +115,7 @@ class Flow {
   constructor(baseCost: number, isLarge: boolean) {
     this.baseCost = baseCost;
     this.isHeavy = isLarge || baseCost > 1;
-    this.window = new AdmissionWindow(this.isHeavy);
+    this.window = new AdmissionWindow(this.isHeavy, isLarge);
   }
 }
 

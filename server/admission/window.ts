@@ -22,6 +22,8 @@ export const windowMin = 16;
 const windowMax = 8_192;
 /** Queueing delay that keeps batches full, and is far below the default deadline. */
 const delayTargetMs = 100;
+/** The same for large bodies. Each takes several milliseconds, so batches need longer to fill. */
+const bulkDelayTargetMs = 250;
 /** Bounds that differ between small requests and heavy ones. */
 interface Bounds {
   /**
@@ -60,6 +62,7 @@ export class AdmissionWindow {
   /** Recent latency of admitted requests. It rises at once and falls slowly. */
   latencyMs = 0;
   readonly #bounds: Bounds;
+  readonly #delayTargetMs: number;
   #count = 0;
   #baseMs = 0;
   #serviceMs = 0;
@@ -76,8 +79,12 @@ export class AdmissionWindow {
   #progressAtMs = -Infinity;
   #round = newRound(-Infinity);
 
-  /** @param isHeavy Set if a single request can keep a thread busy for a long time. */
-  constructor(isHeavy: boolean) {
+  /**
+   * @param isHeavy Set if a single request can keep a thread busy for a long time.
+   * @param isBulk Set if its requests have large bodies.
+   */
+  constructor(isHeavy: boolean, isBulk: boolean = false) {
+    this.#delayTargetMs = isBulk ? bulkDelayTargetMs : delayTargetMs;
     this.#bounds = isHeavy ? heavy : light;
   }
 
@@ -164,7 +171,7 @@ export class AdmissionWindow {
       if (this.#isSlow) this.#baseMs = meanMs;
       this.#shrunkFrom = undefined;
     }
-    const allowanceMs = Math.max(delayTargetMs, this.#baseMs / 2);
+    const allowanceMs = Math.max(this.#delayTargetMs, this.#baseMs / 2);
     const { slowCount, latencyMsMax } = this.#bounds;
     const isCapped = peakCount > slowCount && !this.#isSlow;
     const targetMs = Math.min(this.#baseMs + allowanceMs, isCapped ? latencyMsMax : Infinity);

@@ -65,6 +65,8 @@ import type { Timeouts } from "./timeouts.ts";
 export interface ExchangeHost {
   readonly context: AppContext;
   readonly admission: AdmissionController;
+  /** Requests in progress, queued ones included. */
+  readonly inWorkCount: number;
   readonly bodies: BodyReader;
   readonly answers: AnswerMemory;
   readonly reads: ReadTurns;
@@ -107,6 +109,8 @@ const timeoutHeader = time(1, timeoutMsMax);
 const longQueryMs = 500;
 /** Assumed size of a body without a declared length. */
 const chunkedSizeBytes = 65_536;
+/** Requests in progress above which uploads are read so as to keep connection buffers small. */
+const crowdedCount = 32;
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -321,8 +325,10 @@ export class Exchange {
       if (shedding === undefined) return bodies.read(this, limits);
       return shedding.finally(discardBody(this.request));
     }
-    return admission.admitUpload(this, workload, sizeBytes)
-      ?.then(() => bodies.read(this, { ...limits, isCrowded: true })) ?? bodies.read(this, limits);
+    // Not only after a wait: the queue is empty whenever its requests have been shed together.
+    const read = (): Promise<Uint8Array<ArrayBuffer>> =>
+      bodies.read(this, { ...limits, isCrowded: this.#host.inWorkCount > crowdedCount });
+    return admission.admitUpload(this, workload, sizeBytes)?.then(read) ?? read();
   }
 
   /**
