@@ -173,7 +173,7 @@ export class PeerChannel {
       clock,
       versionOf: (target) => Math.min(transport.protocolOf(target), protocolVersionMax),
       beforeFlush: () => this.#many.flush(),
-      send: (frame, gathering) => this.#send(frame, gathering),
+      send: (frame, gathering, isTransferred) => this.#send(frame, gathering, isTransferred),
     });
   }
 
@@ -390,8 +390,8 @@ export class PeerChannel {
     this.#clocks?.heard(source, told, sentMs);
   }
 
-  #send(frame: Uint8Array, { target, lane, callNumbers }: Gathering): void {
-    if (!this.#isClosed && this.#transport.send(target, frame, lane)) {
+  #send(frame: Uint8Array, { target, lane, callNumbers }: Gathering, isTransferred: boolean): void {
+    if (!this.#isClosed && this.#transport.send(target, frame, lane, isTransferred)) {
       this.#counts.sentFrameCount++;
       this.#counts.sentBytes += frame.length;
       return;

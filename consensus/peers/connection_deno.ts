@@ -56,20 +56,27 @@ export class PeerConnection {
     return this.#isClosed;
   }
 
-  /** Sends a frame. @returns `false` if too much waits already. */
-  send(body: Uint8Array): boolean {
+  /**
+   * Sends a frame.
+   *
+   * @param isTransferred Set if the body never changes. An idle connection then writes it without a copy.
+   * @returns `false` if too much waits already.
+   */
+  send(body: Uint8Array, isTransferred = false): boolean {
     const sizeBytes = headSizeBytes + body.length;
     const hasRoom = this.#waitingSizeBytes + sizeBytes <= this.#queueSizeBytesMax ||
       this.#waitingSizeBytes === 0;
     if (this.#isClosed || !hasRoom || body.length > frameSizeBytesMax) return false;
-    this.#waiting = grown(this.#waiting, this.#waitingSizeBytes, sizeBytes);
+    const direct = isTransferred && !this.#isWriting ? body : undefined;
+    const copiedBytes = direct === undefined ? sizeBytes : headSizeBytes;
+    this.#waiting = grown(this.#waiting, this.#waitingSizeBytes, copiedBytes);
     const view = new DataView(this.#waiting.buffer, this.#waitingSizeBytes);
     view.setUint32(0, body.length, true);
     view.setUint32(4, crc32(body), true);
-    this.#waiting.set(body, this.#waitingSizeBytes + headSizeBytes);
-    this.#waitingSizeBytes += sizeBytes;
+    if (direct === undefined) this.#waiting.set(body, this.#waitingSizeBytes + headSizeBytes);
+    this.#waitingSizeBytes += copiedBytes;
     // It never rejects: what fails closes the connection.
-    if (!this.#isWriting) this.#write().catch(() => this.close());
+    if (!this.#isWriting) this.#write(direct).catch(() => this.close());
     return true;
   }
 
@@ -112,7 +119,8 @@ export class PeerConnection {
     this.#stream.close();
   }
 
-  async #write(): Promise<void> {
+  /** @param direct The body of the frame whose head is all that is queued. */
+  async #write(direct: Uint8Array | undefined): Promise<void> {
     this.#isWriting = true;
     try {
       while (this.#waitingSizeBytes > 0 && !this.#isClosed) {
@@ -121,6 +129,8 @@ export class PeerConnection {
         this.#waiting = this.#spare;
         this.#waitingSizeBytes = 0;
         await this.#stream.write(full.subarray(0, sizeBytes));
+        if (direct !== undefined && !this.#isClosed) await this.#stream.write(direct);
+        direct = undefined;
         this.#spare = full.length <= bufferSizeBytesKept
           ? full
           : new Uint8Array(bufferSizeBytesStart);

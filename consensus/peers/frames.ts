@@ -77,8 +77,8 @@ export interface FrameGathererConfig {
   versionOf(target: NodeId): number;
   /** Is called before the frames of a turn leave. It may add items. */
   beforeFlush?(): void;
-  /** Sends a frame. The frame is valid during the call only. */
-  send(frame: Uint8Array, gathering: Gathering): void;
+  /** Sends a frame. The frame is valid during the call only, unless it is transferred. */
+  send(frame: Uint8Array, gathering: Gathering, isTransferred: boolean): void;
 }
 
 /** Gathers items by target and lane, and sends them at the end of the turn. */
@@ -142,9 +142,10 @@ export class FrameGatherer {
   #send(gathering: OpenGathering): void {
     const { target, lane, out } = gathering;
     if (out.length === 0) return;
-    this.#config.send(out.view(), gathering);
-    // The memory of a very large frame is given back.
-    if (out.buffer.length > 2 * frameSizeBytesMax) {
+    // The memory of a very large frame is not reused, so the transport need not copy it.
+    const isTransferred = out.buffer.length > 2 * frameSizeBytesMax;
+    this.#config.send(out.view(), gathering, isTransferred);
+    if (isTransferred) {
       this.#waiting[lane].set(target, newGathering(target, lane));
       return;
     }

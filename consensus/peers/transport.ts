@@ -63,10 +63,11 @@ export interface Transport {
   /**
    * Sends a frame. Never throws: without a connection, or with a full queue, the frame is dropped.
    *
-   * @param frame Copied or sent before this returns.
+   * @param frame Copied or sent before this returns, unless it is transferred.
+   * @param isTransferred Set if the caller never changes the frame again.
    * @returns Whether the frame was taken. It may still be lost.
    */
-  send(target: NodeId, frame: Uint8Array, lane: Lane): boolean;
+  send(target: NodeId, frame: Uint8Array, lane: Lane, isTransferred?: boolean): boolean;
   /**
    * Asks the node that serves peers at an address: for founding and joining, before ids are known.
    *

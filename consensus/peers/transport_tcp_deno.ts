@@ -174,10 +174,10 @@ export class TcpTransport implements Transport {
     }
   }
 
-  send(target: NodeId, frame: Uint8Array, lane: Lane): boolean {
+  send(target: NodeId, frame: Uint8Array, lane: Lane, isTransferred?: boolean): boolean {
     const peer = this.#peers.get(target);
     const connection = peer?.connections.get(lane) ?? peer?.connections.get("control");
-    if (connection?.send(frame) === true) return true;
+    if (connection?.send(frame, isTransferred) === true) return true;
     this.#counts.droppedFrameCount++;
     return false;
   }
