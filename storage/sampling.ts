@@ -19,7 +19,7 @@
 import { Slices } from "./background.ts";
 import { type Cursor, EntryKind, versionMax } from "./cursor.ts";
 import { runsInside } from "./engine_reads.ts";
-import type { Random } from "./env/mod.ts";
+import type { Random, Steps } from "./env/mod.ts";
 import { BlockCursor } from "./lsm/block_reader.ts";
 import type { Memtable } from "./lsm/memtable.ts";
 import { findTable } from "./lsm/sstable_cursor.ts";
@@ -34,8 +34,8 @@ import type { Tree } from "./tree.ts";
 export interface SampleSink {
   /** Ranks from this one on are not wanted. It only falls. In the end it is each value's chance to be in the sample. */
   limit: number;
-  /** @param entry Valid only during the call. */
-  add(entry: Readonly<Cursor>, rank: number): void;
+  /** Returns the remaining work if the value is large. @param entry Valid only during the call. */
+  add(entry: Readonly<Cursor>, rank: number): Steps | void;
 }
 
 /** A request for a sample. */
@@ -81,13 +81,20 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
       request.sizeBytesMax / sumOf(spans, ({ sizeBytes }) => sizeBytes),
     );
     sink.limit = Math.min(sink.limit, share);
+    // Run between blocks: a block is not valid across a pause.
+    const deferred: Steps[] = [];
+    const runDeferred = async () => {
+      for (const steps of deferred.splice(0)) for (const _ of steps) await slices.next();
+    };
     const offer = (entry: Cursor, rank: number, newer: readonly Memtable[], run: number) => {
       const { key, kind, source, valueStart, valueEnd } = entry;
       if (rank >= sink.limit || kind !== EntryKind.value) return;
       const due = expiryOf(key, kind, source, valueStart, valueEnd, tree.options.table.expiryFlag);
       if (due <= request.version || entry.version <= hiddenThrough(drops, key, versionMax)) return;
       if (newer.some((memtable) => memtable.get(key, newestVersion) !== undefined)) return;
-      if (!runs.some((reader, place) => place < run && reader.mayHave(key))) sink.add(entry, rank);
+      if (runs.some((reader, place) => place < run && reader.mayHave(key))) return;
+      const steps = sink.add(entry, rank);
+      if (steps !== undefined) deferred.push(steps);
     };
     for (const [place, memtable] of memtables.entries()) {
       const newer = memtables.slice(0, place);
@@ -100,6 +107,7 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
           offer(cursor, random.fraction(), newer, 0);
         }
         sizeBytes += cursor.valueEnd - cursor.valueStart;
+        if (deferred.length > 0) await runDeferred();
         if (++count < entriesPerLook && sizeBytes < sizeBytesPerLook) continue;
         count = sizeBytes = 0;
         await slices.next();
@@ -117,6 +125,7 @@ export async function sampleTree(tree: Tree, request: SampleRequest): Promise<nu
         last = key;
         if (isNewest) offer(cursor, share * random.fraction(), memtables, run);
       }
+      if (deferred.length > 0) await runDeferred();
       await slices.next();
       tree.lifecycle.check();
     }

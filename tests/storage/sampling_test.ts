@@ -181,3 +181,17 @@ Deno.test("Engine.borders() cuts tables and memtables into small parts", async (
   ok((await engine.borders({ start: "k", end: keyOf(1_000) }, 5)).length <= 5);
   await engine.close();
 });
+
+Deno.test("Engine.sample() runs the steps that its sink returns, for memtables and tables", async () => {
+  const engine = await mixedTree();
+  const found: string[] = [];
+  function* addLater(entry: string) {
+    yield;
+    found.push(entry);
+  }
+  await draw(engine, {
+    sink: { limit: 1, add: ({ key, version }) => addLater(`${key}@${version}`) },
+  });
+  deepEqual(found.sort(), liveIn(engine));
+  await engine.close();
+});

@@ -11,7 +11,7 @@
  */
 import { latin1Decode, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import { contentTypeV8 } from "../model/kv_number.ts";
-import { fieldsOfV8, jsonDepthMax } from "./v8_values.ts";
+import { fieldsOfV8, fieldsOfV8InSteps, jsonDepthMax } from "./v8_values.ts";
 
 /** The names that lead to a field of a value, or the number of a segment of the key, from 1. */
 export type FieldPath = readonly string[] | number;
@@ -88,7 +88,7 @@ export function documentOf(bytes: Uint8Array, form: ValueForm): Document | undef
 
 /** As `documentOf`, for a large value. */
 export function* documentInSteps(bytes: Uint8Array, form: ValueForm): Steps<Document | undefined> {
-  const json = jsonOf(bytes, form);
+  const json = form === "v8" ? yield* fieldsOfV8InSteps(bytes) : jsonOf(bytes, form);
   yield;
   const document = parseDocument(json);
   yield;

@@ -30,7 +30,12 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { ByteReader, ByteWriter, MalformedBytesError } from "../../../storage/env/mod.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  MalformedBytesError,
+  type Steps,
+} from "../../../storage/env/mod.ts";
 
 /** Deepest nesting of JSON. */
 export const jsonDepthMax = 64;
@@ -44,6 +49,8 @@ const versionWritten = 15;
 const doubleSizeBytes = 8;
 const double = new DataView(new ArrayBuffer(doubleSizeBytes));
 const shortTextLengthMax = 10;
+/** Array elements are joined in groups, so that their many small strings do not survive a garbage collection. */
+const joinedCountMax = 256;
 /** Each character of Latin-1 as it stands in a JSON string. */
 const escapes = Array.from(
   { length: 256 },
@@ -66,6 +73,28 @@ export function fieldsOfV8(bytes: Uint8Array): string | undefined {
   return readValue(reader);
 }
 
+/** As `fieldsOfV8`, in steps. A `Set` or a `Map` is read in one step. */
+export function* fieldsOfV8InSteps(
+  bytes: Uint8Array,
+  stepSizeBytes = 65_536,
+): Steps<string | undefined> {
+  if (bytes.length <= 2 * stepSizeBytes) return fieldsOfV8(bytes);
+  const reader = new ValueReader(bytes);
+  reader.objects = [];
+  try {
+    readHeader(reader);
+    const tag = readTag(reader);
+    const json = isContainer(tag)
+      ? yield* readContainer({ reader, stepSizeBytes, stepStart: 0 }, tag, 0)
+      : readItem(reader, tag, 0);
+    reader.expectEnd();
+    return json;
+  } catch (error) {
+    if (error instanceof MalformedBytesError) return undefined;
+    throw error;
+  }
+}
+
 class ValueReader extends ByteReader {
   version = 0;
   /** The JSON for a second occurrence of each object so far. Undefined if only exact JSON is wanted. */
@@ -74,9 +103,7 @@ class ValueReader extends ByteReader {
 
 function readValue(reader: ValueReader): string | undefined {
   try {
-    expect(reader.u8() === formStart);
-    reader.version = reader.varint();
-    expect(reader.version >= versionMin && reader.version <= versionMax);
+    readHeader(reader);
     const json = readItem(reader, readTag(reader), 0);
     reader.expectEnd();
     return json;
@@ -97,6 +124,12 @@ export function v8OfJson(value: unknown): Uint8Array {
 
 function expect(isSo: boolean): void {
   if (!isSo) throw noJson;
+}
+
+function readHeader(reader: ValueReader): void {
+  expect(reader.u8() === formStart);
+  reader.version = reader.varint();
+  expect(reader.version >= versionMin && reader.version <= versionMax);
 }
 
 function readTag(reader: ByteReader): string {
@@ -208,7 +241,7 @@ function readObject(reader: ValueReader, depth: number): string {
   let json = "{";
   let count = 0;
   for (let tag = readTag(reader); tag !== "{"; tag = readTag(reader)) {
-    const name = tag === '"' ? readQuoted(reader) : JSON.stringify(String(readPlain(reader, tag)));
+    const name = readName(reader, tag);
     json += `${count++ > 0 ? "," : ""}${name}:${readItem(reader, readTag(reader), depth)}`;
   }
   expect(reader.varint() === count);
@@ -228,14 +261,71 @@ function readQuoted(reader: ByteReader): string {
 function readArray(reader: ValueReader, hasIndexes: boolean, depth: number): string {
   reader.objects?.push("{}");
   const length = reader.varint();
-  const items: string[] = [];
-  while (items.length < length) {
-    if (hasIndexes) expect(readPlain(reader, readTag(reader)) === items.length);
+  let json = "[";
+  let items: string[] = [];
+  for (let at = 0; at < length; at++) {
+    if (items.length === joinedCountMax) {
+      json += `${items.join(",")},`;
+      items = [];
+    }
+    if (hasIndexes) expect(readPlain(reader, readTag(reader)) === at);
     items.push(readItem(reader, readTag(reader), depth));
   }
+  readArrayEnd(reader, hasIndexes, length);
+  return `${json}${items.join(",")}]`;
+}
+
+function readArrayEnd(reader: ByteReader, hasIndexes: boolean, length: number): void {
   expect(readTag(reader) === (hasIndexes ? "@" : "$"));
   expect(reader.varint() === (hasIndexes ? length : 0) && reader.varint() === length);
-  return `[${items.join(",")}]`;
+}
+
+function readName(reader: ByteReader, tag: string): string {
+  return tag === '"' ? readQuoted(reader) : JSON.stringify(String(readPlain(reader, tag)));
+}
+
+function isContainer(tag: string): boolean {
+  return tag === "o" || tag === "A" || tag === "a";
+}
+
+/** As `readObject` and `readArray`, which remain because a generator would slow down small values. */
+function* readContainer(
+  state: { readonly reader: ValueReader; readonly stepSizeBytes: number; stepStart: number },
+  kind: string,
+  depth: number,
+): Steps<string> {
+  const { reader } = state;
+  expect(depth <= jsonDepthMax);
+  reader.objects?.push("{}");
+  const length = kind === "o" ? Infinity : reader.varint();
+  let json = "";
+  let items: string[] = [];
+  for (let count = 0; count < length; count++) {
+    let name = "";
+    if (kind === "a") expect(readPlain(reader, readTag(reader)) === count);
+    if (kind === "o") {
+      const nameTag = readTag(reader);
+      if (nameTag === "{") {
+        expect(reader.varint() === count);
+        return `{${json}${items.join(",")}}`;
+      }
+      name = `${readName(reader, nameTag)}:`;
+    }
+    if (items.length === joinedCountMax) {
+      json += `${items.join(",")},`;
+      items = [];
+    }
+    const tag = readTag(reader);
+    const item = isContainer(tag)
+      ? yield* readContainer(state, tag, depth + 1)
+      : readItem(reader, tag, depth + 1);
+    items.push(name + item);
+    if (reader.position - state.stepStart < state.stepSizeBytes) continue;
+    state.stepStart = reader.position;
+    yield;
+  }
+  readArrayEnd(reader, kind === "a", length);
+  return `[${json}${items.join(",")}]`;
 }
 
 /** Reads a number or a text. */
@@ -267,10 +357,7 @@ function readPlain(reader: ByteReader, tag: string): number | string {
 
 function writeItem(out: ByteWriter, value: unknown): void {
   if (typeof value === "string") {
-    const isWide = /[\u0100-\uffff]/.test(value);
-    out.latin1(isWide ? "c" : '"');
-    if (isWide) out.bytesPrefixed(Buffer.from(value, "utf16le"));
-    else out.latin1Prefixed(value);
+    writeText(out, value);
   } else if (typeof value === "number") {
     // JSON has no -0.
     double.setFloat64(0, value === 0 ? 0 : value, true);
@@ -279,20 +366,30 @@ function writeItem(out: ByteWriter, value: unknown): void {
   } else if (Array.isArray(value)) {
     out.latin1("A");
     out.varint(value.length);
-    for (const item of value) writeItem(out, item);
+    for (let at = 0; at < value.length; at++) writeItem(out, value[at]);
     out.latin1("$");
     out.varint(0);
     out.varint(value.length);
   } else if (typeof value === "object" && value !== null) {
-    const fields = Object.keys(value);
+    let count = 0;
     out.latin1("o");
-    for (const name of fields) {
-      writeItem(out, name);
+    for (const name in value) {
+      count++;
+      writeText(out, name);
       writeItem(out, (value as Record<string, unknown>)[name]);
     }
     out.latin1("{");
-    out.varint(fields.length);
+    out.varint(count);
   } else {
     out.latin1(value === null ? "0" : value ? "T" : "F");
   }
+}
+
+function writeText(out: ByteWriter, text: string): void {
+  let isWide = false;
+  if (text.length > shortTextLengthMax) isWide = /[\u0100-\uffff]/.test(text);
+  else for (let at = 0; at < text.length; at++) isWide ||= text.charCodeAt(at) > 0xff;
+  out.latin1(isWide ? "c" : '"');
+  if (isWide) out.bytesPrefixed(Buffer.from(text, "utf16le"));
+  else out.latin1Prefixed(text);
 }

@@ -6,10 +6,12 @@
  *
  * @module
  */
+import type { Steps } from "../../../storage/env/mod.ts";
 import type { Cursor, SampleSink } from "../../../storage/mod.ts";
+import { type Document, documentInSteps, valueForm } from "../documents/fields.ts";
 import { documentIn, textSizeBytesMax } from "../indexes/entries.ts";
 import { userKeyOf } from "../model/key_codec.ts";
-import { valueBodyStart, valueExpiry } from "../model/value.ts";
+import { valueBodyStart, valueContentType, valueExpiry } from "../model/value.ts";
 import type { SampledEntry } from "./sample.ts";
 
 /** An entry with all that its reservoir knows of it. */
@@ -28,6 +30,10 @@ export interface ReservoirLimits {
   readonly memoryBytes: number;
 }
 
+type Entry = Readonly<Pick<Cursor, "key" | "version" | "source" | "valueStart" | "valueEnd">>;
+
+/** A larger value is parsed in steps. */
+const smallSizeBytesMax = 131_072;
 /** JSON up to this length is kept whole. */
 const wholeLengthMax = 1_024;
 /** Of longer JSON: the scalars that are kept, and the elements of each array. */
@@ -54,8 +60,34 @@ export class Reservoir implements SampleSink {
     this.#limits = limits;
   }
 
-  add({ key, version, source, valueStart, valueEnd }: Readonly<Cursor>, rank: number): void {
-    let { json, object } = documentIn(source, valueStart, valueEnd) ?? { json: "" };
+  add(entry: Entry, rank: number): Steps | void {
+    const { key, version, source, valueStart, valueEnd } = entry;
+    if (valueEnd - valueStart <= smallSizeBytesMax) {
+      return this.#keep(entry, rank, documentIn(source, valueStart, valueEnd));
+    }
+    const copy = new Uint8Array(source.subarray(valueStart, valueEnd));
+    return this.#addLarge(
+      { key, version, source: copy, valueStart: 0, valueEnd: copy.length },
+      rank,
+    );
+  }
+
+  *#addLarge(entry: Entry, rank: number): Steps {
+    const { source, valueStart, valueEnd } = entry;
+    const document = yield* documentInSteps(
+      source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd),
+      valueForm(valueContentType(source, valueStart, valueEnd)),
+    );
+    // Entries added since may have lowered the limit.
+    if (rank < this.limit) this.#keep(entry, rank, document);
+  }
+
+  #keep(
+    { key, version, source, valueStart, valueEnd }: Entry,
+    rank: number,
+    document: Document | undefined,
+  ): void {
+    let { json, object } = document ?? { json: "" };
     if (json.length > wholeLengthMax) {
       // Parsed anew: a part of a text would keep all of it in memory.
       json = JSON.stringify(pruned(object, scalarCountMax));

@@ -2,11 +2,12 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import { deserialize, serialize, Serializer } from "node:v8";
 import {
   fieldsOfV8,
+  fieldsOfV8InSteps,
   jsonDepthMax,
   jsonOfV8,
   v8OfJson,
 } from "../../../../sharding/shard/documents/v8_values.ts";
-import { latin1Bytes } from "../../../../storage/env/mod.ts";
+import { finishSteps, latin1Bytes } from "../../../../storage/env/mod.ts";
 import * as fc from "../../../fast_check.ts";
 
 /** Values as `JSON.parse` makes them. */
@@ -20,6 +21,8 @@ const samples = [
   JSON.parse('{"__proto__":{"a":true}}'),
   // V8 writes it with indexes.
   new Array(3).fill(false),
+  // Around the number of elements that are joined at once.
+  ...[256, 257, 512, 513].map((length) => Array.from({ length }, (_, at) => at)),
 ];
 
 Deno.test("jsonOfV8() reads what V8 writes of JSON", () => {
@@ -124,4 +127,29 @@ Deno.test("jsonOfV8() makes JSON or nothing of damaged bytes", () => {
     if (json !== undefined) JSON.parse(json);
   });
   fc.assert(property, { numRuns: 2_000 });
+});
+
+Deno.test("fieldsOfV8InSteps() agrees with fieldsOfV8(), also on corrupt and deeply nested values", () => {
+  const check = (bytes: Uint8Array) =>
+    equal(finishSteps(fieldsOfV8InSteps(bytes, 1)), fieldsOfV8(bytes));
+  for (const value of samples) check(serialize(value));
+  fc.assert(fc.property(values, (value) => check(serialize(value))));
+  for (let nested of [1, [], {}] as unknown[]) {
+    for (let depth = 0; depth < jsonDepthMax + 3; depth++) {
+      check(serialize(nested = depth % 2 === 0 ? [nested] : { nested }));
+    }
+  }
+  const date = new Date(0);
+  const bytes = new Uint8Array(
+    serialize({ a: [{}, date, 1n], b: new Array(2).fill(date), 3: new Set([[1]]) }),
+  );
+  for (let at = 0; at < bytes.length; at++) {
+    check(bytes.subarray(0, at));
+    for (const byte of latin1Bytes("\0\x01\x02oAa{$@^")) check(bytes.with(at, byte));
+  }
+});
+
+Deno.test("fieldsOfV8InSteps() takes a step for every 64 KiB of a nested array", () => {
+  const bytes = v8OfJson({ a: { b: new Array(30_000).fill({ c: "d" }) } });
+  equal([...fieldsOfV8InSteps(bytes)].length, 4);
 });

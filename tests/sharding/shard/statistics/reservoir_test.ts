@@ -7,7 +7,7 @@ import { envelopeOf } from "./sampled_tree.ts";
 function add(reservoir: Reservoir, key: string, json: unknown, rank: number): void {
   const source = envelopeOf(json);
   const entry = { key: `k${key}`, version: 1, source, valueStart: 0, valueEnd: source.length };
-  if (rank < reservoir.limit) reservoir.add(entry as Cursor, rank);
+  if (rank < reservoir.limit) Array.from(reservoir.add(entry as Cursor, rank) ?? []);
 }
 
 Deno.test("Reservoir keeps the lowest ranks in the order of keys, and its limit is the next rank", () => {
@@ -40,4 +40,25 @@ Deno.test("Reservoir keeps some scalars of each field of a large value, and its 
   ok(JSON.stringify(document).length < 2_000);
   equal(sizeBytes, 1 + JSON.stringify(json).length);
   equal(other.document, undefined);
+});
+
+Deno.test("Reservoir parses a copy of a large value in steps, and drops it if the limit has fallen", () => {
+  for (const limit of [1, 0.5]) {
+    const reservoir = new Reservoir({ count: 3, memoryBytes: Infinity });
+    const source = envelopeOf({ id: 7, text: "x".repeat(200_000) });
+    const steps = reservoir.add({
+      key: "ka",
+      version: 1,
+      source,
+      valueStart: 0,
+      valueEnd: source.length,
+    }, 0.5);
+    source.fill(0);
+    reservoir.limit = limit;
+    equal([...steps ?? []].length, 2);
+    deepEqual(
+      reservoir.entries.flatMap(({ document }) => valuesOf(["id"], "a", document)),
+      limit === 1 ? [7] : [],
+    );
+  }
 });
