@@ -8,6 +8,7 @@
  *
  * @module
  */
+import { type Clock, joinInSteps, runSteps } from "../../storage/env/mod.ts";
 import { type Caller, tokenEnded } from "../access/caller.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Shares } from "./shares.ts";
@@ -41,16 +42,20 @@ export interface BodyOwner {
 
 // As many small bodies as there may be requests fit into the memory of the largest bodies.
 const smallSizeBytes = 65_536;
+/** A larger body is joined in time slices: page faults make a copy into new memory slow. */
+const joinedAtOnceSizeBytesMax = 2_097_152;
 
 /** Reads bodies, and counts the memory of large ones. */
 export class BodyReader {
   readonly #timeouts: Timeouts;
   readonly #memory: Shares;
+  readonly #clock: Clock;
 
   /** @param memory Bytes for all bodies together. */
-  constructor(timeouts: Timeouts, memory: Shares) {
+  constructor(timeouts: Timeouts, memory: Shares, clock: Clock) {
     this.#timeouts = timeouts;
     this.#memory = memory;
+    this.#clock = clock;
   }
 
   /**
@@ -123,7 +128,8 @@ export class BodyReader {
     ) {
       return received(owner, chunks[0] as Uint8Array<ArrayBuffer>);
     }
-    return received(owner, joinBytes(chunks, sizeBytes));
+    if (sizeBytes <= joinedAtOnceSizeBytesMax) return received(owner, joinBytes(chunks, sizeBytes));
+    return received(owner, await runSteps(joinInSteps(chunks), this.#clock));
   }
 
   #reserve(owner: BodyOwner, sizeBytes: number): void {

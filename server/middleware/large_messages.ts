@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { finishSteps, runSteps, type Steps } from "../../storage/env/mod.ts";
+import { finishSteps, joinInSteps, runSteps, type Steps } from "../../storage/env/mod.ts";
 import { formOfBody, mediaTypes } from "../wire/forms.ts";
 import { parseJsonInSteps } from "../wire/json_steps.ts";
 import { packInSteps, unpackInSteps } from "../wire/message_pack.ts";
@@ -41,7 +41,7 @@ async function parseInSlices(exchange: Exchange, bytes: Uint8Array): Promise<Mes
   const form = formOfBody(exchange.header("content-type"));
   const steps = form === "json" ? parseJsonInSteps(bytes) : unpackInSteps(bytes);
   const { clock } = exchange.context;
-  // This turn has already copied the body.
+  // This turn may already have copied the body.
   await clock.yield();
   exchange.asked = await runSteps(steps, clock);
   return { form, bytes, value: exchange.asked };
@@ -106,15 +106,4 @@ export function* jsonAnswer(
   if (chunks.length === 0) return exchange.answerJson(pending + tail);
   chunks.push(encoder.encode(pending + tail));
   return exchange.answer(200, mediaTypes.json[0], yield* joinInSteps(chunks));
-}
-
-function* joinInSteps(chunks: readonly Uint8Array[]): Steps<Uint8Array<ArrayBuffer>> {
-  const whole = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0));
-  let position = 0;
-  for (const chunk of chunks) {
-    whole.set(chunk, position);
-    position += chunk.length;
-    yield;
-  }
-  return whole;
 }

@@ -121,7 +121,7 @@ export class RequestServer implements ExchangeHost {
     this.cursors = new Shares(config.cursorCountMax, isShared);
     this.rates = new Rates(clock, commons);
     this.quotas = new Quotas(context);
-    this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax));
+    this.bodies = new BodyReader(this.timeouts, share(config.bodySizeBytesInFlightMax), clock);
     const answerMemory = share(config.answerSizeBytesInFlightMax);
     this.answers = new AnswerMemory(context, this.timeouts, answerMemory);
     this.reads = new ReadTurns(context, share(config.readSizeBytesInFlightMax));

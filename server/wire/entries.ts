@@ -227,7 +227,10 @@ export function checkJson(value: unknown, field: string, depth: number): void {
   if (typeof value !== "object" || value instanceof Uint8Array) {
     throw unreadable({ field }, "it contains something that JSON cannot express");
   }
-  for (const item of Array.isArray(value) ? value : Object.values(value)) {
-    checkJson(item, field, depth + 1);
+  // These loops allocate nothing. A garbage collection here would have to move the whole value, which was just parsed.
+  if (Array.isArray(value)) {
+    for (let at = 0; at < value.length; at++) checkJson(value[at], field, depth + 1);
+  } else {
+    for (const name in value) checkJson((value as Record<string, unknown>)[name], field, depth + 1);
   }
 }

@@ -12,6 +12,8 @@ import { jsonDepthMax } from "../node/mod.ts";
 import { mapInSteps, type Steps } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
 
+/** A larger array element is validated and decoded in separate steps. */
+const smallItemSizeBytesMax = 131_072;
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, int64AsType: "auto" });
 const packr = new Packr({ useRecords: false, mapsAsObjects: true, variableMapSize: true });
 
@@ -70,7 +72,11 @@ export function* unpackInSteps(bytes: Uint8Array): Steps<unknown> {
     if (array === undefined) body[name] = next(1);
     else {
       const items: unknown[] = body[name] = [];
-      for (position = array.start; items.length < array.count; yield) items.push(next(2));
+      for (position = array.start; items.length < array.count; yield) {
+        const item = bytes.subarray(position, position = skipValue(bytes, position, 2));
+        if (item.length > smallItemSizeBytesMax) yield;
+        items.push(decode(item));
+      }
     }
     yield;
   }

@@ -56,6 +56,7 @@ export { secureRandom } from "./random_system.ts";
 export {
   finishSteps,
   isSteps,
+  joinInSteps,
   mapInSteps,
   runSteps,
   StepMeter,

@@ -64,7 +64,10 @@ export function runSteps<Result>(
   for (;;) {
     const step = steps.next();
     if (step.done) return step.value;
-    if (clock.monotonicMs() >= endMs || buggify("apply_interrupted")) return runRest(steps, clock);
+    const overrunMs = clock.monotonicMs() - endMs;
+    // A yield from an I/O callback resumes in the same event-loop iteration, before any timer or other I/O.
+    if (overrunMs > sliceMsMax) return clock.yield().then(() => runRest(steps, clock));
+    if (overrunMs >= 0 || buggify("apply_interrupted")) return runRest(steps, clock);
   }
 }
 
@@ -100,4 +103,16 @@ export function* mapInSteps<Item, Mapped>(
     if (meter.isDue(sizeOf?.(mapped, item))) yield;
   }
   return all;
+}
+
+/** Concatenates chunks, one in each step. */
+export function* joinInSteps(chunks: readonly Uint8Array[]): Steps<Uint8Array<ArrayBuffer>> {
+  const whole = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0));
+  let position = 0;
+  for (const chunk of chunks) {
+    whole.set(chunk, position);
+    position += chunk.length;
+    yield;
+  }
+  return whole;
 }

@@ -94,7 +94,7 @@ Deno.test("a body that came over a listener closed since may be sent again, howe
 
 Deno.test("small reads deliver a body intact, whatever its size and declared length", async () => {
   const timeouts = new Timeouts(new ManualClock(), new AbortController().signal);
-  const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false));
+  const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false), new ManualClock());
   const limits = { sizeBytesMax: mebibyte, code: "request_too_large", isCrowded: true } as const;
   for (const size of [0, 1, 8_192, 20_000, 65_535, 65_536, 65_537, 131_072, 300_001]) {
     const sent = Uint8Array.from({ length: size }, (_, at) => at % 251);
@@ -121,7 +121,7 @@ Deno.test("a small body that arrives after its timeout or revocation takes no ad
   for (const outcome of ["received", "request_timeout", "unauthorized"]) {
     const clock = new ManualClock();
     const timeouts = new Timeouts(clock, new AbortController().signal);
-    const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false));
+    const bodies = new BodyReader(timeouts, new Shares(mebibyte, () => false), new ManualClock());
     const body = Promise.withResolvers<Uint8Array<ArrayBuffer>>();
     const caller = { tenant: "", isEnded: false };
     let admittedCount = 0;
@@ -143,5 +143,31 @@ Deno.test("a small body that arrives after its timeout or revocation takes no ad
     body.resolve(Uint8Array.of(1));
     equal(await reading.then(() => "received", ({ code }) => code), outcome);
     equal(admittedCount, outcome === "received" ? 1 : 0, outcome);
+  }
+});
+
+Deno.test("a large body is joined in time slices, and a small one at once", async () => {
+  for (const count of [2, 6]) {
+    let [nowMs, pauseCount] = [0, 0];
+    const clock = Object.assign(new ManualClock(), {
+      monotonicMs: () => nowMs += 5,
+      yield: () => Promise.resolve(void pauseCount++),
+    });
+    const timeouts = new Timeouts(clock, new AbortController().signal);
+    const bodies = new BodyReader(timeouts, new Shares(8 * mebibyte, () => false), clock);
+    const chunks = Array.from({ length: count }, (_, at) => new Uint8Array(mebibyte).fill(at));
+    const bytes = await bodies.read({
+      request: new Request("http://localhost", {
+        method: "PUT",
+        body: ReadableStream.from(chunks),
+      }),
+      startedAtMs: 0,
+      deadlineMs: Infinity,
+      reservedSizeBytes: 0,
+      caller: { tenant: "" },
+      header: () => null,
+    }, { sizeBytesMax: 8 * mebibyte, code: "request_too_large" });
+    deepEqual(bytes, await new Blob(chunks).bytes());
+    equal(pauseCount, count === 2 ? 0 : count + 1);
   }
 });

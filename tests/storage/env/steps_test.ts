@@ -24,3 +24,14 @@ Deno.test("runSteps() completes short work at once, and pauses long work after e
   deepEqual(pausedAtMs, [8, 13, 18, 20]);
   await rejects(Promise.resolve(runSteps(workUntil(101), clock)), /planned/);
 });
+
+Deno.test("runSteps() yields twice after a first slice that overran", async () => {
+  let [nowMs, pauseCount] = [0, 0];
+  const clock = { monotonicMs: () => nowMs, yield: () => Promise.resolve(void pauseCount++) };
+  function* work() {
+    nowMs += 30;
+    yield;
+    return pauseCount;
+  }
+  equal(await runSteps(work(), clock), 2);
+});
