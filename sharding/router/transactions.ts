@@ -184,6 +184,8 @@ const noTouch: Footprint = { reads: noKeys, writes: noKeys };
 
 /** Largest command that is planned and sent in one turn of the event loop. */
 const smallSizeBytesMax = 262_144;
+/** A transaction with more claim notes yields between the stages of an attempt. */
+const smallNoteCountMax = 2_048;
 
 /** Runs transactions over several shards, and looks after their locks. */
 export class Transactions implements AcrossShards {
@@ -276,7 +278,10 @@ export class Transactions implements AcrossShards {
     let isOrdered = plan.shards.some(({ local }) => local?.replica.locks.isBlocked(plan.touched));
     let contended: ShardError | undefined;
     for (;; isOrdered = true) {
-      const claiming = this.#withClaims(plan, claims.checks);
+      const { checks } = claims;
+      if (checks.length > smallNoteCountMax) await clock.yield();
+      const claiming = this.#withClaims(plan, checks);
+      if (checks.length > smallNoteCountMax) await clock.yield();
       const result = await this.#attempt(claiming, { deadlineMs, isOrdered });
       if (!(result instanceof ShardError)) {
         if (result.outcome !== "unclaimed") return result;
@@ -432,8 +437,15 @@ export class Transactions implements AcrossShards {
     if (isOrdered) {
       for (const shard of shards) await prepare(shard);
     } else {
+      // Sending copies a part, so each large one starts in its own event-loop iteration.
+      let turn: Promise<void> | undefined;
+      const prepareInTurn = (shard: number) => {
+        if ((parts.get(shard)?.bytes.length ?? 0) <= smallSizeBytesMax) return prepare(shard);
+        turn = Promise.resolve(turn).then(() => this.#config.clock.yield());
+        return turn.then(() => prepare(shard));
+      };
       // All of them have answered, or failed, before anything else is done.
-      const ends = await Promise.allSettled(others.map(prepare));
+      const ends = await Promise.allSettled(others.map(prepareInTurn));
       for (const end of ends) if (end.status === "rejected") throw end.reason;
     }
     const notes = [...prepared.values()].flatMap((one) => "notes" in one ? one.notes : []);

@@ -69,6 +69,10 @@ export function getU64(source: Uint8Array, position: number): number {
   return getU32(source, position) + getU32(source, position + 4) * 0x100000000;
 }
 
+/** Spare capacity after a large write, so that a trailer or padding does not cause a second copy. */
+const trailerSizeBytes = 8_192;
+const largeSizeBytes = 131_072;
+
 /** A buffer that grows with each write. `clear()` keeps its memory for the next use. */
 export class ByteWriter {
   #bytes: Uint8Array;
@@ -115,6 +119,11 @@ export class ByteWriter {
     if (needed > this.#bytes.length) this.#grow(needed);
     this.#length = needed;
     return start;
+  }
+
+  /** Announces about `sizeBytes` more bytes. If they are many, the buffer grows once instead of doubling repeatedly. */
+  expect(sizeBytes: number): void {
+    if (sizeBytes >= largeSizeBytes) this.#length = this.reserve(sizeBytes);
   }
 
   u8(value: number): void {
@@ -186,7 +195,8 @@ export class ByteWriter {
   }
 
   #grow(needed: number): void {
-    const grown = new Uint8Array(Math.max(needed, this.#bytes.length * 2));
+    const wanted = needed < largeSizeBytes ? needed : needed + trailerSizeBytes;
+    const grown = new Uint8Array(Math.max(wanted, this.#bytes.length * 2));
     grown.set(this.#bytes.subarray(0, this.#length));
     this.#bytes = grown;
   }

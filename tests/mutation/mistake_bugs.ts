@@ -133,7 +133,7 @@ export const plantings: Readonly<Record<Mistake, Planting>> = {
   },
   decided_early: {
     file: transactions,
-    find: "const ends = await Promise.allSettled(others.map(prepare));",
+    find: "const ends = await Promise.allSettled(others.map(prepareInTurn));",
     // It needs no answer from a part that only writes.
     replace: `const ends = await Promise.allSettled(others.map((shard) => {
         const { checks, reads } = parts.get(shard).places;

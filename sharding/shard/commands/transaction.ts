@@ -100,6 +100,7 @@ export const transaction:
         if (version !== null) encodeVersion(out, version);
       }
       out.varint(mutations.length);
+      if (mutations.length > 2) out.expect(estimatedSizeOf(mutations, writer));
       for (const mutation of mutations) encodeMutation(out, mutation, writer);
       out.varint(reads.length);
       for (const key of reads) encodeUserKey(out, key);
@@ -292,4 +293,17 @@ function* evaluateMutations(
     }
   }
   return undefined;
+}
+
+/** Returns a generous estimate of the encoded size of mutations. */
+function estimatedSizeOf(mutations: readonly Mutation[], writer = ""): number {
+  const overheadBytes = 24 + writer.length;
+  let sizeBytes = 0;
+  for (const mutation of mutations) {
+    sizeBytes += overheadBytes + mutation.key.length;
+    if (mutation.op === "set" || mutation.op === "append") {
+      sizeBytes += mutation.value.bytes.length + mutation.value.contentType.length;
+    }
+  }
+  return sizeBytes;
 }

@@ -49,7 +49,13 @@ import {
   resharding,
 } from "../model/failures.ts";
 import { type Footprint, hasKeys, probeInSlices } from "../commands/footprint.ts";
-import type { CallKind, GroupCalls, GroupView, LeaderCallOptions } from "../rpc/group_calls.ts";
+import {
+  type CallKind,
+  encodeQuestion,
+  type GroupCalls,
+  type GroupView,
+  type LeaderCallOptions,
+} from "../rpc/group_calls.ts";
 import type { ClaimNote } from "../model/claim_plan.ts";
 import { mayClaim } from "../indexes/claims.ts";
 import { type Foreseen, Foresight } from "./foresight.ts";
@@ -749,17 +755,18 @@ function send(
   { calls, group }: LeaderWay,
   options: LeaderCallOptions,
 ): Promise<AppliedResult> {
-  const question = writePooled((out) => offer.encode(out));
+  const { question, body } = encodeQuestion(group.groupId, offer);
   // A transaction holds keys elsewhere: it begins anew once another node leads, and does not wait.
   const effect = offer.isStep === true ? "idempotent" : options.effect;
-  const call = { kind: runKind, group, question, isUrgent: offer.isStep };
+  const call = { kind: runKind, group, question, body, isUrgent: offer.isStep };
   return calls.atLeaderOnce(call, { deadlineMs: options.deadlineMs, effect });
 }
 
 function bytesOf({ encode }: Proposal): Uint8Array {
   const out = new ByteWriter(512);
   encode(out);
-  return out.copy();
+  // A copy frees the unused capacity, but takes too long for a large command.
+  return out.length < 1_048_576 ? out.copy() : out.view();
 }
 
 /** Returns the result of a command that no lock can have blocked. @throws {ConsensusError} if `cede` came first. */

@@ -24,7 +24,7 @@ import {
   PeerCallError,
   type PeerChannel,
 } from "../../../consensus/mod.ts";
-import { ByteReader, type Clock, writePooled } from "../../../storage/env/mod.ts";
+import { ByteReader, type ByteWriter, type Clock, writePooled } from "../../../storage/env/mod.ts";
 import { toCallError } from "../model/failures.ts";
 import { type CallEffect, retry } from "./retry.ts";
 
@@ -65,8 +65,25 @@ export interface GroupCall<Question, Answer> {
   readonly kind: CallKind<Question, Answer>;
   readonly group: GroupView;
   readonly question: Question;
+  /** The group ID and the question, if `encodeQuestion` has encoded them already. */
+  readonly body?: Uint8Array;
   /** Set if it must not queue behind bulk traffic, because its transaction holds locks. */
   readonly isUrgent?: boolean;
+}
+
+/** Encodes a question directly into the body of its call, which saves a copy. */
+export function encodeQuestion(
+  groupId: number,
+  source: { encode(out: ByteWriter): void },
+): { readonly question: Uint8Array; readonly body: Uint8Array } {
+  let headSizeBytes = 0;
+  const body = writePooled((out) => {
+    const start = out.length;
+    out.varint(groupId);
+    headSizeBytes = out.length - start;
+    source.encode(out);
+  });
+  return { question: body.subarray(headSizeBytes), body };
 }
 
 /** Options of a call to the leader. */
@@ -172,14 +189,16 @@ export class GroupCalls {
    */
   async atNode<Question, Answer>(
     nodeId: NodeId,
-    { kind, group, question, isUrgent }: GroupCall<Question, Answer>,
+    { kind, group, question, body, isUrgent }: GroupCall<Question, Answer>,
     { deadlineMs }: { readonly deadlineMs: number },
   ): Promise<Answer> {
-    const bytes = kind.question.encode(question);
-    const body = writePooled((out) => {
-      out.varint(group.groupId);
-      out.bytes(bytes);
-    });
+    if (body === undefined) {
+      const bytes = kind.question.encode(question);
+      body = writePooled((out) => {
+        out.varint(group.groupId);
+        out.bytes(bytes);
+      });
+    }
     const { channel } = this.#config;
     const options = { deadlineMs, isGathered: kind.isGathered, isUrgent };
     return kind.answer.decode(await channel.call(nodeId, kind.name, body, options));

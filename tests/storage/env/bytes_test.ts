@@ -149,3 +149,16 @@ Deno.test("writePooled() returns bytes that stay as they are, whatever is writte
   deepEqual(written, wanted);
   equal(written[6].buffer.byteLength < 100_000, true, "the memory of large bytes is not kept");
 });
+
+Deno.test("ByteWriter grows once for a large write, or announced writes, and their padding", () => {
+  for (const isAnnounced of [false, true]) {
+    const out = new ByteWriter();
+    out.u8(7);
+    if (isAnnounced) out.expect(1_000_000);
+    else out.reserve(1_000_000);
+    const { buffer } = out;
+    if (isAnnounced) { for (let count = 0; count < 1_000; count++) out.reserve(1_000); }
+    out.reserve(4_096);
+    deepEqual([out.buffer === buffer, out.length, buffer[0]], [true, 1_004_097, 7]);
+  }
+});
