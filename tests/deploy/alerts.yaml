@@ -125,7 +125,7 @@ tests:
       - { series: 'ankylo_link_state{link="b",state="running"}', values: "1x30" }
       - { series: 'ankylo_link_lag_seconds{link="b"}', values: "90x30" }
     promql_expr_test:
-      - expr: sum by (alertname, instance, member, group, target, link) (ALERTS{alertstate="firing"})
+      - expr: sum by (alertname, instance, member, group, target, link, thread) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - { value: 1, labels: '{alertname="AnkyloNodeDown",instance="a"}' }
