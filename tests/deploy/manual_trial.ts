@@ -27,13 +27,18 @@ trial(
   "three nodes with TLS, restarted as in a rolling upgrade",
   ["bash", "curl", "openssl"],
   async ({ folder }) => {
+    const setup = blocksOf("operations.md", "Set up three nodes with TLS");
     const output = await paste(folder, [
-      ...blocksOf("operations.md", "Set up three nodes with TLS"),
+      ...setup.slice(0, -1),
       // The first block installs the previous release, which needs the network.
       ...blocksOf("operations.md", "Rehearse a rolling upgrade").slice(1),
+      "test ! -s errors\n",
+      // The last block of the setup stops the nodes.
+      ...setup.slice(-1),
     ]);
     equal(output.match(/"ready":true/g)?.length, 9, output);
     match(output, /(voter.*){3}hello.*hello(.*voter){3}/s);
+    match(output, /^([1-9]\d*)\n\1$/m, "every acknowledged write is stored");
   },
 );
 
