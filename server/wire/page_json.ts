@@ -1,5 +1,5 @@
 /**
- * A page of entries as JSON, with stored JSON copied as the bytes that it is.
+ * A page of entries as JSON, with stored JSON and plain ASCII text copied byte for byte.
  *
  * `entryJson` decodes such a value, parses it to know that it is JSON, and leaves it to be encoded again. That takes
  * longer than to read it. Here one pass over the bytes checks the syntax, and one over the whole page that it is UTF-8.
@@ -16,9 +16,11 @@ import { entryJson, type EntryShape, expiresAtJson } from "./entries.ts";
 import { versionstampText } from "./times.ts";
 
 const jsonType = "application/json";
+const textType = "text/plain";
 const keyStart = latin1Bytes('{"key":"');
 const valueStart = latin1Bytes('","value":');
 const versionstampStart = latin1Bytes(`,"contentType":"${jsonType}","versionstamp":"`);
+const textSuffix = latin1Bytes(`","contentType":"${textType}","versionstamp":"`);
 const expiryStart = latin1Bytes('","expiresAt":');
 /** Bytes of an entry beside its key and value, at most. */
 const frameSizeBytes = 144;
@@ -58,7 +60,10 @@ function entriesJson(
   shape: EntryShape,
   [head, tail]: readonly [string, string],
 ): string | Uint8Array<ArrayBuffer> {
-  if (!shape.isKeysOnly && entries.every(({ contentType }) => contentType === jsonType)) {
+  if (
+    !shape.isKeysOnly &&
+    entries.every(({ contentType }) => contentType === jsonType || contentType === textType)
+  ) {
     const out = new ByteWriter(entries.reduce(
       (sum, { key, bytes }) => sum + key.length + bytes.length + frameSizeBytes,
       head.length + tail.length,
@@ -88,15 +93,17 @@ function copyEntry(out: ByteWriter, entry: StoredEntry): boolean {
   out.bytes(keyStart);
   out.latin1(entry.key);
   out.bytes(valueStart);
+  const isText = entry.contentType === textType;
+  if (isText) out.u8(quote);
   const start = out.length;
   out.bytes(entry.bytes);
   const end = out.length;
   // No token goes on over a zero, so the check needs no bounds.
   out.u8(0);
-  const isJson = valueEnd(out.buffer, start, 0) === end;
+  const isJson = (isText ? plainEnd(out.buffer, start) : valueEnd(out.buffer, start, 0)) === end;
   out.truncate(isJson ? end : before);
   if (!isJson) return false;
-  out.bytes(versionstampStart);
+  out.bytes(isText ? textSuffix : versionstampStart);
   out.latin1(versionstampText(entry.version));
   out.bytes(expiryStart);
   out.latin1(expiresAtJson(entry));
@@ -110,8 +117,19 @@ const [zero, nine, minus, plus, point, smallE, largeE] = latin1Bytes("09-+.eE");
 const words = ["true", "false", "null"].map(latin1Bytes);
 const escaped = new Set(latin1Bytes('"\\/bfnrt'));
 const hexDigits = new Set(latin1Bytes("0123456789abcdefABCDEF"));
+const isPlain = Uint8Array.from(
+  { length: 256 },
+  (_, byte) => Number(byte >= space && byte < 0x80 && byte !== quote && byte !== backslash),
+);
 
 // The functions below return the position behind a part of JSON, or -1 if there is none.
+
+/** ASCII that a string holds without escapes. */
+function plainEnd(bytes: Uint8Array, start: number): number {
+  let at = start;
+  while (isPlain[bytes[at]] === 1) at++;
+  return at;
+}
 
 /** A value with the spaces around it. Other white space and deep nesting do not pass. */
 function valueEnd(bytes: Uint8Array, start: number, depth: number): number {

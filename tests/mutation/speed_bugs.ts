@@ -16,8 +16,8 @@ export const speedBugs: readonly PlantedBug[] = [
   {
     name: "a short cut: a page copies a value that only begins as JSON",
     ...page,
-    find: "valueEnd(out.buffer, start, 0) === end",
-    replace: "valueEnd(out.buffer, start, 0) > 0",
+    find: "valueEnd(out.buffer, start, 0)) === end",
+    replace: "valueEnd(out.buffer, start, 0)) > 0",
   },
   {
     name: "a short cut: a page copies bytes that are not UTF-8",

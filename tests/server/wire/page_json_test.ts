@@ -49,3 +49,11 @@ Deno.test("pageJson() is as entryJson() for any keys, types and shapes", () => {
 Deno.test("pageJson() takes any depth", () => {
   for (const end of ["", "]".repeat(50_000)]) check([entryOf("[".repeat(50_000) + end)]);
 });
+
+Deno.test("pageJson() is as entryJson() for text with any byte", () => {
+  const bytes = Array.from({ length: 256 }, (_, code) => String.fromCharCode(code));
+  for (const part of ["", "\xef\xbb\xbf", "\xc3\xa9", ...bytes]) {
+    const texts = [part, `a${part}b`].map((text) => entryOf(text, { contentType: "text/plain" }));
+    for (const isExact of [false, true]) check([...texts, entryOf("1")], { isExact });
+  }
+});
