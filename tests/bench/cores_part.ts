@@ -42,7 +42,7 @@ interface Status {
 
 const coreCount = navigator.hardwareConcurrency;
 const generatorCount = Math.max(1, Math.floor(coreCount / 3));
-const connectionCount = Math.max(Math.ceil(256 / generatorCount), 3 * connectionsPerCore);
+const connectionCount = Math.max(Math.ceil(256 / generatorCount), 192);
 const keyCount = 10_000;
 const etcd: Split = [0, 0];
 const plain: Split = [0, 1];

@@ -36,7 +36,7 @@ Deno.test("list(), count() and group() take conditions whose values stay values"
 
 Deno.test("memory() refuses a query, and does not answer without its conditions", async () => {
   await using db = connect("http://test", { fetch: memory() });
-  await rejects(db.count(city, { where: [["zip"]] }), /where from memory/);
+  await rejects(db.count(city, { where: [["zip"]] }), /does not support where/);
 });
 
 Deno.test("a condition is refused where it would not count, and nothing is deleted", async () => {

@@ -21,14 +21,14 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
   },
   {
     name: "a way in beside the door",
-    path: "sharding/shard/reads/history.ts",
+    path: "sharding/router/router.ts",
     source: 'import { Engine } from "../../storage/engine.ts";\nnew Engine();',
     want: ["ankylo/layers"],
   },
   {
     name: "a way in beside the door at run time",
     path: "server/app.ts",
-    source: 'export const later = () => import("../sharding/shard/reads/history.ts");',
+    source: 'export const later = () => import("../sharding/router/router.ts");',
     want: ["ankylo/layers"],
   },
   {
@@ -45,7 +45,7 @@ const samples: { name: string; path: string; source: string; want: string[] }[] 
   },
   {
     name: "the time in a new date",
-    path: "sharding/shard/reads/history.ts",
+    path: "sharding/router/router.ts",
     source: "export const now = (): Date => new Date();",
     want: ["ankylo/host-calls"],
   },
@@ -175,7 +175,7 @@ const harmless: { name: string; path: string; source: string }[] = [
   },
   {
     name: "a door below",
-    path: "sharding/shard/reads/history.ts",
+    path: "sharding/router/router.ts",
     source: 'import { Engine } from "../../storage/mod.ts";\nnew Engine();',
   },
   {

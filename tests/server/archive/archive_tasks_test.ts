@@ -32,7 +32,7 @@ Deno.test("runArchiveTask() verifies an archive, and names what is damaged", asy
 });
 
 Deno.test("runArchiveTask() deletes nothing without being told for how long moments are kept", async () => {
-  await rejects(run("expire"), /keep is missing/);
+  await rejects(run("expire"), /Missing parameter keep/);
   const { isDryRun, deletedCount, reason } = await run("expire", { dry_run: true }, {
     terms: { keepMs: 0, keepFullCount: 1 },
   });
@@ -50,7 +50,7 @@ Deno.test("runArchiveTask() drops a past only by its own parameter", async () =>
 });
 
 Deno.test("runArchiveTask() needs a name for what it keeps", async () => {
-  await rejects(run("keep"), /name is missing/);
+  await rejects(run("keep"), /Missing parameter name/);
   await rejects(run("keep", { name: "a" }), { code: "not_covered" });
 });
 
