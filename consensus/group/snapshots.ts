@@ -7,7 +7,7 @@
  * 2. A base record goes into the log: "the log of this group begins after (index, term)". It counts only
  *    once the machine is there.
  * 3. The machine replaces its data with the raft snapshot, in one durable step.
- * 4. The log begins anew, the core takes note, and applying goes on.
+ * 4. The core compares the snapshot with the old log. Then the log adopts the base, and applying resumes.
  *
  * | crash after | state at the next start                                             |
  * | ----------- | ------------------------------------------------------------------- |

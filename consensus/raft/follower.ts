@@ -125,6 +125,11 @@ export function snapshotInstalled(
   const { log } = core;
   const { index, term, membership } = snapshot;
   core.offer = undefined;
+  // The new base would pass for a matching entry, and a divergent tail and its membership would survive.
+  invariant(
+    index <= core.commitIndex || log.base.index < index,
+    "The stored log adopts a snapshot after the core",
+  );
   const known = log.termOf(index);
   if (known !== term) {
     invariant(

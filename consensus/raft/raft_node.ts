@@ -372,7 +372,7 @@ export class RaftNode {
     return dropped;
   }
 
-  /** Takes note of a raft snapshot that the machine has installed, and the log has as its base. */
+  /** Takes note of a raft snapshot that the machine has installed. The stored log adopts its base afterwards. */
   snapshotInstalled(snapshot: EntryId & { readonly membership: Membership }, nowMs: number): void {
     const core = this.#enter(nowMs);
     snapshotInstalled(core, snapshot);

@@ -96,6 +96,17 @@ Deno.test("R11: a snapshot older than the commit index changes nothing", () => {
   deepEqual(node.membership.voters, [1, 2, 3]);
 });
 
+Deno.test("a snapshot replaces a longer divergent log, which must still be stored", () => {
+  const snapshot = { index: 2, term: 2, membership: membership([2, 7]) };
+  const cluster = new RaftCluster({ membership: voters });
+  for (const id of [2, 3]) cluster.seed(id, { terms: [1, 1, 1, 1], term: 2 });
+  const { node } = cluster.member(2);
+  node.snapshotInstalled(snapshot, 0);
+  deepEqual([node.lastIndex, node.membership.voters], [2, [2, 7]]);
+  cluster.member(3).log.restart({ index: 2, term: 2 }, snapshot.membership);
+  throws(() => cluster.member(3).node.snapshotInstalled(snapshot, 0), InvariantError);
+});
+
 Deno.test("R11: a snapshot brings its membership and its term along", () => {
   const cluster = new RaftCluster({ membership: voters });
   cluster.seed(2, { terms: [1, 1], term: 1 });

@@ -239,13 +239,14 @@ export class RaftCluster {
     const index = source.durableIndex;
     const term = source.node.termOf(index) ?? 0;
     const { membership } = { membership: source.node.membershipAt(index) };
-    if (member.node.termOf(index) !== term) {
+    const isMissing = member.node.termOf(index) !== term;
+    member.node.snapshotInstalled({ index, term, membership }, this.nowMs);
+    if (isMissing) {
       member.log.restart({ index, term }, membership);
       member.applied = [...source.applied];
       member.appliedIndex = index;
     }
     member.durableIndex = index;
-    member.node.snapshotInstalled({ index, term, membership }, this.nowMs);
     this.pump(id);
   }
 

@@ -172,11 +172,11 @@ export class Member {
       this.node.snapshotFailed(this.localMs(nowMs));
       return;
     }
-    this.log.restart({ index, term }, snapshot.membership);
     this.state = this.isWitness ? [] : [...snapshot.state];
     this.appliedIndex = index;
     this.durableIndex = index;
     this.node.snapshotInstalled(snapshot, this.localMs(nowMs));
+    this.log.restart({ index, term }, snapshot.membership);
     this.node.durable(index);
   }
 
