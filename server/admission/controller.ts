@@ -52,6 +52,8 @@ const multiplexedBytesMax = 64 * 1_048_576;
 const uploadMsMax = 250;
 /** Least time that a request keeps for its work. A write that starts later may end in doubt. */
 const workMsMin = 1_000;
+/** The same with a large body. Its window allows more delay, and flushes add to it. */
+const bulkWorkMsMin = 1_600;
 /** Waits for locks end this long before the deadline. */
 const answerMs = 50;
 const sweepMs = 50;
@@ -105,6 +107,7 @@ export interface AdmissionStatus extends Readonly<AdmissionCounts>, MemoryStatus
 class Flow {
   readonly baseCost: number;
   readonly isHeavy: boolean;
+  readonly workMsMin: number;
   readonly window: AdmissionWindow;
   readonly work: FairQueue<Slot> = new FairQueue();
   readonly uploads: FairQueue<Slot> = new FairQueue();
@@ -115,6 +118,7 @@ class Flow {
   constructor(baseCost: number, isLarge: boolean) {
     this.baseCost = baseCost;
     this.isHeavy = isLarge || baseCost > 1;
+    this.workMsMin = isLarge ? bulkWorkMsMin : workMsMin;
     this.window = new AdmissionWindow(this.isHeavy, isLarge);
   }
 }
@@ -445,7 +449,7 @@ function latestStartMs({ flow, applicant, isUpload }: Slot): number {
   const { startedAtMs, deadlineMs, isUnsheddable } = applicant;
   if (isUnsheddable) return Infinity;
   const timeoutMs = deadlineMs - startedAtMs;
-  const workMs = Math.min(Math.max(workMsMin, 3 * flow.window.latencyMs), 0.6 * timeoutMs);
+  const workMs = Math.min(Math.max(flow.workMsMin, 3 * flow.window.latencyMs), 0.6 * timeoutMs);
   // An upload still has the work queue ahead.
   return deadlineMs - workMs - (isUpload ? 0.1 * timeoutMs : 0);
 }
