@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertThrows } from "@std/assert";
+import { deepEqual, ok, throws } from "node:assert/strict";
 import { isRawNumber, parseExactJson, roundedNumber } from "../../../server/wire/exact_json.ts";
 
 Deno.test("parseExactJson() keeps the spelling of every number", () => {
@@ -6,18 +6,18 @@ Deno.test("parseExactJson() keeps the spelling of every number", () => {
     "1e999 1e-999 0.1234567890123456789 0.0000001";
   for (const number of numbers.split(" ")) {
     for (const text of [number, `[1.5,${number}]`, `{"a":{"__proto__":${number}},"b":"1.0"}`]) {
-      assertEquals(JSON.stringify(parseExactJson(text.replace(number, `\n ${number}\t`))), text);
+      deepEqual(JSON.stringify(parseExactJson(text.replace(number, `\n ${number}\t`))), text);
     }
-    assert(isRawNumber(parseExactJson(number)));
-    assertEquals(roundedNumber(parseExactJson(number)), Number(number));
+    ok(isRawNumber(parseExactJson(number)));
+    deepEqual(roundedNumber(parseExactJson(number)), Number(number));
   }
 });
 
 Deno.test("parseExactJson() otherwise agrees with JSON.parse()", () => {
   const text = '[0,-1.5,9007199254740991,1e+21,"[1.0]",{"rawJSON":"1"},null]';
-  assertEquals(parseExactJson(text), JSON.parse(text));
-  assert(!isRawNumber({ rawJSON: "1" }));
+  deepEqual(parseExactJson(text), JSON.parse(text));
+  ok(!isRawNumber({ rawJSON: "1" }));
   for (const bad of ["[1.0,]", "01.0", "1.", ""]) {
-    assertThrows(() => parseExactJson(bad), SyntaxError);
+    throws(() => parseExactJson(bad), SyntaxError);
   }
 });
