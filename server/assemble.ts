@@ -33,6 +33,7 @@ import {
   type LogLevel,
   MeteredDisk,
   noKeyId,
+  PeriodicTask,
   SeededRandom,
   SystemClock,
 } from "../storage/env/mod.ts";
@@ -42,6 +43,7 @@ import {
   treeOptionsDefault,
   WorkerCompactionExecutor,
 } from "../storage/mod.ts";
+import { garbageBound, garbageBytesMax, garbageCheckMs } from "./admission/garbage_bound.ts";
 import { hostMemoryLimitBytes } from "./admission/memory_guard.ts";
 import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
@@ -362,6 +364,12 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
     });
   const { commons } = context;
   const frontHost = commons && new FrontHost({ server: requests, commons, app, handle, serve });
+  const garbageCheck = new PeriodicTask({
+    clock,
+    periodMs: garbageCheckMs,
+    run: garbageBound(clock, garbageBytesMax.data),
+  });
+  garbageCheck.start();
   const assembly: Assembly = {
     logger,
     clock,
@@ -379,6 +387,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       threads.renew(forThreads(renewed));
     },
     close: async () => {
+      garbageCheck.stop();
       protection?.close();
       context.meter?.close();
       await requests.audit.close();

@@ -1,53 +1,65 @@
 /**
- * Bounds the garbage of an overloaded HTTP worker.
+ * Bounds the dead buffers of a thread once the process is large.
  *
- * A queued request outlives the young generation, and so does all that it later refers to. V8 lets some 70 MiB of
- * that gather in each thread. A worker has a small heap and sends no heartbeats, so it can afford to collect sooner.
+ * The buffers of a request that waits for admission or replication outlive the young generation. Under load V8 lets
+ * them grow to several times the live size in every thread, and the allocator keeps that peak. Deno applies V8's
+ * heap flags only at startup, so they would not reach an embedded server or a saved command line.
  *
  * @module
  */
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
+import { getHeapStatistics } from "node:v8";
 import type { Clock } from "../../storage/env/mod.ts";
 
-const garbageBytesMax = 16 * 1_048_576;
-/** Pause after a collection, as a multiple of its duration. */
-const restFactor = 30;
+const mebibyte = 1_048_576;
+/** A smaller process saves the CPU time instead. */
+const residentBytesMin = 352 * mebibyte;
+/** Marking takes time in proportion to the heap, so the pause between collections does too. */
+const restMsPerHeapByte = 6 / mebibyte;
+/** Exceeds the allocation limit of a heap of several hundred megabytes. */
+const ballastBytes = 1_024 * mebibyte;
+
+/** Interval at which a thread should check its bound. */
+export const garbageCheckMs = 100;
+/** Growth of buffers that starts a collection. A data thread has a larger heap to mark. */
+export const garbageBytesMax = { data: 40 * mebibyte, http: 8 * mebibyte } as const;
 
 /** The heap of a thread. */
 export interface Heap {
-  sizeBytes(): number;
-  collect(): void;
+  usage(): Pick<Deno.MemoryUsage, "rss" | "heapUsed" | "external">;
+  startCollection(): void;
 }
 
-let collector: (() => void) | undefined;
-
 const ownHeap: Heap = {
-  sizeBytes() {
-    const { heapUsed, external } = Deno.memoryUsage();
-    return heapUsed + external;
-  },
-  collect() {
-    if (collector === undefined) {
-      setFlagsFromString("--expose-gc");
-      collector = runInNewContext("globalThis.gc ?? (() => {})");
+  usage: () => Deno.memoryUsage(),
+  // `gc()` would block the thread for the whole collection. A large allocation starts incremental marking instead,
+  // and never becomes resident because it is released untouched.
+  startCollection() {
+    try {
+      new ArrayBuffer(Math.min(ballastBytes, getHeapStatistics().heap_size_limit / 4)).transfer(0);
+    } catch (error) {
+      // The address space is limited. V8 has collected before it gave up.
+      if (!(error instanceof RangeError)) throw error;
     }
-    collector?.();
   },
 };
 
-/** Returns a function that collects garbage if the heap has grown enough since it last did. */
-export function garbageBound(clock: Pick<Clock, "monotonicMs">, heap: Heap = ownHeap): () => void {
+/** Returns a function that starts a collection if buffers have grown by `growthBytesMax` since the last one. */
+export function garbageBound(
+  clock: Pick<Clock, "monotonicMs">,
+  growthBytesMax: number,
+  heap: Heap = ownHeap,
+): () => void {
   let liveBytes = 0;
   let restEndMs = -Infinity;
   return () => {
-    const startMs = clock.monotonicMs();
-    const sizeBytes = heap.sizeBytes();
-    // Buffers are freed shortly after a collection.
-    liveBytes = Math.min(liveBytes, sizeBytes);
-    if (startMs < restEndMs || sizeBytes < liveBytes + garbageBytesMax) return;
-    heap.collect();
-    liveBytes = heap.sizeBytes();
-    restEndMs = startMs + restFactor * (clock.monotonicMs() - startMs);
+    const { rss, heapUsed, external } = heap.usage();
+    // A collection frees its buffers some time after it starts.
+    liveBytes = Math.min(liveBytes, external);
+    if (rss < residentBytesMin || external < liveBytes + growthBytesMax) return;
+    const nowMs = clock.monotonicMs();
+    if (nowMs < restEndMs) return;
+    heap.startCollection();
+    liveBytes = external;
+    restEndMs = nowMs + restMsPerHeapByte * heapUsed;
   };
 }

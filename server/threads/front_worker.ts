@@ -6,7 +6,7 @@
  * @module
  */
 import { SystemClock } from "../../storage/env/mod.ts";
-import { garbageBound } from "../admission/garbage_bound.ts";
+import { garbageBound, garbageBytesMax } from "../admission/garbage_bound.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
@@ -23,7 +23,6 @@ export interface FrontStart {
 }
 
 const figuresMs = 100;
-const overloadDelayMs = 500;
 
 function run({ setup, ends, address }: FrontStart): void {
   const clock = new SystemClock();
@@ -42,11 +41,11 @@ function run({ setup, ends, address }: FrontStart): void {
       onFatal("reason" in event ? event.reason : event.error);
     });
   }
-  const boundGarbage = garbageBound(clock);
+  const boundGarbage = garbageBound(clock, garbageBytesMax.http);
   setInterval(() => {
     if (!front.server.hasNewFigures) return;
     front.tellFigures();
-    if (front.server.admission.queued().queueDelayMs > overloadDelayMs) boundGarbage();
+    boundGarbage();
   }, figuresMs);
 
   let hasDescriptors = true;

@@ -2,18 +2,27 @@ import { deepEqual } from "node:assert/strict";
 import { garbageBound } from "../../../server/admission/garbage_bound.ts";
 import { ManualClock } from "../manual_clock.ts";
 
-Deno.test("garbageBound() collects after growth, and rests in proportion to the pause", () => {
+Deno.test("garbageBound() collects when a large process's buffers grow, and rests by heap size", () => {
   const clock = new ManualClock();
-  let megabytes = 0;
-  const bound = garbageBound(clock, {
-    sizeBytes: () => megabytes * 1e6,
-    collect: () => (megabytes = 30, clock.advance(50)),
+  let usage = { rss: 0, heapUsed: 0, external: 0 };
+  const collectedAt: number[] = [];
+  const bound = garbageBound(clock, 40e6, {
+    usage: () => usage,
+    startCollection: () => void collectedAt.push(usage.external / 1e6),
   });
-  const sizes = [[0, 60], [1_000, 60], [500, 60], [5_000, 40]].map(([passedMs, size]) => {
+  const steps = [
+    [0, 200, 90], // small process
+    [100, 500, 91],
+    [100, 500, 30],
+    [100, 500, 92], // resting
+    [1_000, 500, 93],
+    [1_000, 500, 120], // the buffers were live
+    [1_000, 500, 140],
+  ];
+  for (const [passedMs, rss, external] of steps) {
     clock.advance(passedMs);
-    megabytes = size;
+    usage = { rss: rss * 1e6, heapUsed: 100e6, external: external * 1e6 };
     bound();
-    return megabytes;
-  });
-  deepEqual(sizes, [30, 60, 30, 40]);
+  }
+  deepEqual(collectedAt, [91, 93, 140]);
 });
