@@ -6,7 +6,7 @@
  *
  * ```
  * count varint, each index:        version varint | prefix | fields | u8 1 if unique, 2 if that has failed
- *                                  | 2: two user keys | u8 fields with arrays
+ *                                  (+ 64 if exact) | 2: two user keys | u8 fields with arrays
  *                                  | whole version varint | if that is 0: first key without entries
  * count varint, each partitioning: prefix | u8 unit | time to keep in microseconds varint, or 0
  * count varint, each drop:         prefix | version varint
@@ -27,6 +27,8 @@ export interface DeclaredIndex {
   /** The text of its fields, as the state machine reads it. */
   readonly fields: string;
   readonly isUnique: boolean;
+  /** Absent in a **legacy** index, which rounds numbers to doubles and ignores JSON with a BOM or a `+json` type. */
+  readonly isExact?: true;
   /** Two user keys with one value, at which the build of a unique index has failed. It never becomes whole then. */
   readonly clash?: readonly [string, string];
   /** Bit n is set once a key has had several values in field n. */
@@ -86,6 +88,16 @@ export function hasLinks(catalog: Pick<Catalog, "declarations"> | undefined): bo
   return catalog?.declarations?.some(isOfLinks) === true;
 }
 
+/** Marks an exact index, and the first byte of a declaration about one. On disk: never change. */
+export const exactIndexFlag = 0x40;
+
+/** Returns whether a catalog or its journal has an exact index, which requires peer protocol 14. */
+export function hasExactIndexes(catalog: Partial<Catalog> | undefined): boolean {
+  const { indexes = [], declarations = [] } = catalog ?? {};
+  return indexes.some(({ isExact }) => isExact) ||
+    declarations.some(({ text }) => (text.charCodeAt(0) & exactIndexFlag) !== 0);
+}
+
 /** Appends a catalog. */
 export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
   const { indexes, partitionings, drops, declarations = [] } = catalog;
@@ -94,7 +106,8 @@ export function encodeCatalog(catalog: Catalog, out: ByteWriter): void {
     out.varint(index.version);
     out.latin1Prefixed(index.prefix);
     out.latin1Prefixed(index.fields);
-    out.u8(index.clash !== undefined ? 2 : index.isUnique ? 1 : 0);
+    const uniqueness = index.clash !== undefined ? 2 : index.isUnique ? 1 : 0;
+    out.u8(uniqueness | (index.isExact ? exactIndexFlag : 0));
     for (const key of index.clash ?? []) out.latin1Prefixed(key);
     out.u8(index.arrayFields);
     out.varint(index.wholeVersion);
@@ -163,10 +176,12 @@ export function decodePartitionUnit(reader: ByteReader): Partitioning["unit"] {
 function decodeIndex(reader: ByteReader): DeclaredIndex {
   const text = () => reader.latin1Prefixed();
   const name = { version: reader.varint(), prefix: text(), fields: text() };
-  const uniqueness = reader.u8();
+  const flags = reader.u8();
+  const uniqueness = flags & ~exactIndexFlag;
   const index = {
     ...name,
     isUnique: uniqueness > 0,
+    ...flags !== uniqueness && { isExact: true as const },
     ...uniqueness === 2 && { clash: [text(), text()] as const },
     arrayFields: reader.u8(),
     wholeVersion: reader.varint(),

@@ -137,6 +137,8 @@ export {
   type Drop,
   emptyCatalog,
   encodeCatalog,
+  exactIndexFlag,
+  hasExactIndexes,
   hasLinks,
   isOfLinks,
   type Partitioning,

@@ -62,4 +62,6 @@ export const protocolSince = {
   configurationImport: 14,
   /** Shards are reconciled after a forced recovery, and `set_retention` changes all shards atomically. */
   reconciliation: 14,
+  /** Arithmetic, queries and indexes keep large numbers exact, and JSON with a BOM or a `+json` type has fields. */
+  exactJson: 14,
 } as const;

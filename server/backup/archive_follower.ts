@@ -27,6 +27,7 @@ import {
   EntryKind,
   type FollowedRoute,
   followRoute,
+  hasExactIndexes,
   hasLinks,
   isFull,
   type ObjectStore,
@@ -368,11 +369,13 @@ export class ArchiveFollower {
       replica.horizons.catalog !== undefined
     );
     if (changes === undefined && !(isAnew && hasAny)) return undefined;
-    const older = this.#config.olderMember?.(
-      hasLinks(changes) ? protocolSince.links : protocolSince.catalog,
-    );
+    const [protocol, lack] = hasExactIndexes(changes)
+      ? [protocolSince.exactJson, "indexes with exact numbers"]
+      : hasLinks(changes)
+      ? [protocolSince.links, "links"]
+      : [protocolSince.catalog, "indexes and partitions"];
+    const older = this.#config.olderMember?.(protocol);
     if (older !== undefined) {
-      const lack = hasLinks(changes) ? "links" : "indexes and partitions";
       const found = `${older} runs an older version, which does not support ${lack}`;
       throw new ShardError("upgrading", `Cannot continue: ${found}`);
     }

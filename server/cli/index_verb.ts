@@ -26,6 +26,7 @@ interface Index extends IndexName {
   readonly state: string;
   readonly holders: readonly { readonly key?: string; readonly keyBase64?: string }[] | null;
   readonly progress: { readonly doneBytes: number; readonly totalBytes: number } | null;
+  readonly upgrade?: Pick<Index, "state" | "holders">;
   readonly entries: number;
   readonly sizeBytes: number;
   readonly usedAt: string | null;
@@ -122,7 +123,8 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
     indexes.map((index) => [
       keysShown(index),
       index.unique ? `${index.fields} (unique)` : index.fields,
-      stateOf(index),
+      stateOf(index) +
+      (index.upgrade ? ` (upgrade ${stateOf({ ...index, ...index.upgrade })})` : ""),
       grouped(index.entries),
       sizeText(index.sizeBytes),
       index.usedAt ?? "unknown",

@@ -369,9 +369,9 @@ export class Exchange {
   }
 
   /** Parses the body. @throws {RequestError} `invalid_request`, `unsupported_media_type`. */
-  messageOf(bytes: Uint8Array): Message {
+  messageOf(bytes: Uint8Array, parse: (text: string) => unknown = JSON.parse): Message {
     const form = formOfBody(this.header("content-type"));
-    this.asked = form === "json" ? parseJson(bytes) : unpackMessage(bytes);
+    this.asked = form === "json" ? parseJson(bytes, parse) : unpackMessage(bytes);
     return { form, bytes, value: this.asked };
   }
 
@@ -649,7 +649,7 @@ function readHeader<Value>(name: string, field: Field<Value>, text: string): Val
   return value;
 }
 
-function parseJson(bytes: Uint8Array): unknown {
+function parseJson(bytes: Uint8Array, parse: (text: string) => unknown): unknown {
   let text: string;
   try {
     text = decoder.decode(bytes);
@@ -657,7 +657,7 @@ function parseJson(bytes: Uint8Array): unknown {
     throw new RequestError("invalid_request", "Cannot read the body: it is not UTF-8");
   }
   try {
-    return JSON.parse(text);
+    return parse(text);
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
     throw new RequestError("invalid_request", `Cannot read the body as JSON: ${reason}`);

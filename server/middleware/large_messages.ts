@@ -11,6 +11,7 @@ import { formOfBody, mediaTypes } from "../wire/forms.ts";
 import { parseJsonInSteps } from "../wire/json_steps.ts";
 import { packInSteps, unpackInSteps } from "../wire/message_pack.ts";
 import type { Exchange, Message } from "./exchange.ts";
+import { parseExactJson } from "../wire/exact_json.ts";
 
 /** Largest message that is processed in one turn of the event loop. */
 const smallSizeBytesMax = 524_288;
@@ -27,13 +28,13 @@ export async function readLargeMessage(exchange: Exchange, sizeBytesMax: number)
   return parseLargeMessage(exchange, bytes);
 }
 
-/** As `Exchange.messageOf`, for a body that may be large. */
+/** As `Exchange.messageOf`, for a body that may be large. Numbers keep their digits. */
 export function parseLargeMessage(
   exchange: Exchange,
   bytes: Uint8Array,
 ): Message | Promise<Message> {
   return bytes.length <= smallSizeBytesMax
-    ? exchange.messageOf(bytes)
+    ? exchange.messageOf(bytes, parseExactJson)
     : parseInSlices(exchange, bytes);
 }
 

@@ -133,7 +133,13 @@ export type {
   WatchRequest,
 } from "../../sharding/shard/api/database.ts";
 export { type WatchOptions, watchOptionsDefault } from "../../sharding/shard/watch/queue.ts";
-export { type Declaration, findIndex } from "../../sharding/shard/model/declarations.ts";
+export {
+  type Declaration,
+  findIndex,
+  successorOf,
+  visibleIndexes,
+} from "../../sharding/shard/model/declarations.ts";
+export { calculate } from "../../sharding/shard/model/decimal.ts";
 export { isUncertain } from "../../sharding/shard/model/failures.ts";
 export { untilReplaced } from "../../sharding/shard/rpc/group_calls.ts";
 export {
@@ -146,6 +152,7 @@ export { pause } from "../../sharding/shard/model/pause.ts";
 export { helpfulIndex } from "../../sharding/shard/query/advice.ts";
 export {
   bytesOfText,
+  documentForm,
   type Scalar,
   utf8Text,
   type ValueForm,

@@ -50,6 +50,7 @@ import type { Comparison } from "../../sharding/shard/maintenance/state_comparis
 import { checkAny, vacuum, vacuumReport, type VacuumRequest, type VacuumView } from "./vacuum.ts";
 import { sumOf } from "./figures.ts";
 import { whyUnknown } from "../../sharding/cluster/parts.ts";
+import { IndexUpgrader } from "../../sharding/shard/maintenance/index_upgrader.ts";
 
 export type { NodeClusterConfig, NodeConfig } from "./opening.ts";
 export type { VacuumRequest } from "./vacuum.ts";
@@ -96,6 +97,7 @@ export class Node {
     const { replica, leader, gate, watches } = router;
     const damaged = () =>
       parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards.at(0);
+    const whyInexact = () => whyUnknown(parts, protocolSince.exactJson);
     const database = new LocalDatabase({
       replica,
       leader,
@@ -112,6 +114,7 @@ export class Node {
       watches,
       identify: (touched) => router.identify(touched),
       olderMember: (version) => olderMember(parts, version)?.name,
+      whyInexact,
       retentionMode: () => {
         if (parts.control.shardMap.count === 1) return "one_shard";
         return whyUnknown(parts, protocolSince.reconciliation) === undefined
@@ -127,17 +130,25 @@ export class Node {
     });
     this.database = database;
     this.linkData = openLinkData({ ...config, parts, database }, opened);
+    const ledCatalog = () => {
+      if (parts.standby?.isActive !== false) return undefined;
+      return parts.shards.find(({ group, has }) => group.isLeader && has(""))?.replica.catalog;
+    };
     const keeper = new PartitionKeeper({
       database: this.database,
       clock: config.clock,
       logger: config.logger,
       everyMs: nodeOptions(config.options).upkeepMs,
-      catalog: () => {
-        if (parts.standby?.isActive !== false) return undefined;
-        return parts.shards.find(({ group, has }) => group.isLeader && has(""))?.replica.catalog;
-      },
+      catalog: ledCatalog,
     });
     opened.defer(() => keeper.stop());
+    const upgrader = new IndexUpgrader({
+      database,
+      clock: config.clock,
+      logger: config.logger,
+      catalog: () => whyInexact() === undefined ? ledCatalog() : undefined,
+    });
+    opened.defer(() => upgrader.stop());
     if (parts.holdsData) {
       const random = config.random.fork("reconciler");
       const reconciler = new Reconciler({ ...config, parts, database, random });

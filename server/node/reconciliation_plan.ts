@@ -24,7 +24,11 @@ import type {
   ReconciliationBasis,
   StaleShard,
 } from "../../sharding/cluster/reconciliation_state.ts";
-import type { Declaration } from "../../sharding/shard/model/declarations.ts";
+import {
+  type Declaration,
+  successorOf,
+  visibleIndexes,
+} from "../../sharding/shard/model/declarations.ts";
 import { userKeyOf } from "../../sharding/shard/model/key_codec.ts";
 import { linksOf, overlaps } from "../../sharding/shard/conflicts/settings.ts";
 import type { RetentionTerm } from "../../sharding/shard/model/retention_rules.ts";
@@ -120,19 +124,24 @@ export function planReconciliation(
   }
 
   const drops = missedDrops(shards, stale);
-  for (const { any, wanted, found } of compare(({ catalog }) => catalog.indexes)) {
+  for (const { any, wanted, found } of compare(({ catalog }) => visibleIndexes(catalog))) {
     const name = { prefix: userKeyOf(any.prefix), fields: any.fields };
     if (wanted === undefined || (wanted.isUnique && isLinked(name.prefix))) {
       add({ action: "drop_index", ...name }, `${indexName(any)}: removed from all shards`);
       continue;
     }
-    const { isUnique } = wanted;
+    const { isUnique, isExact } = wanted;
+    // The shards may disagree about a successor. The rebuild discards it, and the upgrade starts again.
+    const isUpgrading = found.some((one, place) => one && successorOf(shards[place].catalog, one));
     // Claims lie in other shards than their keys. A drop does not hide the entries that a later build has written.
     const isSuspect = (isUnique && found.some((one) => one?.clash === undefined)) ||
       drops.some(({ prefix }) => overlaps(prefix, wanted.prefix));
-    const isEverywhere = found.every((one) => one?.version === wanted.version);
+    const isEverywhere = !isUpgrading && found.every((one) => one?.version === wanted.version);
     if (isEverywhere && (!isSuspect || wanted.version > version)) continue;
-    add({ action: "rebuild_index", ...name, isUnique }, `${indexName(wanted)}: rebuilding`);
+    add(
+      { action: "rebuild_index", ...name, isUnique, ...isExact && { isExact } },
+      `${indexName(wanted)}: rebuilding`,
+    );
   }
 
   // Last: once they have committed, a new plan cannot tell which indexes they concern.

@@ -56,6 +56,7 @@ import { freshnessQuery } from "../wire/parameters.ts";
 import { parseConditionVersion, versionstampText } from "../wire/times.ts";
 import { identityInSteps, refusalOf } from "./commands.ts";
 import { readArithmetic, readTouch } from "./transaction.ts";
+import { responseNumber } from "../wire/numbers.ts";
 
 const operationFields = {
   op: required(word("get", "set", "delete", "add", "min", "max", "touch")),
@@ -308,5 +309,5 @@ function writeResult(
   if (op === "touch") return { status: 200, touched: numbers?.[0] === 1, versionstamp };
   return numbers === undefined
     ? { status: 200, versionstamp }
-    : { status: 200, value: numbers[0], versionstamp };
+    : { status: 200, value: responseNumber(numbers[0], exchange.form), versionstamp };
 }

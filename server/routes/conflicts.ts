@@ -209,7 +209,7 @@ export const conflictRoutes: readonly Route[] = [
       });
       const command = { kind: "resolve", ...named, take, condition } as const;
       const { version, numbers } = await runCommand(exchange, command, { key: named.key, request });
-      return answerWritten(exchange, numbers?.[0] ?? version);
+      return answerWritten(exchange, Number(numbers?.[0] ?? version));
     },
   }),
   route({

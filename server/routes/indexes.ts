@@ -16,7 +16,9 @@ import {
   pause,
   type ReplicaIndexFigures,
   ShardError,
+  successorOf,
   userKeyOf,
+  visibleIndexes,
 } from "../node/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -56,12 +58,21 @@ const lookMsMax = 500;
 /** Time for the figures of other nodes. */
 const askMsMax = 1_000;
 
+const holdersSchema = nullable(listSchema(objectSchema("IndexHolder", keyProperties)));
 const indexSchema = objectSchema("Index", {
   ...prefixProperties,
   fields: "string",
   unique: "boolean",
   state: { type: "string", enum: ["building", "ready", "failed"] },
-  holders: nullable(listSchema(objectSchema("IndexHolder", keyProperties))),
+  holders: holdersSchema,
+  "upgrade?": objectSchema("IndexUpgrade", {
+    state: {
+      type: "string",
+      enum: ["waiting", "building", "blocked"],
+      description: "Progress of the rebuild of a listed index that still rounds large integers",
+    },
+    holders: holdersSchema,
+  }),
   progress: nullable(progressSchema),
   entries: described("integer", "Estimated, except for small indexes"),
   sizeBytes: described("integer", "An estimate, for one replica of each shard"),
@@ -98,9 +109,14 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       answer: objectSchema("Indexes", { indexes: listSchema(indexSchema) }),
       problems: [...readProblems, "upgrading"],
       async handle(exchange) {
-        const { indexes } = await database.catalog({ deadlineMs: exchange.deadlineMs });
+        const catalog = await database.catalog({ deadlineMs: exchange.deadlineMs });
+        const indexes = visibleIndexes(catalog);
         const figures = await measure(indexes, exchange.deadlineMs);
-        const shown = indexes.map((index, place) => indexObject(index, figures[place]));
+        const shown = indexes.map((index, place) => ({
+          ...indexObject(index, figures[place]),
+          ...!index.isExact && index.wholeVersion > 0 &&
+            { upgrade: upgradeObject(successorOf(catalog, index)) },
+        }));
         return exchange.answerObject({ indexes: shown });
       },
     }),
@@ -200,7 +216,7 @@ function readName({ prefix, fields }: ValuesOf<typeof nameParameters>) {
 /** Resolves with the index once it is whole in all shards. */
 async function follow(
   context: AppContext,
-  { version }: DeclaredIndex,
+  followed: DeclaredIndex,
   { measure, onProgress }: { measure: Measure; onProgress: Parameters<Work["run"]>[0] },
 ): Promise<object> {
   const { database, clock, closing: signal } = context;
@@ -209,7 +225,8 @@ async function follow(
     // The build outlasts elections, splits and repairs. So does its job.
     const catalog = await database.catalog({ deadlineMs })
       .catch((error) => error instanceof ShardError ? undefined : Promise.reject(error));
-    const index = catalog?.indexes.find((one) => one.version === version);
+    const index = catalog?.indexes.find((one) => one.version === followed.version) ??
+      (catalog && successorOf(catalog, followed));
     if (catalog !== undefined && index === undefined) throw new Error("The index was dropped");
     if (index?.clash !== undefined) {
       const [one, other] = index.clash.map(keyShown);
@@ -245,6 +262,11 @@ function indexObject(index: DeclaredIndex, figures: IndexFigures): object {
     createdAt: timeText(index.version),
     usedAt: usedAt === 0 ? null : timeText(usedAt),
   };
+}
+
+function upgradeObject(successor: DeclaredIndex | undefined): object {
+  const holders = successor?.clash?.map((key) => keyDetails(key)) ?? null;
+  return { state: successor === undefined ? "waiting" : holders ? "blocked" : "building", holders };
 }
 
 /** Returns the result of a comparison of indexes and keys, as a JSON body shows it. */

@@ -49,6 +49,7 @@ import {
   type QueryRequest,
 } from "./query_plans.ts";
 import { pieceEntryCountMax, type Pieces, pieceSizeBytesMax } from "./range_stream.ts";
+import { responseNumber } from "../wire/numbers.ts";
 
 /** Parameters of a query. */
 export const queryParameters = {
@@ -79,6 +80,8 @@ const pieceExaminedCountMax = 65_536;
 const orderedPieceSizeBytesMax = 4_194_304;
 /** Entries in which `explain` looks for the type of a field. */
 const sampleCount = 1_000;
+/** Entries that `explain` checks for invalid JSON, unless the query itself has examined more. */
+const validatedCountMin = 10_000;
 
 /** Returns the text of the query that parameters state; undefined for a plain list. */
 export function queryTextOf(given: ValuesOf<typeof queryParameters>): QueryText | undefined {
@@ -153,6 +156,7 @@ export async function answerCounts(exchange: Exchange, request: QueryRequest): P
     return exchange.answerObject({ count: matchedCount, versionstamp });
   }
   const shown = groups.map(({ value, count }) => {
+    if (typeof value === "bigint") return { value: responseNumber(value, exchange.form), count };
     const shown = typeof value === "string" ? keyText(value) : value;
     if (shown !== undefined) return { value: shown, count };
     const bytes = latin1Bytes(String(value));
@@ -172,9 +176,35 @@ export async function answerExplanation(
   const found = await (isCount ? runCounts : queryPage)(exchange, request, { isExplained: true });
   const { matchedCount, version } = found;
   exchange.sawVersion(version, request.range);
-  const advice = matchedCount === 0 ? await fieldAdvice(exchange, request, version) : undefined;
+  const { invalidCount: invalidJson = 0, examinedCount: validated } = await validate(
+    exchange,
+    request,
+    found,
+  );
+  const isFieldInDoubt = matchedCount === 0 && invalidJson < validated;
+  const advice = isFieldInDoubt ? await fieldAdvice(exchange, request, version) : undefined;
   const asked = isCount ? countOf(request) : request;
-  return exchange.answerObject(await explanationOf(exchange, asked, { found, advice }));
+  return exchange.answerObject(
+    await explanationOf(exchange, asked, { found, advice, invalidJson, validated }),
+  );
+}
+
+/** Counts invalid JSON in a separate scan, because indexes and the prefilter skip such values. */
+function validate(
+  exchange: Exchange,
+  { range, query }: QueryRequest,
+  { version: at, examinedCount }: QueryResult,
+): Promise<QueryResult> {
+  const where = query.where.filter(({ field }) => typeof field === "number");
+  const countMin = Math.min(validatedCountMin, exchange.context.config.queryEntryCountMax);
+  return run(exchange, range, {
+    query: { where, order: [], isValidation: true },
+    at,
+    index: "",
+    limit: 0,
+    // A query stops at the first entry beyond its bound.
+    examinedCountMax: Math.max(countMin, examinedCount) - 1,
+  });
 }
 
 /** Names a field that the first entries lack, or in which they have text while the condition has another type. */

@@ -62,6 +62,14 @@ export const explanationSchema = objectSchema("Explanation", {
   rivals: listSchema(objectSchema("Rival", planProperties)),
   examined: described("integer", "Entries that were read"),
   matched: described("integer", "Entries that matched the conditions"),
+  invalidJson: described(
+    "integer",
+    "Validated entries that have a JSON media type but are not valid JSON",
+  ),
+  validated: described(
+    "integer",
+    "Entries at the start of the range that were checked for invalid JSON",
+  ),
   partitions: nullable(objectSchema("PartitionsRead", { read: "integer", of: "integer" })),
   statistics: nullable(objectSchema("SampleState", { age: durationSchema, changed: "number" })),
   advice: "string|null",
@@ -97,7 +105,12 @@ export async function checkIndex(
 export async function explanationOf(
   exchange: Exchange,
   request: QueryRequest,
-  { found, advice }: { readonly found: QueryResult; readonly advice: string | undefined },
+  { found, advice, invalidJson, validated }: {
+    readonly found: QueryResult;
+    readonly advice: string | undefined;
+    readonly invalidJson: number;
+    readonly validated: number;
+  },
 ): Promise<object> {
   const { plans, examinedCount, matchedCount, entries, version } = found;
   const lists = plans.map(({ estimates = [] }) => estimates);
@@ -109,20 +122,27 @@ export async function explanationOf(
   const usefulCount = entries.length > 0 ? entries.length : matchedCount;
   const isWasteful = examinedCount > 1_000 && examinedCount > 10 * usefulCount;
   const catalog = await catalogOf(exchange);
+  const warning = invalidJson > 0 &&
+    `${invalidJson} of ${validated} values checked ${
+        invalidJson === 1 ? "is" : "are"
+      } not valid JSON, ` +
+      "and such values have no fields: look for NaN, comments, trailing commas or an encoding other than UTF-8";
+  const remedy = advice ??
+    (isWasteful &&
+      (indexAdvice(request, catalog) ?? `${narrowAdvice}: most examined entries were discarded`));
   return {
     ...plan,
     rivals,
     examined: examinedCount,
     matched: matchedCount,
+    invalidJson,
+    validated,
     partitions: await partitionsRead(exchange, request, catalog),
     statistics: samples.length < plans.length ? null : {
       age: ageText(Math.max(...samples.map(({ ageMs }) => ageMs))),
       changed: Math.round(1_000 * Math.max(...samples.map(({ changed }) => changed))) / 1_000,
     },
-    advice: advice ??
-      (isWasteful
-        ? indexAdvice(request, catalog) ?? `${narrowAdvice}: most examined entries were discarded`
-        : null),
+    advice: [warning, remedy].filter(Boolean).join(". ") || null,
     versionstamp: versionstampText(version),
   };
 }

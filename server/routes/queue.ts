@@ -92,7 +92,7 @@ export function queueRoutes(context: AppContext): readonly Route[] {
         const command = rememberedPut({ prefix, due, key, value });
         const { version, numbers = [due] } = await runCommand(exchange, command, { request });
         return exchange.answerObject({
-          id: itemName({ due: numbers[0], serial, tryCount: 0 }),
+          id: itemName({ due: Number(numbers[0]), serial, tryCount: 0 }),
           versionstamp: versionstampText(version),
         });
       },

@@ -46,6 +46,7 @@ import {
 } from "../wire/schemas.ts";
 import { parseConditionVersion, versionstampText } from "../wire/times.ts";
 import { identityInSteps, runCommand } from "./commands.ts";
+import { numberText, responseNumber } from "../wire/numbers.ts";
 
 type Transaction = Extract<Command, { kind: "transaction" }>;
 
@@ -138,7 +139,8 @@ function answerCommitted(
 ): Response | Promise<Response> {
   // Others may have taken the room meanwhile.
   if (reads.length > 0 && command.mutations.length === 0) exchange.admitAnswer();
-  const results = numbers && resultsOf(command.mutations, numbers);
+  const results = numbers &&
+    resultsOf(command.mutations, numbers.map((one) => responseNumber(one, exchange.form)));
   const versionstamp = versionstampText(version);
   const sizeOf = (found: typeof reads[number]) => found?.bytes.length ?? 0;
   function* build(isLarge: boolean): Steps<Response> {
@@ -166,8 +168,8 @@ function answerCommitted(
 /** Returns the results of the mutations that have one: a touch tells if there was a value. */
 function resultsOf(
   mutations: readonly Mutation[],
-  numbers: readonly number[],
-): readonly (number | boolean)[] {
+  numbers: readonly unknown[],
+): readonly unknown[] {
   const answered = mutations.filter(hasNumber);
   return numbers.map((number, at) => answered[at].op === "touch" ? number === 1 : number);
 }
@@ -251,10 +253,14 @@ export function readArithmetic(
 ): Arithmetic {
   const { op, value, ttl: ttlMicros, window: windowMicros } = fields;
   refuseFields(fields, where, ["valueBase64", "contentType"]);
-  if (typeof value !== "number" || !Number.isFinite(value)) {
+  const digits = numberText(value);
+  if (digits === undefined) {
     throw unreadable({ field: `${where}.value` }, "it must be a number");
   }
-  if (windowMicros === undefined) return { op, key, operand: value, ttlMicros };
-  if (ttlMicros === undefined) return { op, key, operand: value, windowMicros };
+  const operand = typeof value === "number"
+    ? { operand: value }
+    : { operand: Number(digits), digits };
+  if (windowMicros === undefined) return { op, key, ...operand, ttlMicros };
+  if (ttlMicros === undefined) return { op, key, ...operand, windowMicros };
   throw unreadable({ field: `${where}.window` }, "it cannot be combined with ttl");
 }

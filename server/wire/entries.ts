@@ -12,6 +12,7 @@
  * @module
  */
 import {
+  documentForm,
   jsonDepthMax,
   jsonOfV8,
   type NewValue,
@@ -27,6 +28,8 @@ import { base64, type Field, textField, unreadable, type ValuesOf } from "./fiel
 import { keyText } from "./keys.ts";
 import { contentTypeLengthMax } from "./limits.ts";
 import { timeText, versionstampText } from "./times.ts";
+import { exactNumber, isRawNumber } from "./exact_json.ts";
+import { doubleOf, numberText, packableJson } from "./numbers.ts";
 
 const typePattern = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+\/[!#$%&'*+.^_`|~0-9A-Za-z-]+( *;.*)?$/;
 const printable = /^[\t\x20-\x7e]*$/;
@@ -128,7 +131,7 @@ export function contentObject(
     ? text
     : isExact
     ? undefined
-    : parsedJson(text);
+    : packableJson(text);
   return { value: value === undefined ? bytes : value, contentType };
 }
 
@@ -202,13 +205,16 @@ function decodedValue(
   }
   if (value === undefined) throw unreadable({ field }, "it is missing");
   const type = contentType ?? (typeof value === "string" ? "text/plain" : "application/json");
-  switch (valueForm(type)) {
+  switch (valueForm(type) === "text" ? "text" : documentForm(type)) {
     case "json":
-      checkJson(value, field, 0);
-      return { bytes: encoder.encode(JSON.stringify(value)), contentType: type };
-    case "v8":
-      checkJson(value, field, 0);
-      return { bytes: v8OfJson(value), contentType: type };
+    case "+json": {
+      const json = JSON.stringify(value, checkJson(value, field, 0) ? printBigint : undefined);
+      return { bytes: encoder.encode(json), contentType: type };
+    }
+    case "v8": {
+      const plain = checkJson(value, field, 0) ? withDoubles(value, field) : value;
+      return { bytes: v8OfJson(plain), contentType: type };
+    }
     case "text":
       if (typeof value === "string" && value.isWellFormed()) {
         return { bytes: encoder.encode(value), contentType: type };
@@ -219,18 +225,48 @@ function decodedValue(
   }
 }
 
-/** Refuses what MessagePack can say and JSON cannot, and what nests too deeply. @throws {RequestError} */
-export function checkJson(value: unknown, field: string, depth: number): void {
+function printBigint(_name: string, item: unknown): unknown {
+  return typeof item === "bigint" ? exactNumber(String(item)) : item;
+}
+
+/** Returns a copy of a value in which all numbers are doubles. @throws {RequestError} */
+function withDoubles(value: unknown, field: string): unknown {
+  return JSON.parse(JSON.stringify(value, (_name, item) => {
+    const text = numberText(item);
+    const plain = text === undefined ? item : doubleOf(text);
+    if (plain !== undefined) return plain;
+    throw unreadable(
+      { field },
+      `a Deno KV number cannot hold ${text?.slice(0, 100)} exactly; use a string`,
+    );
+  }));
+}
+
+/**
+ * Refuses what MessagePack can say and JSON cannot, and what nests too deeply.
+ *
+ * @returns Whether the value contains a bigint or a raw number.
+ * @throws {RequestError}
+ */
+export function checkJson(value: unknown, field: string, depth: number): boolean {
   if (depth > jsonDepthMax) throw unreadable({ field }, `it nests deeper than ${jsonDepthMax}`);
-  if (value === null || typeof value === "string" || typeof value === "boolean") return;
-  if (typeof value === "number" && Number.isFinite(value)) return;
-  if (typeof value !== "object" || value instanceof Uint8Array) {
+  if (value === null || typeof value === "string" || typeof value === "boolean") return false;
+  if (typeof value === "number" && Number.isFinite(value)) return false;
+  const isExact = typeof value === "bigint" || isRawNumber(value);
+  if (isExact && numberText(value) !== undefined) return true;
+  if (isExact || typeof value !== "object" || value instanceof Uint8Array) {
     throw unreadable({ field }, "it contains something that JSON cannot express");
   }
+  let hasExact = false;
   // These loops allocate nothing. A garbage collection here would have to move the whole value, which was just parsed.
   if (Array.isArray(value)) {
-    for (let at = 0; at < value.length; at++) checkJson(value[at], field, depth + 1);
+    for (let at = 0; at < value.length; at++) {
+      if (checkJson(value[at], field, depth + 1)) hasExact = true;
+    }
   } else {
-    for (const name in value) checkJson((value as Record<string, unknown>)[name], field, depth + 1);
+    for (const name in value) {
+      if (checkJson((value as Record<string, unknown>)[name], field, depth + 1)) hasExact = true;
+    }
   }
+  return hasExact;
 }

@@ -9,12 +9,13 @@
  */
 import { latin1Bytes, type Steps } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
+import { parseExactJson } from "./exact_json.ts";
 
 const [quote, backslash, comma] = latin1Bytes('"\\,');
 const [openingBrace, closingBrace, openingBracket, closingBracket] = latin1Bytes("{}[]");
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Returns what `JSON.parse` would. @throws {RequestError} `invalid_request`. */
+/** Returns what `parseExactJson` would. @throws {RequestError} `invalid_request`. */
 export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): Steps<unknown> {
   const scanner = new ArrayScanner(bytes, stepSizeBytes);
   while (scanner.advance()) yield;
@@ -91,7 +92,7 @@ function decode(bytes: Uint8Array): string {
 
 function parse(text: string, where: string): unknown {
   try {
-    return JSON.parse(text);
+    return parseExactJson(text);
   } catch (error) {
     throw malformed(where, error instanceof Error ? error.message : String(error));
   }

@@ -88,6 +88,8 @@ export interface ClusterParts {
   readonly whyStaysAlone?: string;
   /** Tells whether the shards know of an index, a partition or a drop, now or in the past. */
   hasCatalog?(): boolean;
+  /** Returns whether this node has seen exact arithmetic or an exact index in its shards. */
+  usesExactJson?(): boolean;
   /** Tells whether the cluster has had a link. */
   hasLinks?(): boolean;
   /** Tells whether the logs may hold a `set_retention` declaration. */

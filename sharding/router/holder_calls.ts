@@ -63,7 +63,12 @@ type Asked = readonly [groupId: number, given: number, question: unknown, id?: s
 /** Bytes of the answer, or the number and the size of a large one. */
 type Told = Uint8Array | readonly [number: number, sizeBytes: number];
 
-const packr = new Packr({ useRecords: false, mapsAsObjects: true, variableMapSize: true });
+const packr = new Packr({
+  useRecords: false,
+  mapsAsObjects: true,
+  variableMapSize: true,
+  useBigIntExtension: true,
+});
 const pieceSizeBytes = 1_048_576;
 /** Time for which a large answer waits for the next piece to be fetched. */
 const keptMs = 10_000;

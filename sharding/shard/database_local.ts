@@ -8,7 +8,7 @@
  */
 import { protocolSince } from "../../consensus/mod.ts";
 import { type ByteWriter, type Clock, invariant, runSteps } from "../../storage/env/mod.ts";
-import type { Catalog } from "../../storage/mod.ts";
+import { type Catalog, hasExactIndexes } from "../../storage/mod.ts";
 import { ShardError } from "./model/errors.ts";
 import { encodeCommand, footprint, freesRoom, refusalOf } from "./commands/command.ts";
 import { protocolFor } from "./commands/mutation.ts";
@@ -45,12 +45,12 @@ import type {
   WatchRequest,
   WriteOptions,
 } from "./api/database.ts";
-import { runBatch } from "./database_batch.ts";
+import { commandOfOperation, runBatch } from "./database_batch.ts";
 import { checkDeadline, toShardError } from "./model/failures.ts";
 import { firstKey, type Footprint, probeInSlices } from "./commands/footprint.ts";
 import { holdersOf, retentionOf } from "./holders.ts";
 import type { Leader, OrderedCommand, ProbedReplica } from "./replica/leader.ts";
-import { documentOf, valueForm } from "./documents/fields.ts";
+import { documentForm, documentOf } from "./documents/fields.ts";
 import { type Rank, rankInSteps } from "./query/ranking.ts";
 import { StepQueue } from "./query/run.ts";
 import type { GateOptions, ReadGate } from "./replica/read_gate.ts";
@@ -71,6 +71,10 @@ import { readHolder } from "./reads/range_read.ts";
 import { rangeReads } from "./reads/registry.ts";
 import { countRead, scanRead } from "./reads/scan.ts";
 import { transactionRead, valuesRead } from "./reads/values.ts";
+import { type Query, roundedCondition } from "./documents/language.ts";
+import { hasArithmetic, refusingToRound, withExactNumbers } from "./exact_commands.ts";
+import { isExactDeclaration } from "./model/declarations.ts";
+import { sortedDocument } from "./query/step.ts";
 
 const scanSizeBytesDefault = 16_777_216;
 /** The leader has an entry pass the end of a value well within this time. */
@@ -93,6 +97,8 @@ export interface LocalDatabaseConfig {
   readonly placed?: PlacedExecutor;
   /** Names a member whose program is older than a version of the peers' protocol; undefined if there is none. */
   olderMember?(version: number): string | undefined;
+  /** Names a member that is not known to support exact arithmetic and indexes; undefined if all do. */
+  whyInexact?(): string | undefined;
   /** Tells whether there are several shards, and whether all members are known to support `set_retention`. */
   retentionMode?(): "one_shard" | "atomic" | "shard_by_shard";
   /** Says why the cluster takes no writes: it follows an archive. Undefined if it does not. */
@@ -193,9 +199,22 @@ export class LocalDatabase implements Database, ShardReader {
       const held = options.snapshot
         ? undefined
         : this.#replica.hold(readHolder, { version: at, range });
-      try {
-        const asked = { ...options, at, after: await this.#rankAfter(options, at) };
+      const run = async (query: Query) => {
+        const asked = {
+          ...options,
+          query,
+          at,
+          after: await this.#rankAfter({ ...options, query }, at),
+        };
         return await dispatch(queryRead, { range, options: asked, steps: this.#steps }, context);
+      };
+      try {
+        const { query } = options;
+        const isLegacy = this.#config.olderMember?.(protocolSince.exactJson) !== undefined &&
+          !hasExactIndexes(this.#replica.horizons.catalog);
+        if (isLegacy) return await run({ ...query, where: query.where.map(roundedCondition) });
+        const found = await run({ ...query, rules: "exact" });
+        return found.needsLegacyIndex ? await run({ ...query, rules: "transitional" }) : found;
       } finally {
         held?.release();
       }
@@ -238,6 +257,12 @@ export class LocalDatabase implements Database, ShardReader {
     if (command.kind === "retention") {
       return this.#unlessRefused(command, options, () => this.#setRetention(command, options));
     }
+    const reason = hasArithmetic(command) ? this.#config.whyInexact?.() : undefined;
+    if (reason !== undefined) {
+      return this.#refusingToRound([command], options, reason).then((guarded) =>
+        this.#unlessRefused(command, guarded, () => this.#propose(command, options))
+      );
+    }
     const isReadOnly = command.kind === "transaction" && command.mutations.length === 0;
     return isReadOnly && options.request === undefined
       ? this.#readTransaction(command, options)
@@ -256,6 +281,28 @@ export class LocalDatabase implements Database, ShardReader {
   }
 
   batch(
+    operations: readonly BatchOperation[],
+    options: BatchOptions,
+  ): Promise<readonly BatchOperationResult[]> {
+    const reason = operations.some((one) => "operand" in one)
+      ? this.#config.whyInexact?.()
+      : undefined;
+    if (reason === undefined) return this.#batch(operations, options);
+    return this.#refusingToRound(operations.map(commandOfOperation), options, reason)
+      .then((guarded) => this.#batch(operations, guarded));
+  }
+
+  #refusingToRound<Options extends WriteOptions>(
+    commands: readonly Command[],
+    options: Options,
+    reason: string,
+  ): Promise<Options> {
+    // One unavailable shard must leave time for the operations on the others.
+    const deadlineMs = (this.#clock.monotonicMs() + options.deadlineMs) / 2;
+    return refusingToRound(commands, options, { database: this, reason, deadlineMs });
+  }
+
+  #batch(
     operations: readonly BatchOperation[],
     options: BatchOptions,
   ): Promise<readonly BatchOperationResult[]> {
@@ -375,7 +422,10 @@ export class LocalDatabase implements Database, ShardReader {
     return result;
   }
 
-  #propose(command: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+  #propose(given: Command, options: WriteOptions, order?: KeyOrder): Promise<CommandResult> {
+    const isExact = (given.kind === "declare" || hasArithmetic(given)) &&
+      this.#config.whyInexact?.() === undefined;
+    const command = isExact ? withExactNumbers(given) : given;
     const standby = this.#standby("write");
     if (standby !== undefined) return Promise.reject(standby);
     const { valueSizeBytesMax, leader, gate } = this.#config;
@@ -517,8 +567,11 @@ export class LocalDatabase implements Database, ShardReader {
   ): Promise<Rank | undefined> {
     if (afterKey === undefined) return undefined;
     const { value } = await this.get(afterKey, { at, deadlineMs });
-    const document = value && documentOf(value.bytes, valueForm(value.contentType));
-    return await runSteps(rankInSteps(query.order, afterKey, document), this.#clock);
+    const document = value && documentOf(value.bytes, documentForm(value.contentType));
+    return await runSteps(
+      rankInSteps(query.order, afterKey, sortedDocument(query, document)),
+      this.#clock,
+    );
   }
 
   #heldVersion(snapshot: SnapshotHold): number {
@@ -575,6 +628,7 @@ export class LocalDatabase implements Database, ShardReader {
 function protocolOf(command: Command): number {
   if (command.kind === "link") return protocolSince.links;
   if (command.kind === "declare") {
+    if (isExactDeclaration(command.declaration)) return protocolSince.exactJson;
     return command.declaration.action === "set_links" ? protocolSince.links : protocolSince.catalog;
   }
   if (command.kind === "resolve") return protocolSince.links;

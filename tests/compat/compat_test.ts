@@ -203,3 +203,23 @@ Deno.test("Node.open() keeps the tokens of STATE in format 2", async () => {
   const [{ id, digest, rights }] = test.node.cluster.access.tokens;
   deepEqual([id, digest, rights], [token.id, token.digest, token.rights]);
 });
+
+Deno.test("a log of ca9cb042 replays with its rounding, and its index is then upgraded", async () => {
+  await using test = await open(await readKept("../numbers/ca9cb042.json.gz"));
+  equal(await test.text("counter"), "9007199254740992");
+  equal(await test.text("sum"), "0.30000000000000004");
+  equal(await test.text("u/neighbor"), undefined);
+  const { soon } = test;
+  while (!(await test.database.catalog(soon)).indexes[0].isExact) await test.clock.sleep(20);
+  await test.node.flush();
+  await test.restart();
+  for (const id of ["7", "8", "1234567890123456789", "1234567890123456788"]) {
+    const value = {
+      bytes: new TextEncoder().encode(`{"id":${id}}`),
+      contentType: "application/json",
+    };
+    const { outcome } = await test.run({ kind: "put", key: "u/new", value });
+    equal(outcome, id.endsWith("88") ? "committed" : "not_unique");
+  }
+  deepEqual((await test.node.checkIndexes()).faults, []);
+});

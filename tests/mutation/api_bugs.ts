@@ -69,7 +69,7 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a put that is repeated learns the id of an item that is not there",
     file: "server/routes/queue.ts",
-    find: "due: numbers[0]",
+    find: "due: Number(numbers[0])",
     replace: "due",
     tests: queue,
   },

@@ -12,6 +12,13 @@ const declare = ["tests/sharding/shard/commands/declare_test.ts"];
 /** The table. */
 export const indexBugs: readonly PlantedBug[] = [
   {
+    name: "a legacy index reads values by the exact rules",
+    file: "sharding/shard/indexes/entries.ts",
+    find: "index.isExact ? document : legacyDocument(document)",
+    replace: "document",
+    tests: ["tests/compat/compat_test.ts"],
+  },
+  {
     name: "a unique index is trusted after a forced recovery",
     file: "server/node/reconciliation_plan.ts",
     find: "(isUnique && found.some(",

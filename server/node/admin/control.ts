@@ -498,6 +498,11 @@ export class ClusterControl implements ClusterAdmin {
         "configuration of an archive: upgrade it first";
       throw new PeerCallError("refused", message);
     }
+    if (this.#parts.usesExactJson?.() && (asked.protocolVersion ?? 0) < protocolSince.exactJson) {
+      const message = `${who.name} runs an older version, which does not support the exact ` +
+        "numbers in this cluster's counters or indexes: upgrade it first";
+      throw new PeerCallError("refused", message);
+    }
     if (members.some(isThread) && (asked.protocolVersion ?? 0) < protocolSince.dataThreads) {
       const message =
         `${who.name} runs an older version, which does not support data threads: upgrade it first`;

@@ -247,6 +247,10 @@ export interface QueryResult extends ScanResult {
   readonly groups: readonly { readonly value: FieldValue; readonly count: number }[];
   readonly examinedCount: number;
   readonly matchedCount: number;
+  /** Of a validation: the values that are not valid JSON. */
+  readonly invalidCount?: number;
+  /** Internal: the result is void, and the database repeats the query with transitional rules. */
+  readonly needsLegacyIndex?: boolean;
   /** The bound that has stopped it; undefined if the answer is whole. */
   readonly stoppedBy: "examined" | "groups" | undefined;
   /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */

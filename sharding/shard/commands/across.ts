@@ -278,6 +278,6 @@ function outlastsExpiry(part: LoggedPart): boolean {
 function countedAt({ result, places }: PartAnswer, version: number): PartAnswer {
   if (result.outcome !== "committed") return { result, places };
   const { numbers: dues = [], ...rest } = result;
-  const deletedCount = rest.deletedCount - dues.filter((due) => due <= version).length;
+  const deletedCount = rest.deletedCount - dues.filter((due) => Number(due) <= version).length;
   return { result: { ...rest, deletedCount }, places };
 }

@@ -98,6 +98,10 @@ export class Applier {
     this.#commit.isShared = isShared;
   }
 
+  get hasExactArithmetic(): boolean {
+    return this.#commit.hasExactArithmetic;
+  }
+
   /** Counts since the start. */
   get counts(): Readonly<ApplyCounts> {
     return this.#counts;

@@ -106,6 +106,8 @@ export class Commit {
   earliestDue = Infinity;
   /** Retention rules that declarations have set or removed in this entry. */
   declaredRuleCount = 0;
+  /** Set once exact arithmetic has been applied since the replica opened. Not replicated. */
+  hasExactArithmetic = false;
   /** Receives every change, if set. */
   observed: AppliedChange[] | undefined;
   readonly #changes: ChangeRecordBuilder;

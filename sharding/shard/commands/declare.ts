@@ -18,6 +18,8 @@ import {
   dropCountMax,
   encodeDeclaration,
   isDropDue,
+  isUpgradeStepDue,
+  visibleIndexes,
   withDeclaration,
 } from "../model/declarations.ts";
 import { noKeys } from "./footprint.ts";
@@ -94,12 +96,15 @@ export const declare: CommandKind<Declare> & Evaluating<Declare> = {
     if (declaration.action === "drop" && !isDropDue(catalog, declaration, commit.version)) {
       return { result: { outcome: "condition_failed", current: undefined }, writes: noWrites };
     }
+    if (!isUpgradeStepDue(catalog, declaration)) {
+      return { result: { outcome: "condition_failed", current: undefined }, writes: noWrites };
+    }
     const changed = withDeclaration(catalog, declaration, commit.version);
     if (changed.drops !== catalog.drops && countDrops(changed.drops) > dropCountMax) {
       return { result: { outcome: "too_many_rules", limit: dropCountMax }, writes: noWrites };
     }
     const isTooMany =
-      Math.max(changed.indexes.length, changed.partitionings.length) > declaredCountMax;
+      Math.max(visibleIndexes(changed).length, changed.partitionings.length) > declaredCountMax;
     const result = isTooMany
       ? { outcome: "too_many_rules", limit: declaredCountMax } as const
       : commit.committed(changed === catalog ? 0 : 1);
@@ -183,7 +188,9 @@ export function whyInvalid(declaration: Declaration): string | undefined {
       ? undefined
       : "the time to keep is out of bounds";
   }
-  if (declaration.action !== "create_index") return undefined;
+  if (declaration.action !== "create_index" && declaration.action !== "upgrade_index") {
+    return undefined;
+  }
   try {
     const { length } = parseIndexFields(declaration.fields);
     return declaration.isUnique && length > 1 ? "a unique index has one field" : undefined;

@@ -3,6 +3,7 @@
  *
  * ```
  * u64 worker | u64 number | u64 from | u64 to | u8 end: 0 none, 1 cut, 2 step, 3 release; + 128 with a catalog
+ * (+ 64 if that has exact indexes, so that an older release stops instead of misreading them)
  * | [catalog] | each write, to the end: varint length, tree key | u64 version | u8 kind | varint length, value
  * ```
  *
@@ -25,6 +26,8 @@ import {
   decodeCatalog,
   encodeCatalog,
   EntryKind,
+  exactIndexFlag,
+  hasExactIndexes,
   joinedChanges,
   linkSpace,
   userSpace,
@@ -90,7 +93,10 @@ export const importing: CommandKind<Import> = {
 
   encode(out, { worker, number, from, to, end, catalog, writes }) {
     for (const value of [worker, number, from, to]) encodeVersion(out, value);
-    out.u8(ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag));
+    out.u8(
+      ends.indexOf(end) | (catalog === undefined ? 0 : catalogFlag) |
+        (hasExactIndexes(catalog) ? exactIndexFlag : 0),
+    );
     if (catalog !== undefined) encodeCatalog(catalog, out);
     for (const { key, entry, version, kind, value } of writes) {
       if (entry === undefined) encodeUserKey(out, key);
@@ -107,7 +113,7 @@ export const importing: CommandKind<Import> = {
     const from = reader.u64();
     const to = reader.u64();
     const code = reader.u8();
-    const end = ends[code & ~catalogFlag];
+    const end = ends[code & ~catalogFlag & ~exactIndexFlag];
     if (end === undefined) throw new MalformedBytesError("An import has an invalid end marker");
     const given = (code & catalogFlag) !== 0 && { catalog: decodeCatalog(reader) };
     const writes: ImportedWrite[] = [];

@@ -3,7 +3,8 @@
  *
  * ```
  * u8 1 set, 2 delete, 3 append, 4 add, 5 min, 6 max, 7 touch, 8 kv_sum, 9 kv_min, 10 kv_max,
- *    11 set_stamped; of 4 to 6 bit 4: a time to live follows the operand, bit 5: a window does;
+ *    11 set_stamped; of 4 to 6 bit 4: a time to live follows the operand, bit 5: a window does,
+ *    bit 6: the arithmetic is exact;
  *    of 8 bits 4 and 5: a lowest and a highest sum follow, bit 6: other sums are clamped to them
  * varint length, tree key
  * set, append, set_stamped, kv_…: varint length, value envelope | [varint length, bound, each]
@@ -30,7 +31,17 @@ import {
 import { keySizeBytesMax } from "../../../storage/mod.ts";
 import type { CommandResult } from "../model/command_result.ts";
 import { decodeUserKey, encodeUserKey, stampedKey } from "../model/key_codec.ts";
-import { isJson, numberEnvelope, numberOf } from "../model/numbers.ts";
+import { type LinkSettings, mayHaveRecord } from "../conflicts/settings.ts";
+import { calculate, decimalLengthMax } from "../model/decimal.ts";
+import {
+  type ExactNumber,
+  exactNumberOf,
+  isJson,
+  numberEnvelope,
+  numberOf,
+  numberTextIn,
+  wouldRound,
+} from "../model/numbers.ts";
 import {
   contentTypeJson,
   decodeValue,
@@ -75,6 +86,10 @@ interface Arithmetic {
   readonly op: "add" | "min" | "max";
   readonly key: string;
   readonly operand: number;
+  /** The operand as it was written, if `operand` prints differently. */
+  readonly digits?: string;
+  /** Calculates in decimal instead of with doubles. The proposer sets it (`exact_commands.ts`). */
+  readonly isExact?: boolean;
   readonly ttlMicros?: number;
   /** Time to live of a new value only: one that is there keeps its own. Not beside `ttlMicros`. */
   readonly windowMicros?: number;
@@ -114,6 +129,7 @@ const knownSince: Readonly<Record<Mutation["op"], number>> = {
 const operationMask = 0x0f;
 const flagTtl = 0x10;
 const flagWindow = 0x20;
+const flagExact = 0x40;
 const flagLowest = 0x10;
 const flagHighest = 0x20;
 const flagClamped = 0x40;
@@ -127,6 +143,11 @@ export function protocolFor(mutations: readonly Pick<Mutation, "op">[]): number 
 /** Tells whether the answer to a transaction has a number for a mutation. */
 export function hasNumber({ op }: Pick<Mutation, "op">): boolean {
   return op === "add" || op === "min" || op === "max" || op === "touch";
+}
+
+/** Returns the operand with all its digits. */
+export function operandText({ digits, operand }: Arithmetic): string {
+  return digits ?? String(operand);
 }
 
 /** Returns the answer to a mutation that no replica would accept; undefined for all others. */
@@ -174,7 +195,9 @@ export function encodeMutation(
     encodeUserKey(out, mutation.key);
     return out.varint(mutation.ttlMicros);
   }
-  const { ttlMicros, windowMicros }: Partial<Arithmetic> = "operand" in mutation ? mutation : {};
+  const { ttlMicros, windowMicros, isExact }: Partial<Arithmetic> = "operand" in mutation
+    ? mutation
+    : {};
   const { bounds = {} }: { readonly bounds?: SumBounds } = "bounds" in mutation ? mutation : {};
   const flag = ttlMicros !== undefined
     ? flagTtl
@@ -182,7 +205,7 @@ export function encodeMutation(
     ? flagWindow
     : (bounds.lowest === undefined ? 0 : flagLowest) |
       (bounds.highest === undefined ? 0 : flagHighest) | (bounds.isClamped ? flagClamped : 0);
-  out.u8(operationCodes[mutation.op] | flag);
+  out.u8(operationCodes[mutation.op] | flag | (isExact ? flagExact : 0));
   encodeUserKey(out, mutation.key);
   if ("value" in mutation) {
     const { bytes, contentType, ttlMicros: expiry } = mutation.value;
@@ -191,7 +214,7 @@ export function encodeMutation(
     if (bounds.highest !== undefined) out.bytesPrefixed(bounds.highest);
   } else if ("operand" in mutation) {
     invariant(Number.isFinite(mutation.operand), () => `An operand is finite: ${mutation.op}`);
-    out.latin1Prefixed(JSON.stringify(mutation.operand));
+    out.latin1Prefixed(isExact ? operandText(mutation) : JSON.stringify(mutation.operand));
     const lifeMicros = ttlMicros ?? windowMicros;
     if (lifeMicros !== undefined) out.varint(lifeMicros);
   }
@@ -201,7 +224,8 @@ export function encodeMutation(
 export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
   const first = reader.u8();
   const code = first & operationMask;
-  const flag = first & ~operationMask;
+  const isExact = (first & flagExact) !== 0 && code in operationNames;
+  const flag = first & ~operationMask & ~(isExact ? flagExact : 0);
   // The time to live of a value is in its envelope.
   const mayHaveFlag = code in operationNames
     ? flag === flagTtl || flag === flagWindow
@@ -234,7 +258,7 @@ export function decodeMutation(reader: ByteReader): Mutation<Uint8Array> {
     case operationCodes.add:
     case operationCodes.min:
     case operationCodes.max: {
-      const arithmetic = { op: operationNames[code], key, operand: decodeOperand(reader) };
+      const arithmetic = { op: operationNames[code], key, ...decodeOperand(reader, isExact) };
       return flag === flagWindow
         ? { ...arithmetic, windowMicros: reader.varint() }
         : { ...arithmetic, ttlMicros: flag === flagTtl ? reader.varint() : undefined };
@@ -254,19 +278,23 @@ function decodeBounds(reader: ByteReader, flag: number): SumBounds {
   };
 }
 
-function decodeOperand(reader: ByteReader): number {
+function decodeOperand(
+  reader: ByteReader,
+  isExact: boolean,
+): Pick<Arithmetic, "operand" | "digits" | "isExact"> {
   const text = reader.latin1Prefixed();
   const operand = text === "" ? NaN : Number(text);
   if (!Number.isFinite(operand)) {
     throw new MalformedBytesError(`A mutation has a non-numeric operand of ${text.length} bytes`);
   }
-  return operand;
+  if (!isExact) return { operand };
+  return String(operand) === text ? { operand, isExact } : { operand, digits: text, isExact };
 }
 
 /** Outcome of a mutation: a new envelope, no value, or the reason of a failure. */
 export type MutationOutcome =
   /** `number` is the new one of `add`, `min` and `max`; for `touch` 1, or 0 without a value. */
-  | { readonly kind: "value"; readonly envelope: Uint8Array; readonly number?: number }
+  | { readonly kind: "value"; readonly envelope: Uint8Array; readonly number?: ExactNumber }
   | { readonly kind: "deleted"; readonly number?: number }
   | { readonly kind: "invalid"; readonly reason: string }
   | { readonly kind: "value_too_large" };
@@ -277,6 +305,7 @@ export interface MutationContext {
   readonly writer: string;
   /** Longest value that it may leave behind, without the envelope. */
   readonly valueSizeBytesMax: number;
+  readonly links?: LinkSettings;
   /** Shared by the mutations of one transaction. */
   readonly buffers: AppendBuffers;
 }
@@ -408,15 +437,18 @@ export class AppendBuffers {
 }
 
 function arithmetic(
-  { op, operand, ttlMicros, windowMicros }: Arithmetic,
+  mutation: Arithmetic,
   current: Uint8Array | undefined,
-  { version, writer }: MutationContext,
+  { version, writer, links }: MutationContext,
 ): MutationOutcome {
+  const { op, operand, ttlMicros, windowMicros, isExact } = mutation;
   const endOf = (lifeMicros?: number) =>
     lifeMicros === undefined ? undefined : expiryOf(version, lifeMicros);
   if (current === undefined) {
     const expiry = endOf(ttlMicros ?? windowMicros);
-    return numberValue(operand, { contentType: contentTypeJson, expiry, writer });
+    const head = { contentType: contentTypeJson, expiry, writer };
+    return (isExact ? exactArithmetic(mutation, { head, links }) : undefined) ??
+      numberValue(operand, head);
   }
   const contentType = valueContentType(current, 0, current.length);
   if (!isJson(contentType)) {
@@ -426,14 +458,45 @@ function arithmetic(
   if (number === undefined) {
     return { kind: "invalid", reason: `Cannot ${op}: the value is not a JSON number` };
   }
+  const expiry = endOf(ttlMicros) ?? expiresAtOf(current, 0, current.length);
+  const head = { contentType, expiry, writer };
+  const exact = isExact ? exactArithmetic(mutation, { current, head, links }) : undefined;
+  if (exact !== undefined) return exact;
   const result = op === "add" ? number + operand : Math[op](number, operand);
   if (!Number.isFinite(result)) {
     return { kind: "invalid", reason: `Cannot ${op}: the result is not a finite number` };
   }
-  const expiry = endOf(ttlMicros) ?? expiresAtOf(current, 0, current.length);
-  return numberValue(result, { contentType, expiry, writer });
+  return numberValue(result, head);
 }
 
-function numberValue(number: number, head: EnvelopeHead): MutationOutcome {
+/** Returns undefined for a linked key that doubles can serve: clusters of all releases merge its sums as doubles. */
+function exactArithmetic(
+  mutation: Arithmetic,
+  { current, head, links }: {
+    readonly current?: Uint8Array;
+    readonly head: EnvelopeHead;
+    readonly links?: LinkSettings;
+  },
+): MutationOutcome | undefined {
+  const { op, key } = mutation;
+  const stored = current &&
+    numberTextIn(current.subarray(valueBodyStart(current, 0, current.length)));
+  const operation = [
+    stored === undefined ? "add" : op,
+    stored ?? "0",
+    operandText(mutation),
+  ] as const;
+  if (links !== undefined && mayHaveRecord(links, key)) {
+    const reason = `Cannot ${op}: a number beyond 2^53 would be rounded under a linked prefix`;
+    return wouldRound(...operation) ? { kind: "invalid", reason } : undefined;
+  }
+  const result = calculate(...operation);
+  if (result !== undefined) return numberValue(exactNumberOf(result), head);
+  const reason =
+    `Cannot ${op}: the result is not a finite number of at most ${decimalLengthMax} characters`;
+  return { kind: "invalid", reason };
+}
+
+function numberValue(number: ExactNumber, head: EnvelopeHead): MutationOutcome {
   return { kind: "value", envelope: numberEnvelope(number, head), number };
 }

@@ -44,6 +44,7 @@ import { decodeMutation, hasNumber, type Mutation } from "./mutation.ts";
 import { type Put, put } from "./put.ts";
 import { type Revert, revert } from "./revert.ts";
 import { type LoggedTransaction, rememberedReadsSizeBytesMax, transaction } from "./transaction.ts";
+import type { ExactNumber } from "../model/numbers.ts";
 
 /** Places of a part's checks, reads and new numbers among those of the whole command. */
 export interface PartPlaces {
@@ -329,7 +330,7 @@ export function joinAnswers(
   const rankOf = ({ result }: PartAnswer) =>
     result.outcome !== "not_unique" ? 0 : result.failure === undefined ? 1 : 2;
   const reads: (StoredValue | undefined)[] = [];
-  const numbers: number[] = [];
+  const numbers: ExactNumber[] = [];
   let deletedCount = 0;
   let sizeBytes = 0;
   for (

@@ -46,6 +46,7 @@ import {
   type Mutation,
   mutationRefusal,
 } from "./mutation.ts";
+import type { ExactNumber } from "../model/numbers.ts";
 
 /** Most bytes of values that one transaction or batch may read. */
 export const readsSizeBytesMax = 67_108_864;
@@ -138,11 +139,12 @@ export const transaction:
 
     *evaluate(command, commit) {
       const { store, version, request } = commit;
+      commit.hasExactArithmetic ||= command.mutations.some((one) => "isExact" in one);
       const sizeBytesMax = request === undefined ? readsSizeBytesMax : rememberedReadsSizeBytesMax;
       const answer = yield* evaluateReadsInSteps(command, { store, version, sizeBytesMax });
       if (answer.outcome !== "committed") return { result: answer, writes: noWrites };
       const overlay: Overlay = new Map();
-      const numbers: number[] = [];
+      const numbers: ExactNumber[] = [];
       const refusal = yield* evaluateMutations(command, { overlay, numbers }, commit);
       if (refusal !== undefined) return { result: refusal, writes: noWrites };
       // A delete of a key without a value would only be a tombstone to carry along.
@@ -255,11 +257,11 @@ type Overlay = Map<string, Uint8Array | undefined>;
 /** Fills the overlay and the numbers. Returns the answer if a mutation fails. */
 function* evaluateMutations(
   { mutations, valueSizeBytesMax }: LoggedTransaction,
-  { overlay, numbers }: { readonly overlay: Overlay; readonly numbers: number[] },
+  { overlay, numbers }: { readonly overlay: Overlay; readonly numbers: ExactNumber[] },
   commit: Commit,
 ): Steps<CommandResult | undefined> {
-  const { version, writer } = commit;
-  const context = { version, writer, valueSizeBytesMax, buffers: new AppendBuffers() };
+  const { version, writer, links } = commit;
+  const context = { version, writer, links, valueSizeBytesMax, buffers: new AppendBuffers() };
   let sizeBytes = 0;
   for (const mutation of mutations) {
     const { op } = mutation;

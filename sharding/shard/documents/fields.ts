@@ -12,12 +12,13 @@
 import { latin1Decode, mapInSteps, type Steps } from "../../../storage/env/mod.ts";
 import { contentTypeV8 } from "../model/kv_number.ts";
 import { fieldsOfV8, fieldsOfV8InSteps, jsonDepthMax } from "./v8_values.ts";
+import { isLargeInteger, largeIntegerOf, parseWithIntegerTexts } from "./large_integers.ts";
 
 /** The names that lead to a field of a value, or the number of a segment of the key, from 1. */
 export type FieldPath = readonly string[] | number;
 
-/** A value that compares. Text is UTF-8, one character a byte, as keys are. */
-export type Scalar = boolean | number | string;
+/** A value that compares. Text is UTF-8, one character a byte, as keys are. See `large_integers.ts` for bigints. */
+export type Scalar = boolean | number | bigint | string;
 
 /** A value of a field. Null stands for an object: it is there, and compares with nothing. */
 export type FieldValue = Scalar | null;
@@ -25,12 +26,23 @@ export type FieldValue = Scalar | null;
 /** Form in which clients see a value. */
 export type ValueForm = "json" | "text" | "v8" | "bytes";
 
+/** Form in which queries and indexes read a value. */
+export type DocumentForm = ValueForm | "+json";
+
 /** A value that is a JSON object. */
 export interface Document {
   readonly json: string;
   readonly object: object;
+  /** Set if the value has a BOM or a `+json` type. */
+  readonly isExtended?: true;
+  /** Set if its numbers are to be read as doubles. */
+  readonly isRounded?: true;
 }
 
+const byteOrderMark = "\ufeff";
+const jsonSuffix = /^[^;]*\+json\s*(?:;|$)/i;
+/** The result of `parseWithIntegerTexts` for each parsed object that has needed it. */
+const integerTexts = new WeakMap<object, object>();
 const ascii = /^[^\u0080-\uffff]*$/;
 const objectStart = /^\s*\{/;
 const encoder = new TextEncoder();
@@ -81,28 +93,63 @@ function formOfType(contentType: string): ValueForm {
   return ["utf-8", "utf8", "us-ascii"].includes(charset) ? "text" : "bytes";
 }
 
+/** Returns the form in which queries and indexes read values of a media type. */
+export function documentForm(contentType: string): DocumentForm {
+  const form = valueForm(contentType);
+  return form !== "json" && jsonSuffix.test(contentType) ? "+json" : form;
+}
+
+/** Returns a document as legacy indexes and releases before peer protocol 14 read it. */
+export function legacyDocument(document: Document | undefined): Document | undefined {
+  if (document === undefined || document.isExtended) return undefined;
+  return { json: document.json, object: document.object, isRounded: true };
+}
+
+/** Returns whether a value has a JSON media type, but is not JSON in UTF-8. */
+export function isInvalidJson(bytes: Uint8Array, form: DocumentForm): boolean {
+  if (form !== "json" && form !== "+json") return false;
+  try {
+    JSON.parse(withoutMark(utf8Text(bytes) ?? ""));
+    return false;
+  } catch {
+    return true;
+  }
+}
+
 /** Returns a value as an object with fields; undefined if it is none. */
-export function documentOf(bytes: Uint8Array, form: ValueForm): Document | undefined {
-  return parseDocument(jsonOf(bytes, form));
+export function documentOf(bytes: Uint8Array, form: DocumentForm): Document | undefined {
+  return parseDocument(jsonOf(bytes, form), form);
 }
 
 /** As `documentOf`, for a large value. */
-export function* documentInSteps(bytes: Uint8Array, form: ValueForm): Steps<Document | undefined> {
+export function* documentInSteps(
+  bytes: Uint8Array,
+  form: DocumentForm,
+): Steps<Document | undefined> {
   const json = form === "v8" ? yield* fieldsOfV8InSteps(bytes) : jsonOf(bytes, form);
   yield;
-  const document = parseDocument(json);
+  const document = parseDocument(json, form);
   yield;
   return document;
 }
 
-function jsonOf(bytes: Uint8Array, form: ValueForm): string | undefined {
-  return form === "json" ? utf8Text(bytes) : form === "v8" ? fieldsOfV8(bytes) : undefined;
+function jsonOf(bytes: Uint8Array, form: DocumentForm): string | undefined {
+  if (form === "json" || form === "+json") return utf8Text(bytes);
+  return form === "v8" ? fieldsOfV8(bytes) : undefined;
 }
 
-function parseDocument(json: string | undefined): Document | undefined {
-  if (json === undefined || !objectStart.test(json)) return undefined;
+function withoutMark(text: string): string {
+  return text[0] === byteOrderMark ? text.slice(1) : text;
+}
+
+function parseDocument(text: string | undefined, form: DocumentForm): Document | undefined {
+  if (text === undefined || !objectStart.test(text)) return undefined;
+  const json = withoutMark(text);
   try {
-    return { json, object: JSON.parse(json) };
+    const document = { json, object: JSON.parse(json) };
+    return form === "+json" || json.length < text.length
+      ? { ...document, isExtended: true }
+      : document;
   } catch {
     return undefined;
   }
@@ -115,7 +162,9 @@ export function valuesOf(
   document: Document | undefined,
 ): FieldValue[] {
   if (typeof field === "number") return key.split("/", field).slice(field - 1);
-  return gatherItems(field, document, fieldValueOf);
+  const values = gatherItems(field, document?.object, fieldValueOf);
+  const texts = integerTextsOf(values, field, document);
+  return texts === undefined ? values : values.map((value, at) => exactValue(value, texts[at]));
 }
 
 /** As `valuesOf`, for a large document. */
@@ -126,12 +175,44 @@ export function* valuesInSteps(
 ): Steps<FieldValue[]> {
   if (typeof field === "number") return valuesOf(field, key, document);
   yield;
-  return yield* mapInSteps(gatherItems(field, document, (item) => item), fieldValueOf);
+  const values = yield* mapInSteps(
+    gatherItems(field, document?.object, (item) => item),
+    fieldValueOf,
+  );
+  const texts = integerTextsOf(values, field, document);
+  if (texts === undefined) return values;
+  return yield* mapInSteps(values, (value, at) => exactValue(value, texts[at]));
+}
+
+/** Returns the items of a field again, with the text of each large integer; undefined if none is needed. */
+function integerTextsOf(
+  values: readonly FieldValue[],
+  field: readonly string[],
+  document: Document | undefined,
+): unknown[] | undefined {
+  if (document === undefined || document.isRounded || !values.some(mayBeRounded)) return undefined;
+  const texts = integerTexts.get(document.object) ?? parseWithIntegerTexts(document.json);
+  integerTexts.set(document.object, texts);
+  return gatherItems(field, texts, (item) => item);
+}
+
+function exactValue(value: FieldValue, text: unknown): FieldValue {
+  return mayBeRounded(value) ? largeIntegerOf(String(text)) : value;
+}
+
+/** Returns whether a value is a double that stands for a large integer. */
+export function mayBeRounded(value: FieldValue): boolean {
+  return typeof value === "number" && isLargeInteger(value);
+}
+
+/** Returns the type of a value. Only values of the same type satisfy a comparison. */
+export function typeOfValue(value: FieldValue): string {
+  return typeof value === "bigint" ? "number" : typeof value;
 }
 
 function gatherItems<Value>(
   field: readonly string[],
-  document: Document | undefined,
+  object: object | undefined,
   convert: (item: unknown) => Value,
 ): Value[] {
   const values: Value[] = [];
@@ -145,7 +226,7 @@ function gatherItems<Value>(
       gather((item as Record<string, unknown>)[field[nameCount]], nameCount + 1, depth + 1);
     }
   };
-  gather(document?.object, 0, 0);
+  gather(object, 0, 0);
   return values;
 }
 
@@ -165,6 +246,8 @@ export function compareValues(left: FieldValue, right: FieldValue): number {
   if (left === right) return 0;
   if (left === null || right === null) return left === null ? 1 : -1;
   // The names of the types are in this order.
-  if (typeof left !== typeof right) return typeof left < typeof right ? -1 : 1;
+  const leftType = typeOfValue(left);
+  const rightType = typeOfValue(right);
+  if (leftType !== rightType) return leftType < rightType ? -1 : 1;
   return left < right ? -1 : 1;
 }

@@ -14,6 +14,7 @@
  */
 import { latin1Bytes } from "../../../storage/env/mod.ts";
 import { bytesOfText, type FieldPath, finite, type Scalar, utf8Text } from "./fields.ts";
+import { isLargeInteger, largeIntegerOf } from "./large_integers.ts";
 
 /** A test of one field. It holds if one of the field's values passes. */
 export interface FieldCondition {
@@ -41,6 +42,13 @@ export interface Query {
   readonly select?: readonly (readonly string[])[];
   /** Counts the matches by the values of this field. */
   readonly group?: FieldPath;
+  /** Counts the examined values that are not valid JSON, instead of matching any. */
+  readonly isValidation?: boolean;
+  /**
+   * How values are read; the database sets it. Without it, as releases before peer protocol 14 do (`legacyDocument`).
+   * `transitional` can use legacy indexes: it is exact in conditions and groups, and otherwise legacy.
+   */
+  readonly rules?: "exact" | "transitional";
 }
 
 /** Text that is not of the language. The message is the reason. */
@@ -84,6 +92,12 @@ export function parseCondition(text: string): FieldCondition {
     operands: texts.map((one) => operandOf(one, isText)),
     isNegated: sign === "!=",
   };
+}
+
+/** Returns a condition with its large integers rounded to doubles. */
+export function roundedCondition(condition: FieldCondition): FieldCondition {
+  const operands = condition.operands.map((one) => typeof one === "bigint" ? Number(one) : one);
+  return { ...condition, operands };
 }
 
 /** Reads an order, such as `-lat,name`. @throws {QuerySyntaxError} */
@@ -158,7 +172,9 @@ function pathOf(text: string): FieldPath {
 }
 
 function operandOf(text: string, isText: boolean): Scalar {
-  if (!isText && numberPattern.test(text)) return finite(Number(text));
+  if (!isText && numberPattern.test(text)) {
+    return isLargeInteger(Number(text)) ? largeIntegerOf(text) : finite(Number(text));
+  }
   if (!isText && (text === "true" || text === "false")) return text === "true";
   return bytesOfText(unquoted(text) ?? text);
 }

@@ -41,7 +41,7 @@ import { treeKeyOf, withoutStamp } from "../model/key_codec.ts";
 import { type Document, valuesInSteps } from "../documents/fields.ts";
 import type { ReadStore, StoreValue } from "../model/replica_store.ts";
 import { type Claimant, claimantOf, type ClaimNote, keyOfClaimant } from "../model/claim_plan.ts";
-import { documentIn, fieldsOf } from "./entries.ts";
+import { documentFor, documentIn, fieldsOf } from "./entries.ts";
 import { lockCountMax } from "../model/lock_limit.ts";
 
 /** A shard as a commit finds it. */
@@ -120,8 +120,9 @@ function* heldIn(indexes: readonly DeclaredIndex[], key: string, document?: Docu
   const meter = new StepMeter();
   const held = new Map<string, DeclaredIndex>();
   for (const index of indexes.filter((one) => isClaiming(one, key))) {
+    const seen = documentFor(index, document);
     // The name must be known before the version of the commit.
-    for (const value of yield* valuesInSteps(fieldsOf(index)[0], withoutStamp(key), document)) {
+    for (const value of yield* valuesInSteps(fieldsOf(index)[0], withoutStamp(key), seen)) {
       if (value !== null) held.set(`${index.version} ${typeof value} ${value}`, index);
       if (meter.isDue()) yield;
     }

@@ -7,6 +7,7 @@
  *
  * a value:  "1" false | "2" true | "3" number, 10 bytes of 7 bits | "4" text, 1 | "5" none
  *           in text, the bytes 0, 1 and 2 stand as 2 and a byte from 1 to 3
+ *           a large integer in an exact index: the nearest number | "6" | 128 + length | offset, in decimal digits
  * ```
  *
  * Values have no zero byte, and their bytes are in the order of `compareValues`. So entries are in the order of their
@@ -24,10 +25,11 @@ import { setU64 } from "../../../storage/env/mod.ts";
 import { type DeclaredIndex, indexPrefix, keySizeBytesMax } from "../../../storage/mod.ts";
 import {
   type Document,
+  documentForm,
   documentOf,
   type FieldPath,
   type FieldValue,
-  valueForm,
+  legacyDocument,
   valuesOf,
 } from "../documents/fields.ts";
 import { parseIndexFields } from "../documents/language.ts";
@@ -61,6 +63,8 @@ interface Layout {
   readonly fields: readonly FieldPath[];
 }
 
+const numberLength = 11;
+const offsetTag = "6";
 const layoutCountMax = 1_024;
 const layouts = new Map<number, Layout>();
 const bits = new DataView(new ArrayBuffer(8));
@@ -87,16 +91,25 @@ export function documentIn(
   start = 0,
   end = source.length,
 ): Document | undefined {
-  const form = valueForm(valueContentType(source, start, end));
+  const form = documentForm(valueContentType(source, start, end));
   return documentOf(source.subarray(valueBodyStart(source, start, end), end), form);
+}
+
+/** Returns a document under the rules with which an index was declared. */
+export function documentFor(
+  index: DeclaredIndex,
+  document: Document | undefined,
+): Document | undefined {
+  return index.isExact ? document : legacyDocument(document);
 }
 
 /** Returns the entries of a key that has a value. */
 export function entriesOf(
   index: DeclaredIndex,
   key: string,
-  document: Document | undefined,
+  parsed: Document | undefined,
 ): KeyEntries {
+  const document = documentFor(index, parsed);
   const { start, fields } = layoutOf(index);
   let heads = [start];
   let arrayFields = 0;
@@ -158,7 +171,23 @@ export function encodeFieldValue(value: FieldValue): string {
   if (value === null) return "5";
   if (typeof value === "boolean") return value ? "2" : "1";
   if (typeof value === "number") return encodeNumber(value);
+  if (typeof value === "bigint") {
+    const offset = String(value - offsetBase(Number(value)));
+    return encodeNumber(Number(value)) + offsetTag + String.fromCharCode(0x80 + offset.length) +
+      offset;
+  }
   return `4${escaped(value.slice(0, keySizeBytesMax))}\x01`;
+}
+
+/** Returns an integer just below all those that round to a large double. */
+function offsetBase(rounded: number): bigint {
+  return BigInt(rounded) - (BigInt(Math.abs(rounded)) >> 52n);
+}
+
+/** Returns the end of the number that begins at `start` in an entry, which may be truncated. */
+export function numberEnd(entryKey: string, start: number): number {
+  const end = start + numberLength;
+  return entryKey[end] === offsetTag ? end + 2 + (entryKey.charCodeAt(end + 1) & 0x7f) : end;
 }
 
 function escaped(text: string): string {
@@ -196,7 +225,7 @@ export function partsOf(entryKey: string, head: string): string[] {
   const parts: string[] = [];
   let start = head.length;
   while (entryKey[start] > "\0") {
-    let end = start + (entryKey[start] === "3" ? 11 : 1);
+    let end = entryKey[start] === "3" ? numberEnd(entryKey, start) : start + 1;
     if (entryKey[start] === "4") {
       while (entryKey[end] > "\x01") end += entryKey[end] === "\x02" ? 2 : 1;
       end++;
@@ -226,7 +255,10 @@ export function decodeFieldValue(part: string): FieldValue {
   const isNegative = high >= 0;
   bits.setInt32(0, isNegative ? ~high : high & 0x7fff_ffff);
   bits.setInt32(4, isNegative ? ~low : low);
-  return bits.getFloat64(0);
+  const number = bits.getFloat64(0);
+  return part.length > numberLength
+    ? offsetBase(number) + BigInt(part.slice(numberLength + 2))
+    : number;
 }
 
 /** Returns the value of each entry of a key. @param due The expiry of the key's value; `Infinity` if it stays. */

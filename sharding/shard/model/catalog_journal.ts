@@ -53,16 +53,25 @@ export function withJournaled(
 /** Returns a journal without the declarations that were undone or replaced at or below a version. */
 export function shortened(journal: readonly Declared[], horizon: number): readonly Declared[] {
   const inForce = new Map<string, Declared>();
+  const forget = (subject: string) => {
+    inForce.delete(subject);
+    inForce.delete(`end ${subject}`);
+  };
   for (const declared of journal) {
     if (declared.version > horizon) break;
     const declaration = declarationOf(declared);
     const { action, prefix } = declaration;
     const subject = JSON.stringify([prefix, "fields" in declaration ? declaration.fields : null]);
-    if (action === "drop_index") inForce.delete(`end ${subject}`);
-    if (action === "drop_index" || action === "unset_partitions") inForce.delete(subject);
+    const successor = `successor ${subject}`;
+    if (action === "drop_index" || action === "upgrade_index") forget(successor);
+    if (action === "drop_index" || action === "retire_index" || action === "unset_partitions") {
+      forget(subject);
+    } else if (action === "upgrade_index") inForce.set(successor, declared);
     else if (action === "set_links") inForce.set(action, declared);
-    else if (action === "end_build") inForce.set(`end ${subject}`, declared);
-    else inForce.set(subject, declared);
+    else if (action === "end_build") {
+      const isOfSuccessor = inForce.get(successor)?.version === declaration.indexVersion;
+      inForce.set(`end ${isOfSuccessor ? successor : subject}`, declared);
+    } else inForce.set(subject, declared);
   }
   const kept = new Set(inForce.values());
   return journal.filter((declared) => declared.version > horizon || kept.has(declared));

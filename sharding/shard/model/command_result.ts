@@ -36,6 +36,7 @@ import {
 import { type Declaration, decodeDeclaration, encodeDeclaration } from "./declarations.ts";
 import { type ClaimNote, decodeClaimNotes, encodeClaimNotes } from "./claim_plan.ts";
 import { decodeValue, encodeSizedValue, type StoredValue } from "./value.ts";
+import { type ExactNumber, exactNumberOf } from "./numbers.ts";
 
 /** Result of a command. Unless it is `committed`, nothing was applied. */
 export type CommandResult =
@@ -51,7 +52,7 @@ export type CommandResult =
      * New numbers that `add`, `min` and `max` have written, and 1 or 0 for a `touch` that has met a value or
      * none; in their order. Left out if there are none.
      */
-    readonly numbers?: readonly number[];
+    readonly numbers?: readonly ExactNumber[];
   }
   /** The condition did not hold; `current` is the newest version, if any. */
   | { readonly outcome: "condition_failed"; readonly current: number | undefined }
@@ -169,7 +170,7 @@ export function encodeResult(out: ByteWriter, result: AppliedResult): void {
           expiry: read.expiresAt,
         });
       }
-      for (const number of result.numbers ?? []) out.latin1Prefixed(JSON.stringify(number));
+      for (const number of result.numbers ?? []) out.latin1Prefixed(String(number));
       break;
     case "condition_failed":
       out.u8(result.current === undefined ? 0 : 1);
@@ -258,7 +259,7 @@ function decodeOutcome(reader: ByteReader): AppliedResult {
       }
       const committed = { outcome: "committed", version, deletedCount, reads } as const;
       if (reader.remaining === 0) return committed;
-      const numbers: number[] = [];
+      const numbers: ExactNumber[] = [];
       while (reader.remaining > 0) numbers.push(decodeNumber(reader));
       return { ...committed, numbers };
     }
@@ -307,11 +308,11 @@ function decodeFailure(reader: ByteReader): { readonly failure?: Declaration } {
   return reader.remaining === 0 ? {} : { failure: decodeDeclaration(reader) };
 }
 
-function decodeNumber(reader: ByteReader): number {
+function decodeNumber(reader: ByteReader): ExactNumber {
   const text = reader.latin1Prefixed();
   const number = text === "" ? NaN : Number(text);
   if (!Number.isFinite(number)) throw new MalformedBytesError("A result has an invalid number");
-  return number;
+  return exactNumberOf(text);
 }
 
 function isPresent(reader: ByteReader): boolean {

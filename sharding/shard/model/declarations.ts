@@ -2,7 +2,7 @@
  * Declarations: the changes of a catalog (`storage/catalog.ts`) that operators order. All functions are pure.
  *
  * ```
- * u8 action | varint length, prefix of tree keys
+ * u8 action, + 64 for an exact index (0 and 8; always for 10 and 11) | varint length, prefix of tree keys
  * 0 create_index:     varint length, fields | u8 1 if unique
  * 1 drop_index:       varint length, fields
  * 2 set_partitions:   u8 unit | varint time to keep in microseconds, or 0
@@ -14,6 +14,8 @@
  * 7 set_retention:    term, as in `commands/retention.ts`
  * 8 rebuild_index:    as create_index
  * 9 replay_drop:      varint version of the drop
+ * 10 upgrade_index:   as create_index | varint version of the legacy index
+ * 11 retire_index:    varint length, fields | varint version of the successor
  * ```
  *
  * A declaration is one commit over all shards, which locks its prefix (`commands/declare.ts`). So at each closed
@@ -29,6 +31,7 @@ import {
   decodePartitionUnit,
   type Drop,
   emptyCatalog,
+  exactIndexFlag,
   indexPrefix,
   joinedChanges,
   type LocalPartition,
@@ -40,12 +43,18 @@ import {
 import { decodeTreePrefix, treeKeyOf, userKeyOf } from "./key_codec.ts";
 import { decodeTerm, encodeTerm, type RetentionTerm } from "./retention_rules.ts";
 
+interface IndexDefinition {
+  readonly fields: string;
+  readonly isUnique: boolean;
+  readonly isExact?: boolean;
+}
+
 /** A change of the catalog, for the user keys under a prefix. */
 export type Declaration =
   & { readonly prefix: string }
   & (
     /** The fields are a text of `indexFieldsText`. */
-    | { readonly action: "create_index"; readonly fields: string; readonly isUnique: boolean }
+    | { readonly action: "create_index" } & IndexDefinition
     | { readonly action: "drop_index"; readonly fields: string }
     | { readonly action: "set_partitions" } & Omit<Partitioning, "prefix">
     | { readonly action: "unset_partitions" }
@@ -62,9 +71,14 @@ export type Declaration =
     /** Sets or removes a retention rule. Rules are kept beside the catalog, and are not journaled. */
     | { readonly action: "set_retention"; readonly rule: RetentionTerm | undefined }
     /** Drops an index in the shards that have it, and creates it in all. It is journaled as these two. */
-    | { readonly action: "rebuild_index"; readonly fields: string; readonly isUnique: boolean }
+    | { readonly action: "rebuild_index" } & IndexDefinition
     /** Applies an earlier drop, at its original version, in the shards that have missed it. */
     | { readonly action: "replay_drop"; readonly droppedAt: number }
+    /** Adds an exact successor to a legacy index, replacing a failed one (`maintenance/index_upgrader.ts`). */
+    | { readonly action: "upgrade_index"; readonly indexVersion: number }
+      & Omit<IndexDefinition, "isExact">
+    /** Drops the legacy index whose successor has a version. */
+    | { readonly action: "retire_index"; readonly fields: string; readonly indexVersion: number }
   );
 
 /** Most indexes, and most partitioned prefixes. */
@@ -89,15 +103,29 @@ const actions = [
   "set_retention",
   "rebuild_index",
   "replay_drop",
+  "upgrade_index",
+  "retire_index",
 ] as const;
+
+/** Returns whether a declaration concerns an exact index. */
+export function isExactDeclaration(declaration: Declaration): boolean {
+  return declaration.action === "upgrade_index" || declaration.action === "retire_index" ||
+    ("isExact" in declaration && declaration.isExact === true);
+}
 
 /** Appends a declaration. */
 export function encodeDeclaration(out: ByteWriter, declaration: Declaration): void {
-  out.u8(actions.indexOf(declaration.action));
+  out.u8(
+    actions.indexOf(declaration.action) | (isExactDeclaration(declaration) ? exactIndexFlag : 0),
+  );
   out.latin1Prefixed(treeKeyOf(declaration.prefix));
   if ("fields" in declaration) out.latin1Prefixed(declaration.fields);
   if (declaration.action === "create_index" || declaration.action === "rebuild_index") {
     out.u8(declaration.isUnique ? 1 : 0);
+  }
+  if (declaration.action === "upgrade_index") out.u8(declaration.isUnique ? 1 : 0);
+  if (declaration.action === "upgrade_index" || declaration.action === "retire_index") {
+    out.varint(declaration.indexVersion);
   }
   if (declaration.action === "set_retention") encodeTerm(out, declaration.rule);
   if (declaration.action === "replay_drop") out.varint(declaration.droppedAt);
@@ -119,7 +147,7 @@ export function encodeDeclaration(out: ByteWriter, declaration: Declaration): vo
 /** Reads a declaration. @throws {MalformedBytesError} */
 export function decodeDeclaration(reader: ByteReader): Declaration {
   const code = reader.u8();
-  const action = actions.at(code);
+  const action = actions.at(code & ~exactIndexFlag);
   if (action === undefined) {
     throw new UnknownFormatError(
       `A declaration has action ${code}, which requires a newer release`,
@@ -129,7 +157,23 @@ export function decodeDeclaration(reader: ByteReader): Declaration {
   switch (action) {
     case "create_index":
     case "rebuild_index":
-      return { action, prefix, fields: reader.latin1Prefixed(), isUnique: reader.u8() === 1 };
+      return {
+        action,
+        prefix,
+        fields: reader.latin1Prefixed(),
+        isUnique: reader.u8() === 1,
+        ...(code & exactIndexFlag) !== 0 && { isExact: true },
+      };
+    case "upgrade_index":
+      return {
+        action,
+        prefix,
+        fields: reader.latin1Prefixed(),
+        isUnique: reader.u8() === 1,
+        indexVersion: reader.varint(),
+      };
+    case "retire_index":
+      return { action, prefix, fields: reader.latin1Prefixed(), indexVersion: reader.varint() };
     case "drop_index":
       return { action, prefix, fields: reader.latin1Prefixed() };
     case "set_partitions":
@@ -170,6 +214,28 @@ export function findIndex(
 /** Returns the index that was declared at a version; undefined if it was dropped. */
 export function indexOfVersion({ indexes }: Catalog, version: number): DeclaredIndex | undefined {
   return indexes.find((index) => index.version === version);
+}
+
+/** Returns the exact index that is to replace a legacy one, if it has been declared. */
+export function successorOf({ indexes }: Catalog, index: DeclaredIndex): DeclaredIndex | undefined {
+  return index.isExact ? undefined : indexes.find((one) => one.isExact && isSameName(one, index));
+}
+
+/** Returns the indexes as operators see them: without the successors of legacy indexes. */
+export function visibleIndexes({ indexes }: Catalog): DeclaredIndex[] {
+  return indexes.filter((index) => indexes.find((one) => isSameName(one, index)) === index);
+}
+
+/** Returns false for a step of an index upgrade that no longer fits the catalog. */
+export function isUpgradeStepDue(catalog: Catalog, declaration: Declaration): boolean {
+  if (declaration.action !== "upgrade_index" && declaration.action !== "retire_index") return true;
+  const legacy = findIndex(catalog, declaration);
+  if (legacy === undefined || legacy.isExact) return false;
+  const successor = successorOf(catalog, legacy);
+  return declaration.action === "retire_index"
+    ? successor?.version === declaration.indexVersion && successor.wholeVersion > 0
+    : legacy.version === declaration.indexVersion &&
+      (successor === undefined || successor.clash !== undefined);
 }
 
 /** Tells whether a partition is too old for its rule at a version. */
@@ -225,21 +291,27 @@ export function withDeclaration(
   const { indexes, partitionings, drops } = catalog;
   const others = partitionings.filter((one) => one.prefix !== prefix);
   switch (declaration.action) {
-    case "create_index": {
-      if (findIndex(catalog, declaration) !== undefined) return catalog;
-      const { fields, isUnique } = declaration;
+    case "create_index":
+    case "upgrade_index": {
+      const { action, fields, isUnique } = declaration;
+      if (action === "create_index" && findIndex(catalog, declaration) !== undefined) {
+        return catalog;
+      }
+      // An upgrade does not require the legacy index here: a shortened journal no longer has it.
+      const failed = indexes.filter((one) => one.isExact && isSameName(one, { prefix, fields }));
+      const rest = withoutIndexes(catalog, failed, version);
+      const rules = isExactDeclaration(declaration) && { isExact: true as const };
       const unbuilt = { arrayFields: 0, wholeVersion: 0, position: prefix };
-      const index = { version, prefix, fields, isUnique, ...unbuilt };
-      return { ...catalog, indexes: byVersion([...indexes, index]) };
+      const index = { version, prefix, fields, isUnique, ...rules, ...unbuilt };
+      return { ...rest, indexes: byVersion([...rest.indexes, index]) };
     }
-    case "drop_index": {
-      const index = findIndex(catalog, declaration);
-      if (index === undefined) return catalog;
-      return {
-        ...catalog,
-        indexes: indexes.filter((one) => one !== index),
-        drops: byPrefix([...drops, { prefix: indexPrefix(index.version), version }]),
-      };
+    case "drop_index":
+    case "retire_index": {
+      const { action, fields } = declaration;
+      const dropped = indexes.filter((one) =>
+        isSameName(one, { prefix, fields }) && (action === "drop_index" || !one.isExact)
+      );
+      return withoutIndexes(catalog, dropped, version);
     }
     case "end_build": {
       const { indexVersion, clash } = declaration;
@@ -311,6 +383,27 @@ function joinedIndex(parts: readonly DeclaredIndex[], shardCount: number): Decla
     arrayFields: parts.reduce((bits, { arrayFields }) => bits | arrayFields, 0),
     wholeVersion: positions.length > 0 ? 0 : Math.max(...parts.map((one) => one.wholeVersion)),
     position: positions.sort().at(0) ?? "",
+  };
+}
+
+function isSameName(
+  index: DeclaredIndex,
+  { prefix, fields }: Pick<DeclaredIndex, "prefix" | "fields">,
+): boolean {
+  return index.prefix === prefix && index.fields === fields;
+}
+
+function withoutIndexes(
+  catalog: Catalog,
+  dropped: readonly DeclaredIndex[],
+  version: number,
+): Catalog {
+  if (dropped.length === 0) return catalog;
+  const drops = dropped.map((index) => ({ prefix: indexPrefix(index.version), version }));
+  return {
+    ...catalog,
+    indexes: catalog.indexes.filter((one) => !dropped.includes(one)),
+    drops: byPrefix([...catalog.drops, ...drops]),
   };
 }
 

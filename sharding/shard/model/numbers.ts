@@ -11,6 +11,7 @@ import {
   valueBodyStart,
   valueContentType,
 } from "./value.ts";
+import { calculate, decimalLengthMax } from "./decimal.ts";
 
 /** Longer text is not parsed: no number needs as many digits. */
 const numberTextLengthMax = 1_024;
@@ -35,11 +36,35 @@ export function numberOf(envelope: Uint8Array): number | undefined {
   }
 }
 
+/** Returns the trimmed text of a value that is short enough to be a number. It is not validated. */
+export function numberTextIn(body: Uint8Array): string | undefined {
+  return body.length > decimalLengthMax ? undefined : latin1Decode(body, 0, body.length).trim();
+}
+
+/** A JSON number: a double if that prints with the same digits, and otherwise its text. */
+export type ExactNumber = number | string;
+
+/** Returns the representation of a JSON number. */
+export function exactNumberOf(text: string): ExactNumber {
+  return String(Number(text)) === text ? Number(text) : text;
+}
+
+/** Returns whether an operation involves a number beyond 2^53, and doubles would give an inexact result. */
+export function wouldRound(op: "add" | "min" | "max", left: string, right: string): boolean {
+  const [first, second] = [Number(left), Number(right)];
+  const rounded = op === "add" ? first + second : Math[op](first, second);
+  if ([first, second, rounded].every((one) => Math.abs(one) <= Number.MAX_SAFE_INTEGER)) {
+    return false;
+  }
+  const exact = calculate(op, left, right);
+  return exact !== undefined && calculate("add", exact, String(-rounded)) !== "0";
+}
+
 /** Returns the envelope of a finite number. */
-export function numberEnvelope(number: number, head: EnvelopeHead): Uint8Array {
+export function numberEnvelope(number: ExactNumber, head: EnvelopeHead): Uint8Array {
   const out = new ByteWriter(64);
   encodeHead(out, head);
-  out.bytes(latin1Bytes(JSON.stringify(number)));
+  out.bytes(latin1Bytes(String(number)));
   return out.copy();
 }
 

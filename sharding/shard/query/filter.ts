@@ -17,6 +17,8 @@ import {
   type FieldPath,
   type FieldValue,
   finite,
+  mayBeRounded,
+  typeOfValue,
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
@@ -114,7 +116,7 @@ function allHold(all: readonly FieldTests[], key: string, document: Document | u
 
 function testOf({ operator, operands }: FieldCondition): Test {
   const [operand] = operands;
-  const type = typeof operand;
+  const type = typeOfValue(operand);
   switch (operator) {
     case "there":
       return () => true;
@@ -125,13 +127,13 @@ function testOf({ operator, operands }: FieldCondition): Test {
     case "^=":
       return (value) => typeof value === "string" && value.startsWith(operand as string);
     case "<":
-      return (value) => value !== null && typeof value === type && value < operand;
+      return (value) => value !== null && typeOfValue(value) === type && value < operand;
     case "<=":
-      return (value) => value !== null && typeof value === type && value <= operand;
+      return (value) => value !== null && typeOfValue(value) === type && value <= operand;
     case ">":
-      return (value) => value !== null && typeof value === type && value > operand;
+      return (value) => value !== null && typeOfValue(value) === type && value > operand;
     case ">=":
-      return (value) => value !== null && typeof value === type && value >= operand;
+      return (value) => value !== null && typeOfValue(value) === type && value >= operand;
   }
 }
 
@@ -146,7 +148,7 @@ function mayPass(bytes: string, name: string, test: Test): boolean {
     if (word === "") return true;
     if (word === "null") continue;
     const value = found[1] ?? (word === "true" || (word !== "false" && finite(Number(word))));
-    if (test(value)) return true;
+    if (mayBeRounded(value) || test(value)) return true;
   }
   return false;
 }

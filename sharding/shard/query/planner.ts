@@ -25,8 +25,16 @@ import {
 import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "./filter.ts";
-import type { FieldCondition } from "../documents/language.ts";
-import { indexPath, isInOrder, isUnder, type Path, type PathQuery, scanPath } from "./path.ts";
+import { type FieldCondition, roundedCondition } from "../documents/language.ts";
+import {
+  indexPath,
+  isApproximate,
+  isInOrder,
+  isUnder,
+  type Path,
+  type PathQuery,
+  scanPath,
+} from "./path.ts";
 import { oddSpanOf } from "./path_cursor.ts";
 import { compareRanks, type Rank, rankOf } from "./ranking.ts";
 import type { Estimate, Plan, PlanWishes } from "../api/query_plan.ts";
@@ -68,12 +76,15 @@ const countedSpanCountMax = 64;
 const gapCount = 4;
 /** The share of the other entries that is expected before the first match, if no sample shows one. */
 const blindShare = 0.25;
+/** An exact query examines this many entries rather than use a legacy index. */
+const exactScanCountMax = 4_096;
 
 /** Tells whether a query only counts, and the entries of a path tell all that it asks of values. */
 export function isCovered(path: Path, asked: Pick<PlanRequest, "query" | "wantedCount">): boolean {
   const { query: { where, group }, wantedCount } = asked;
   // The entries without a value are also those of objects, which do not meet `!`.
-  const isTold = (one: FieldCondition) => path.met.includes(one) && !one.isNegated;
+  const isTold = (one: FieldCondition) =>
+    path.met.includes(one) && !one.isNegated && !isApproximate(path.index, one);
   return wantedCount === 0 && !Array.isArray(group) &&
     where.every((one) => typeof one.field === "number" || isTold(one));
 }
@@ -85,6 +96,7 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
   let spanCount = 0;
   const ofIndexes = source.catalog.indexes
     .filter((index) => isWholeAt(index, at) && isUnder(index, keySpans))
+    .filter(({ isExact = false }) => isExact === (query.rules === "exact"))
     // Of two with the same fields, that with the longer prefix has fewer entries.
     .sort((left, right) => right.prefix.length - left.prefix.length)
     .flatMap((index) => {
@@ -116,6 +128,20 @@ export function planOf(request: PlanRequest, source: PlanSource): Plan & { reado
       changed: Math.max(...samples.map(({ changed }) => changed)),
     },
   };
+}
+
+/** Returns whether an exact query would be too slow without an index that has not been upgraded yet. */
+export function needsLegacyIndex(request: PlanRequest, source: PlanSource): boolean {
+  const { query, keySpans, examinedCountMax = Infinity } = request;
+  const hasLegacy = source.catalog.indexes.some((index) =>
+    !index.isExact && isUnder(index, keySpans)
+  );
+  if (query.rules !== "exact" || !hasLegacy) return false;
+  const [exactCount, legacyCount] = (["exact", "transitional"] as const).map((rules) =>
+    planOf({ ...request, query: { ...query, rules }, isExplained: true }, source).estimates?.[0]
+      .examinedCount ?? 0
+  );
+  return exactCount > Math.min(exactScanCountMax, examinedCountMax) && 2 * legacyCount < exactCount;
 }
 
 /** Tells whether all entries of a path through an index are of some keys. The spans of keys are among those. */
@@ -307,7 +333,8 @@ function meeting(
   entries: readonly SampledEntry[],
 ): readonly SampledEntry[] {
   if (conditions.length === 0) return entries;
-  const filter = new Filter(conditions);
+  // Samples keep numbers as doubles.
+  const filter = new Filter(conditions.map(roundedCondition));
   return entries.filter(({ key, document }) => filter.takesKey(key) && filter.takesValue(document));
 }
 

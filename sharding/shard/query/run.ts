@@ -65,11 +65,15 @@ export async function runQuery(
   let groupsSizeBytes = 0;
   let examinedCount = 0;
   let matchedCount = 0;
+  let invalidCount = 0;
+  let needsLegacyIndex = false;
   const isBefore = (left: string, right: string) => isReverse ? left > right : left < right;
   const hasTooManyGroups = () => groups.size > groupCountMax || groupsSizeBytes > sizeBytesMax;
   const take = (result: StepResult) => {
     examinedCount += result.examinedCount;
     matchedCount += result.matchedCount;
+    invalidCount += result.invalidCount ?? 0;
+    needsLegacyIndex ||= result.needsLegacyIndex === true;
     const taken = result.found.filter((ranked) => ranking.takes(ranked));
     ranking.kept.push(...taken);
     if (taken.length > 0) ranking.trim();
@@ -130,6 +134,7 @@ export async function runQuery(
       const roomBytes = roundCount > 0 ? roundSizeBytesMax : 0;
       options.onStep?.(ranking.sizeBytes + groupsSizeBytes + itemsSizeBytes + roomBytes);
     }));
+    if (needsLegacyIndex) break;
     if (isIndexLost) return await runQuery(range, options, { lanes, clock });
     const { bar } = ranking;
     if (bar === undefined) continue;
@@ -148,6 +153,8 @@ export async function runQuery(
   const isStopped = examinedCount > examinedCountMax && !isFull;
   return {
     ...{ entries, hasMore, version: at, examinedCount, matchedCount },
+    ...query.isValidation && { invalidCount },
+    ...needsLegacyIndex ? { needsLegacyIndex } : {},
     groups: [...groups].sort(([left], [right]) => compareValues(left, right))
       .map(([value, count]) => ({ value, count })),
     stoppedBy: hasTooManyGroups() ? "groups" : isStopped ? "examined" : undefined,

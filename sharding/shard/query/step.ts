@@ -34,10 +34,12 @@ import type { ReplicaView } from "../replica/replica_view.ts";
 import { contentTypeJson, expiresAtOf, valueBodyStart, valueContentType } from "../model/value.ts";
 import {
   type Document,
+  documentForm,
   documentInSteps,
   documentOf,
   type FieldValue,
-  valueForm,
+  isInvalidJson,
+  legacyDocument,
   valuesInSteps,
   valuesOf,
 } from "../documents/fields.ts";
@@ -46,7 +48,7 @@ import { isInSpans, keySpansOf } from "./key_spans.ts";
 import type { Query } from "../documents/language.ts";
 import { compareParts, indexPath, isInOrder, type Path, scanPath } from "./path.ts";
 import { oddSpanOf, PathCursor, type WalkedEntry } from "./path_cursor.ts";
-import { isCovered, planOf } from "./planner.ts";
+import { isCovered, needsLegacyIndex, planOf } from "./planner.ts";
 import {
   compareRanks,
   type Frontier,
@@ -104,6 +106,10 @@ export interface StepResult {
   readonly plan?: Plan;
   /** Set if the index is gone. Entries may have been missing, so the other fields do not count. */
   readonly isIndexLost?: boolean;
+  /** Set if nothing was examined, and the query has to restart with transitional rules. */
+  readonly needsLegacyIndex?: boolean;
+  /** Values that a validation has rejected. Absent before peer protocol 14, which also ignores `Query.rules`. */
+  readonly invalidCount?: number;
 }
 
 /** A walk looks at the clock after so many bytes: one large value takes as long as many small ones. */
@@ -130,10 +136,16 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
   let path: Path;
   // An older node has no wishes, and would take the entry of an index for a key.
   if (course === undefined && step.wishes !== undefined) {
-    ({ path, ...plan } = planOf(
-      { ...asked, ...step.wishes, at, after, wantedCount: limit && share },
-      { store, catalog: catalogNow(), samplesOf: (keys) => replica.samplesOf(keys) },
-    ));
+    const request = { ...asked, ...step.wishes, at, after, wantedCount: limit && share };
+    const data = {
+      store,
+      catalog: catalogNow(),
+      samplesOf: (keys: KeyRange) => replica.samplesOf(keys),
+    };
+    if (needsLegacyIndex(request, data)) {
+      return { ...new Examiner(step, scanPath(asked), store).result(), needsLegacyIndex: true };
+    }
+    ({ path, ...plan } = planOf(request, data));
     if (path.index !== undefined) replica.noteIndexUse(path.index.version);
   } else {
     path = course?.index === undefined ? scanPath(asked) : indexPath(course.index, asked);
@@ -167,6 +179,21 @@ export async function walkStep(source: StepSource, step: QueryStep): Promise<Ste
   const isIndexLost = index !== undefined &&
     !catalogNow().indexes.some((now) => now.version === index.version && isWholeAt(now, at));
   return { ...examiner.result(), plan, isIndexLost };
+}
+
+/** Returns a document as a query sorts it, which is the order of the indexes that the query may use. */
+export function sortedDocument(
+  { rules }: Query,
+  document: Document | undefined,
+): Document | undefined {
+  return rules === "exact" ? document : legacyDocument(document);
+}
+
+/** Returns a document as a query filters, groups and selects it. */
+function filteredDocument(query: Query, document: Document | undefined): Document | undefined {
+  return query.rules === "transitional" && !document?.isExtended
+    ? document
+    : sortedDocument(query, document);
 }
 
 /** Returns the place at which a step goes on: behind the step before it, or behind the page before it. */
@@ -228,6 +255,7 @@ class Examiner {
   #risingSpans: readonly TreeRange[] | undefined;
   #examinedCount = 0;
   #matchedCount = 0;
+  #invalidCount = 0;
   /** Matches that a walk in their order has still to find. */
   #wantedCount: number;
   #sizeBytes = 0;
@@ -313,6 +341,7 @@ class Examiner {
       groups: [...this.#groups],
       examinedCount: this.#examinedCount,
       matchedCount: this.#matchedCount,
+      invalidCount: this.#invalidCount,
       reached: this.#nextKey === undefined ? undefined : last,
       frontier: isScan ? undefined : this.#frontier(),
     };
@@ -362,35 +391,45 @@ class Examiner {
 
   /** Examines the value of a key that meets the conditions on keys. Returns true for a match. */
   #examine(key: string, value: WalkedEntry): boolean | Steps<boolean> {
+    const { query } = this.#step;
+    if (query.isValidation) return this.#validate(value);
     const filter = this.#filter;
     let document: Document | undefined;
     if (this.#needsDocument) {
       const { source, valueStart, valueEnd } = value;
       if (valueEnd - valueStart > smallSizeBytesMax) return this.#examineLarge(key, value);
       const start = valueBodyStart(source, valueStart, valueEnd);
-      const form = valueForm(valueContentType(source, valueStart, valueEnd));
+      const form = documentForm(valueContentType(source, valueStart, valueEnd));
       if (form === "json" && !filter.mayTakeJson(latin1Decode(source, start, valueEnd))) {
         return false;
       }
-      document = documentOf(source.subarray(start, valueEnd), form);
+      document = filteredDocument(query, documentOf(source.subarray(start, valueEnd), form));
       if (!filter.takesValue(document)) return false;
     }
-    return this.#take(rankOf(this.#ordering.order, key, document), value, document);
+    return this.#take(rankOf(query.order, key, sortedDocument(query, document)), value, document);
+  }
+
+  #validate({ source, valueStart, valueEnd }: WalkedEntry): false {
+    const body = source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd);
+    const form = documentForm(valueContentType(source, valueStart, valueEnd));
+    if (isInvalidJson(body, form)) this.#invalidCount++;
+    return false;
   }
 
   /** As `#examine`. Each condition, sort field and selection may pass over a very long array. */
   *#examineLarge(key: string, value: WalkedEntry): Steps<boolean> {
-    const { query: { group, order }, limit } = this.#step;
+    const { query, limit } = this.#step;
+    const { group, order } = query;
     yield;
     const { source, valueStart, valueEnd } = value;
     const body = source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd);
-    const form = valueForm(valueContentType(source, valueStart, valueEnd));
+    const form = documentForm(valueContentType(source, valueStart, valueEnd));
     const mayMatch = form !== "json" ||
       (yield* this.#filter.mayTakeJsonInSteps(latin1Decode(body, 0, body.length)));
     if (!mayMatch) return false;
-    const document = yield* documentInSteps(body, form);
+    const document = filteredDocument(query, yield* documentInSteps(body, form));
     if (!(yield* this.#filter.takesValueInSteps(document))) return false;
-    const rank = yield* rankInSteps(order, key, document);
+    const rank = yield* rankInSteps(order, key, sortedDocument(query, document));
     const distinct = new Set<FieldValue>();
     if (group !== undefined) {
       yield* mapInSteps(yield* valuesInSteps(group, key, document), (one) => distinct.add(one));

@@ -21,9 +21,14 @@ export async function reachHere(
 /** Rethrows an error, as `upgrading` if the replica runs a release that lacks the call. */
 export function refuseOlderHolder(error: unknown): never {
   if (!isUnknownCall(error)) throw error;
+  throw olderHolderError();
+}
+
+/** Returns the error for a read that the release of a replica cannot serve. */
+export function olderHolderError(): ShardError {
   const message =
     "Cannot serve the request: a node that holds a shard runs an older version; upgrade it first";
-  throw new ShardError("upgrading", message);
+  return new ShardError("upgrading", message);
 }
 
 /** Returns true if the peer has no handler for the call. */

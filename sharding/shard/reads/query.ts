@@ -8,7 +8,7 @@ import type { KeyRange, QueryResult } from "../api/database.ts";
 import { resharding } from "../model/failures.ts";
 import { runQuery, StepQueue, type VersionedQuery } from "../query/run.ts";
 import { type QueryStep, type StepResult, walkStep } from "../query/step.ts";
-import { refuseOlderHolder } from "./calls.ts";
+import { olderHolderError, refuseOlderHolder } from "./calls.ts";
 import {
   dispatch,
   isPlaced,
@@ -39,7 +39,13 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
   },
   gather({ range, options }, placed, { clock, deadlineMs }) {
     const lanes = placed.shardsOf(range).map((shard) => (step: QueryStep) =>
-      shard.ask(placed.queryCall, step, { deadlineMs }).catch(refuseOlderHolder)
+      shard.ask(placed.queryCall, step, { deadlineMs }).then((result) => {
+        // An older member has reconnected since the rules were selected, and has ignored them.
+        if (step.query.rules !== undefined && result.invalidCount === undefined) {
+          throw olderHolderError();
+        }
+        return result;
+      }, refuseOlderHolder)
     );
     return runQuery(range, options, { lanes, clock });
   },

@@ -281,6 +281,11 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#engine.applied.horizons.catalog ?? emptyCatalog;
   }
 
+  /** True if exact arithmetic was applied since the replica opened. */
+  get hasExactArithmetic(): boolean {
+    return this.#applier.hasExactArithmetic;
+  }
+
   catalogOf(): Catalog {
     return this.catalog;
   }

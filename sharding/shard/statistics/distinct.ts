@@ -11,7 +11,7 @@
  */
 import type { Clock } from "../../../storage/env/mod.ts";
 import { type Engine, indexPrefix, type Slices } from "../../../storage/mod.ts";
-import { encodeFieldValue } from "../indexes/entries.ts";
+import { numberEnd } from "../indexes/entries.ts";
 import type { ReadStore } from "../model/replica_store.ts";
 
 /** Entries of an index from one tree key up to before another. On the wire. */
@@ -34,7 +34,6 @@ const stretchesPerCall = 64;
 /** Walking over this many entries takes as long as one seek. */
 const passedCountMax = 64;
 const prefixLength = indexPrefix(0).length;
-const numberLength = encodeFieldValue(0).length;
 const goldenRatio = (Math.sqrt(5) - 1) / 2;
 
 /** Returns the number of distinct values. */
@@ -103,7 +102,9 @@ export async function valuesIn(
 /** Returns a key up to the end of its first value (`indexes/entries.ts`); all of it if it ends earlier. */
 function upToValue(key: string): string {
   const tag = key[prefixLength];
-  if (tag !== "4") return key.slice(0, prefixLength + (tag === "3" ? numberLength : 1));
+  if (tag !== "4") {
+    return key.slice(0, tag === "3" ? numberEnd(key, prefixLength) : prefixLength + 1);
+  }
   let at = prefixLength + 1;
   while (at < key.length && key[at] !== "\x01") at += key[at] === "\x02" ? 2 : 1;
   return key.slice(0, at + 1);

@@ -8,7 +8,7 @@
  */
 import type { Steps } from "../../../storage/env/mod.ts";
 import type { Cursor, SampleSink } from "../../../storage/mod.ts";
-import { type Document, documentInSteps, valueForm } from "../documents/fields.ts";
+import { type Document, documentForm, documentInSteps } from "../documents/fields.ts";
 import { documentIn, textSizeBytesMax } from "../indexes/entries.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { valueBodyStart, valueContentType, valueExpiry } from "../model/value.ts";
@@ -76,7 +76,7 @@ export class Reservoir implements SampleSink {
     const { source, valueStart, valueEnd } = entry;
     const document = yield* documentInSteps(
       source.subarray(valueBodyStart(source, valueStart, valueEnd), valueEnd),
-      valueForm(valueContentType(source, valueStart, valueEnd)),
+      documentForm(valueContentType(source, valueStart, valueEnd)),
     );
     // Entries added since may have lowered the limit.
     if (rank < this.limit) this.#keep(entry, rank, document);
@@ -96,7 +96,7 @@ export class Reservoir implements SampleSink {
     const memoryBytes = entryOverheadBytes + key.length + this.#memoryOf(json);
     this.entries.push({
       key: userKeyOf(key),
-      document: object && { json: "", object },
+      document: object && { json: "", object, isRounded: true },
       sizeBytes: userKeyOf(key).length + valueEnd - valueBodyStart(source, valueStart, valueEnd),
       rank,
       version,

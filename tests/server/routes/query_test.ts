@@ -122,6 +122,8 @@ Deno.test("explain tells what was read, and that a field has text or is not ther
     return figures;
   };
   const figures = {
+    invalidJson: 0,
+    validated: 3,
     ...{ plan: "scan", estimated: 3, cost: 3, rivals: [], examined: 3, matched: 2 },
     ...{ partitions: null, statistics: null, advice: null },
   };

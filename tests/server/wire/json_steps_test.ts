@@ -2,6 +2,7 @@ import { deepEqual, ok, throws } from "node:assert/strict";
 import { parseJsonInSteps } from "../../../server/wire/json_steps.ts";
 import { finishSteps } from "../../../storage/env/mod.ts";
 import * as fc from "../../fast_check.ts";
+import { parseExactJson } from "../../../server/wire/exact_json.ts";
 
 const encoder = new TextEncoder();
 
@@ -9,14 +10,14 @@ function checkSame(text: string): void {
   const parse = () => finishSteps(parseJsonInSteps(encoder.encode(text), 1));
   let wanted: unknown;
   try {
-    wanted = JSON.parse(text);
+    wanted = parseExactJson(text);
   } catch {
     return throws(parse, { code: "invalid_request" }, text);
   }
   deepEqual(parse(), wanted, text);
 }
 
-Deno.test("parseJsonInSteps() agrees with JSON.parse(), also with one character changed", () => {
+Deno.test("parseJsonInSteps() agrees with parseExactJson(), also with one character changed", () => {
   fc.assert(fc.property(fc.json(), checkSame));
   const whole = String
     .raw`{"a":[1,"],\"\\",{"b":[2,3]},[4]],"c":[ ],"__proto__":[5],"c":[6,"é"],"d":{"e":[7]}}`;

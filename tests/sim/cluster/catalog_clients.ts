@@ -58,7 +58,8 @@ const userPrefix = "user/";
 const memberPrefix = "member/";
 const memberCount = 24;
 const partitions = ["row/0/", "row/1/", "row/2/"];
-const indexFields = ["a", "tags", "tags,a"];
+const indexFields = ["a", "tags", "tags,a", "id"];
+const firstId = 2n ** 63n;
 const longTag = "t".repeat(300);
 const operatorId = 2_000;
 const takerId = 2_001;
@@ -70,6 +71,7 @@ const decoder = new TextDecoder();
 
 const questions: readonly Question[] = [
   { where: ["a=1"], takes: ({ a }) => a === 1 },
+  { where: [`id>${firstId + 1n}`], takes: ({ a }) => a > 1 },
   { where: ["a>=2"], order: "-a", takes: ({ a }) => a >= 2 },
   { where: ["tags=x"], order: "a", takes: ({ tags }) => tags.includes("x") },
   { where: ["tags>x", "a<3"], takes: ({ a, tags }) => a < 3 && tags.some((tag) => tag > "x") },
@@ -164,7 +166,10 @@ export class CatalogClients {
     const tags = this.#one([[], ["x"], ["x"], ["y"], ["x", "y"], ["z", "x", "y"], [longTag, "x"]]);
     const row: Row = { a: this.#random.below(4), tags, name };
     const ttlMicros = this.#one([undefined, undefined, undefined, 50_000, 1_500_000]);
-    const bytes = encoder.encode(JSON.stringify(row));
+    // All these IDs round to one double.
+    const bytes = encoder.encode(
+      `{"id":${firstId + BigInt(row.a)},${JSON.stringify(row).slice(1)}`,
+    );
     return { bytes, contentType: "application/json", ttlMicros };
   }
 
@@ -236,14 +241,15 @@ export class CatalogClients {
     const fields = this.#one(indexFields);
     const unique = { prefix: userPrefix, fields: "name" };
     const hasFailed = (await this.#catalog(member))?.indexes.some(({ clash }) => clash);
+    // Legacy indexes are upgraded while the faults continue.
     const declaration = this.#one<Declaration>([
-      { action: "create_index", prefix: rowPrefix, fields, isUnique: false },
+      { action: "create_index", prefix: rowPrefix, fields, isUnique: false, isExact: false },
       { action: "create_index", prefix: rowPrefix, fields, isUnique: false },
       { action: "create_index", prefix: rowPrefix, fields, isUnique: false },
       { action: "drop_index", prefix: rowPrefix, fields },
       { action: "drop", prefix: this.#one(partitions) },
       { action: "drop", prefix: this.#one([...partitions, userPrefix]) },
-      { action: "create_index", ...unique, isUnique: true },
+      { action: "create_index", ...unique, isUnique: true, isExact: false },
       { action: hasFailed ? "drop_index" : "create_index", ...unique, isUnique: true },
     ]);
     let isUnknown = false;

@@ -164,7 +164,7 @@ export class CommandModel {
     const reads = command.reads.map((key) => this.at(key, version));
     const before = new Map(this.all(version));
     const after = new Map(before);
-    const numbers: number[] = [];
+    const numbers: (number | string)[] = [];
     const mutations = command.mutations.map((mutation): Mutation => {
       if (mutation.op !== "set_stamped") return mutation;
       const stamp = `\x02${version.toString(16).padStart(16, "0")}0000\0`;
@@ -176,7 +176,8 @@ export class CommandModel {
       const written = after.get(mutation.key);
       if (mutation.op === "touch") numbers.push(written === undefined ? 0 : 1);
       else if ("operand" in mutation && written !== undefined) {
-        numbers.push(numberOf(written.bytes));
+        const text = new TextDecoder().decode(written.bytes);
+        numbers.push(String(Number(text)) === text ? Number(text) : text);
       }
     }
     for (const key of new Set(mutations.map((mutation) => mutation.key))) {
@@ -239,14 +240,46 @@ function mutate(
     if (mutation.op === "min") result = Math.min(number, result);
     if (mutation.op === "max") result = Math.max(number, result);
   }
-  if (!Number.isFinite(result)) return { outcome: "invalid", key, reason: "" };
-  const bytes = new TextEncoder().encode(JSON.stringify(result));
+  const text = mutation.isExact && !Number.isNaN(result)
+    ? exactResult(before ? mutation.op : "add", [
+      before ? new TextDecoder().decode(before.bytes).trim() : "0",
+      mutation.digits ?? String(mutation.operand),
+    ])
+    : String(result);
+  if (!Number.isFinite(Number(text))) return { outcome: "invalid", key, reason: "" };
+  const bytes = new TextEncoder().encode(text);
   const ttlMicros = before === undefined
     ? mutation.ttlMicros ?? mutation.windowMicros
     : mutation.ttlMicros;
   const after = stored({ bytes, contentType: "application/json", ttlMicros }, version);
   values.set(key, { ...after, expiresAt: after.expiresAt ?? before?.expiresAt });
   return undefined;
+}
+
+/** Calculates in fixed point, with 1,024 decimal places. Returns "NaN" for a number that needs more. */
+export function exactResult(op: "add" | "min" | "max", texts: readonly string[]): string {
+  const places = 1_024;
+  const [left, right] = texts.map((text) => {
+    const [mantissa, power = "0"] = text.toLowerCase().split("e");
+    const [whole, fraction = ""] = mantissa.split(".");
+    const shift = Number(power) - fraction.length;
+    return Math.abs(shift) > places
+      ? undefined
+      : BigInt(whole + fraction + "0".repeat(places + shift));
+  });
+  if (left === undefined || right === undefined) return "NaN";
+  const result =
+    { add: left + right, min: left < right ? left : right, max: left < right ? right : left }[op];
+  if (result === 0n) return "0";
+  const [sign, digits] = result < 0n ? ["-", String(-result)] : ["", String(result)];
+  const withPoint = (text: string, at: number) =>
+    `${text.slice(0, at)}.${text.slice(at)}`.replace(/(?<!0)0+$/, "").replace(/\.$/, "");
+  const [mantissa, power] = [withPoint(digits, 1), digits.length - places - 1];
+  if (power < -6) return `${sign}${mantissa}e${power}`;
+  if (power > 20 && mantissa.length <= 18 && /e/i.test(texts.join())) {
+    return `${sign}${mantissa}e+${power}`;
+  }
+  return sign + withPoint(digits.padStart(places + 1, "0"), -places);
 }
 
 function stored({ bytes, contentType, ttlMicros }: NewValue, version: number): StoredValue {

@@ -2,9 +2,13 @@ import { deepEqual, equal } from "node:assert/strict";
 import {
   bytesOfText,
   compareValues,
+  documentInSteps,
   documentOf,
+  legacyDocument,
+  valuesInSteps,
   valuesOf,
 } from "../../../../sharding/shard/documents/fields.ts";
+import { finishSteps } from "../../../../storage/env/mod.ts";
 
 function valuesIn(json: string, ...field: string[]) {
   return valuesOf(field, "", documentOf(new TextEncoder().encode(json), "json"));
@@ -38,4 +42,15 @@ Deno.test("bytesOfText() gives all bytes of short and of long texts", () => {
     equal(bytesOfText("€".repeat(count)), "\xe2\x82\xac".repeat(count));
   }
   equal(bytesOfText("\ud800"), "\xef\xbf\xbd");
+});
+
+Deno.test("large integers are exact at any depth of nesting, unless the rules are legacy", () => {
+  const deep = "[".repeat(50_000) + "]".repeat(50_000);
+  const json = `{"a":1e30,"deep":${deep},"a":[9007199254740993,"1e30",null,9007199254740991.5]}`;
+  const read = (text: string) =>
+    finishSteps(documentInSteps(new TextEncoder().encode(text), "json"));
+  const [plain, marked] = [read(json), read(`\ufeff${json}`)];
+  deepEqual(finishSteps(valuesInSteps(["a"], "", marked)), [2n ** 53n + 1n, "1e30", 2 ** 53 - 1]);
+  deepEqual(valuesOf(["a"], "", legacyDocument(plain)), [2 ** 53, "1e30", 2 ** 53]);
+  deepEqual(valuesOf(["a"], "", legacyDocument(marked)), []);
 });

@@ -1,0 +1,65 @@
+/**
+ * Converts users' numbers between JSON text and the formats that have only doubles and 64-bit integers.
+ *
+ * @module
+ */
+import { calculate } from "../node/mod.ts";
+import { exactNumber, isRawNumber, parseExactJson } from "./exact_json.ts";
+import type { BodyForm } from "./forms.ts";
+
+/** Matches all JSON that has a number beyond 2^53. */
+const largeNumberPattern = /(?:^|[:,[])\s*-?(?:\d{16}|[\d.]+[eE]\+?\d)/;
+
+/** Returns the text of a finite number in a parsed request, or undefined for any other value. */
+export function numberText(value: unknown): string | undefined {
+  const isNumber = typeof value === "number" || typeof value === "bigint";
+  const text = isNumber ? String(value) : isRawNumber(value) ? value.rawJSON : undefined;
+  return Number.isFinite(Number(text)) ? text : undefined;
+}
+
+/** Returns the double for a JSON number, or undefined if that would change a number beyond 2^53. */
+export function doubleOf(text: string): number | undefined {
+  const number = Number(text);
+  const isKept = Math.abs(number) <= Number.MAX_SAFE_INTEGER ||
+    calculate("add", text, String(-number)) === "0";
+  return isKept ? number : undefined;
+}
+
+/** Returns a calculated number for a response. In MessagePack, one that no numeric type holds is a string. */
+export function responseNumber(number: number | bigint | string, form: BodyForm): unknown {
+  if (Number.isSafeInteger(number)) return number;
+  const text = String(number);
+  return form === "msgpack" ? packableNumber(text) ?? text : exactNumber(text);
+}
+
+/** Parses JSON for a MessagePack response. Returns undefined if it is invalid or has a number that does not fit. */
+export function packableJson(text: string): unknown {
+  try {
+    return largeNumberPattern.test(text)
+      ? withPackableNumbers(parseExactJson(text))
+      : JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Replaces raw numbers in place. @throws {RangeError} */
+function withPackableNumbers(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  if (isRawNumber(value)) {
+    const number = packableNumber(value.rawJSON);
+    if (number === undefined) throw new RangeError("MessagePack has no type for the number");
+    return number;
+  }
+  const items = value as Record<string, unknown>;
+  for (const name in items) items[name] = withPackableNumbers(items[name]);
+  return items;
+}
+
+function packableNumber(text: string): number | bigint | undefined {
+  if (Number.isSafeInteger(Number(text)) || !/^-?\d+$/.test(text)) return doubleOf(text);
+  const integer = text.length <= 20 ? BigInt(text) : undefined;
+  return integer !== undefined && integer >= -(2n ** 63n) && integer < 2n ** 64n
+    ? integer
+    : doubleOf(text);
+}

@@ -1,0 +1,51 @@
+/**
+ * Integers that a double cannot distinguish, such as 64-bit IDs.
+ *
+ * In a field or a condition, a number with a magnitude from 2^53 up to 10^100 is a bigint, without its fraction. Every
+ * other number is a double. Each value therefore has one representation, and `===` and `<` compare correctly.
+ *
+ * On disk, in exact indexes: never change the bounds.
+ *
+ * @module
+ */
+import { integerPart } from "../model/decimal.ts";
+
+const numberPattern = /[-+.\deE]+/y;
+
+/** Returns whether the numbers that round to a double are represented as bigints. */
+export function isLargeInteger(rounded: number): boolean {
+  const magnitude = Math.abs(rounded);
+  return magnitude > Number.MAX_SAFE_INTEGER && magnitude < 1e100;
+}
+
+/** Returns the value of a JSON number for which `isLargeInteger` holds. */
+export function largeIntegerOf(text: string): number | bigint {
+  const integer = integerPart(text);
+  // 9007199254740991.5 rounds up to 2^53.
+  return isLargeInteger(Number(integer)) ? integer : Number(integer);
+}
+
+/**
+ * Parses valid JSON, with each large integer as a string. A reviver would be shorter, but it recurses, and replicas
+ * must agree regardless of their stack size.
+ */
+export function parseWithIntegerTexts(json: string): object {
+  let quoted = "";
+  let copied = 0;
+  for (let at = 0; at < json.length; at++) {
+    const character = json[at];
+    if (character === '"') {
+      while (json[++at] !== '"') if (json[at] === "\\") at++;
+    } else if (character === "-" || (character >= "0" && character <= "9")) {
+      numberPattern.lastIndex = at;
+      numberPattern.test(json);
+      const text = json.slice(at, numberPattern.lastIndex);
+      if (isLargeInteger(Number(text))) {
+        quoted += `${json.slice(copied, at)}"${text}"`;
+        copied = at + text.length;
+      }
+      at += text.length - 1;
+    }
+  }
+  return JSON.parse(quoted + json.slice(copied));
+}

@@ -1,0 +1,145 @@
+/**
+ * Replaces legacy indexes with exact ones, one at a time. It runs on the leader of the first shard.
+ *
+ * `upgrade_index` adds a **successor** with the same prefix and fields, which is backfilled like any index. Once it is
+ * ready in all shards, `retire_index` drops the legacy index. Until then, that one enforces uniqueness.
+ *
+ * The successor also covers JSON with a BOM or a `+json` type, so it may find duplicates and fail. Both keys and the
+ * legacy index stay, and the upgrade restarts when the two keys no longer conflict.
+ *
+ * All state is in the catalog, and the log checks each declaration against it (`isUpgradeStepDue`). A new leader
+ * therefore resumes the work, and a deposed one does no harm.
+ *
+ * @module
+ */
+import { type Clock, InvariantError, type Logger, PeriodicTask } from "../../../storage/env/mod.ts";
+import type { Catalog, DeclaredIndex } from "../../../storage/mod.ts";
+import type { Database } from "../api/database.ts";
+import { documentForm, documentOf } from "../documents/fields.ts";
+import { claimsIn } from "../indexes/claims.ts";
+import { type Declaration, isBeingBuilt, successorOf } from "../model/declarations.ts";
+import { userKeyOf } from "../model/key_codec.ts";
+
+/** Dependencies of an {@linkcode IndexUpgrader}. */
+export interface IndexUpgraderConfig {
+  readonly database: Pick<Database, "catalog" | "getMany" | "run">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Returns the first shard's catalog while this node leads it and all members support exact indexes. */
+  catalog(): Catalog | undefined;
+}
+
+const idleMs = 1_000;
+const busyMs = 100;
+const stepMsMax = 10_000;
+
+/** Upgrades indexes until it is stopped. */
+export class IndexUpgrader {
+  readonly #config: IndexUpgraderConfig;
+  readonly #task: PeriodicTask;
+  /** The newest successor whose failure was logged. */
+  #reportedVersion = 0;
+  #isBusy = true;
+
+  constructor(config: IndexUpgraderConfig) {
+    this.#config = config;
+    this.#task = new PeriodicTask({
+      clock: config.clock,
+      periodMs: () => this.#isBusy ? busyMs : idleMs,
+      run: () => {
+        this.#isBusy = false;
+        return config.catalog()?.indexes.some(needsUpgrade) ? this.#run() : undefined;
+      },
+    });
+    this.#task.start();
+  }
+
+  /** Stops. A database call in progress ends with the node. */
+  stop(): void {
+    this.#task.stop();
+  }
+
+  async #run(): Promise<void> {
+    const { clock, logger } = this.#config;
+    try {
+      this.#isBusy = await this.#step(clock.monotonicMs() + stepMsMax);
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+      if (!this.#task.isStopped) {
+        logger.log("warn", "index_upgrade_failed", { error: String(error) });
+      }
+    }
+  }
+
+  /** Returns true while an upgrade is in progress. */
+  async #step(deadlineMs: number): Promise<boolean> {
+    const catalog = await this.#config.database.catalog({ deadlineMs });
+    const legacy = catalog.indexes.filter(needsUpgrade);
+    const active = legacy.map((index) => successorOf(catalog, index))
+      .find((successor) => successor !== undefined && successor.clash === undefined);
+    if (active !== undefined) {
+      return isBeingBuilt(active) ||
+        await this.#declare({
+          action: "retire_index",
+          ...nameOf(active),
+          indexVersion: active.version,
+        }, deadlineMs);
+    }
+    for (const index of legacy) {
+      const failed = successorOf(catalog, index);
+      if (failed !== undefined && await this.#isBlocked(failed, deadlineMs)) continue;
+      const { isUnique, version: indexVersion } = index;
+      return await this.#declare({
+        action: "upgrade_index",
+        ...nameOf(index),
+        isUnique,
+        indexVersion,
+      }, deadlineMs);
+    }
+    return false;
+  }
+
+  /** Returns whether the two keys at which a successor failed still have a value in common. */
+  async #isBlocked({ clash, ...index }: DeclaredIndex, deadlineMs: number): Promise<boolean> {
+    const { database, logger } = this.#config;
+    const keys = clash ?? [];
+    const { values } = await database.getMany(keys, { deadlineMs });
+    const names = keys.flatMap((key, at) => {
+      const value = values[at];
+      if (value === undefined) return [];
+      return [
+        ...claimsIn([index], key, documentOf(value.bytes, documentForm(value.contentType))).keys(),
+      ];
+    });
+    const isBlocked = new Set(names).size < names.length;
+    if (isBlocked && index.version > this.#reportedVersion) {
+      this.#reportedVersion = index.version;
+      logger.log("warn", "index_upgrade_blocked", nameOf(index));
+    }
+    return isBlocked;
+  }
+
+  async #declare(
+    declaration: Declaration & { readonly fields: string },
+    deadlineMs: number,
+  ): Promise<boolean> {
+    const { database, logger, catalog } = this.#config;
+    if (this.#task.isStopped || catalog() === undefined) return false;
+    const { outcome } = await database.run({ kind: "declare", declaration }, { deadlineMs });
+    // An operator or another leader has changed the index.
+    if (outcome === "condition_failed") return false;
+    if (outcome !== "committed") throw new Error(`The declaration was rejected: ${outcome}`);
+    const { action, prefix, fields } = declaration;
+    if (action === "retire_index") logger.log("info", "index_upgraded", { prefix, fields });
+    else logger.log("info", "index_upgrade_started", { prefix, fields });
+    return true;
+  }
+}
+
+function needsUpgrade({ isExact, wholeVersion }: DeclaredIndex): boolean {
+  return !isExact && wholeVersion > 0;
+}
+
+function nameOf({ prefix, fields }: DeclaredIndex): { prefix: string; fields: string } {
+  return { prefix: userKeyOf(prefix), fields };
+}

@@ -1,0 +1,183 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { restoreFolder } from "../../../../server/backup/restored_folder.ts";
+import { parseCondition, prefixRange } from "../../../../server/node/mod.ts";
+import { catalogOf, shortened } from "../../../../sharding/shard/model/catalog_journal.ts";
+import { SeededRandom, silentLogger, SystemClock } from "../../../../storage/env/mod.ts";
+import type { Catalog } from "../../../../storage/mod.ts";
+import { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
+import { ExactClient } from "../../../server/exact_client.ts";
+import { MemoryDisk } from "../../../storage/memory_disk.ts";
+import { built, loneNode, putAll } from "../../indexed_cluster.ts";
+import { run } from "../../resharding/resharded_cluster.ts";
+import { commit, restart } from "../../router/placed_cluster.ts";
+import { dataDirectory, TestNode } from "../../test_node.ts";
+
+const name = { prefix: "u/", fields: "id" };
+const unique = { action: "create_index", ...name, isUnique: true } as const;
+const [id, neighbor] = ["1234567890123456789", "1234567890123456788"];
+
+function catalogIn(cluster: ArchivedCluster): Promise<Catalog> {
+  const { node, scheduler, soon } = cluster.member();
+  return scheduler.until(node.database.catalog(soon));
+}
+
+/** Waits for a state of the catalog. At each step, the shortened journal must define the same indexes. */
+async function until(
+  cluster: ArchivedCluster,
+  isDone: (catalog: Catalog) => unknown,
+): Promise<void> {
+  const definitions = ({ indexes }: Catalog) =>
+    indexes.map(({ version, isExact, clash }) => [version, isExact, clash]);
+  for (let count = 0; count < 500; count++) {
+    const catalog = await catalogIn(cluster);
+    deepEqual(
+      definitions(catalogOf(shortened(catalog.declarations ?? [], Infinity))),
+      definitions(catalog),
+    );
+    if (await isDone(catalog)) return;
+    await cluster.run(70);
+  }
+  throw new Error(`The catalog never satisfies ${isDone}`);
+}
+
+/** Leaves an upgrade that has failed at `u/1` and `u/bom`. */
+async function blockUpgrade(cluster: ArchivedCluster): Promise<ExactClient> {
+  const client = new ExactClient(cluster);
+  await client.put("u/1", `{"id":${id}}`);
+  await client.put("u/bom", `\ufeff{"id":${id}}`);
+  await commit(cluster, { kind: "declare", declaration: { ...unique, isExact: false } });
+  await until(cluster, ({ indexes }) => indexes[1]?.clash);
+  return client;
+}
+
+Deno.test("exact numbers wait for the last member, and a unique index holds throughout its upgrade", async () => {
+  await using cluster = ArchivedCluster.closed(["a", "b", "c"], {
+    shardCount: 2,
+    indexWork: { buildKeyCount: 1 },
+  });
+  await cluster.start(cluster.names.map((one) => [one, undefined]), {
+    isArchiving: false,
+    protocolVersion: 13,
+  });
+  for (const one of ["a", "b"]) await restart(cluster, one);
+  await cluster.run(3_000);
+  const client = new ExactClient(cluster);
+  await client.put("n", id);
+  await client.put("u/1", `{"id":${id}}`);
+  await commit(cluster, { kind: "declare", declaration: unique });
+  await built(cluster);
+  equal(await client.put("u/2", `{"id":${neighbor}}`), 409);
+  deepEqual(await client.keys(`prefix=u/&where=id=${id}&index=id`), ["u/1"]);
+  match((await client.calculate("add", "n", "1")).text, /"upgrading"/);
+  const operations = ["n", "small"].map((key) => ({ op: "add", key, value: 1 }));
+  match(
+    (await client.send("POST /v1/batch", JSON.stringify({ operations }))).text,
+    /"upgrading".*"value":1,/,
+  );
+
+  const image = cluster.kill("c");
+  await cluster.run(4_000);
+  match(await client.get("/v1/admin/indexes"), /"upgrade":\{"state":"waiting"/);
+  await cluster.start([["c", image]], { isArchiving: false });
+  let hasOverlapped = false;
+  await until(cluster, async ({ indexes }) => {
+    hasOverlapped ||= indexes.length === 2;
+    equal(await client.put("u/2", `{"id":${id}}`), 409);
+    deepEqual(await client.keys(`prefix=u/&where=id=${id}`), ["u/1"]);
+    return indexes[0].isExact;
+  });
+  ok(hasOverlapped);
+  equal(await client.put("u/2", `{"id":${neighbor}}`), 200);
+  equal(await client.put("u/3", `\ufeff{"id":${neighbor}.0}`), 409);
+  equal(await client.put("u/3", `{"id":${id}}`, "application/ld+json"), 409);
+  match((await client.calculate("add", "n", "1")).text, /\[1234567890123456790\]/);
+  for (const { node, scheduler } of cluster.members.values()) {
+    deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
+  }
+});
+
+Deno.test("duplicates block an index upgrade until they are resolved, and a restore keeps each state", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { shardCount: 2 });
+  await cluster.shipping();
+  const client = await blockUpgrade(cluster);
+  const before = await catalogIn(cluster);
+  await cluster.run(2_500);
+  deepEqual((await catalogIn(cluster)).indexes, before.indexes);
+  const { indexes: [listed, ...others] } = JSON.parse(await client.get("/v1/admin/indexes"));
+  deepEqual([listed.state, listed.upgrade.state, others], ["ready", "blocked", []]);
+  deepEqual(new Set(listed.upgrade.holders), new Set([{ key: "u/1" }, { key: "u/bom" }]));
+  deepEqual(await client.keys(`prefix=u/&where=id=${id}`), ["u/1", "u/bom"]);
+  equal(await client.put("u/2", `{"id":${id}}`), 409);
+  const blockedAt = await putAll(cluster, [["mark", 1]]);
+  await client.put("u/bom", `\ufeff{"id":${neighbor}}`);
+  await until(cluster, ({ indexes }) => indexes[0].isExact);
+  const upgradedAt = await putAll(cluster, [["mark", 2]]);
+  await cluster.run(4_000);
+
+  for (
+    const [to, states] of [[blockedAt, [[undefined, true], [true, false]]], [upgradedAt, [[
+      true,
+      true,
+    ]]]] as const
+  ) {
+    const disk = new MemoryDisk();
+    await restoreFolder({
+      store: cluster.store,
+      folder: `${cluster.state().past}/`,
+      disk,
+      clock: new SystemClock(),
+      to,
+      dataDirectory,
+      nodeName: "node1",
+      random: new SeededRandom(7),
+      logger: silentLogger,
+    });
+    await using restored = await TestNode.openOn(disk, {});
+    const { indexes } = await restored.database.catalog(restored.soon);
+    deepEqual(indexes.map((one) => [one.isExact, one.wholeVersion > 0]), states);
+    deepEqual((await restored.node.checkIndexes()).faults, []);
+  }
+});
+
+Deno.test("a query too large for a scan uses the legacy index, and still compares exactly", async () => {
+  await using cluster = await loneNode();
+  await blockUpgrade(cluster);
+  await putAll(cluster, Array.from({ length: 40 }, (_, id) => [`u/small${id}`, { id }]));
+  const { node, scheduler, soon } = cluster.member();
+  for (
+    const [condition, count] of [[`id=${id}`, 1], [`id=${neighbor}`, 0], [`id>${neighbor}`, 1], [
+      `id>${id}`,
+      0,
+    ]] as const
+  ) {
+    const query = { where: [parseCondition(condition)], order: [] };
+    const found = await scheduler.until(
+      node.database.query(prefixRange("u/"), {
+        ...soon,
+        query,
+        limit: 0,
+        sizeBytesMax: 1e6,
+        examinedCountMax: 10,
+      }),
+    );
+    deepEqual([found.matchedCount, found.stoppedBy, found.plans[0].index?.fields], [
+      count,
+      undefined,
+      "id",
+    ]);
+  }
+});
+
+Deno.test("stale steps of an index upgrade are rejected, and a drop removes the successor", async () => {
+  await using cluster = await loneNode(2);
+  await blockUpgrade(cluster);
+  const [legacy, failed] = (await catalogIn(cluster)).indexes;
+  for (
+    const [declaration, outcome] of [
+      [{ action: "retire_index", ...name, indexVersion: failed.version }, "condition_failed"],
+      [{ action: "drop_index", ...name }, "committed"],
+      [{ ...unique, action: "upgrade_index", indexVersion: legacy.version }, "condition_failed"],
+    ] as const
+  ) equal((await run(cluster, { kind: "declare", declaration })).outcome, outcome);
+  await until(cluster, ({ indexes }) => indexes.length === 0);
+});
