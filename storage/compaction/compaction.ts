@@ -36,6 +36,8 @@ import { RunMerge } from "./run_merge.ts";
 const stepEntryCount = 4_096;
 /** Bytes of keys and values that are moved between two pauses, if entries are large. */
 const stepBytesMax = 1_048_576;
+/** Each run reads its blocks into one buffer of this size. A larger block gets its own. */
+const blockBufferSizeBytes = 65_536;
 /** An output ends at the border of a partition only if both sides have this part of a full file. */
 const worthwhilePart = 1 / 8;
 /** The longest single wait: timers of the host overflow at 25 days. */
@@ -317,7 +319,7 @@ class Compaction {
   }
 }
 
-/** The runs of tables that a merge reads, as one sequence. */
+/** The runs of tables that a merge reads, as one sequence. A value is valid until `next`. */
 export class CompactionMerge extends RunMerge {
   readonly #readers: readonly SstableReader[];
 
@@ -367,7 +369,8 @@ function openRuns(
         readers.push(reader);
         return reader;
       });
-      const cursor = new SstableCursor(run, { fillCache: false, leftOut });
+      const buffer = new Uint8Array(blockBufferSizeBytes);
+      const cursor = new SstableCursor(run, { fillCache: false, leftOut, buffer });
       cursor.seekToFirst();
       invariant(cursor.isValid || leftOut !== undefined, "A run has an entry");
       return cursor;

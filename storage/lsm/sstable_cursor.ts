@@ -18,6 +18,7 @@ export class SstableCursor extends BlockCursor {
   readonly #fillCache: boolean;
   readonly #leftOut: LeftOutBlocks | undefined;
   readonly #end: string | undefined;
+  readonly #buffer: Uint8Array | undefined;
   /** The table and the block of the current entry. */
   #slot = -1;
   #blockIndex = -1;
@@ -25,17 +26,20 @@ export class SstableCursor extends BlockCursor {
   /**
    * @param tables In key order, without a common key; open while the cursor is in use.
    * @param options `fillCache` keeps the blocks in the cache; true by default. On the way forward, blocks of
-   * `leftOut` are passed over unread, and those with keys from `end` on need not be read.
+   * `leftOut` are passed over unread, and those with keys from `end` on need not be read. Uncached blocks
+   * reuse `buffer`: a value is then valid only until the cursor moves, and the cursor is unusable after an error.
    */
   constructor(
     tables: readonly SstableReader[],
-    options: { fillCache?: boolean; leftOut?: LeftOutBlocks; end?: string } = {},
+    options: { fillCache?: boolean; leftOut?: LeftOutBlocks; end?: string; buffer?: Uint8Array } =
+      {},
   ) {
     super();
     this.#tables = tables;
     this.#fillCache = options.fillCache ?? true;
     this.#leftOut = options.leftOut;
     this.#end = options.end;
+    this.#buffer = options.buffer;
   }
 
   override seek(key: string, version: number): void {
@@ -100,7 +104,7 @@ export class SstableCursor extends BlockCursor {
     while (leftOut?.has(block)) block++;
     if (block === table.index.blockCount) return this.#useBlock(slot + 1, 0);
     if (slot !== this.#slot || block !== this.#blockIndex) {
-      this.setBlock(table.loadBlock(block, this.#fillCache));
+      this.setBlock(table.loadBlock(block, this.#fillCache, this.#buffer));
       this.#slot = slot;
       this.#blockIndex = block;
     }

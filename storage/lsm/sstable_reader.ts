@@ -178,11 +178,16 @@ export class SstableReader {
     return key >= smallestKey && key <= largestKey && this.#filter.mayContain(key);
   }
 
-  /** Returns a data block from the cache or the disk. @throws {StorageError} `corruption`, `io`. */
-  loadBlock(block: number, fillCache: boolean): Block {
+  /**
+   * Returns a data block from the cache or the disk.
+   *
+   * @param buffer May receive a block that is not cached, which is then valid until the buffer's next use.
+   * @throws {StorageError} `corruption`, `io`.
+   */
+  loadBlock(block: number, fillCache: boolean, buffer?: Uint8Array): Block {
     const cached = this.#cache.get(this.#cached, block);
     if (cached !== undefined) return cached;
-    return fillCache ? this.#loadIntoCache(block) : this.#loadFromDisk(block);
+    return fillCache ? this.#loadIntoCache(block) : this.#loadFromDisk(block, buffer);
   }
 
   /** Returns a data block from the disk; undefined if it cannot be read. Fills no cache, and notes no damage. */
