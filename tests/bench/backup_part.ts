@@ -10,7 +10,7 @@ import { runCommand } from "../command_process.ts";
 import { folderBytes } from "../datasets/folder.ts";
 import { AnkyloNode } from "./ankylo_node.ts";
 import { runLoadProcess } from "./load_process.ts";
-import { isInstalled, startPeer } from "./peers.ts";
+import { isInstalled, programPath, startPeer } from "./peers.ts";
 import { keyText, valueSizeBytes } from "./protocols.ts";
 import { type RunSettings, type Samples, undisturbed } from "./samples.ts";
 
@@ -23,7 +23,7 @@ const entrySizeBytes = keyText(0).length + largeValueSizeBytes;
 /** Runs all of it once, and the loads as often as the settings say. */
 export async function runBackupPart(settings: RunSettings, samples: Samples): Promise<void> {
   await measureBackups(settings, samples);
-  if (isInstalled("etcd")) await measureSnapshots(settings, samples);
+  if (isInstalled("etcd") && programPath("etcdctl")) await measureSnapshots(settings, samples);
   await measureLoads(settings, samples);
 }
 
