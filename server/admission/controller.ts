@@ -300,9 +300,9 @@ export class AdmissionController {
     const { window, bufferedBytes, work } = flow;
     const limit = this.memory.isUnderPressure ? windowMin : window.limit;
     if (isUpload) {
-      // Behind a full window, one more window of bodies is enough. Others might be read only to be shed.
+      // Behind a full window, half a window of bodies is enough. Others might be read only to be shed.
       const isFull = work.size > 0 || window.cost >= limit;
-      return bufferedBytes < Math.min(uploadBytesMax, isFull ? limit * bytesPerCost : Infinity);
+      return bufferedBytes < Math.min(uploadBytesMax, isFull ? limit * bytesPerCost / 2 : Infinity);
     }
     // No tenant waits for the requests of others to have one of its own in flight.
     return window.cost < limit || (lane.activeCount === 0 && window.cost < 2 * limit + 256);

@@ -14,7 +14,7 @@ const mebibyte = 1_048_576;
 /** A smaller process saves the CPU time instead. */
 const residentBytesMin = 352 * mebibyte;
 /** Marking takes time in proportion to the heap, so the pause between collections does too. */
-const restMsPerHeapByte = 6 / mebibyte;
+const restMsPerHeapByte = 4 / mebibyte;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
 const ballastBytes = 1_024 * mebibyte;
 

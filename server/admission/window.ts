@@ -23,7 +23,7 @@ const windowMax = 8_192;
 /** Queueing delay that keeps batches full, and is far below the default deadline. */
 const delayTargetMs = 100;
 /** The same for large bodies. Each takes several milliseconds, so batches need longer to fill. */
-const bulkDelayTargetMs = 250;
+const bulkDelayTargetMs = 150;
 /** Bounds that differ between small requests and heavy ones. */
 interface Bounds {
   /**
