@@ -77,7 +77,7 @@ export class CallQueue {
       this.#waiting.push(call);
       giveUp = () => reject(signal?.reason);
       signal?.addEventListener("abort", giveUp);
-      jsonOf(operation).then((json) => {
+      jsonOf(operation, this.#connection.json).then((json) => {
         call.json = json;
         this.#plan();
       }, (error) => {
@@ -177,8 +177,10 @@ export class CallQueue {
       body: `{"operations":[${calls.map(({ json }) => json)}]}`,
       isWrite,
       options: { endsAt },
-      read: async (answer, doubt) =>
-        settle(calls, (await answer.json()).results, { doubt, keepOnly }),
+      read: async (answer, doubt) => {
+        const { results } = await this.#connection.json.read<{ results: Shown[] }>(answer);
+        settle(calls, results, { doubt, keepOnly });
+      },
       failed: (failure) => {
         if (!shardCodes.test(failure.problem?.code ?? "")) return;
         // Without any leader, each call would come to have a connection of its own.

@@ -16,6 +16,7 @@ import {
   sleep,
 } from "./time.ts";
 import type { Call, ConnectOptions } from "./types.ts";
+import { JsonCodec } from "./numbers.ts";
 
 /** Options with the time at which a call ends. */
 export type Timed = Call & { readonly endsAt?: number };
@@ -78,6 +79,8 @@ export class Connection {
   search: Promise<void> | undefined;
   /** Number of calls that run in `during`. */
   callCount = 0;
+  /** Reads and writes values without rounding them silently. */
+  readonly json: JsonCodec;
   readonly #options: ConnectOptions;
   readonly #urls: readonly string[];
   /** Number of failures: each moves on to the next URL. */
@@ -101,6 +104,7 @@ export class Connection {
     }
     this.#urls = urls.map((url) => url.replace(/\/$/, ""));
     this.#options = options;
+    this.json = new JsonCodec(options.bigint);
     this.session = options.session ?? noSession;
   }
 
@@ -175,7 +179,9 @@ export class Connection {
         if (isStale) this.#senders.set(answer, url);
         // An error in it is the program's, and no reason for another try.
         if (options.onCut && answer.headers.has("ankylo-cut")) queueMicrotask(options.onCut);
-        if (answer.ok) return await (read ? read(answer, doubt) : answer.json());
+        if (answer.ok) {
+          return read ? await read(answer, doubt) : await this.json.read<Answer>(answer);
+        }
         const retryAfter = answer.status === 429 &&
           retryAfterSeconds(answer.headers.get("retry-after"));
         const problem = await answer.json().catch(() => {});

@@ -7,6 +7,7 @@
  * @module
  */
 import { inOrder } from "./wire.ts";
+import { decimalSum, JsonCodec } from "./numbers.ts";
 
 /** Options of {@linkcode memory}. */
 export interface MemoryOptions {
@@ -65,6 +66,7 @@ class RefusalError extends Error {
 
 /** A database in memory. Nothing in it waits, so that each request sees one state. */
 class MemoryStore {
+  readonly #json = new JsonCodec(true);
   readonly #values = new Map<string, Stored>();
   readonly #commits: Commit[] = [];
   readonly #watches = new Set<(commit: Commit) => void>();
@@ -85,7 +87,9 @@ class MemoryStore {
       const known = name === null ? undefined : this.#answers.get(name);
       const answer = known ?? this.#run(`${method} ${pathname}`, query, body);
       if (name !== null) remember(this.#answers, name, answer);
-      return Response.json(answer, { headers: { "ankylo-session": this.#version } });
+      return new Response(this.#json.stringify(answer), {
+        headers: { "content-type": "application/json", "ankylo-session": this.#version },
+      });
     } catch (error) {
       if (!(error instanceof RefusalError)) throw error;
       return Response.json(error.problem, { status: Number(error.problem.status) });
@@ -114,9 +118,13 @@ class MemoryStore {
       case "GET /v1/conflicts":
         return { conflicts: [], cursor: null };
       case "POST /v1/batch":
-        return { results: JSON.parse(body).operations.map((one: Fields) => this.#operate(one)) };
+        return {
+          results: this.#json.parse<{ operations: Fields[] }>(body).operations.map((one) =>
+            this.#operate(one)
+          ),
+        };
       case "POST /v1/txn":
-        return this.#transact(JSON.parse(body));
+        return this.#transact(this.#json.parse(body));
       default:
         throw new RefusalError(404, "not_found", `The in-memory client does not support ${route}`);
     }
@@ -265,7 +273,7 @@ class MemoryStore {
     const start = (controller: ReadableStreamDefaultController<Uint8Array>) => {
       const send = (type: string, data: object, id?: string) => {
         const name = id === undefined ? "" : `id: ${id}\n`;
-        const text = `event: ${type}\n${name}data: ${JSON.stringify(data)}\n\n`;
+        const text = `event: ${type}\n${name}data: ${this.#json.stringify(data)}\n\n`;
         controller.enqueue(encoder.encode(text));
       };
       const tell = ({ version, changes }: Commit) => {
@@ -315,19 +323,25 @@ function changed(operation: Fields, before: Stored | undefined, versionstamp: st
       : { valueBase64, contentType: "application/octet-stream", versionstamp, expiresAt };
   }
   const number = before?.value;
-  if ((before !== undefined && typeof number !== "number") || typeof value !== "number") {
+  if ((before !== undefined && !isNumber(number)) || !isNumber(value)) {
     throw new RefusalError(400, "invalid_request", `Cannot ${op}: the value is not a JSON number`);
   }
   return {
-    value: typeof number !== "number"
+    value: !isNumber(number)
       ? value
       : op === "add"
-      ? number + value
-      : Math[op === "min" ? "min" : "max"](number, value),
+      ? decimalSum(number, value)
+      : (number < value) === (op === "min")
+      ? number
+      : value,
     contentType: "application/json",
     versionstamp,
     expiresAt: expiresAt ?? before?.expiresAt ?? null,
   };
+}
+
+function isNumber(value: unknown): value is number | bigint {
+  return typeof value === "number" || typeof value === "bigint";
 }
 
 function endOf(life: string): string {

@@ -22,13 +22,23 @@ import { holdLock } from "./lock.ts";
 import { ask, listQueryOf, pagesOf, queryOf, type Selecting } from "./range.ts";
 import { pauseBefore } from "./time.ts";
 import { changesOver, transact } from "./transaction.ts";
-import type { Client, ConnectOptions, Entry, Keys, Range, StandardSchemaV1 } from "./types.ts";
+import type {
+  AddOptions,
+  Client,
+  ConnectOptions,
+  Entry,
+  Key,
+  Keys,
+  Range,
+  StandardSchemaV1,
+} from "./types.ts";
 import { follow, mirrorOf } from "./watch.ts";
 import { entryOf, pathOf, refuseWhere } from "./wire.ts";
 
 export { Connection, type RouteRequest, type Timed } from "./connection.ts";
 export { AnkyloError, type ErrorCode, type Problem } from "./errors.ts";
 export type {
+  AddOptions,
   Atomic,
   Call,
   Change,
@@ -92,9 +102,20 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       );
       return deleted === true;
     },
-    async add(key, value = 1, options = {}) {
+    async add(key: Key, value: number | bigint = 1, options: AddOptions = {}) {
       const { ttl, window } = options;
-      return (await queue.add({ op: "add", key, value, ttl, window }, options)).value as number;
+      const { value: sum } = await queue.add({ op: "add", key, value, ttl, window }, options);
+      // Two callers of a sequence could otherwise get the same number.
+      if (
+        typeof value === "bigint"
+          ? typeof sum !== "bigint" && !Number.isSafeInteger(sum)
+          : typeof sum === "bigint" || connection.json.hasRounded(sum)
+      ) {
+        const message = `The addition was applied, but a ${typeof value} cannot hold the sum; ` +
+          "for integers beyond 2^53, connect with { bigint: true } and add a bigint";
+        throw new AnkyloError("unknown", message, { code: "inexact_number" });
+      }
+      return (typeof value === "bigint" ? BigInt(sum as number) : sum) as number & bigint;
     },
     touch: async (key, ttl, options = {}) =>
       !!(await queue.add({ op: "touch", key, ttl }, options)).touched,

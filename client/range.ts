@@ -49,9 +49,10 @@ export function queryOf(
     if (!operator) return field;
     const values = operator === ":" ? [value].flat() : [value];
     const isScalar = (one: unknown) =>
-      /^(string|boolean)$/.test(typeof one) || Number.isFinite(one);
+      /^(string|boolean|bigint)$/.test(typeof one) || Number.isFinite(one);
     if (values.length > 0 && values.every(isScalar)) {
-      return field + operator + values.map((one) => JSON.stringify(one));
+      return field + operator +
+        values.map((one) => typeof one === "bigint" ? one : JSON.stringify(one));
     }
     throw new AnkyloError("invalid", `Cannot compare ${field} with ${JSON.stringify(value)}`);
   });

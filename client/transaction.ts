@@ -8,6 +8,7 @@ import { isConflict } from "./errors.ts";
 import { now, pauseBefore } from "./time.ts";
 import type { Atomic, Call, Key, Transaction, Value } from "./types.ts";
 import { jsonOf, nameOf, type Operation, parse, type Shown, valueOf } from "./wire.ts";
+import { decimalSum, inexact, largeNumbersIn } from "./numbers.ts";
 
 /** Writes of one commit. */
 interface Changes extends Atomic {
@@ -23,7 +24,7 @@ export function changesOver(connection: Connection): Changes {
   const checks: object[] = [];
   const mutations: Promise<string>[] = [];
   const change = (operation: Operation) => {
-    const mutation = jsonOf(operation);
+    const mutation = jsonOf(operation, connection.json);
     // The commit tells of a failure.
     mutation.catch(() => {});
     mutations.push(mutation);
@@ -87,11 +88,14 @@ function attempt(
   // Keys that are read next, together.
   let wanted: string[] = [];
   let reads: Promise<readonly (Shown | null)[]> = Promise.resolve([]);
+  // Once a read has been rounded, any large number may have been derived from it.
+  let hasRounded = false;
 
   const readNext = async () => {
     const keys = wanted;
     wanted = [];
     const { reads } = await seen.send(keys, options);
+    hasRounded ||= connection.json.hasRounded(reads);
     keys.forEach((key, at) => {
       for (const one of [seen, changes]) one.check(key, reads[at]?.versionstamp ?? null);
     });
@@ -122,6 +126,8 @@ function attempt(
       return (value === undefined ? value : await parse(key, value)) as Value<K> | undefined;
     },
     set(key, value, options) {
+      const [large] = hasRounded ? largeNumbersIn(value) : [];
+      if (large !== undefined) throw inexact(large);
       changes.set(key, value, options);
       return keep(key, () => value);
     },
@@ -132,7 +138,16 @@ function attempt(
     add(key, n = 1) {
       const before = valueAt(key);
       changes.add(key, n);
-      return keep(key, async () => Number(await before() ?? 0) + n);
+      return keep(key, async () => {
+        const value = await before() ?? 0;
+        const sum = decimalSum(typeof value === "bigint" ? value : Number(value), n);
+        // The sum is read as if the server had sent it.
+        const [read] = typeof sum === "bigint"
+          ? connection.json.parse<unknown[]>(`[${sum}]`)
+          : [sum];
+        hasRounded ||= connection.json.hasRounded(read);
+        return read;
+      });
     },
   };
   return {

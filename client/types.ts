@@ -66,6 +66,12 @@ export interface Call {
   readonly onCut?: () => void;
 }
 
+/** Options of `add`. */
+export interface AddOptions extends Call {
+  readonly ttl?: Duration;
+  readonly window?: Duration;
+}
+
 /** Options of a read. */
 export interface Reading extends Call {
   /** Lets any node answer that is no further behind. Left out, the read sees the newest. */
@@ -78,8 +84,12 @@ export type Scalar = string | number | boolean;
 /** A condition on a field, such as `["address.city", "=", "Wien"]`. `["email"]` is there, `["!email"]` is not. */
 export type Condition =
   | readonly [field: string]
-  | readonly [field: string, operator: "=" | "!=" | "<" | "<=" | ">" | ">=" | "^=", value: Scalar]
-  | readonly [field: string, operator: ":", values: readonly Scalar[]];
+  | readonly [
+    field: string,
+    operator: "=" | "!=" | "<" | "<=" | ">" | ">=" | "^=",
+    value: Scalar | bigint,
+  ]
+  | readonly [field: string, operator: ":", values: readonly (Scalar | bigint)[]];
 
 /** Options of a read of a range. */
 export interface Filtering extends Reading {
@@ -111,6 +121,9 @@ export interface Explanation extends Plan {
   readonly rivals: readonly Plan[];
   readonly examined: number;
   readonly matched: number;
+  /** Values that are not valid JSON, among the first `validated` of the range. Older servers omit both. */
+  readonly invalidJson?: number;
+  readonly validated?: number;
   readonly partitions: { readonly read: number; readonly of: number } | null;
   readonly statistics: { readonly age: string; readonly changed: number } | null;
   readonly advice: string | null;
@@ -184,9 +197,9 @@ export interface Atomic {
   check(key: Key, version: string | null): this;
   set<K extends Key>(key: K, value: Input<K>, options?: { readonly ttl?: Duration }): this;
   delete(key: Key): this;
-  add(key: Key, n?: number): this;
-  min(key: Key, n: number): this;
-  max(key: Key, n: number): this;
+  add(key: Key, n?: number | bigint): this;
+  min(key: Key, n: number | bigint): this;
+  max(key: Key, n: number | bigint): this;
   /** Returns the new version. */
   commit(options?: Call): Promise<string>;
 }
@@ -196,7 +209,7 @@ export interface Transaction {
   get<K extends Key>(key: K): Promise<Value<K> | undefined>;
   set<K extends Key>(key: K, value: Input<K>, options?: { readonly ttl?: Duration }): this;
   delete(key: Key): this;
-  add(key: Key, n?: number): this;
+  add(key: Key, n?: number | bigint): this;
 }
 
 /** A lock that is held. */
@@ -223,11 +236,9 @@ export interface Client extends AsyncDisposable {
   /** Tells whether there was a value. */
   delete(key: Key, options?: Call & { readonly ifVersion?: string }): Promise<boolean>;
   /** Returns the new number. `window` is a ttl that counts from the first `add`. */
-  add(
-    key: Key,
-    n?: number,
-    options?: Call & { readonly ttl?: Duration; readonly window?: Duration },
-  ): Promise<number>;
+  add(key: Key, n: bigint, options?: AddOptions): Promise<bigint>;
+  /** As above, for sums up to 2^53. */
+  add(key: Key, n?: number, options?: AddOptions): Promise<number>;
   /** Gives a value another time to live. Tells whether there was one. */
   touch(key: Key, ttl: Duration, options?: Call): Promise<boolean>;
   /** Lists some fields of each value. No schema checks them. */
@@ -290,6 +301,8 @@ export interface ConnectOptions {
   readonly timeout?: Duration;
   /** Session of another client: reads see at least what that one saw. */
   readonly session?: string;
+  /** Reads integers beyond 2^53 as bigints, and accepts bigints in values. */
+  readonly bigint?: boolean;
   /** Sends the requests: `memory()` in tests. */
   readonly fetch?: typeof fetch;
 }

@@ -52,9 +52,12 @@ export async function* follow(
         });
         isOpen = true;
         for await (const { id, events } of commitsOf(answer, signal)) {
-          const changes = events.map(({ type, data }) => ({ ...JSON.parse(data), type })).filter((
-            { key, prefix },
-          ) => key ?? prefix);
+          const changes = events.map((
+            { type, data },
+          ) => ({ ...connection.json.parse<object>(data), type } as News["changes"][number]))
+            .filter((
+              { key, prefix },
+            ) => key ?? prefix);
           version = id;
           // News that there was none is nothing that reads could fall behind.
           if (changes.length > 0) connection.saw(id);

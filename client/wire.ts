@@ -5,6 +5,7 @@
  */
 import { AnkyloError, type ShownProblem } from "./errors.ts";
 import type { Entry, Key, KeyOf, Range, StandardSchemaV1, Value } from "./types.ts";
+import { JsonCodec } from "./numbers.ts";
 
 /** An entry, the result of an operation, an event or a problem, as the server writes it. */
 export interface Shown extends ShownProblem {
@@ -26,11 +27,15 @@ export interface Operation {
 }
 
 /** Returns an operation as JSON, once its schema has let the value pass. */
-export async function jsonOf(operation: Operation): Promise<string> {
+export async function jsonOf(
+  operation: Operation,
+  codec: JsonCodec = new JsonCodec(),
+): Promise<string> {
   const { op, key, given } = operation;
-  const json = JSON.stringify({ ...operation, key: nameOf(key), given: undefined });
+  const fields = { ...operation, key: nameOf(key), given: undefined };
+  const json = "value" in operation ? codec.stringify(fields) : JSON.stringify(fields);
   if (op !== "set") return json;
-  const whole = `${json.slice(0, -1)},${valueJson(given)}}`;
+  const whole = `${json.slice(0, -1)},${valueJson(given, codec)}}`;
   await parse(key, given);
   return whole;
 }
@@ -112,22 +117,22 @@ export function valueOf({ value, valueBase64 }: Partial<Shown>): unknown {
 }
 
 /** Returns a value as a field of a body. @throws {AnkyloError} if JSON would change it. */
-function valueJson(value: unknown): string {
+function valueJson(value: unknown, codec: JsonCodec): string {
   if (typeof value === "string") return `"value":${JSON.stringify(value)}`;
   if (value instanceof Uint8Array) {
     const text = Array.from(value, (byte) => String.fromCharCode(byte)).join("");
     return `"valueBase64":"${btoa(text)}"`;
   }
-  const json = JSON.stringify(value, function (this: Record<string, unknown>, name, shown) {
-    const given = this[name];
+  const json = codec.stringify(value, (holder, name) => {
+    const given = holder[name];
     const isKept = given === undefined
       // Such a field can be left out.
-      ? name && !Array.isArray(this)
+      ? name && !Array.isArray(holder)
       : given === null || Number.isFinite(given) ||
         /^(Object|Array|String|Boolean|undefined)$/.test(
           `${Object.getPrototypeOf(given)?.constructor?.name}`,
         );
-    if (isKept) return shown;
+    if (isKept) return;
     throw new AnkyloError("invalid", `Cannot store ${String(given)}: JSON would change it`);
   });
   return `"value":${json}`;
