@@ -21,7 +21,7 @@ import {
   protocolSince,
   type Transport,
 } from "../../consensus/mod.ts";
-import { type Engine, hasExactIndexes, hasLinks } from "../../storage/mod.ts";
+import { type Engine, hasLinks } from "../../storage/mod.ts";
 import type { ArchiveTarget } from "../backup/archive_work.ts";
 import { ArchiveJobs } from "../backup/archive_jobs.ts";
 import { olderMember } from "../backup/archiver.ts";
@@ -493,9 +493,8 @@ function openShards(
     hasCatalog: () => router.replica.horizons.catalog !== undefined,
     hasLinks: () => hasLinks(router.replica.horizons.catalog) || router.placed.hasLinks,
     usesExactJson: (): boolean =>
-      shards.serving.some(({ replica }) =>
-        replica.hasExactArithmetic || hasExactIndexes(replica.catalog)
-      ),
+      router.placed.usesExactJson ||
+      shards.serving.some(({ replica }) => replica.usesExactJson),
     mayHaveDeclaredRules: (): boolean =>
       control.shardMap.count > 1 && router.replica.horizons.rules.length > 0 &&
       olderMember({ ...given, machine }, protocolSince.reconciliation) === undefined,

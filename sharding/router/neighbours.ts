@@ -28,6 +28,7 @@ export interface ShardReport {
   /** A catalog may be large. So it is empty here, and tells only that there is one. */
   readonly horizons: Horizons;
   readonly hasLinks?: true;
+  readonly usesExactJson?: boolean;
   readonly abandoned?: AbandonedSpan;
   readonly membership: Membership;
   readonly isChanging: boolean;

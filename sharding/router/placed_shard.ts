@@ -140,6 +140,10 @@ export class PlacedShard implements KnownGroup {
     return this.readable?.replica.horizons ?? this.#told?.report.horizons ?? noHorizons;
   }
 
+  get usesExactJson(): boolean {
+    return this.#told?.report.usesExactJson === true;
+  }
+
   get hasLinks(): boolean {
     return hasLinks(this.horizons.catalog) || this.#told?.report.hasLinks === true;
   }

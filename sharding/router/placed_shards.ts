@@ -208,6 +208,11 @@ export class PlacedShards {
     return this.#shards.some((shard) => shard.hasLinks);
   }
 
+  /** True if the leader of a placed shard has reported exact arithmetic or an exact index. */
+  get usesExactJson(): boolean {
+    return this.#shards.some((shard) => shard.usesExactJson);
+  }
+
   #shardsOf(range: KeyRange): readonly PlacedShard[] {
     const only = this.#map?.onlyShardOf(range);
     return only === undefined ? this.#shards : [this.#shards[only]];
@@ -235,6 +240,7 @@ export class PlacedShards {
           closedVersion,
           horizons,
           abandoned,
+          ...replica.usesExactJson && { usesExactJson: true },
         };
         return hasLinks(replica.horizons.catalog) ? { ...report, hasLinks: true } : report;
       }),

@@ -40,6 +40,7 @@ import {
   type Catalog,
   emptyCatalog,
   type Engine,
+  hasExactIndexes,
   horizonOver,
   type Horizons,
   isCorruption,
@@ -281,9 +282,9 @@ export class Replica implements StateMachine<AppliedResult>, ReplicaView {
     return this.#engine.applied.horizons.catalog ?? emptyCatalog;
   }
 
-  /** True if exact arithmetic was applied since the replica opened. */
-  get hasExactArithmetic(): boolean {
-    return this.#applier.hasExactArithmetic;
+  /** True if it has an exact index, or has applied exact arithmetic since it opened. */
+  get usesExactJson(): boolean {
+    return this.#applier.hasExactArithmetic || hasExactIndexes(this.catalog);
   }
 
   catalogOf(): Catalog {

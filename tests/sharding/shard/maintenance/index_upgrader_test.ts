@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
 import { restoreFolder } from "../../../../server/backup/restored_folder.ts";
 import { parseCondition, prefixRange } from "../../../../server/node/mod.ts";
 import { catalogOf, shortened } from "../../../../sharding/shard/model/catalog_journal.ts";
@@ -9,8 +9,9 @@ import { ExactClient } from "../../../server/exact_client.ts";
 import { MemoryDisk } from "../../../storage/memory_disk.ts";
 import { built, loneNode, putAll } from "../../indexed_cluster.ts";
 import { run } from "../../resharding/resharded_cluster.ts";
-import { commit, restart } from "../../router/placed_cluster.ts";
+import { commit, placedCluster, restart } from "../../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../../test_node.ts";
+import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
 
 const name = { prefix: "u/", fields: "id" };
 const unique = { action: "create_index", ...name, isUnique: true } as const;
@@ -180,4 +181,26 @@ Deno.test("stale steps of an index upgrade are rejected, and a drop removes the 
     ] as const
   ) equal((await run(cluster, { kind: "declare", declaration })).outcome, outcome);
   await until(cluster, ({ indexes }) => indexes.length === 0);
+});
+
+Deno.test("an older node cannot join after exact arithmetic or an exact index", async () => {
+  for (const isIndex of [false, true]) {
+    await using cluster = await placedCluster();
+    if (isIndex) await commit(cluster, { kind: "declare", declaration: unique });
+    else await new ExactClient(cluster).calculate("add", "n", "1");
+    await cluster.run(500);
+    const { node, scheduler, soon } = cluster.member("b");
+    const who = {
+      name: "d",
+      role: "data",
+      zone: "",
+      peerAddress: "d",
+      apiUrl: "",
+      nonce: "d".repeat(32),
+    };
+    const join = (protocolVersion: number) =>
+      scheduler.until(node.peers.ask("a", "join", packBody({ ...who, protocolVersion }), soon));
+    await rejects(join(13), { code: "refused", message: /exact numbers/ });
+    await join(14);
+  }
 });
