@@ -17,6 +17,7 @@ import { timeoutMsMax } from "../wire/limits.ts";
 import { described, durationSchema, listSchema, objectSchema } from "../wire/schemas.ts";
 import { type Jobs, jobSchema } from "./jobs.ts";
 import { ageText, readPrefix } from "./vacuum.ts";
+import { exactNumber } from "../wire/exact_json.ts";
 
 const analyzeFields = { prefix: plainBytes, prefixBase64: encodedBytes };
 
@@ -117,6 +118,7 @@ function fieldObject(one: FieldStatistics): object {
 }
 
 function shown(value: Scalar): unknown {
+  if (typeof value === "bigint") return exactNumber(String(value));
   if (typeof value !== "string") return value;
   return keyText(value) ?? { base64: latin1Bytes(value).toBase64() };
 }

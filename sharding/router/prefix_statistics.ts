@@ -25,14 +25,14 @@ const countedMin = 256;
 const distinctPart = 0.5;
 
 const countsKind: HolderKind<
-  { readonly prefix: string; readonly countMax: number },
+  { readonly prefix: string; readonly countMax: number; readonly isExact?: boolean },
   SampleCounts & { readonly indexes: readonly (readonly [field: string, version: number])[] }
 > = {
   name: "sample_counts",
-  async answer({ prefix, countMax }, { shard, clock, deadlineMs }) {
+  async answer({ prefix, countMax, isExact }, { shard, clock, deadlineMs }) {
     const sample = await shard.sampleOf(prefix, deadlineMs);
     return {
-      ...await countSample(sample, { countMax, slices: new Slices(clock) }),
+      ...await countSample(sample, { countMax, isExact, slices: new Slices(clock) }),
       indexes: shard.replica.catalog.indexes
         .filter((index) => index.prefix === treeKeyOf(prefix) && index.wholeVersion > 0)
         .map((index) => [fieldText(fieldsOf(index)[0]), index.version]),
@@ -72,7 +72,9 @@ export async function prefixStatistics(
   },
 ): Promise<PrefixStatistics> {
   const countMax = Math.max(countedMin, Math.floor(countedMax / shards.length));
-  const all = await Promise.all(shards.map((ask) => ask(countsKind, { prefix, countMax })));
+  const all = await Promise.all(
+    shards.map((ask) => ask(countsKind, { prefix, countMax, isExact: true })),
+  );
   const statistics = await summarize(all, new Slices(clock));
   const indexes = new Map(
     all[0].indexes.filter(([, version]) =>

@@ -35,7 +35,7 @@ export interface Document {
   readonly object: object;
   /** Set if the value has a BOM or a `+json` type. */
   readonly isExtended?: true;
-  /** Set if its numbers are to be read as doubles. */
+  /** Set if numbers are taken from `object` as they are, without their digits in `json`. */
   readonly isRounded?: true;
 }
 
@@ -233,7 +233,7 @@ function gatherItems<Value>(
 function fieldValueOf(item: unknown): FieldValue {
   if (typeof item === "string") return bytesOfText(item);
   if (typeof item === "number") return finite(item);
-  return typeof item === "boolean" ? item : null;
+  return typeof item === "boolean" || typeof item === "bigint" ? item : null;
 }
 
 /** Returns the nearest number that JSON can write: no infinity, and no -0. */

@@ -49,3 +49,13 @@ export function parseWithIntegerTexts(json: string): object {
   }
   return JSON.parse(quoted + json.slice(copied));
 }
+
+/** Returns a copy of a shallow value with bigints. `texts` is the same value from `parseWithIntegerTexts`. */
+export function withLargeIntegers(item: unknown, texts: unknown): unknown {
+  if (typeof item === "number") return isLargeInteger(item) ? largeIntegerOf(String(texts)) : item;
+  if (typeof item !== "object" || item === null) return item;
+  const parts = Object.entries(item).map((
+    [name, part],
+  ) => [name, withLargeIntegers(part, Reflect.get(Object(texts), name))]);
+  return Array.isArray(item) ? parts.map(([, part]) => part) : Object.fromEntries(parts);
+}

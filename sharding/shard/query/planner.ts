@@ -25,7 +25,7 @@ import {
 import type { ReadStore } from "../model/replica_store.ts";
 import type { Sample, SampledEntry } from "../statistics/sample.ts";
 import { Filter } from "./filter.ts";
-import { type FieldCondition, roundedCondition } from "../documents/language.ts";
+import type { FieldCondition } from "../documents/language.ts";
 import {
   indexPath,
   isApproximate,
@@ -333,8 +333,7 @@ function meeting(
   entries: readonly SampledEntry[],
 ): readonly SampledEntry[] {
   if (conditions.length === 0) return entries;
-  // Samples keep numbers as doubles.
-  const filter = new Filter(conditions.map(roundedCondition));
+  const filter = new Filter(conditions);
   return entries.filter(({ key, document }) => filter.takesKey(key) && filter.takesValue(document));
 }
 

@@ -13,6 +13,7 @@ import { documentIn, textSizeBytesMax } from "../indexes/entries.ts";
 import { userKeyOf } from "../model/key_codec.ts";
 import { valueBodyStart, valueContentType, valueExpiry } from "../model/value.ts";
 import type { SampledEntry } from "./sample.ts";
+import { parseWithIntegerTexts, withLargeIntegers } from "../documents/large_integers.ts";
 
 /** An entry with all that its reservoir knows of it. */
 export interface KeptEntry extends SampledEntry {
@@ -39,6 +40,7 @@ const wholeLengthMax = 1_024;
 /** Of longer JSON: the scalars that are kept, and the elements of each array. */
 const scalarCountMax = 256;
 const elementCountMax = 16;
+const largeNumberPattern = /[:,[]\s*-?(?:\d{16}|[\d.]+[eE]\+?\d)/;
 const entryOverheadBytes = 192;
 const itemOverheadBytes = 48;
 /** The runtime describes each new list of names once. So many lists are remembered. */
@@ -92,6 +94,10 @@ export class Reservoir implements SampleSink {
       // Parsed anew: a part of a text would keep all of it in memory.
       json = JSON.stringify(pruned(object, scalarCountMax));
       object = JSON.parse(json);
+    }
+    // A second pass over a large value would block the event loop for the sake of an estimate.
+    if (document && document.json.length <= smallSizeBytesMax && largeNumberPattern.test(json)) {
+      object = withLargeIntegers(object, parseWithIntegerTexts(document.json)) as object;
     }
     const memoryBytes = entryOverheadBytes + key.length + this.#memoryOf(json);
     this.entries.push({

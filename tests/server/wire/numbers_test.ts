@@ -129,6 +129,11 @@ Deno.test("large integers compare, sort and group exactly on remote shards, unde
       keys[7],
     ]);
   }
+  const { node, scheduler, soon } = cluster.member();
+  const { fields } = await scheduler.until(node.prefixStatistics("k/", soon));
+  const statistics = fields.find(({ field }) => field === "id");
+  equal(statistics?.distinctCount, ids.length);
+  equal(statistics.quantiles[1], ids[1]);
   const groups = await client.get("/v1/kv?prefix=k/&group=id");
   for (const id of ids.slice(1, -1)) ok(groups.includes(`{"value":${id},"count":1}`));
 });
