@@ -31,6 +31,7 @@ import past from "./core/past.js" with { type: "text" };
 import place from "./core/place.js" with { type: "text" };
 import rights from "./core/rights.js" with { type: "text" };
 import shortcuts from "./core/shortcuts.js" with { type: "text" };
+import tuples from "./core/tuples.js" with { type: "text" };
 import verdict from "./core/verdict.js" with { type: "text" };
 import words from "./core/words.js" with { type: "text" };
 import home from "./index.html" with { type: "text" };
@@ -79,6 +80,7 @@ const modules: Readonly<Record<string, string>> = {
   "core/place.js": place,
   "core/rights.js": rights,
   "core/shortcuts.js": shortcuts,
+  "core/tuples.js": tuples,
   "core/verdict.js": verdict,
   "core/words.js": words,
   "parts/chart.js": chart,
