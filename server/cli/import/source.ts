@@ -1,0 +1,84 @@
+/**
+ * The interface between `ankylo import` and the files or servers that it reads.
+ *
+ * A source yields chunks of records. The pipeline batches them, applies the changes to each key in
+ * order, and implements `--dry-run`, `--verify`, progress and the resume hint for every source.
+ *
+ * @module
+ */
+
+/** A key to write. */
+export interface ImportEntry {
+  readonly key: string | Uint8Array;
+  /** A string is stored as UTF-8. */
+  readonly value: string | Uint8Array;
+  /** If omitted, it is detected from the value: JSON, text or binary. */
+  readonly contentType?: string;
+  /** Milliseconds since the Unix epoch. An entry that has expired is counted and skipped. */
+  readonly expiresAtMs?: number;
+  /** A duration that starts at the write, instead of `expiresAtMs`. */
+  readonly ttl?: string;
+  /** The line of a text file, counted from 1. Without it, messages name the key. */
+  readonly line?: number;
+}
+
+/** A key to delete. */
+export interface ImportDeletion {
+  readonly key: string | Uint8Array;
+  readonly isDeleted: true;
+  readonly line?: number;
+}
+
+/** A record that cannot be imported. It is reported, and the command continues but exits with 1. */
+export interface ImportRejection {
+  readonly reason: string;
+  readonly key?: string | Uint8Array;
+  readonly line?: number;
+}
+
+export type ImportRecord = ImportEntry | ImportDeletion | ImportRejection;
+
+/** Consecutive records, of a few megabytes at most. May be empty. */
+export interface ImportChunk {
+  readonly records: readonly ImportRecord[];
+  /** The value of `--resume` that continues after this chunk. */
+  readonly position?: string;
+  /** The progress after this chunk, in the source's `unit`. */
+  readonly progress?: number;
+  /** If true, every record so far is written before the next chunk is requested. */
+  readonly flush?: boolean;
+}
+
+/** What a source is opened with. */
+export interface SourceContext {
+  /** The `position` of a chunk from an earlier run. */
+  readonly resume?: string;
+  /** Only keys with this prefix are wanted (`--prefix`, for servers). */
+  readonly prefix?: string;
+  /** Whether to keep yielding changes until `signal` aborts. */
+  readonly follow: boolean;
+  /** Aborts on SIGINT, SIGTERM or a failed write. The source then returns or throws promptly. */
+  readonly signal: AbortSignal;
+  readonly recordSizeBytesMax: number;
+  /** Adds `count` (default 1) to a note of the summary, which prints `TEXT: COUNT`. */
+  note(text: string, count?: number): void;
+  /** Prints a line on stderr immediately. */
+  log(text: string): void;
+  environment(name: string): string | undefined;
+}
+
+/** An open source. It is read once; `--verify` compares its records instead of writing them. */
+export interface ImportSource {
+  /** The name of the format, such as `csv`. */
+  readonly format: string;
+  readonly unit: "bytes" | "keys";
+  /** The expected final `progress`, or 0 if unknown. */
+  readonly total: number;
+  /** @throws {CliError} if reading cannot continue. Earlier chunks are still written. */
+  chunks(): AsyncIterable<ImportChunk>;
+  /** Releases files and connections. Always called, once. */
+  close(): void | Promise<void>;
+}
+
+/** Opens a server, such as `etcd://host:2379`. */
+export type OpenServerSource = (url: URL, context: SourceContext) => Promise<ImportSource>;
