@@ -14,7 +14,7 @@ const microsPerSecond = 1_000_000;
 const versionstampPattern = /^[0-9a-f]{16}0000$/;
 const timePattern =
   /^(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:\.(\d{1,6})\d{0,3})?(?:[Zz]|([+-])(\d\d):(\d\d))$/;
-const durationPattern = /^(\d{1,9})(ms|s|m|h|d)$/;
+const durationPattern = /^(\d{1,15})(ms|s|m|h|d)$/;
 /** Units of durations, the largest first. */
 const unitsMs: Readonly<Record<string, number>> = {
   d: 86_400_000,
