@@ -15,7 +15,7 @@ export interface RawNumber {
   readonly rawJSON: string;
 }
 
-/** Older browsers lack both functions. They pass no source text to a reviver either, so they round. */
+/** Older browsers lack both functions. There, `parseExactJson` rounds. */
 const rawJson = JSON as unknown as {
   rawJSON(text: string): RawNumber;
   isRawJSON?(value: unknown): boolean;
@@ -23,6 +23,10 @@ const rawJson = JSON as unknown as {
 
 /** Finds every number except short integers. A match inside a string only costs time. */
 const candidatePattern = /(?:^|[:,[])\s*(-0|-?(?:\d{16}|\d{1,15}[.eE])[-+.\deE]*)(?=[\s,\]}]|$)/g;
+const numberPattern = /[-+.\deE]+/y;
+/** No plain number lies in this range, so its doubles can stand for raw numbers. */
+const placeholderStart = 2 ** 53;
+const placeholderEnd = 2 ** 54;
 
 /**
  * As `JSON.parse`, but returns a {@linkcode RawNumber} for each integer beyond 2^53 and for each number that
@@ -31,11 +35,13 @@ const candidatePattern = /(?:^|[:,[])\s*(-0|-?(?:\d{16}|\d{1,15}[.eE])[-+.\deE]*
  * @throws {SyntaxError} @throws {RangeError} if JSON with such a number nests thousands of levels deep.
  */
 export function parseExactJson(text: string): unknown {
+  const rounded = JSON.parse(text);
+  if (rawJson.isRawJSON === undefined) return rounded;
   candidatePattern.lastIndex = 0;
   for (let found; (found = candidatePattern.exec(text)) !== null;) {
-    if (!isPlain(found[1])) return JSON.parse(text, keepSource);
+    if (!isPlain(found[1])) return parseWithPlaceholders(text);
   }
-  return JSON.parse(text);
+  return rounded;
 }
 
 /** Returns whether an item of a parsed value is a {@linkcode RawNumber}. */
@@ -59,7 +65,42 @@ function isPlain(text: string): boolean {
     (Math.abs(number) <= Number.MAX_SAFE_INTEGER || text.includes("e"));
 }
 
-function keepSource(_name: string, value: unknown, context?: { source?: string }): unknown {
-  const source = typeof value === "number" ? context?.source : undefined;
-  return source === undefined ? value : exactNumber(source);
+/** Parses valid JSON. A reviver with source text is several times slower, and would block the event loop. */
+function parseWithPlaceholders(json: string): unknown {
+  const numbers: RawNumber[] = [];
+  const placeholders = new Map<string, string>();
+  const parts: string[] = [];
+  let copied = 0;
+  for (let at = 0; at < json.length; at++) {
+    const character = json[at];
+    if (character === '"') {
+      while (json[++at] !== '"') if (json[at] === "\\") at++;
+    } else if (character === "-" || (character >= "0" && character <= "9")) {
+      numberPattern.lastIndex = at;
+      numberPattern.test(json);
+      const text = json.slice(at, numberPattern.lastIndex);
+      let placeholder = placeholders.get(text);
+      if (placeholder === undefined && !isPlain(text)) {
+        placeholders.set(text, placeholder = String(placeholderStart + 2 * numbers.length));
+        numbers.push(rawJson.rawJSON(text));
+      }
+      if (placeholder !== undefined) {
+        parts.push(json.slice(copied, at), placeholder);
+        copied = at + text.length;
+      }
+      at += text.length - 1;
+    }
+  }
+  return restore(JSON.parse(parts.join("") + json.slice(copied)), numbers);
+}
+
+function restore(value: unknown, numbers: readonly RawNumber[]): unknown {
+  if (typeof value === "number" && value >= placeholderStart && value < placeholderEnd) {
+    return numbers[(value - placeholderStart) / 2];
+  }
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return value.map((item) => restore(item, numbers));
+  const items = value as Record<string, unknown>;
+  for (const name of Object.keys(items)) items[name] = restore(items[name], numbers);
+  return items;
 }

@@ -4,6 +4,8 @@ import { isRawNumber, parseExactJson, roundedNumber } from "../../../server/wire
 Deno.test("parseExactJson() keeps the spelling of every number", () => {
   const numbers = "1234567890123456789 -9007199254740993 9007199254740992 19.90 1.0 -0 -0.0 1E3 " +
     "1e999 1e-999 0.1234567890123456789 0.0000001";
+  const all = `["\\",1.0,",1e+21,${numbers.split(" ")},${numbers.split(" ")}]`;
+  deepEqual(JSON.stringify(parseExactJson(all)), all);
   for (const number of numbers.split(" ")) {
     for (const text of [number, `[1.5,${number}]`, `{"a":{"__proto__":${number}},"b":"1.0"}`]) {
       deepEqual(JSON.stringify(parseExactJson(text.replace(number, `\n ${number}\t`))), text);
