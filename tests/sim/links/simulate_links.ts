@@ -74,6 +74,7 @@ export function simulateLinks(seed: number, options: LinksOptions = {}): Promise
     await eventually(stage, agreedMsMax, async () => {
       return await tendLinks(stage) ?? await whyNotAgreed(stage);
     });
+    await provokeConflict(stage, clients);
     await pause(stage, 1_000);
     await eventually(stage, 0, () => whyNotAgreed(stage));
     await Promise.all(sites.map((site) => clients.look(site)));
@@ -197,6 +198,17 @@ async function strike(stage: Stage): Promise<void> {
     isUpset = false;
   };
   await Promise.all([lane(wayFaults, 1_500), lane(siteFaults, 1_000), upset()]);
+}
+
+/** Writes concurrently at all sites, if the faults happen to have left no conflict to decide. */
+async function provokeConflict(stage: Stage, clients: Clients): Promise<void> {
+  const { sites } = stage;
+  for (let round = 0; round < 20; round++) {
+    const readings = await Promise.all(sites.map(readSite));
+    if (readings.some(({ conflicts }) => conflicts.size > 0)) return;
+    await Promise.all([...sites, ...sites].map((site) => clients.act(site, 15)));
+    await eventually(stage, agreedMsMax, () => whyNotAgreed(stage));
+  }
 }
 
 /** Decides a conflict of some keys. Each must end, with the chosen value, wherever the decision comes. */
