@@ -4,7 +4,7 @@
  * @module
  */
 import { calculate } from "../node/mod.ts";
-import { exactNumber, isRawNumber, parseExactJson } from "./exact_json.ts";
+import { exactNumber, isRawNumber, parseExactJson, roundedNumber } from "./exact_json.ts";
 import type { BodyForm } from "./forms.ts";
 
 /** Matches all JSON that has a number beyond 2^53. */
@@ -12,9 +12,8 @@ const largeNumberPattern = /(?:^|[:,[])\s*-?(?:\d{16}|[\d.]+[eE]\+?\d)/;
 
 /** Returns the text of a finite number in a parsed request, or undefined for any other value. */
 export function numberText(value: unknown): string | undefined {
-  const isNumber = typeof value === "number" || typeof value === "bigint";
-  const text = isNumber ? String(value) : isRawNumber(value) ? value.rawJSON : undefined;
-  return Number.isFinite(Number(text)) ? text : undefined;
+  if (typeof value !== "bigint" && !Number.isFinite(roundedNumber(value))) return undefined;
+  return isRawNumber(value) ? value.rawJSON : String(value);
 }
 
 /** Returns the double for a JSON number, or undefined if that would change a number beyond 2^53. */
