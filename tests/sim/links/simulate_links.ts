@@ -50,6 +50,7 @@ export interface LinksOptions {
 const agreedMsMax = 10_000;
 const sentCountMax = 3;
 const echoedCount = 10;
+const briefTtlMsMax = 2_050;
 const lookMs = 100;
 const runMsMax = 600_000;
 
@@ -155,6 +156,8 @@ async function judgeEchoes(stage: Stage, clients: Clients): Promise<void> {
   const sentCounts = async () =>
     (await Promise.all(sites.map(linksOf))).flat().map(({ counts }) => counts.sentKeys);
   const giver = sites.filter(({ name }) => name === (direction === "in" ? called : caller))[0];
+  // Each cluster sends the expiry of an earlier key to all others, which would count as echoes.
+  if (sites.length > 2) await pause(stage, briefTtlMsMax);
   await eventually(stage, agreedMsMax, async () => {
     await pause(stage, 500);
     const before = await sentCounts();
