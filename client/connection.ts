@@ -95,7 +95,10 @@ export class Connection {
   /** The node that has sent each stream. */
   readonly #senders = new WeakMap<Response, string>();
 
-  constructor(urls: readonly string[], options: ConnectOptions) {
+  constructor(given: readonly string[], options: ConnectOptions) {
+    const urls = given.map((url) =>
+      /^([\w.-]+|\[.+\]):\d+(\/|$)/.test(url) ? `http://${url}` : url
+    );
     if (urls.length === 0 || urls.some((url) => !/^(https?:\/\/|\/|$)/.test(url))) {
       throw new AnkyloError(
         "invalid",

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { parseDuration } from "./time.ts";
 import { inOrder } from "./wire.ts";
 import { decimalSum, JsonCodec } from "./numbers.ts";
 
@@ -50,7 +51,6 @@ interface Commit {
   readonly changes: readonly Change[];
 }
 
-const unitsMs: Readonly<Record<string, number>> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
 /** Most commits, answers and cursors that are remembered. */
 const rememberedCountMax = 10_000;
 
@@ -345,7 +345,7 @@ function isNumber(value: unknown): value is number | bigint {
 }
 
 function endOf(life: string): string {
-  const lifeMs = parseInt(life) * unitsMs[life.replace(/^\d+/, "")];
+  const lifeMs = parseDuration(life);
   if (lifeMs >= 1) return new Date(Date.now() + lifeMs).toISOString();
   throw new RefusalError(400, "invalid_request", `Cannot read ttl: it must be a duration: ${life}`);
 }

@@ -9,9 +9,22 @@ import type { Duration } from "./types.ts";
 /** Milliseconds that only grow. */
 export const now = () => performance.now();
 
+const unitsMs = [6048e5, 864e5, 36e5, 6e4, 1e3, 1];
+const durationPattern = /^(?=.)([\d.]+w)?([\d.]+d)?([\d.]+h)?([\d.]+m)?([\d.]+s)?([\d.]+ms)?$/;
+
+/**
+ * Returns the milliseconds of a {@linkcode Duration} as the server computes them, or NaN. The two cannot share a parser:
+ * the client is packaged alone, and a node's worker threads may lack the permission to read it.
+ */
+export function parseDuration(text: string): number {
+  const sumMs = durationPattern.exec(text)?.slice(1)
+    .reduce((sum, term = "0", at) => sum + Number(term.replace(/[a-z]+/, "")) * unitsMs[at], 0) ??
+    NaN;
+  return sumMs > 0 ? Math.max(1, Math.round(sumMs)) : sumMs;
+}
+
 export function millisecondsOf(duration: Duration): number {
-  const unitsMs: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
-  const durationMs = parseInt(duration) * unitsMs[duration.replace(/^\d+/, "")];
+  const durationMs = parseDuration(duration);
   if (durationMs >= 0) return durationMs;
   throw new AnkyloError("invalid", `Cannot read the time ${duration}`);
 }

@@ -4,8 +4,14 @@
  * @module
  */
 
-/** A time with its unit. */
-export type Duration = `${number}${"ms" | "s" | "m" | "h" | "d"}`;
+/** A duration such as `30s`, `1.5h` or `1h30m`. */
+export type Duration = `${"" | `${number}${"w" | "d" | "h" | "m"}`}${number}${
+  | "ms"
+  | "s"
+  | "m"
+  | "h"
+  | "d"
+  | "w"}`;
 
 /** A schema of any library that follows https://standardschema.dev. */
 export interface StandardSchemaV1<Input = unknown, Output = Input> {

@@ -138,8 +138,11 @@ function whyStaysAlone({ credentials, setup, config }: AssembleOptions): string 
     "new members: start both nodes with --cluster-secret-file";
 }
 
-function warnOfDeprecations({ settings }: ServerConfig, logger: Logger): void {
-  for (const { field: { name: setting, deprecation: reason }, source } of settings) {
+function warnOfSettings({ settings }: ServerConfig, logger: Logger): void {
+  for (const { field: { name: setting, deprecation: reason }, source, notice } of settings) {
+    if (notice !== undefined) {
+      logger.log("warn", "setting_adjusted", { setting, source, reason: notice });
+    }
     if (reason === undefined || source === "default") continue;
     // Client commands in the same environment still use this variable.
     if (source === "environment ANKYLO_TLS_CA") continue;
@@ -189,7 +192,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const { config, setup, credentials, parts = {}, closing, onFatal, frontCount = 0 } = options;
   const clock = parts.clock ?? new SystemClock();
   const logger = parts.logger ?? consoleLogger(config);
-  if (setup.machine === undefined) warnOfDeprecations(config, logger);
+  if (setup.machine === undefined) warnOfSettings(config, logger);
   const keyFile = config.text("encryptionKeyFile");
   const keys = readKeyRing(keyFile);
   const disk = new MeteredDisk(parts.disk ?? new DenoDisk(options.reserve, keys), clock);
@@ -204,6 +207,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const transport = options.isAlone === true ? undefined : new TcpTransport({
     listen: setup.peerListen,
     secret: clusterSecret,
+    legacySecret: credentials.legacyClusterSecret,
     tls: credentials.peerTls,
     protocolVersionMax: config.number("peerProtocol"),
     logger,
@@ -262,7 +266,15 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   if (keyFile !== undefined) tellOfKeys(keyFile, { node, disk, dataDirectory, logger });
   if (transport !== undefined && !isLone) warnOfJoiners(options, logger);
   // All members need the same one. A node that stays alone has no cluster secret, but a number of its own.
-  const namingKey = isLone ? node.nonce : credentials.clusterSecret;
+  const namingKey = isLone
+    ? node.nonce
+    : credentials.legacyClusterSecret ?? credentials.clusterSecret;
+  if (credentials.legacyClusterSecret !== undefined) {
+    const advice =
+      "the file is UTF-16 or has several CRLF lines; unless all members have an identical " +
+      "file, they need peer protocol 14 and a name for each token in --access-token-file";
+    logger.log("warn", "cluster_secret_encoding", { advice });
+  }
   let scratch: Scratch | undefined;
   let certificateEndTime = certificateEnds(credentials);
   const isEncrypted = (config.text("archiveKeyFile") ?? keyFile ?? noKeyId) !== noKeyId;

@@ -32,7 +32,7 @@ import {
 } from "./handshake.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { TransportIdentity } from "./transport.ts";
-import { protocolVersionMin } from "./protocol.ts";
+import { protocolSince, protocolVersionMin } from "./protocol.ts";
 
 /** Thrown if the other side closes the connection during the handshake. */
 export class ConnectionEndedError extends Error {
@@ -59,6 +59,8 @@ export type Standing = "member" | "removed" | "unknown";
 /** Options of a {@linkcode PeerGreeter}. */
 export interface PeerGreeterConfig {
   readonly secret: string;
+  /** Replaces `secret` on connections with a protocol version before `decodedSecret`. */
+  readonly legacySecret?: string;
   /** Newest version to speak. */
   readonly versionMax: number;
 }
@@ -149,7 +151,9 @@ export class PeerGreeter {
 
   #proof(who: "dialer" | "listener", hello: Hello, challenge: Challenge): Uint8Array {
     const bytes = provenBytes(who, hello, challenge);
-    return createHmac("sha256", this.#config.secret).update(bytes).digest();
+    const { secret, legacySecret = secret } = this.#config;
+    const key = challenge.version < protocolSince.decodedSecret ? legacySecret : secret;
+    return createHmac("sha256", key).update(bytes).digest();
   }
 
   #isProven(

@@ -64,4 +64,6 @@ export const protocolSince = {
   reconciliation: 14,
   /** Arithmetic, queries and indexes keep large numbers exact, and JSON with a BOM or a `+json` type has fields. */
   exactJson: 14,
+  /** The handshake uses the decoded text of the secret file, whatever its encoding and line endings. */
+  decodedSecret: 14,
 } as const;

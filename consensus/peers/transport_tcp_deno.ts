@@ -89,6 +89,7 @@ export class TcpTransport implements Transport {
     this.#refusals = new RefusalNotes(options.logger);
     this.#greeter = new PeerGreeter({
       secret: options.secret,
+      legacySecret: options.legacySecret,
       versionMax: options.protocolVersionMax ?? protocolVersionMax,
     });
     this.#dialer = new PeerDialer({
@@ -418,6 +419,8 @@ export interface TcpTransportOptions {
   readonly listen: string;
   /** The cluster secret; may be empty on loopback. */
   readonly secret: string;
+  /** The secret as earlier releases read it from the same file, if it differs. */
+  readonly legacySecret?: string;
   readonly tls?: PeerTls;
   readonly logger: Logger;
   /** Newest version of the protocol to speak. An older one allows a return to an older release. */

@@ -3,6 +3,7 @@
  *
  * ```
  * file:///srv/backup                                     a folder
+ * /srv/backup                                            the same folder
  * file:backup                                            a folder below the present one
  * s3://bucket/prefix?region=eu-west-1                    a bucket of AWS
  * s3://bucket/prefix?endpoint=https://minio.local:9000   a bucket of another store
@@ -15,6 +16,7 @@
  * @module
  */
 import { resolve } from "node:path";
+import { archiveUrl } from "../config/archive_url.ts";
 import {
   ArchiveError,
   FolderStore,
@@ -88,7 +90,7 @@ export function openStore(url: string, access: StoreAccess): OpenedStore {
   const keys = keysOf(access);
   const { store, ...place } = url.startsWith("s3:")
     ? openBucket(url, access)
-    : openFolder(url, access);
+    : openFolder(archiveUrl(url), access);
   return {
     store: new SealedStore(withoutForeignObjects(store), {
       keys,

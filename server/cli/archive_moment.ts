@@ -65,7 +65,7 @@ export async function findMoment(
   text: string,
 ): Promise<FoundMoment> {
   const { store, target } = archive;
-  const asked = readMoment(text, Date.now());
+  let asked = readMoment(text, Date.now());
   const pasts = (await surveyPasts(archive)).filter(({ reach }) => reach.length > 0);
   if (pasts.length === 0) {
     // Its error says more, if the archive began without a key.
@@ -73,6 +73,12 @@ export async function findMoment(
     const place = archive.past ?? "it";
     const message = `Cannot restore from ${target}: there is no complete full backup in ${place}`;
     throw new CliError("not_covered", message);
+  }
+  if (asked.kind === "version" && asked.name !== undefined) {
+    const { name } = asked;
+    for (const { folder } of pasts) {
+      if (await getPoint(store, folder, name) !== undefined) asked = { kind: "point", name };
+    }
   }
   if (asked.kind !== "point") await refuseShadowed(archive, pasts, text);
   if (asked.kind === "latest") {

@@ -4,6 +4,8 @@
  * @module
  */
 import type { Command } from "commander";
+import { isAbsolute, resolve } from "node:path";
+import { archiveUrl } from "../config/archive_url.ts";
 import { type ObjectStore, withSelectedLogs } from "../node/mod.ts";
 import { noKeyId } from "../../storage/env/mod.ts";
 import { type OpenedStore, openStore } from "../archive/open_store.ts";
@@ -44,7 +46,7 @@ export function withArchive(command: Command): Command {
     withKeys(command)
       .option(
         "--from <url>",
-        "read this archive directly, without a server: file:///PATH or s3://BUCKET/PREFIX",
+        "read this archive directly, without a server: a path, file:///PATH or s3://BUCKET/PREFIX",
       )
       .option(
         "--key-file <file>",
@@ -110,7 +112,8 @@ export function archivePath(
 
 /** Returns the name under which a cluster knows an archive: a bucket's URL without parameters. */
 function targetOf(url: string): string {
-  return url.startsWith("s3:") ? url.split("?")[0] : url;
+  if (url.startsWith("s3:")) return url.split("?")[0];
+  return isAbsolute(url) ? `file://${resolve(url)}` : archiveUrl(url);
 }
 
 /** The archive of a running cluster. */

@@ -9,6 +9,7 @@ import type { Command } from "commander";
 import { checkDataFolder, checkFolderIndexes } from "../node/mod.ts";
 import { SystemClock } from "../../storage/env/mod.ts";
 import { indexCheckObject } from "../routes/indexes.ts";
+import { checkedDirectory } from "./caller_paths.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { indexesRoute, type IndexName, keysShown } from "./index_verb.ts";
@@ -72,13 +73,12 @@ export function addCheck(program: Command, io: CliIo): void {
 }
 
 async function checkOffline(io: CliIo, options: CheckOptions): Promise<Report> {
-  const { dataDir: dataDirectory = "./data" } = options;
   const progress = new Progress(io, { unit: "bytes", total: 0 });
   try {
     return await checkDataFolder({
       disk: diskOf(io, options),
       clock: new SystemClock(),
-      dataDirectory,
+      dataDirectory: checkedDirectory(io, options.dataDir),
       onProgress: ({ checkedBytes, totalBytes }) => progress.update(checkedBytes, totalBytes),
     });
   } finally {
@@ -112,13 +112,13 @@ async function printReport(io: CliIo, report: Report, options: CheckOptions): Pr
 }
 
 async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
-  const { url, dataDir: dataDirectory = "./data" } = options;
+  const { url } = options;
   const report = (url === undefined
     ? indexCheckObject(
       await checkFolderIndexes({
         disk: diskOf(io, options),
         clock: new SystemClock(),
-        dataDirectory,
+        dataDirectory: checkedDirectory(io, options.dataDir),
       }),
     )
     : await runJob(io, clientOf(io, options), {

@@ -5,7 +5,7 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { isIPv4 } from "node:net";
-import { parseHostPort } from "../config/values.ts";
+import { formatHostPort, parseListenAddress } from "../config/values.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import {
@@ -97,7 +97,8 @@ async function readShape(io: CliIo, options: ServerVerbOptions): Promise<Cluster
 }
 
 function hostPort(text: string): string {
-  if (parseHostPort(text)?.port) return text;
+  const address = parseListenAddress(text);
+  if (address?.port) return formatHostPort(address);
   throw new InvalidArgumentError("Use HOST:PORT, such as 0.0.0.0:4500");
 }
 

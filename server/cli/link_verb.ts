@@ -5,6 +5,7 @@
  */
 import { type Command, Option } from "commander";
 import { parseTokens } from "../config/credentials.ts";
+import { decodeTextFile } from "../config/text_file.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import { type CliIo, readInput } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
@@ -151,7 +152,7 @@ function pathOf(name: string): string {
 
 async function runPut(io: CliIo, name: string, options: LinkOptions): Promise<void> {
   const { peerUrl: url, as, prefix, direction, rate: bytesPerSecond, peerTokenFile } = options;
-  const read = async (path: string) => new TextDecoder().decode(await readInput(io, path));
+  const read = async (path: string) => decodeTextFile(await readInput(io, path));
   const json = {
     url,
     as,

@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { parseTime, parseVersionstamp } from "../wire/times.ts";
+import { momentHint, parseMoment, parseTime, parseVersionstamp } from "../wire/times.ts";
 import { usageError } from "./cli_error.ts";
 
 /** A moment that was asked for. */
 export type AskedMoment =
-  /** Everything committed up to this version, itself included. */
-  | { readonly kind: "version"; readonly version: number }
+  /** Everything committed up to this version, itself included. A restore point called `name` takes precedence. */
+  | { readonly kind: "version"; readonly version: number; readonly name?: string }
   /** The newest that there is. */
   | { readonly kind: "latest" }
   /** A restore point. */
@@ -17,15 +17,11 @@ export type AskedMoment =
 
 /** Help text of an option that takes one. */
 export const momentHelp =
-  '14:05, "yesterday 14:05", 2026-12-03T14:05:00Z, a versionstamp, a restore point, or latest';
+  '14:05, "yesterday 14:05", "10 minutes ago", 2026-12-03T14:05:00Z, a versionstamp, a restore point, or latest';
 
 const localPattern =
-  /^(?:(today|yesterday|\d{4}-\d\d-\d\d)[ T])?(\d{1,2}):(\d\d)(?::(\d\d)(?:\.(\d{1,6})\d{0,3})?)?$/;
-/** Looser than RFC 3339: the forms that the command line prints have spaces, or no seconds. */
-const zonedPattern =
-  /^(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(:\d\d(?:\.\d{1,9})?)? ?(?:Z|UTC|([+-]\d\d:\d\d))$/;
-/** A time in UTC as the names in an archive have it. */
-const compactPattern = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d\.\d{6})$/;
+  /^(?:(today|yesterday|\d{4}-\d\d-\d\d)[ t])?(\d{1,2}):(\d\d)(?::(\d\d)(?:\.(\d{1,6})\d{0,3})?)?$/;
+const dayPattern = /^(today|yesterday|\d{4}-\d\d-\d\d)$/;
 const dayMs = 86_400_000;
 const pointPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
 
@@ -34,26 +30,32 @@ const pointPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$/;
  *
  * @throws {CliError} `invalid_usage`.
  */
-export function readMoment(text: string, nowMs: number): AskedMoment {
+export function readMoment(given: string, nowMs: number): AskedMoment {
+  const text = given.trim();
   if (text === "latest" || text === "now") return { kind: "latest" };
-  const version = parseVersionstamp(text) ?? parseTime(text) ?? localVersion(text, nowMs);
-  if (version !== undefined) return { kind: "version", version };
-  if (pointPattern.test(text)) return { kind: "point", name: text };
-  throw usageError(`Invalid point in time ${JSON.stringify(text)}: use ${momentHelp}`);
+  const version = parseMoment(text, nowMs) ?? localVersion(text, nowMs);
+  // Versionstamps and the times in the names of archive objects always mean a version.
+  const isName = pointPattern.test(text) && parseVersionstamp(text) === undefined &&
+    withLocalTimes(text) === text;
+  if (version !== undefined) return { kind: "version", version, ...isName && { name: text } };
+  if (isName) return { kind: "point", name: text };
+  throw usageError(
+    `Invalid point in time ${JSON.stringify(text)}: use ${momentHelp}${momentHint(text)}`,
+  );
 }
 
-/** Returns the version of a time, in this machine's zone unless it has an offset; undefined for any other text. @throws {CliError} */
+/** Returns the version of a time in this machine's zone, or of the start of a day; undefined for any other text. @throws {CliError} */
 export function localVersion(text: string, nowMs: number): number | undefined {
-  const zoned = zonedPattern.exec(text.replace(compactPattern, "$1-$2-$3T$4:$5:$6Z"));
-  if (zoned !== null) {
-    const [, day, minute, second = ":00", zone = "Z"] = zoned;
-    return parseTime(`${day}T${minute}${second}${zone}`);
+  const lower = text.trim().toLowerCase();
+  if (dayPattern.test(lower)) {
+    const date = dateOf(lower, nowMs);
+    if (lower.includes("-") && localDay(date) !== lower) return undefined;
+    return Math.max(0, date.setHours(0, 0, 0, 0) * 1_000);
   }
-  const match = localPattern.exec(text);
+  const match = localPattern.exec(lower);
   if (match === null) return undefined;
   const [, day = "today", hour, minute, second = "0", fraction = ""] = match;
-  const date = day.includes("-") ? new Date(`${day}T12:00:00`) : new Date(nowMs);
-  if (day === "yesterday") date.setDate(date.getDate() - 1);
+  const date = dateOf(day, nowMs);
   const dayOfMonth = date.getDate();
   date.setHours(Number(hour), Number(minute), Number(second), 0);
   // A day that the month does not have, or an hour that is left out when the clocks change.
@@ -103,6 +105,13 @@ export function withLocalTimes(message: string): string {
     const version = parseTime(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
     return version === undefined ? name : localTimeText(version);
   });
+}
+
+/** Returns some time within a day. */
+function dateOf(day: string, nowMs: number): Date {
+  const date = day.includes("-") ? new Date(`${day}T12:00:00`) : new Date(nowMs);
+  if (day === "yesterday") date.setDate(date.getDate() - 1);
+  return date;
 }
 
 function localDay(date: Date): string {

@@ -18,7 +18,13 @@ import { bucketVariables, openStore } from "../archive/open_store.ts";
 import { frontSources } from "../threads/front_count.ts";
 import { readArchives } from "../config/archive_settings.ts";
 import { readClusterSetup, threadAddress } from "../config/cluster_settings.ts";
-import { ConfigError, formatValue, type ServerConfig, type Setting } from "../config/config.ts";
+import {
+  ConfigError,
+  formatValue,
+  isPath,
+  type ServerConfig,
+  type Setting,
+} from "../config/config.ts";
 import { environmentNameOf, flagOf } from "../config/field.ts";
 import { isLoopback } from "../config/values.ts";
 
@@ -171,11 +177,6 @@ function argumentsOf(setting: Setting): string[] {
     : given;
   if (text === given && !/^(flag|environment)/.test(source)) return [];
   return [flagOf(field), quoted(text)];
-}
-
-function isPath({ field, value }: Setting): boolean {
-  if (field.name === "archiveKeyFile" && value === "none") return false;
-  return value !== undefined && (field.shape === "FILE" || field.shape === "DIR");
 }
 
 function allow(kind: string, items: readonly string[]): string {

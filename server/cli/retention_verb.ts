@@ -4,12 +4,18 @@
  * @module
  */
 import type { Command } from "commander";
-import { parseDurationMs } from "../wire/times.ts";
+import { durationHint, parseDurationMs } from "../wire/durations.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { keyBytes, prefixBase64Help, type Prefixed, prefixShown, queryOf } from "./key_argument.ts";
 import { printJson, printTable } from "./output.ts";
-import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
+import {
+  clientOf,
+  duration,
+  type ServerVerbOptions,
+  withExamples,
+  withServer,
+} from "./verb_options.ts";
 
 interface RetentionOptions extends ServerVerbOptions {
   readonly keyBase64?: boolean;
@@ -96,8 +102,10 @@ async function runSet(
 function termOf(term: string): { retention: string } | { versions: number } {
   const count = /^versions=([1-9]\d{0,8})$/.exec(term)?.[1];
   if (count !== undefined) return { versions: Number(count) };
-  if (parseDurationMs(term) !== undefined) return { retention: term };
-  throw usageError(`Invalid retention ${term}: expected a duration such as 1m, or versions=5`);
+  if (parseDurationMs(term) !== undefined) return { retention: duration(term) };
+  throw usageError(
+    `Invalid retention ${term}: expected a duration such as 1m, or versions=5${durationHint(term)}`,
+  );
 }
 
 async function runRemove(io: CliIo, prefix: string, options: RetentionOptions): Promise<void> {

@@ -21,6 +21,8 @@ import {
 } from "../config/config.ts";
 import { type ConfigField, flagOf } from "../config/field.ts";
 import { configFields, configGroups } from "../config/fields.ts";
+import { readTextFile } from "../config/text_file.ts";
+import { servedPath } from "./caller_paths.ts";
 import { narrowestCommand } from "./permissions.ts";
 import { createServer, type HostParts, type Server } from "../mod.ts";
 import { CliError, exitCodes, oneLine } from "./cli_error.ts";
@@ -107,16 +109,19 @@ export function readServeConfig(options: Readonly<Record<string, unknown>>, io: 
   }
   const path = configPathOf(options, io);
   const file = path === undefined ? undefined : { path, text: readFile(path) };
-  return readConfig({ flags, environment: io.environment, file });
+  const resolvePath = (given: string, { shape }: ConfigField) =>
+    servedPath(io, given, { isDataDirectory: shape === "DIR" });
+  return readConfig({ flags, environment: io.environment, file, resolvePath });
 }
 
 function configPathOf(options: Readonly<Record<string, unknown>>, io: CliIo): string | undefined {
-  return options.config === undefined ? io.environment("ANKYLO_CONFIG") : String(options.config);
+  const path = options.config ?? (io.environment("ANKYLO_CONFIG") || undefined);
+  return path === undefined ? undefined : servedPath(io, String(path));
 }
 
 function readFile(path: string): string {
   try {
-    return Deno.readTextFileSync(path);
+    return readTextFile(path);
   } catch (error) {
     const found = oneLine(error instanceof Error ? error.message : String(error));
     throw new ConfigError("invalid_config", `Cannot read the file ${path} (--config): ${found}`);

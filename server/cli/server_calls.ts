@@ -18,10 +18,12 @@
  */
 import { AnkyloError, Connection, type Problem } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
+import { serverUrl } from "../config/values.ts";
 import { trustingFetch } from "../wire/trusting_fetch.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import { type CliIo, readLines } from "./cli_io.ts";
+import { unreachableText } from "./network_error.ts";
 
 /** A request of a verb. */
 export interface ApiRequest {
@@ -69,7 +71,7 @@ export class ServerCalls {
 
   /** @throws {CliError} for a wrong URL or token. @throws {TypeError} for a wrong certificate. */
   constructor({ url, token, ca }: ApiAddress) {
-    this.urls = parseUrls(url);
+    this.urls = parseUrls(url, ca === undefined ? "http" : "https");
     // `fetch` would repeat it in its error.
     if (/[^\t -~\x80-\xff]/.test(token ?? "")) {
       throw usageError(
@@ -220,7 +222,9 @@ export class ServerCalls {
         ? error.problem ?? (hadNoEffect ? answered : undefined)
         : undefined;
       if (problem === undefined) {
-        const found = oneLine(error instanceof Error ? error.message : String(error));
+        const found = oneLine(
+          unreachableText(error instanceof Error ? error.message : String(error)),
+        );
         if (hadNoEffect) throw new CliError("unreachable", found, { cause: error });
         const message = `The request may or may not have been applied: ${found}`;
         throw new CliError("outcome_unknown", message, { cause: error });
@@ -267,11 +271,12 @@ function refuseProblem(line: string): void {
   throw new CliError(String(code), `The response stream failed: ${oneLine(String(detail))}`);
 }
 
-function parseUrls(text: string): string[] {
+function parseUrls(text: string, scheme: "http" | "https"): string[] {
   const urls = text.split(",").map((part) => part.trim()).filter((part) => part !== "");
   if (urls.length === 0) throw usageError("Invalid --url: no server specified");
-  return urls.map((url) => {
-    if (/\/\/[^/]*@/.test(url)) {
+  return urls.map((given) => {
+    const url = serverUrl(given, scheme);
+    if (/(^|\/\/)[^/]*@/.test(url)) {
       throw usageError("Invalid --url: it must not contain credentials; use --token");
     }
     if (!/^https?:\/\/[^/?#\s]+(\/[^?#\s]*)?$/.test(url) || !URL.canParse(url)) {

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { decodeTextFile } from "../config/text_file.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, readInput } from "./cli_io.ts";
 import { printJson, printTable, shorten } from "./output.ts";
@@ -35,7 +36,7 @@ async function runTransaction(
   file: string,
   options: TransactionOptions,
 ): Promise<void> {
-  const body = new Uint8Array(await readInput(io, file));
+  const body = decodeTransaction(await readInput(io, file));
   const headers: Record<string, string> = { "content-type": "application/json" };
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
   const answer = await clientOf(io, options).json("/v1/txn", {
@@ -66,4 +67,13 @@ async function runTransaction(
     ]
   );
   await printTable(io, ["read", "value", "versionstamp"], rows);
+}
+
+function decodeTransaction(bytes: Uint8Array): string {
+  try {
+    return decodeTextFile(bytes, { fatal: true });
+  } catch (cause) {
+    const message = "The transaction is neither UTF-8 nor UTF-16; save the file as UTF-8";
+    throw new CliError("invalid_request", message, { cause });
+  }
 }

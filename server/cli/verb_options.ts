@@ -6,8 +6,10 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { DenoDisk, type Disk } from "../../storage/env/mod.ts";
 import { readKeyRing } from "../config/key_file.ts";
-import { parseSize } from "../config/values.ts";
-import { parseDurationMs, parseMoment, timeText } from "../wire/times.ts";
+import { readTextFile } from "../config/text_file.ts";
+import { parseSize, sizeHint } from "../config/values.ts";
+import { durationHint, durationText, parseDurationMs } from "../wire/durations.ts";
+import { momentHint, parseMoment, parseVersionstamp, timeText } from "../wire/times.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { localVersion } from "./moment_argument.ts";
@@ -79,13 +81,13 @@ export function withServer(command: Command): Command {
  */
 export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   const address = {
-    url: options.url ?? io.environment("ANKYLO_URL") ?? defaultUrl,
+    url: options.url ?? (io.environment("ANKYLO_URL") || defaultUrl),
     token: options.token ?? io.environment("ANKYLO_TOKEN"),
   };
   const caPath = options.tlsCa ?? io.environment("ANKYLO_TLS_CA");
   if (caPath === undefined || caPath === "") return new ServerCalls(address);
   try {
-    return new ServerCalls({ ...address, ca: Deno.readTextFileSync(givenPath(io, caPath)) });
+    return new ServerCalls({ ...address, ca: readTextFile(givenPath(io, caPath)) });
   } catch (error) {
     if (error instanceof CliError) throw error;
     const found = oneLine(error instanceof Error ? error.message : String(error));
@@ -118,24 +120,31 @@ export function wholeNumber(
   };
 }
 
-/** Checks a duration such as `500ms`, `30s` or `7d`, and returns it as text. */
+/** Reads a duration, and returns it in the form that every release accepts: an integer and a unit. */
 export function duration(text: string): string {
-  if (parseDurationMs(text) !== undefined) return text;
-  throw new InvalidArgumentError("Use a duration such as 500ms, 30s, 10m, 2h or 7d");
+  const durationMs = parseDurationMs(text);
+  if (durationMs !== undefined) {
+    return /^\d{1,9}(ms|[smhd])$/.test(text) ? text : durationText(durationMs);
+  }
+  throw new InvalidArgumentError(
+    `Use a duration such as 500ms, 30s, 10m, 2h or 7d${durationHint(text)}`,
+  );
 }
 
 /** Checks a time to live, and returns it as text: a duration, or a number of seconds. */
 export function ttl(text: string): string {
-  return /^\d{1,9}$/.test(text) ? text : duration(text);
+  if (/^\d{1,9}$/.test(text)) return text;
+  return duration(/^[\d.]+$/.test(text) ? `${text}s` : text);
 }
 
 /** Returns a versionstamp or a time as the API takes it. A time without an offset is of this machine's zone. */
 export function moment(text: string): string {
-  if (parseMoment(text) !== undefined) return text;
-  const version = localVersion(text, Date.now());
+  if (parseVersionstamp(text) !== undefined) return text;
+  const version = parseMoment(text, Date.now()) ?? localVersion(text, Date.now());
   if (version !== undefined) return timeText(version);
   throw new InvalidArgumentError(
-    'Use a versionstamp, or a time such as 14:05, "yesterday 14:05" or 2026-11-23T08:00:00Z',
+    'Use a versionstamp, or a time such as 14:05, "yesterday 14:05", "10 minutes ago" or 2026-11-23T08:00:00Z' +
+      momentHint(text),
   );
 }
 
@@ -143,7 +152,7 @@ export function moment(text: string): string {
 export function size(text: string): number {
   const valueBytes = parseSize(text);
   if (valueBytes !== undefined) return valueBytes;
-  throw new InvalidArgumentError("Use a size such as 65536, 16MiB or 1GB");
+  throw new InvalidArgumentError(`Use a size such as 65536, 16MiB or 1GB${sizeHint(text)}`);
 }
 
 /** Help text of `--at`. */

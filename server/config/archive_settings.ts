@@ -8,8 +8,10 @@
  */
 import { Cron } from "croner";
 import type { BackupSchedule, NextTime } from "../node/mod.ts";
+import { durationHint, parseDurationMs } from "../wire/durations.ts";
+import { splitUrls } from "./archive_url.ts";
 import { ConfigError, type ServerConfig } from "./config.ts";
-import { parseDuration, withoutSecrets } from "./values.ts";
+import { withoutSecrets } from "./values.ts";
 
 /** The part of an archive that `expire` leaves. */
 export interface KeepTerms {
@@ -59,7 +61,11 @@ export function readArchives(config: ServerConfig): readonly ArchiveSetup[] {
   return urls.map((given) => {
     const [place, query = ""] = given.split(/\?(.*)/s);
     if (!/^(file:|s3:\/\/)./.test(place)) {
-      throw refuse(config, "archive", "expected file:///PATH or s3://BUCKET/PREFIX");
+      throw refuse(
+        config,
+        "archive",
+        "expected file:///PATH or s3://BUCKET/PREFIX, or a path that begins with / or ./",
+      );
     }
     const rest = new URLSearchParams(query);
     const schedule = query === "" ? fallback : scheduleOf(config, rest);
@@ -115,16 +121,6 @@ function impossibleJobs(schedule: BackupSchedule, nowMs: number): TimesName[] {
   });
 }
 
-/** Splits a list of URLs. Within parameters, such as a cron list, a comma separates only before a scheme or a path. */
-function splitUrls(list: string | undefined): string[] {
-  const urls: string[] = [];
-  for (const part of list?.split(",") ?? []) {
-    const isContinued = urls.at(-1)?.includes("?") && !/^\s*([a-z][a-z\d]*:|\.*\/)/i.test(part);
-    urls.push(isContinued ? `${urls.pop()},${part}` : part);
-  }
-  return urls;
-}
-
 function scheduleOf(config: ServerConfig, given: URLSearchParams): BackupSchedule {
   const timesOf = (name: TimesName): NextTime | undefined => {
     const parameter = given.get(parameters[name]);
@@ -138,9 +134,13 @@ function scheduleOf(config: ServerConfig, given: URLSearchParams): BackupSchedul
     }
   };
   const keep = given.get(parameters.backupKeep);
-  const keepMs = keep === null ? config.number("backupKeep") : parseDuration(keep);
+  const keepMs = keep === null ? config.number("backupKeep") : parseDurationMs(keep);
   if (keepMs === undefined) {
-    throw refuse(config, "archive", `keep=${keep} is not a duration such as 30d`);
+    throw refuse(
+      config,
+      "archive",
+      `keep=${keep} is not a duration such as 30d${durationHint(keep ?? "")}`,
+    );
   }
   const count = given.get(parameters.backupKeepFull);
   if (count !== null && !/^[1-9]\d{0,2}$/.test(count)) {

@@ -13,17 +13,23 @@
  *
  * @module
  */
+import { parseBoolean } from "../wire/booleans.ts";
+import { durationHint, durationText, parseDurationMs } from "../wire/durations.ts";
+import { archiveUrls } from "./archive_url.ts";
 import { type ConfigField, type ConfigValue, environmentNameOf, flagOf } from "./field.ts";
 import { configFields } from "./fields.ts";
 import {
-  formatDuration,
   formatHostPort,
   formatSize,
   isLoopback,
-  parseDuration,
   parseHostPort,
+  parseListenAddress,
   parseSize,
+  serverUrl,
+  sizeHint,
 } from "./values.ts";
+
+const listenNames = ["listen", "peerListen"];
 
 /** The codes of a {@linkcode ConfigError}. */
 export type ConfigErrorCode = "invalid_config";
@@ -46,6 +52,8 @@ export interface Setting {
   readonly value: ConfigValue | undefined;
   /** The source of the value, for people: `flag --listen`, `default`. */
   readonly source: string;
+  /** Set if the value is not quite what was given: the reason, which a node logs. */
+  readonly notice?: string;
 }
 
 /** The sources of a configuration. */
@@ -56,6 +64,8 @@ export interface ConfigSources {
   readonly environment?: (name: string) => string | undefined;
   /** The path of a JSON file, and its text. */
   readonly file?: { readonly path: string; readonly text: string };
+  /** Returns the path to use for a file or directory that was given (default: the same path). */
+  readonly resolvePath?: (path: string, field: ConfigField) => string;
 }
 
 /** The configuration of a node, by field name. */
@@ -115,6 +125,16 @@ export function readConfig(sources: ConfigSources): ServerConfig {
   refuseUnknown(file, () => `file ${sources.file?.path}`);
   const settings = new Map<string, Setting>();
   for (const field of configFields) settings.set(field.name, readField(field, sources, file));
+  const isOpen = ["accessToken", "accessTokenFile", "clusterSecretFile"]
+    .every((name) => settings.get(name)?.value === undefined);
+  for (const [name, setting] of settings) {
+    if (!isOpen || !listenNames.includes(name)) continue;
+    const given = String(findField(setting.field, sources, file)?.raw).trim();
+    if (!given.startsWith(":")) continue;
+    const notice = `${given} listens on loopback only, because other interfaces require ` +
+      "--access-token-file and --cluster-secret-file";
+    settings.set(name, { ...setting, value: `127.0.0.1${given}`, notice });
+  }
   const config = new ServerConfig(settings);
   refuseExposure(config);
   refuseHalfPairs(config);
@@ -127,7 +147,7 @@ export function formatValue(field: ConfigField, value: ConfigValue | undefined):
   if (field.isSecret) return "***";
   // A URL may have a password, though no setting takes one there.
   if (typeof value !== "number") return String(value).replaceAll(/:\/\/[^/]*@/g, "://***@");
-  if (field.kind === "duration") return formatDuration(value);
+  if (field.kind === "duration") return durationText(value);
   return field.kind === "size" ? formatSize(value) : String(value);
 }
 
@@ -144,6 +164,12 @@ export function formatBounds(field: ConfigField): string {
   return field.kind === "address" ? "HOST:PORT" : "text";
 }
 
+/** Returns whether a setting names a file or a directory. */
+export function isPath({ field, value }: Pick<Setting, "field" | "value">): boolean {
+  if (field.name === "archiveKeyFile" && value === "none") return false;
+  return value !== undefined && (field.shape === "FILE" || field.shape === "DIR");
+}
+
 function parseFile(file: { path: string; text: string }): Readonly<Record<string, unknown>> {
   let parsed: unknown;
   try {
@@ -153,7 +179,7 @@ function parseFile(file: { path: string; text: string }): Readonly<Record<string
     const [place = ""] = / \(line \d+ column \d+\)$/.exec(String(error)) ?? [];
     throw new ConfigError(
       "invalid_config",
-      `Cannot read file ${file.path}: it is not JSON${place}`,
+      `Cannot read file ${file.path}: it is not JSON${place}${jsonHint(file.text)}`,
     );
   }
   if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
@@ -162,7 +188,32 @@ function parseFile(file: { path: string; text: string }): Readonly<Record<string
       `Cannot read file ${file.path}: it is not a JSON object`,
     );
   }
-  return parsed as Record<string, unknown>;
+  const values = new Map<string, unknown>();
+  for (const [given, value] of Object.entries(parsed)) {
+    const name = settingName(given);
+    if (values.has(name)) {
+      const message = `Cannot read file ${file.path}: ${name} is set twice, in different spellings`;
+      throw new ConfigError("invalid_config", message);
+    }
+    values.set(name, value);
+  }
+  return Object.fromEntries(values);
+}
+
+/** Returns `dataDir` for `data-dir` or `DATA_DIR`. An unknown name is unchanged. */
+function settingName(given: string): string {
+  const letters = given.replaceAll(/[-_]/g, "").toLowerCase();
+  return configFields.find(({ name }) => name.toLowerCase() === letters)?.name ?? given;
+}
+
+function jsonHint(text: string): string {
+  if (/\\(?!["/bfnrt]|u[\da-fA-F]{4})/.test(text.replaceAll("\\\\", ""))) {
+    return "; double each backslash in a path, or use forward slashes";
+  }
+  const syntax = text.replaceAll(/"(?:[^"\\]|\\.)*"/g, '""');
+  if (/\/[/*]|#/.test(syntax)) return "; remove the comments";
+  if (/,\s*[}\]]/.test(syntax)) return "; remove the trailing comma";
+  return /['“”]/.test(syntax) ? "; use straight double quotes" : "";
 }
 
 function refuseUnknown(given: Readonly<Record<string, unknown>>, source: () => string): void {
@@ -183,15 +234,41 @@ function readField(
   const found = findField(field, sources, file);
   if (found === undefined) return { field, value: field.default, source: "default" };
   const { raw, source } = found;
-  const value = parseValue(field, raw);
+  const value = field.name === "advertise" && typeof raw === "string"
+    ? parseValue(field, serverUrl(raw, hasTls(sources, file) ? "https" : "http"))
+    : parseValue(field, raw);
   if (value === undefined) {
     const shown = field.isSecret ? "this value" : oneLine(JSON.stringify(raw) ?? String(raw));
     throw new ConfigError(
       "invalid_config",
-      `Cannot use ${field.name}=${shown} (${source}): expected ${describe(field)}`,
+      `Cannot use ${field.name}=${shown} (${source}): expected ${describe(field)}${
+        hintOf(field, typeof raw === "object" ? "" : String(raw))
+      }`,
     );
   }
-  return { field, value, source };
+  if (typeof value !== "string") return { field, value, source };
+  const resolvePath = (path: string) => sources.resolvePath?.(path, field) ?? path;
+  if (field.name === "archive" || field.name === "follow") {
+    return { field, value: archiveUrls(value, resolvePath), source };
+  }
+  return { field, value: isPath({ field, value }) ? resolvePath(value) : value, source };
+}
+
+function hasTls(sources: ConfigSources, file: Readonly<Record<string, unknown>>): boolean {
+  return configFields.some((field) => field.name === "tlsCert" && findField(field, sources, file));
+}
+
+function hintOf(field: ConfigField, text: string): string {
+  if (text === "" && isProtective(field)) {
+    return "; an empty value does not turn off a security setting, so unset it instead";
+  }
+  if (field.kind === "duration") return durationHint(text);
+  return field.kind === "size" ? sizeHint(text) : "";
+}
+
+/** A secret that failed to reach its variable must not start a node without authentication or encryption. */
+function isProtective(field: ConfigField): boolean {
+  return field.deprecation === undefined && (field.isSecret === true || field.shape === "FILE");
 }
 
 function findField(
@@ -203,7 +280,7 @@ function findField(
   if (flag !== undefined) return { raw: flag, source: `flag ${flagOf(field)}` };
   const variable = environmentNameOf(field);
   const text = sources.environment?.(variable);
-  const isUnset = text === undefined || (text === "" && field.deprecation !== undefined);
+  const isUnset = text === undefined || (text === "" && !isProtective(field));
   if (!isUnset) return { raw: text, source: `environment ${variable}` };
   if (!Object.hasOwn(file, field.name)) return undefined;
   return { raw: file[field.name], source: `file ${sources.file?.path}` };
@@ -237,35 +314,40 @@ function parseValue(field: ConfigField, raw: unknown): ConfigValue | undefined {
   if (field.isList && Array.isArray(raw) && raw.every((item) => typeof item === "string")) {
     return parseValue(field, raw.join(","));
   }
-  if (field.shape === "N|auto" && typeof raw === "number") return parseValue(field, String(raw));
+  const isListen = listenNames.includes(field.name);
+  const isCount = field.shape === "N|auto";
+  if ((isListen || isCount) && typeof raw === "number") return parseValue(field, String(raw));
   if (typeof raw !== "string" || raw === "") return undefined;
-  if (field.choices !== undefined && !field.choices.includes(raw)) return undefined;
-  if (field.pattern !== undefined && !field.pattern.test(raw)) return undefined;
-  if (field.kind !== "address") return raw;
-  const address = parseHostPort(raw);
+  const word = raw.trim().toLowerCase();
+  if (field.choices !== undefined) {
+    return field.choices.find((choice) => choice === (word === "warning" ? "warn" : word));
+  }
+  const text = isCount ? word : raw;
+  if (field.pattern !== undefined && !field.pattern.test(text)) return undefined;
+  if (field.kind !== "address") return text;
+  const address = (isListen ? parseListenAddress : parseHostPort)(raw.trim());
   return address === undefined ? undefined : formatHostPort(address);
 }
 
 function parseNumber(field: ConfigField, raw: unknown): number | undefined {
   // A number without a unit is a count or bytes. A duration needs its unit.
   if (typeof raw === "number") {
-    return Number.isSafeInteger(raw) && raw >= 0 && field.kind !== "duration" ? raw : undefined;
+    return parseNumber(field, String(raw));
   }
   if (typeof raw !== "string") return undefined;
-  if (field.kind === "duration") return parseDuration(raw);
+  if (field.kind === "duration") return parseDurationMs(raw);
   if (field.kind === "size") return parseSize(raw);
-  return /^\d{1,15}$/.test(raw) ? Number(raw) : undefined;
+  return /^\d{1,15}$/.test(raw.trim()) ? Number(raw) : undefined;
 }
 
 function parseSwitch(raw: unknown): boolean | undefined {
-  if (typeof raw === "boolean") return raw;
-  return raw === "true" ? true : raw === "false" ? false : undefined;
+  return typeof raw === "object" ? undefined : parseBoolean(String(raw));
 }
 
 function refuseExposure(config: ServerConfig): void {
   const hasToken = config.text("accessToken") ?? config.text("accessTokenFile");
   const hasSecret = config.text("clusterSecretFile");
-  for (const name of ["listen", "peerListen"]) {
+  for (const name of listenNames) {
     const address = parseHostPort(config.word(name));
     if (address === undefined || isLoopback(address.host)) continue;
     const missing: string[] = [];

@@ -7,6 +7,7 @@
  */
 import { createHmac, createPrivateKey, X509Certificate } from "node:crypto";
 import { ConfigError, type ServerConfig } from "./config.ts";
+import { decodeTextFile } from "./text_file.ts";
 
 /** An access token. */
 export interface AccessToken {
@@ -23,6 +24,8 @@ export interface Credentials {
   readonly tls: { readonly cert: string; readonly key: string } | undefined;
   /** Shared by all members of the cluster; may be empty. */
   readonly clusterSecret: string;
+  /** Set if earlier releases read another secret from the file, because they decoded it as UTF-8 and kept CRLF. */
+  readonly legacyClusterSecret?: string;
   /** Set if the connections between nodes use TLS. */
   readonly peerTls:
     | { readonly cert: string; readonly key: string; readonly ca: string }
@@ -42,7 +45,7 @@ const namePattern = /^[A-Za-z0-9._-]{1,64}$/;
 export function readCredentials(config: ServerConfig): Credentials {
   return {
     tokens: readTokens(config),
-    clusterSecret: readClusterSecret(config),
+    ...readClusterSecret(config),
     tls: readTls(config),
     peerTls: readPeerTls(config),
   };
@@ -68,8 +71,9 @@ export function renewCredentials(
     }
   };
   return {
+    ...before,
     tokens: renewed("tokens", () => readTokens(config)),
-    clusterSecret: renewed("clusterSecret", () => readClusterSecret(config)),
+    clusterSecret: renewed("clusterSecret", () => readClusterSecret(config).clusterSecret),
     tls: renewed("tls", () => readTls(config)),
     peerTls: renewed("peerTls", () => renewPeerTls(config, before.peerTls)),
   };
@@ -87,10 +91,18 @@ export function readTokens(config: ServerConfig): AccessToken[] {
   return tokens;
 }
 
-function readClusterSecret(config: ServerConfig): string {
-  if (config.text("clusterSecretFile") === undefined) return "";
-  const secret = readSecret(config, "clusterSecretFile").trim();
-  if (secret.length >= secretLengthMin) return secret;
+function readClusterSecret(
+  config: ServerConfig,
+): Pick<Credentials, "clusterSecret" | "legacyClusterSecret"> {
+  if (config.text("clusterSecretFile") === undefined) return { clusterSecret: "" };
+  const bytes = readBytes(config, "clusterSecretFile");
+  const secret = decodeTextFile(bytes).replaceAll("\r\n", "\n").trim();
+  const legacy = new TextDecoder().decode(bytes).trim();
+  if (secret.length >= secretLengthMin) {
+    return { clusterSecret: secret, ...legacy !== secret && { legacyClusterSecret: legacy } };
+  }
+  // Earlier releases counted each UTF-16 character twice, and their nodes must still start.
+  if (legacy.length >= secretLengthMin) return { clusterSecret: legacy };
   const found = `the secret has ${secret.length} characters but needs at least ` +
     `${secretLengthMin}; generate one with: openssl rand -hex 32`;
   throw refuse(config, "clusterSecretFile", found);
@@ -103,7 +115,7 @@ function readTls(config: ServerConfig): Credentials["tls"] {
 function readPeerTls(config: ServerConfig): Credentials["peerTls"] {
   if (config.text("peerTlsCert") === undefined) return undefined;
   const pair = readPair(config, "peerTlsCert", "peerTlsKey");
-  const ca = readSecret(config, "peerTlsCa");
+  const ca = readPem(config, "peerTlsCa");
   readCertificate(config, "peerTlsCa", ca);
   // Open connections would go on, and the node would be cut off at some later time.
   const end = endOf(pair.cert);
@@ -208,8 +220,8 @@ function readPair(
   certName: string,
   keyName: string,
 ): { cert: string; key: string } {
-  const cert = readSecret(config, certName);
-  const key = readSecret(config, keyName);
+  const cert = readPem(config, certName);
+  const key = readPem(config, keyName);
   const certificate = readCertificate(config, certName, cert);
   let fits: boolean;
   try {
@@ -229,9 +241,19 @@ function readCertificate(config: ServerConfig, name: string, text: string): X509
   }
 }
 
+/** The runtime rejects a private key with trailing spaces or empty lines. */
+function readPem(config: ServerConfig, name: string): string {
+  const lines = readSecret(config, name).split(/[\r\n]/).map((line) => line.trim());
+  return `${lines.filter((line) => line !== "").join("\n")}\n`;
+}
+
 function readSecret(config: ServerConfig, name: string): string {
+  return decodeTextFile(readBytes(config, name));
+}
+
+function readBytes(config: ServerConfig, name: string): Uint8Array {
   try {
-    return Deno.readTextFileSync(config.word(name));
+    return Deno.readFileSync(config.word(name));
   } catch (error) {
     throw refuse(config, name, error instanceof Error ? error.message : String(error));
   }

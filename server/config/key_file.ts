@@ -15,6 +15,7 @@ import {
   secureRandom,
 } from "../../storage/env/mod.ts";
 import { ConfigError } from "./config.ts";
+import { readTextFile } from "./text_file.ts";
 
 const linePattern = /^(?:([^:]*):)?([0-9A-Fa-f]{64})$/;
 const lineForm = "expected ID:64 HEX DIGITS, where the ID has 1 to 32 letters, digits, dots, " +
@@ -32,7 +33,7 @@ export function readKeyFile(path: string, { mayLackIds = false } = {}): readonly
     new ConfigError("invalid_config", `Cannot ${what} the key file ${path}: ${why}`);
   let text: string;
   try {
-    text = Deno.readTextFileSync(path);
+    text = readTextFile(path);
   } catch (error) {
     throw refuse("read", error instanceof Error ? error.message : String(error));
   }

@@ -1,34 +1,22 @@
 /**
- * Parses and prints durations, sizes and addresses.
+ * Parses and prints sizes and addresses.
  *
  * A parser returns `undefined` for wrong text, so that its caller writes the error. A printer writes text
  * that its parser reads.
  *
  * @module
  */
+import { commaHint } from "../wire/durations.ts";
 
-const durationPattern = /^(\d{1,12})(ms|s|m|h|d)$/;
-const durationUnitsMs: readonly (readonly [string, number])[] = [
-  ["d", 86_400_000],
-  ["h", 3_600_000],
-  ["m", 60_000],
-  ["s", 1_000],
-  ["ms", 1],
-];
-
-const sizePattern = /^(\d{1,15})(?: ?(B|kB|KB|MB|GB|TB|KiB|MiB|GiB|TiB))?$/;
-const sizeUnitsBytes: readonly (readonly [string, number])[] = [
+const sizePattern = /^(\d{1,16}(?:\.\d{1,20})?|\.\d{1,20})\s?(?:([kmgtp])(i)?)?(?:b|bytes?)?$/i;
+const bitsPattern = /[KMGTP]b$|bits?$|bps$/;
+const printedSizeUnits: readonly (readonly [string, number])[] = [
   ["TiB", 2 ** 40],
   ["GiB", 2 ** 30],
   ["MiB", 2 ** 20],
   ["KiB", 2 ** 10],
-  ["TB", 1e12],
-  ["GB", 1e9],
-  ["MB", 1e6],
-  ["kB", 1e3],
-  ["KB", 1e3],
-  ["B", 1],
 ];
+const defaultPort = 4512;
 
 /** A host and a port. */
 export interface HostPort {
@@ -38,38 +26,34 @@ export interface HostPort {
   readonly port: number;
 }
 
-/** Returns the milliseconds of a duration such as `500ms`, `10m` or `7d`. */
-export function parseDuration(text: string): number | undefined {
-  const match = durationPattern.exec(text);
-  if (match === null) return undefined;
-  const unitMs = durationUnitsMs.find(([unit]) => unit === match[2])?.[1] ?? 1;
-  const valueMs = Number(match[1]) * unitMs;
-  return Number.isSafeInteger(valueMs) ? valueMs : undefined;
-}
-
-/** Returns a duration as text, in the largest unit that leaves no rest. */
-export function formatDuration(valueMs: number): string {
-  if (valueMs === 0) return "0s";
-  for (const [unit, unitMs] of durationUnitsMs) {
-    if (valueMs % unitMs === 0) return `${valueMs / unitMs}${unit}`;
-  }
-  return `${valueMs}ms`;
-}
-
-/** Returns the bytes of a size such as `64MiB`, `1GB` or `4096`. */
-export function parseSize(text: string): number | undefined {
+/**
+ * Returns the bytes of a size such as `4096`, `1.5GB` or `512Mi`. Units with an `i` are powers of 1024, and the others are
+ * powers of 1000. Fractions of a byte are rounded, but never to zero, which turns many limits off.
+ */
+export function parseSize(given: string): number | undefined {
+  const text = given.trim();
   const match = sizePattern.exec(text);
-  if (match === null) return undefined;
-  const unitBytes = sizeUnitsBytes.find(([unit]) => unit === match[2])?.[1] ?? 1;
-  const valueBytes = Number(match[1]) * unitBytes;
+  if (match === null || bitsPattern.test(text)) return undefined;
+  const [, count, prefix, binary] = match;
+  if (prefix === undefined && count.includes(".")) return undefined;
+  const power = prefix === undefined ? 0 : "kmgtp".indexOf(prefix.toLowerCase()) + 1;
+  const exact = Number(count) * (binary === undefined ? 1_000 : 1_024) ** power;
+  const valueBytes = exact === 0 ? 0 : Math.max(1, Math.round(exact));
   return Number.isSafeInteger(valueBytes) ? valueBytes : undefined;
+}
+
+/** Returns the end of an error message that explains why a size is ambiguous, or "". */
+export function sizeHint(text: string): string {
+  if (/\d,\d/.test(text)) return commaHint;
+  if (bitsPattern.test(text)) return "; this unit could mean bits, so give bytes, as in MB or MiB";
+  return /^\d+\.\d+$/.test(text) ? "; a fraction needs a unit" : "";
 }
 
 /** Returns a size as text, in the largest binary unit that leaves no rest. */
 export function formatSize(valueBytes: number): string {
   if (valueBytes === 0) return "0B";
-  for (const [unit, unitBytes] of sizeUnitsBytes) {
-    if (unit.endsWith("iB") && valueBytes % unitBytes === 0) {
+  for (const [unit, unitBytes] of printedSizeUnits) {
+    if (valueBytes % unitBytes === 0) {
       return `${valueBytes / unitBytes}${unit}`;
     }
   }
@@ -82,6 +66,20 @@ export function parseHostPort(text: string): HostPort | undefined {
   if (match === null) return undefined;
   const port = Number(match[3]);
   return port <= 65_535 ? { host: match[1] ?? match[2], port } : undefined;
+}
+
+/** Reads an address to listen on. `:PORT` means all interfaces, and a port alone means loopback. */
+export function parseListenAddress(text: string): HostPort | undefined {
+  const address = text.replace(/^http:\/\/([^/]*)\/?$/i, "$1");
+  return parseHostPort(address.replace(/^:(?=\d+$)/, "0.0.0.0:").replace(/^\d+$/, "127.0.0.1:$&"));
+}
+
+/** Completes `HOST:PORT`, `:PORT` or a loopback host to a URL. Other text is returned for the caller to validate. */
+export function serverUrl(text: string, scheme: "http" | "https" = "http"): string {
+  if (isLoopback(text)) return `${scheme}://${formatHostPort({ host: text, port: defaultPort })}`;
+  const address = text.replace(/^:(?=\d)/, "127.0.0.1:");
+  if (parseHostPort(address.split("/")[0]) !== undefined) return `${scheme}://${address}`;
+  return text.replace(/^https?:/i, (given) => given.toLowerCase());
 }
 
 /** Returns `HOST:PORT`, with brackets around an IPv6 host. */

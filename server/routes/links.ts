@@ -6,7 +6,7 @@
  * @module
  */
 import { type LinksView, type LinkView, ShardError } from "../node/mod.ts";
-import { isLoopback, parseSize } from "../config/values.ts";
+import { isLoopback, parseSize, serverUrl, sizeHint } from "../config/values.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError, withTimes } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
@@ -80,6 +80,7 @@ const linkFields = {
   bytesPerSecond: rateBytes,
   rate: {
     rule: "a size such as 10MiB, or 0 for no limit",
+    hintOf: sizeHint,
     schema: { anyOf: [{ type: "string" }, rateBytes.schema] },
     parse: (given: unknown) =>
       rateBytes.parse(typeof given === "string" ? parseSize(given) : given),
@@ -362,7 +363,9 @@ function readPrefixes(items: readonly unknown[], name = "prefixes"): string[] {
 
 /** Returns URLs without a final slash, with commas; undefined if one of them must not get a token. */
 function readUrls(given: string): string | undefined {
-  const urls = given.split(",").map((text) => {
+  const urls = given.split(",").map((part) => {
+    const isLocal = isLoopback(part.replace(/:\d+(\/.*)?$|[[\]]/g, "") || "localhost");
+    const text = serverUrl(part, isLocal ? "http" : "https");
     const url = text.length <= 255 && !/[@?#]/.test(text) ? URL.parse(text) : null;
     const isSafe = url?.protocol === "https:" ||
       (url?.protocol === "http:" && isLoopback(url.hostname.replace(/^\[(.*)\]$/, "$1")));

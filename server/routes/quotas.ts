@@ -5,7 +5,7 @@
  */
 import { accessLimits, prefixRange, rulePrefixSizeBytesMax, ShardError } from "../node/mod.ts";
 import type { Quotas, QuotaUse } from "../access/quotas.ts";
-import { parseSize } from "../config/values.ts";
+import { parseSize, sizeHint } from "../config/values.ts";
 import { RequestError } from "../wire/errors.ts";
 import type { Exchange } from "../middleware/exchange.ts";
 import { jsonOrMsgpack, type Route, route, writeProblems } from "../middleware/route.ts";
@@ -20,6 +20,7 @@ const byteCount = integer(0, Number.MAX_SAFE_INTEGER);
 const quotaFields = {
   bytes: required({
     rule: "a size such as 10GiB, or a number of bytes",
+    hintOf: sizeHint,
     schema: { anyOf: [{ type: "string" }, byteCount.schema] },
     parse: (given: unknown) =>
       byteCount.parse(typeof given === "string" ? parseSize(given) : given),

@@ -12,9 +12,16 @@
  *
  * @module
  */
+import { parseBoolean } from "./booleans.ts";
+import {
+  durationHint,
+  durationText,
+  parseDurationMs,
+  parseDurationOrSecondsMs,
+} from "./durations.ts";
 import { RequestError } from "./errors.ts";
 import { ttlMsMax, ttlMsMin } from "./limits.ts";
-import { durationText, parseDurationMs, parseMoment } from "./times.ts";
+import { momentHint, parseMoment } from "./times.ts";
 import { percentDecode } from "./url.ts";
 
 /** A JSON Schema, as OpenAPI 3.1 uses it. */
@@ -29,6 +36,8 @@ export interface Field<Value = unknown> {
   readonly limit?: number;
   /** Returns the limit for a value that breaks another one than `limit`. */
   otherLimitOf?(given: unknown): number | undefined;
+  /** Returns the end of the error message for ambiguous text, or "". */
+  hintOf?(given: string): string;
   readonly isRequired?: true;
   /** Set for a parameter that may come several times. `parse` gets the list of all. */
   readonly isRepeated?: true;
@@ -64,7 +73,7 @@ export function unreadable(place: Place, reason: string): RequestError {
 
 /** Returns the error for a value that breaks the rule of its field. */
 export function ruleBroken(place: Place, field: Field, given?: unknown): RequestError {
-  const { rule } = field;
+  const rule = field.rule + (typeof given === "string" ? field.hintOf?.(given) ?? "" : "");
   const limit = field.otherLimitOf?.(given) ?? field.limit;
   const [name] = Object.values(place);
   const details = limit === undefined ? place : { ...place, limit };
@@ -121,7 +130,7 @@ export function readQuery<Shape extends Fields>(shape: Shape, query: string): Va
     if (!isRepeated && Object.hasOwn(values, name)) throw unreadable(place, "it is given twice");
     const given = mark < 0 ? "" : percentDecode(part.slice(mark + 1), name);
     const value = shape[name].parse(isRepeated ? [values[name] ?? [], given].flat() : given);
-    if (value === undefined) throw ruleBroken(place, shape[name]);
+    if (value === undefined) throw ruleBroken(place, shape[name], given);
     values[name] = value;
   }
   return values as ValuesOf<Shape>;
@@ -185,10 +194,11 @@ export const boolean: Field<boolean> = {
 };
 
 /** True or false in a query; a name without a value is true. */
-export const flag: Field<boolean> = textField("true or false", (given) => {
-  if (given === "" || given === "true" || given === "1") return true;
-  return given === "false" || given === "0" ? false : undefined;
-}, { type: "boolean" });
+export const flag: Field<boolean> = textField(
+  "true or false",
+  (given) => given === "" || parseBoolean(given),
+  { type: "boolean" },
+);
 
 /** Returns a field for a whole number in a body. */
 export function integer(smallest: number, largest: number): Field<number> {
@@ -224,25 +234,25 @@ export function duration(smallestMs = 0, largestMs = Infinity): Field<number> {
   const bounds = largestMs === Infinity
     ? ""
     : `, from ${durationText(smallestMs)} to ${durationText(largestMs)}`;
-  return textField(`a duration such as 30s${bounds}`, (given) => {
-    const durationMs = parseDurationMs(given);
-    return durationMs !== undefined && durationMs >= smallestMs && durationMs <= largestMs
-      ? durationMs
-      : undefined;
-  });
+  const parse = (given: string) => within(parseDurationMs(given), smallestMs, largestMs);
+  return { ...textField(`a duration such as 30s${bounds}`, parse), hintOf: durationHint };
 }
 
 /** Returns a field for a duration in milliseconds, as `duration` does. A number without a unit is seconds. */
 export function time(smallestMs: number, largestMs: number): Field<number> {
-  const withUnit = duration(smallestMs, largestMs);
   return {
-    rule: `${withUnit.rule}, or a number of seconds`,
-    schema: { type: ["string", "integer"] },
-    parse: (given) => {
-      const isSeconds = typeof given !== "object" && /^\d+$/.test(String(given));
-      return withUnit.parse(isSeconds ? `${given}s` : given);
-    },
+    rule: `${duration(smallestMs, largestMs).rule}, or a number of seconds`,
+    schema: { type: ["string", "number"] },
+    hintOf: (given) => parseDurationOrSecondsMs(given) === undefined ? durationHint(given) : "",
+    parse: (given) =>
+      typeof given === "object"
+        ? undefined
+        : within(parseDurationOrSecondsMs(String(given)), smallestMs, largestMs),
   };
+}
+
+function within(value: number | undefined, smallest: number, largest: number): number | undefined {
+  return value !== undefined && value >= smallest && value <= largest ? value : undefined;
 }
 
 const ttlMs = time(ttlMsMin, ttlMsMax);
@@ -257,10 +267,13 @@ export const ttl: Field<number> = {
 };
 
 /** A version, given by its versionstamp or as a time. */
-export const moment: Field<number> = textField(
-  "a versionstamp, or an RFC 3339 time with up to six fractional digits",
-  parseMoment,
-);
+export const moment: Field<number> = {
+  ...textField(
+    "a versionstamp, an RFC 3339 time, a Unix time, or an age such as 10m",
+    (given) => parseMoment(given, Date.now()),
+  ),
+  hintOf: momentHint,
+};
 
 /** Bytes in standard base64, padded. */
 export const base64: Field<Uint8Array> = textField("base64", (given) => {

@@ -31,7 +31,9 @@ export const waitQuery = {
 /** Returns the time that a read of a key may wait, by its query as the client sent it; 0 for most. */
 export function waitMsIn(query: string): number {
   const given = /(?:^|&)wait=([^&]*)/.exec(query)?.[1];
-  return given === undefined ? 0 : waitQuery.wait.parse(given) ?? 0;
+  return given === undefined
+    ? 0
+    : waitQuery.wait.parse(new URLSearchParams(`wait=${given}`).get("wait")) ?? 0;
 }
 
 /** Tells whether a query limits the keys. */

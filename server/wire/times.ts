@@ -6,23 +6,27 @@
  *
  * @module
  */
+import { durationHint, parseDurationMs } from "./durations.ts";
+
+export { durationText, parseDurationMs } from "./durations.ts";
 
 /** A version that no commit has: a condition on it never holds. */
 export const versionNever = 0;
 
 const microsPerSecond = 1_000_000;
 const versionstampPattern = /^[0-9a-f]{16}0000$/;
-const timePattern =
-  /^(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:\.(\d{1,6})\d{0,3})?(?:[Zz]|([+-])(\d\d):(\d\d))$/;
-const durationPattern = /^(\d{1,15})(ms|s|m|h|d)$/;
-/** Units of durations, the largest first. */
-const unitsMs: Readonly<Record<string, number>> = {
-  d: 86_400_000,
-  h: 3_600_000,
-  m: 60_000,
-  s: 1_000,
-  ms: 1,
-};
+/** In a query, a space may arrive as a plus sign, and the plus sign of an offset as a space. */
+const timePattern = new RegExp(
+  String.raw`^(\d{4})-(\d\d)-(\d\d)[T +](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d{1,6})\d{0,3})?)?[ +]?` +
+    String.raw`(?:Z|UTC|GMT|([+-]| (?=\d\d:?\d\d$))(\d\d)(?::?(\d\d))?)` +
+    // Go and Java append the name of the zone.
+    String.raw`(?:[ +][A-Z]{3,5}|\[[\w/+-]+\])?$`,
+  "i",
+);
+/** A time in UTC as the names in an archive have it. */
+const compactPattern = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d\.\d{6})$/;
+/** Seconds, milliseconds, microseconds or nanoseconds. From 2001 on, the length identifies the unit. */
+const unixPattern = /^@?([1-9]\d{9})(?:\.(\d{1,9})|((?:\d{3}){1,3}))?$/;
 const hexCodes = new TextEncoder().encode("0123456789abcdef");
 const quotedCodes = [...new TextEncoder().encode(`"${"0".repeat(20)}"`)];
 
@@ -94,13 +98,15 @@ export function timeText(version: number): string {
 }
 
 /**
- * Returns the version of an RFC 3339 time: 0 for times before 1970, the largest safe integer for
+ * Returns the version of a date and time with an offset, as in RFC 3339: 0 for times before 1970, the largest safe integer for
  * times that no version can have, and `undefined` for any other text.
  */
 export function parseTime(text: string): number | undefined {
   const match = timePattern.exec(text);
   if (match === null) return undefined;
-  const [year, month, day, hour, minute, second] = match.slice(1, 7).map(Number);
+  const [year, month, day, hour, minute, second] = match.slice(1, 7).map((part) =>
+    Number(part ?? 0)
+  );
   const [fraction = "", sign, offsetHour = "0", offsetMinute = "0"] = match.slice(7);
   if (hour > 23 || minute > 59 || second > 59) return undefined;
   if (Number(offsetHour) > 23 || Number(offsetMinute) > 59) return undefined;
@@ -110,15 +116,37 @@ export function parseTime(text: string): number | undefined {
   // A day that the month does not have has become a day of the next month.
   if (date.getUTCMonth() !== month - 1 || date.getUTCDate() !== day) return undefined;
   date.setUTCHours(hour, minute, second);
-  const offsetMs = (Number(offsetHour) * 60 + Number(offsetMinute)) * unitsMs.m;
+  const offsetMs = (Number(offsetHour) * 60 + Number(offsetMinute)) * 60_000;
   const timeMs = date.getTime() - (sign === "-" ? -offsetMs : offsetMs);
   const micros = timeMs * 1_000 + Number(fraction.padEnd(6, "0"));
   return Math.min(Math.max(micros, 0), Number.MAX_SAFE_INTEGER);
 }
 
-/** Returns the version that a versionstamp or a time names; `undefined` for any other text. */
-export function parseMoment(text: string): number | undefined {
-  return parseVersionstamp(text) ?? parseTime(text);
+/**
+ * Returns the version that a versionstamp or a time names; `undefined` for any other text. It reads every form that does
+ * not depend on a time zone.
+ *
+ * @param nowMs Enables relative times, such as `10 minutes ago` and `5m`.
+ */
+export function parseMoment(given: string, nowMs?: number): number | undefined {
+  const text = given.trim();
+  return parseVersionstamp(text) ?? parseTime(text.replace(compactPattern, "$1-$2-$3T$4:$5:$6Z")) ??
+    parseUnixTime(text) ?? parseHttpDate(text) ??
+    (nowMs === undefined ? undefined : parseRelativeTime(text, nowMs));
+}
+
+/** Returns the end of an error message that explains why a time is ambiguous, or "". */
+export function momentHint(text: string): string {
+  if (/^\d\d?[/.-]\d\d?[/.-]\d{2,4}\b/.test(text)) {
+    return "; the order of day and month is ambiguous, so write YYYY-MM-DD";
+  }
+  if (/^(\d{4}-\d\d-\d\d|(\d{4}-\d\d-\d\d[T +])?\d\d?:[\d:.]+)$/.test(text)) {
+    return "; the time zone is unknown, so give the date and time with Z or an offset";
+  }
+  if (/:\d\d[ +][A-Z]{1,3}[SDE]T$/.test(text)) {
+    return "; time zone abbreviations are ambiguous, so give an offset such as +01:00";
+  }
+  return /^\d+$/.test(text) ? "; a Unix time has 10, 13, 16 or 19 digits" : durationHint(text);
 }
 
 /** Returns the fields that name the oldest readable version in a body. */
@@ -129,16 +157,23 @@ export function oldestDetails(
   return { oldest: versionstampText(oldestVersion), oldestTime: timeText(oldestVersion) };
 }
 
-/** Returns the milliseconds of a duration such as `500ms` or `30d`; `undefined` for any other text. */
-export function parseDurationMs(text: string): number | undefined {
-  const match = durationPattern.exec(text);
-  return match === null ? undefined : Number(match[1]) * unitsMs[match[2]];
+function parseUnixTime(text: string): number | undefined {
+  const match = unixPattern.exec(text);
+  if (match === null) return undefined;
+  const micros = (match[2] ?? match[3] ?? "").padEnd(6, "0").slice(0, 6);
+  return Math.min(Number(match[1] + micros), Number.MAX_SAFE_INTEGER);
 }
 
-/** Returns a duration in whole numbers of the largest unit that fits, rounded to milliseconds. */
-export function durationText(durationMs: number): string {
-  const wholeMs = Math.round(durationMs);
-  if (wholeMs === 0) return "0s";
-  const [unit, unitMs] = Object.entries(unitsMs).find(([, ms]) => wholeMs % ms === 0) ?? ["ms", 1];
-  return `${wholeMs / unitMs}${unit}`;
+function parseHttpDate(given: string): number | undefined {
+  if (!given.endsWith("GMT")) return undefined;
+  const text = given.replaceAll("+", " ");
+  const date = new Date(text);
+  return date.toUTCString() === text ? parseTime(date.toISOString()) : undefined;
+}
+
+function parseRelativeTime(text: string, nowMs: number): number | undefined {
+  // `from=0` is more likely to mean the beginning than the present.
+  if (text === "0") return undefined;
+  const ageMs = parseDurationMs(text.replace(/^(?:now)?-|[\s+]ago$/i, ""));
+  return ageMs === undefined ? undefined : Math.max(0, Math.floor(nowMs) - ageMs) * 1_000;
 }

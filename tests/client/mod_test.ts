@@ -141,7 +141,7 @@ Deno.test("the end of a client waits for every kind of write, and for its second
 });
 
 Deno.test("a URL without a scheme, and a text in place of a range, are refused at once", async () => {
-  throws(() => connect("127.0.0.1:4512"), { code: "invalid" });
+  throws(() => connect("ftp://127.0.0.1:4512"), { code: "invalid" });
   await using db = connect("http://test", { fetch: memory() });
   await rejects(db.count("user/" as never), { code: "invalid", message: /such as \{ prefix \}/ });
   await rejects(db.count({ prefix: "\ud800" }), { code: "invalid", message: /surrogate/ });

@@ -107,7 +107,7 @@ function settings(): string[] {
   return [
     "`ankylo serve` reads each setting from a flag, an environment variable or a field of the JSON " +
     "`--config` file, in that order of precedence. `--print-config` shows the effective values " +
-    "and their sources. Durations and sizes take a unit, as in `30s` and `64MiB`.",
+    "and their sources. See [input formats](input.md) for durations, sizes, addresses and files.",
     ...Object.entries(configGroups).flatMap((
       [group, fields],
     ) => [

@@ -40,7 +40,7 @@ Deno.test("openStore() names the target without parameters, and splits off a pas
 });
 
 Deno.test("openStore() says what is wrong with a URL, and shows no secret", () => {
-  refuses("/srv/backup", "write file:///FOLDER");
+  refuses("gs://srv/backup", "write file:///FOLDER");
   refuses("http://a/b", "write file:///FOLDER");
   refuses("file://srv/backup", "write file:///srv/backup");
   refuses("s3:///a", "s3://BUCKET");

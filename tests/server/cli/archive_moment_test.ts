@@ -21,8 +21,13 @@ Deno.test("findMoment() finds versions, restore points and the newest moment in 
   equal(await found(versionstampText(start + 7)), 7);
   equal(await found("before-upgrade"), 5);
   equal(await found("latest"), 20);
+  equal(await found(String(start + 8)), 8);
+  for (const name of ["yesterday", "2026-01-01", "5m"]) {
+    await putPoint(store, folder, { name, version: start + 6 });
+    equal(await found(name), 6, "a name takes precedence over a time");
+  }
   await rejects(findMoment({ store, target }, "other"), {
-    message: /names include before-upgrade$/,
+    message: /names include 2026-01-01, 5m, before-upgrade, yesterday$/,
   });
 });
 

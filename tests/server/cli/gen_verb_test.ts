@@ -16,7 +16,7 @@ Deno.test("gen haproxy prints deploy/haproxy.cfg for the members that take part"
     const file = Deno.readTextFileSync(new URL("../../../deploy/haproxy.cfg", import.meta.url));
     equal((await run(["gen", "haproxy"])).stdout, file);
     equal(JSON.parse((await run(["gen", "haproxy", "-o", "json"])).stdout).text, file);
-    equal((await run(["gen", "haproxy", "--listen", "4500"])).exitCode, 2);
+    equal((await run(["gen", "haproxy", "--listen", "host"])).exitCode, 2);
     equal((await run(["gen", "keepalived", "--node", "node1", "--address", "x"])).exitCode, 2);
   }));
 

@@ -83,7 +83,7 @@ Deno.test("history and reads at a version show what a node keeps", async () => {
 const misused = [
   ["history"],
   ["history", "a", "--limit", "0"],
-  ["get", "a", "--at", "yesterday"],
+  ["get", "a", "--at", "earlier"],
   ["export", "--at", "2026-11-31T00:00:00Z"],
   ["put", "a", "b", "--ttl", "soon"],
 ];

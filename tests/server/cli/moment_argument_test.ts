@@ -90,3 +90,12 @@ Deno.test("readMoment() refuses a local time that occurs twice, and such a time 
     "2026-10-25 03:30:00",
   ]);
 });
+
+Deno.test("readMoment() reads a day as its start, and an age", () => {
+  for (const name of ["2026-12-22", "Yesterday"]) {
+    deepEqual(readMoment(name, now), { ...at(2026, 11, 22, 0, 0), name });
+  }
+  deepEqual(readMoment("10 minutes ago", now), at(2026, 11, 23, 15, 20));
+  equal(readMoment("2026-02-30", now).kind, "point");
+  throws(() => readMoment("01/02/2026", now), { message: /day and month/ });
+});

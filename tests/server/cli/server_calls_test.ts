@@ -146,7 +146,7 @@ Deno.test("ServerCalls.send() stays in doubt about a lost write while other serv
 });
 
 Deno.test("ServerCalls refuses what is no URL", () => {
-  for (const url of ["", ",", "localhost:1", "ftp://a", "http://a?b", "http://"]) {
+  for (const url of ["", ",", "localhost:x", "ftp://a", "http://a?b", "http://"]) {
     throws(() => new ServerCalls({ url }), { code: "invalid_usage" }, url);
   }
   deepEqual(new ServerCalls({ url: "http://a:1/ , https://b/x/" }).urls, [

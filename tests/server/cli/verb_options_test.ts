@@ -19,12 +19,12 @@ Deno.test("wholeNumber() keeps to its bounds", () => {
 
 Deno.test("duration(), moment() and size() take what the server takes, and nothing else", () => {
   deepEqual([duration("500ms"), duration("30d")], ["500ms", "30d"]);
-  for (const text of ["5", "1 s", "1w", ""]) throws(() => duration(text));
+  for (const text of ["5", "1M", "1y", ""]) throws(() => duration(text));
   const moments = ["000660ee15594c700000", "2026-11-23T08:00:00.000001Z"];
   deepEqual(moments.map(moment), moments);
-  for (const text of ["660ee15594c7", "2026-11-23", "now"]) throws(() => moment(text));
+  for (const text of ["660ee15594c7", "2026-02-30", "now"]) throws(() => moment(text));
   deepEqual([size("65536"), size("1MiB")], [65_536, 1_048_576]);
-  for (const text of ["-1", "1 mib", "x"]) throws(() => size(text));
+  for (const text of ["-1", "1 Mb", "x"]) throws(() => size(text));
 });
 
 Deno.test("moment() takes a time of this machine's zone, as `restore` does", () => {

@@ -56,10 +56,10 @@ Deno.test("Archive settings without an effect are accepted with a warning", () =
 
 const wrong: readonly (readonly [Record<string, unknown>, RegExp])[] = [
   [
-    { archive: "/backup" },
-    /^Cannot use archive=\/backup \(flag --archive\): expected file:\/\/\/PATH/,
+    { archive: "~/backup" },
+    /^Cannot use archive=~\/backup \(flag --archive\): expected file:\/\/\/PATH/,
   ],
-  [{ archive: "s3://a?region=b,/backup" }, /expected file:/],
+  [{ archive: "s3://a?region=b,gs://backup" }, /expected file:/],
   [{ archive: "ftp://a/b" }, /expected file:\/\/\/PATH or s3:/],
   [{ archive: "https://me:hidden@a/b?key=hidden" }, /^Cannot use archive=https:\/\/a\/b \(/],
   [

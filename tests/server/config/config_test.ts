@@ -21,6 +21,7 @@ function sample(field: ConfigField): string {
     return formatValue(field, smallest + 16 <= largest ? smallest + 16 : smallest);
   }
   if (field.name === "partitionKey") return "segments=2";
+  if (["archive", "follow"].includes(field.name)) return "file:///backup";
   if (field.name === "fronts") return "2";
   if (field.name === "cluster") return "node1=h:1,node2=h:2";
   return ["advertise", "corsOrigin"].includes(field.name) ? "http://a:1" : "sample";
@@ -116,11 +117,11 @@ const wrong = [
   { name: "retention", value: null },
   { name: "valueSizeMax", value: 1.5 },
   { name: "valueSizeMax", value: "1 000" },
-  { name: "accessLog", value: "yes" },
+  { name: "accessLog", value: "maybe" },
   { name: "dataDir", value: "" },
   { name: "name", value: "a b" },
   { name: "logLevel", value: "loud" },
-  { name: "listen", value: "4512" },
+  { name: "listen", value: "host" },
 ];
 for (const { name, value } of wrong) {
   Deno.test(`readConfig() refuses ${name}=${JSON.stringify(value)} in a file`, () => {
@@ -171,10 +172,10 @@ Deno.test("readConfig() quotes nothing of a file that is not JSON: it may have a
     const text of ['{"accessToken": geheim}', `{\n"name": "node1",\n"accessToken": 'geheim'\n}`]
   ) {
     const { message } = refusal({ file: { path: "a.json", text } });
-    equal(message, "Cannot read file a.json: it is not JSON");
+    match(message, /^Cannot read file a.json: it is not JSON(; use straight double quotes)?$/);
   }
   const { message } = refusal({ file: { path: "a.json", text: '{\n"a": 1,\n}' } });
-  match(message, /it is not JSON \(line 3 column 1\)$/);
+  match(message, /it is not JSON \(line 3 column 1\); remove the trailing comma$/);
 });
 
 Deno.test("formatValue() shows no password of a URL", () => {

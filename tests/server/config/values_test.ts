@@ -1,31 +1,14 @@
 import { deepEqual, equal } from "node:assert/strict";
 import {
-  formatDuration,
   formatHostPort,
   formatSize,
   isLoopback,
-  parseDuration,
   parseHostPort,
+  parseListenAddress,
   parseSize,
+  serverUrl,
 } from "../../../server/config/values.ts";
 import * as fc from "../../fast_check.ts";
-
-const durations = [
-  { text: "500ms", want: 500 },
-  { text: "10m", want: 600_000 },
-  { text: "7d", want: 604_800_000 },
-  { text: "2h", want: 7_200_000 },
-  { text: "0s", want: 0 },
-  { text: "10", want: undefined },
-  { text: "1.5s", want: undefined },
-  { text: "-1s", want: undefined },
-  { text: "1 s", want: undefined },
-  { text: "", want: undefined },
-];
-for (const { text, want } of durations) {
-  Deno.test(`parseDuration() reads ${JSON.stringify(text)}`, () =>
-    equal(parseDuration(text), want));
-}
 
 const sizes = [
   { text: "4096", want: 4_096 },
@@ -33,19 +16,27 @@ const sizes = [
   { text: "1GB", want: 1_000_000_000 },
   { text: "1 KiB", want: 1_024 },
   { text: "5B", want: 5 },
-  { text: "1.5MiB", want: undefined },
+  { text: "1.5MiB", want: 1_572_864 },
+  { text: "1gb", want: 1e9 },
+  { text: "1.5GB", want: 1.5e9 },
+  { text: "10G", want: 1e10 },
+  { text: "512Mi", want: 2 ** 29 },
+  { text: "1KB", want: 1_000 },
+  { text: "0.0001k", want: 1 },
+  { text: "1.5", want: undefined },
+  { text: "1,5GB", want: undefined },
+  { text: "100Mb", want: undefined },
   { text: "-1", want: undefined },
-  { text: "1m", want: undefined },
+  { text: "1m", want: 1e6 },
   { text: "999999999999999TiB", want: undefined },
 ];
 for (const { text, want } of sizes) {
   Deno.test(`parseSize() reads ${JSON.stringify(text)}`, () => equal(parseSize(text), want));
 }
 
-Deno.test("formatDuration() and formatSize() write what is read back", () => {
-  const number = fc.integer({ min: 0, max: 999_999_999_999 });
+Deno.test("formatSize() writes what is read back", () => {
+  const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
   fc.assert(fc.property(number, (value) => {
-    equal(parseDuration(formatDuration(value)), value);
     equal(parseSize(formatSize(value)), value);
   }));
 });
@@ -71,4 +62,15 @@ Deno.test("isLoopback() knows what only this machine reaches", () => {
   for (const host of ["0.0.0.0", "::", "10.0.0.1", "127.0.0.1.example"]) {
     equal(isLoopback(host), false);
   }
+});
+
+Deno.test("parseListenAddress() and serverUrl() complete short addresses", () => {
+  deepEqual(parseListenAddress(":80"), { host: "0.0.0.0", port: 80 });
+  deepEqual(parseListenAddress("80"), { host: "127.0.0.1", port: 80 });
+  deepEqual(parseListenAddress("http://[::1]:80/"), { host: "::1", port: 80 });
+  equal(parseListenAddress("https://localhost:80"), undefined);
+  equal(serverUrl("localhost"), "http://localhost:4512");
+  equal(serverUrl(":80"), "http://127.0.0.1:80");
+  equal(serverUrl("[::1]:80/db", "https"), "https://[::1]:80/db");
+  for (const url of ["https://a:1", "ftp://a:1", "word"]) equal(serverUrl(url), url);
 });

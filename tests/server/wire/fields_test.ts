@@ -64,7 +64,7 @@ Deno.test("refuseFields() names the first field that is of no use", () => {
 const cases: [string, Field, [unknown, unknown][]][] = [
   ["boolean", boolean, [[true, true], [false, false], ["true", undefined], [0, undefined]]],
   ["flag", flag, [["", true], ["1", true], ["true", true], ["0", false], ["false", false]]],
-  ["flag", flag, [["yes", undefined], ["TRUE", undefined]]],
+  ["flag", flag, [["yes", true], ["maybe", undefined], ["TRUE", true]]],
   ["integer()", integer(1, 5), [[1, 1], [5, 5], [0, undefined], [1.5, undefined], [
     "1",
     undefined,
@@ -74,7 +74,7 @@ const cases: [string, Field, [unknown, unknown][]][] = [
   ["word()", word("a", "b"), [["a", "a"], ["b", "b"], ["c", undefined], [1, undefined]]],
   ["duration()", duration(1, 5_000), [["5s", 5_000], ["0s", undefined], ["6s", undefined]]],
   ["ttl", ttl, [["1ms", 1_000], ["30s", 3e7], ["36500d", 36_500 * 86_400e6]]],
-  ["ttl", ttl, [["0ms", undefined], ["36501d", undefined], ["0", undefined], [1.5, undefined]]],
+  ["ttl", ttl, [["0ms", undefined], ["36501d", undefined], ["0", undefined], [1.5, 1.5e6]]],
   ["ttl", ttl, [["30", 3e7], [30, 3e7], ["1e3", undefined], ["", undefined], [true, undefined]]],
   ["moment", moment, [["000000000000004d0000", 77], ["1970-01-01T00:00:00.000077Z", 77]]],
   ["moment", moment, [["", undefined], ["77", undefined], ["1970-01-01", undefined]]],

@@ -86,7 +86,7 @@ const cases: [string, number | undefined][] = [
   ["2026-09-21T14:13:20.Z", undefined],
   ["2026-09-21T14:13:20", undefined],
   ["2026-09-21T14:13:20+24:00", undefined],
-  ["2026-09-21 14:13:20Z", undefined],
+  ["2026-09-21 14:13:20Z", second],
   ["2026-09-21", undefined],
   ["", undefined],
 ];
@@ -126,10 +126,31 @@ const durations: [string, number | undefined][] = [
   ["5", undefined],
   ["s", undefined],
   ["-1s", undefined],
-  ["1.5s", undefined],
-  ["1 s", undefined],
-  ["5S", undefined],
-  ["1234567890s", undefined],
+  ["1.5s", 1_500],
+  ["1 s", 1_000],
+  ["5S", 5_000],
+  ["1234567890s", 1_234_567_890_000],
+  ["10min", 600_000],
+  ["1w", 604_800_000],
+  ["0.1ms", 1],
+  ["0", 0],
+  ["1h30m", 5_400_000],
+  ["1.5h", 5_400_000],
+  ["1 hour 30 minutes", 5_400_000],
+  ["1h+30m", 5_400_000],
+  ["PT1H30M", 5_400_000],
+  ["1h30m0s", 5_400_000],
+  ["", undefined],
+  ["1M", undefined],
+  ["P1M", undefined],
+  ["PT", undefined],
+  ["1y", undefined],
+  ["1,5h", undefined],
+  ["1h30", undefined],
+  ["1m1h", undefined],
+  ["1h1h", undefined],
+  ["1constructor", undefined],
+  ["999999999999999d", undefined],
 ];
 for (const [text, ms] of durations) {
   Deno.test(`parseDurationMs() reads ${text} as ${ms}`, () => equal(parseDurationMs(text), ms));
@@ -156,4 +177,44 @@ Deno.test("httpDate() keeps apart times that share a place in its cache", () => 
   for (const seconds of [0, 1_024, 0, 2 ** 32, 1_790_000_000]) {
     equal(httpDate(seconds), new Date(seconds * 1_000).toUTCString());
   }
+});
+
+Deno.test("parseMoment() reads the times that people and programs write", () => {
+  const nowMs = second / 1_000 + 600_000;
+  const forms = [
+    "10 minutes ago",
+    "10+minutes+ago",
+    "10m",
+    "-10m",
+    "now-10m",
+    "1790000000",
+    "@1790000000.0",
+    "1790000000000",
+    "1790000000000000",
+    "1790000000000000999",
+    "2026-09-21 16:13:20+02",
+    "2026-09-21T16:13:20 02:00",
+    "2026-09-21+16:13:20++02:00",
+    "2026-09-21+12:13:20+-02:00",
+    "2026-09-21 16:13:20 +0200 CEST",
+    "2026-09-21T16:13:20+02:00[Europe/Berlin]",
+    "2026-09-21T14:13:20,000000000+00:00",
+    "Mon, 21 Sep 2026 14:13:20 GMT",
+  ];
+  for (const text of forms) equal(parseMoment(text, nowMs), second, text);
+  for (
+    const text of [
+      "0",
+      "5",
+      "20260921",
+      "20260921141320",
+      "00065bfeda25e000",
+      "2026-09-21 14:13 20",
+      "2026-09-21 14:13 CST",
+      "2026-09-21 14:13",
+    ]
+  ) {
+    equal(parseMoment(text, nowMs), undefined, text);
+  }
+  equal(parseMoment("10m"), undefined);
 });

@@ -1,0 +1,28 @@
+/**
+ * Relative paths of `serve` and `check` under `deno task`, which runs in the checkout instead of the caller's directory.
+ *
+ * Earlier releases resolved these paths in the checkout, so files that exist there must still be found.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { type CliIo, givenPath } from "./cli_io.ts";
+
+/** Resolves a path of `serve`. The checkout takes precedence, so that an upgraded node keeps its data and keys. */
+export function servedPath(io: CliIo, path: string, { isDataDirectory = false } = {}): string {
+  const given = givenPath(io, path);
+  if (given === resolve(path)) return path;
+  if (!existsSync(isDataDirectory ? join(path, "NODE") : path)) return given;
+  io.writeError(
+    `note: using the existing ${resolve(path)}; give an absolute path to use ${given}\n`,
+  );
+  return path;
+}
+
+/** Resolves the data directory of `check`. The caller's directory takes precedence. */
+export function checkedDirectory(io: CliIo, path = "./data"): string {
+  const given = givenPath(io, path);
+  if (given !== resolve(path) && existsSync(given)) return given;
+  return servedPath(io, path, { isDataDirectory: true });
+}
