@@ -14,9 +14,6 @@
 
 x-image: &image
   image: ankylo
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
   read_only: true
   tmpfs: /tmp
   cap_drop: [ALL]
@@ -24,6 +21,7 @@ x-image: &image
 
 x-node: &node
   <<: *image
+  pull_policy: never
   depends_on:
     keys:
       condition: service_completed_successfully
@@ -38,14 +36,19 @@ x-environment: &environment
   ANKYLO_CLUSTER_SECRET_FILE: /etc/ankylo/secret
   # Inherited from your shell, if set.
   ANKYLO_ARCHIVE:
-  AWS_ACCESS_KEY_ID: &key_id ${AWS_ACCESS_KEY_ID:-ankylo}
-  AWS_SECRET_ACCESS_KEY: &key ${AWS_SECRET_ACCESS_KEY:-only-for-the-store-in-this-file}
-  AWS_ENDPOINT_URL: ${AWS_ENDPOINT_URL:-http://store:8333}
+  # Set ARCHIVE_* to use another store. Your shell's AWS credentials never enter the containers.
+  AWS_ACCESS_KEY_ID: &key_id ${ARCHIVE_ACCESS_KEY_ID:-ankylo}
+  AWS_SECRET_ACCESS_KEY: &key ${ARCHIVE_SECRET_ACCESS_KEY:-only-for-the-store-in-this-file}
+  AWS_ENDPOINT_URL: ${ARCHIVE_ENDPOINT_URL:-http://store:8333}
 
 services:
   # Generates a token and a cluster secret at the first start.
   keys:
     <<: *image
+    # Only this service builds the image, because concurrent builds of one tag can collide.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     entrypoint: [sh, -euc]
     command:
       - |

@@ -28,6 +28,7 @@ export async function certificates(
   const folder = await Deno.makeTempDir();
   try {
     const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"];
+    key.push("-pkeyopt", "ec_param_enc:named_curve");
     await openssl(
       folder,
       ...["req", "-x509", ...key, "-keyout", "ca.key", "-out", "ca.pem", "-days", "2"],
@@ -36,12 +37,13 @@ export async function certificates(
     await openssl(
       folder,
       ...["req", ...key, "-keyout", "node.key", "-out", "node.csr", "-subj", `/CN=${name}`],
-      ...["-addext", `subjectAltName=${altName}`],
     );
+    // LibreSSL, which macOS ships, cannot copy extensions from the request.
+    await Deno.writeTextFile(`${folder}/node.ext`, `subjectAltName=${altName}\n`);
     await openssl(
       folder,
       ...["x509", "-req", "-in", "node.csr", "-CA", "ca.pem", "-CAkey", "ca.key"],
-      ...["-CAcreateserial", "-copy_extensions", "copy", "-out", "node.pem"],
+      ...["-CAcreateserial", "-extfile", "node.ext", "-out", "node.pem"],
       ...["-days", String(dayCount)],
     );
     const read = (file: string) => Deno.readTextFile(`${folder}/${file}`);

@@ -4,7 +4,10 @@ groups:
   - name: ankylo
     rules:
       - alert: AnkyloNodeDown
-        expr: up{job="ankylo"} == 0
+        # Under any other job name, a target counts as a node if it served Ankylo's metrics in the last week.
+        expr: |
+          up{job="ankylo"} == 0
+            or (up == 0 and on (job, instance) last_over_time(ankylo_build_info[7d]))
         for: 1m
         labels: { severity: ticket }
         annotations:
@@ -109,10 +112,10 @@ groups:
           runbook: docs/runbooks/slow_node.md
 
       - alert: AnkyloRequestsFail
-        # Health checks are excluded: followers normally return 503 for /leader.
+        # Probes are excluded: followers normally return 503 for /leader, and successful probes dilute the ratio.
         expr: |
-          sum by (instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLeader|getReplica|getReady"}[5m]))
-            > 0.01 * sum by (instance) (rate(ankylo_http_requests_total[5m]))
+          sum by (instance) (rate(ankylo_http_requests_total{class="5xx", operation!~"getLeader|getReplica|getReady|getLive|getMetrics"}[5m]))
+            > 0.01 * sum by (instance) (rate(ankylo_http_requests_total{operation!~"getLeader|getReplica|getReady|getLive|getMetrics"}[5m]))
         for: 5m
         labels: { severity: page }
         annotations:

@@ -40,10 +40,12 @@ const shortageMs = 20;
 export class DenoDisk implements Disk {
   readonly keys: KeyRing | undefined;
   readonly #reserve: DescriptorReserve | undefined;
+  readonly #os: string;
   #openFileCount = 0;
 
   /** @param reserve File descriptors for files that find no others. */
-  constructor(reserve?: DescriptorReserve, keys?: KeyRing) {
+  constructor(reserve?: DescriptorReserve, keys?: KeyRing, { os = Deno.build.os } = {}) {
+    this.#os = os;
     this.keys = keys;
     this.#reserve = reserve;
   }
@@ -100,6 +102,8 @@ export class DenoDisk implements Disk {
   }
 
   async syncDirectory(directory: string): Promise<void> {
+    // Windows refuses to flush a directory opened for reading. NTFS journals directory changes.
+    if (this.#os === "windows") return;
     try {
       using handle = await this.#openDirectory(directory);
       await handle.sync();

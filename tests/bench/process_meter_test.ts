@@ -10,7 +10,9 @@ Deno.test("parseCpuSeconds() adds the children", () => {
   equal(parseCpuSeconds("7 (a) S 1 1 1 0 -1 4194560 1 0 0 0 250 50 75 25 20 0 1 0 100"), 4);
 });
 
-Deno.test("residentMebibytes() and cpuSeconds() see this process", () => {
+Deno.test("residentMebibytes() and cpuSeconds() see this process", {
+  ignore: Deno.build.os !== "linux",
+}, () => {
   ok(residentMebibytes(Deno.pid) > 10);
   ok(cpuSeconds(Deno.pid) >= 0);
 });

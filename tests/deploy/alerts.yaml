@@ -2,6 +2,24 @@
 rule_files: [../../deploy/prometheus/alerts.yaml]
 evaluation_interval: 1m
 tests:
+  # A job shared with other applications, and a quiet node behind a load balancer.
+  - interval: 1m
+    input_series:
+      - { series: 'up{instance="a",job="kubernetes-pods"}', values: "1x5 0x25" }
+      - { series: 'ankylo_build_info{instance="a",job="kubernetes-pods"}', values: "1x5 stale" }
+      - { series: 'up{instance="other",job="kubernetes-pods"}', values: "1x5 0x25" }
+      - series: 'ankylo_http_requests_total{instance="b",class="5xx",operation="putKey"}'
+        values: "0+1x30"
+      - series: 'ankylo_http_requests_total{instance="b",class="2xx",operation="getLive"}'
+        values: "0+120x30"
+      - series: 'ankylo_http_requests_total{instance="b",class="2xx",operation="getLeader"}'
+        values: "0+300x30"
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { value: 1, labels: '{alertname="AnkyloNodeDown",instance="a"}' }
+          - { value: 1, labels: '{alertname="AnkyloRequestsFail",instance="b"}' }
   - interval: 1m
     input_series:
       - { series: 'ankylo_archive_protected{instance="a",target="t"}', values: "1x30 _x200" }

@@ -53,7 +53,7 @@ async function tryThreeNodes(): Promise<void> {
   await run("docker compose -f deploy/compose.yaml up --detach --wait");
   await hasGreeting(4_522);
 
-  await run("docker compose -f deploy/compose.yaml build node1");
+  await run("docker compose -f deploy/compose.yaml build keys");
   await run("docker compose -f deploy/compose.yaml up --detach --no-deps --wait node1");
   await hasGreeting(4_512);
   await run(`${compose} down --volumes`);

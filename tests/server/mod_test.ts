@@ -226,7 +226,9 @@ Deno.test("a server that cannot listen leaves its folder free", async () => {
   });
 });
 
-Deno.test("a server holds file descriptors back as soon as it has started", async () => {
+Deno.test("a server holds file descriptors back as soon as it has started", {
+  ignore: Deno.build.os !== "linux",
+}, async () => {
   await withNode((_run, _server, folder) => {
     const data = Deno.realPathSync(`${folder}/data`);
     const held = [...Deno.readDirSync("/proc/self/fd")].filter(({ name }) => {

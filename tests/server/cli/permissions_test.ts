@@ -266,6 +266,7 @@ async function vacuumInThread(
       await (await fetch(`${node.url}/metrics`)).text(),
     );
   });
+  if (Deno.build.os !== "linux") return;
   const tasks = `/proc/${node.child.pid}/task`;
   // Other threads may end meanwhile.
   const names = await Promise.all(

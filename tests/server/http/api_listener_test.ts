@@ -49,7 +49,7 @@ const names = {
   "ApiListener drops connections that leave no descriptor, and files open meanwhile": 0,
 };
 for (const [name, leave] of Object.entries(names)) {
-  Deno.test(name, async () => {
+  Deno.test(name, { ignore: Deno.build.os !== "linux" }, async () => {
     await withFolder(async (folder) => {
       // Small tables, so that the writes make new files.
       const flags = ["--memtable-size", "64KiB"];

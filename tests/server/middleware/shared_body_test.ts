@@ -54,7 +54,9 @@ async function askAndReadNothing(url: string, path: string): Promise<Deno.Conn> 
   return connection;
 }
 
-Deno.test("SharedBody keeps the answers that strangers do not read out of the memory", async () => {
+Deno.test("SharedBody keeps the answers that strangers do not read out of the memory", {
+  ignore: Deno.build.os !== "linux",
+}, async () => {
   await withFolder(async (folder) => {
     await Deno.writeTextFile(`${folder}/tokens`, "secret\n");
     // Not three: the system chooses the front of a connection, and the first use of each takes memory.

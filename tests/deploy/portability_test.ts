@@ -1,0 +1,37 @@
+import { deepEqual, doesNotMatch, equal, rejects } from "node:assert/strict";
+import { parse } from "npm:yaml@2.9.1";
+import { DenoDisk } from "../../storage/env/disk_deno.ts";
+import { findProgram, sh } from "../programs.ts";
+
+const root = new URL("../../", import.meta.url);
+const compose = Deno.readTextFileSync(new URL("deploy/compose.yaml", root));
+
+Deno.test("one Compose service builds the image, and no node pulls it", () => {
+  const { services } = parse(compose, { merge: true });
+  deepEqual(Object.keys(services).filter((name) => "build" in services[name]), ["keys"]);
+  for (const name of ["node1", "node2", "node3"]) equal(services[name].pull_policy, "never");
+});
+
+Deno.test("Compose reads no AWS variable from the shell", () => {
+  doesNotMatch(compose, /\$\{?AWS_|AWS_\w+:$/m);
+});
+
+Deno.test("DenoDisk.syncDirectory() opens the directory except on Windows", async () => {
+  const sync = (os: typeof Deno.build.os) =>
+    new DenoDisk(undefined, undefined, { os }).syncDirectory("no such directory");
+  await sync("windows");
+  await rejects(sync("linux"), { code: "not_found" });
+  await rejects(sync("darwin"), { code: "not_found" });
+});
+
+Deno.test("a checkout with autocrlf keeps LF", { ignore: !findProgram("git") }, async () => {
+  const cwd = Deno.makeTempDirSync();
+  try {
+    Deno.copyFileSync(new URL(".gitattributes", root), `${cwd}/.gitattributes`);
+    Deno.copyFileSync(new URL("deploy/ankylo", root), `${cwd}/ankylo`);
+    await sh("git init; git add .; rm ankylo; git -c core.autocrlf=true checkout ankylo", { cwd });
+    doesNotMatch(Deno.readTextFileSync(`${cwd}/ankylo`), /\r/);
+  } finally {
+    Deno.removeSync(cwd, { recursive: true });
+  }
+});
