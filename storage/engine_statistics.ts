@@ -33,6 +33,11 @@ export interface EngineStatistics extends Readonly<EngineCounters> {
   readonly memtableEntryCount: number;
   readonly frozenMemtableCount: number;
   readonly frozenMemtableBytes: number;
+  /** Bytes of keys and values in all memtables, and the part of them in current versions. */
+  readonly unflushedBytes: number;
+  readonly unflushedLiveBytes: number;
+  /** Estimated bytes of current keys and values in tables and memtables, before compression. */
+  readonly logicalBytes: number;
   /** Of the block cache that all trees of the node share. */
   readonly blockCacheBytes: number;
   readonly blockCacheHitCount: number;
@@ -73,6 +78,8 @@ export function engineStatistics(
   // User entries are dead once superseded, although somebody may still read them.
   const horizons = { ...applied.horizons, rules: [], userVersion: Number.MAX_SAFE_INTEGER };
   const dead = estimateDead(metas.flat(), horizons, compactor.merger.memory);
+  const unflushedLiveBytes = memtables.all.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
+  const flushedBytes = metas.flat().reduce((sum, { payloadBytes }) => sum + payloadBytes, 0);
   return {
     ...counters,
     levels: metas.map(levelStatistics),
@@ -81,6 +88,9 @@ export function engineStatistics(
     memtableEntryCount: active.entryCount,
     frozenMemtableCount: frozen.length,
     frozenMemtableBytes: frozenBytes,
+    unflushedBytes: memtables.all.reduce((sum, { payloadBytes }) => sum + payloadBytes, 0),
+    unflushedLiveBytes,
+    logicalBytes: Math.max(0, Math.round(flushedBytes - dead.sizeBytes)) + unflushedLiveBytes,
     blockCacheBytes: blockCache.sizeBytes,
     blockCacheHitCount: blockCache.hitCount,
     blockCacheMissCount: blockCache.missCount,

@@ -40,7 +40,8 @@ type WindowName = keyof typeof windows;
 const diskSchema = objectSchema("DiskFigures", {
   totalBytes: "number|null",
   freeBytes: "number|null",
-  liveBytes: described("number", "Newest values; estimated"),
+  liveBytes: described("number", "Newest values, including unflushed ones; estimated"),
+  "logicalBytes?": described("number", "Newest values before compression; estimated"),
   historyBytes: described("number", "Old versions; estimated"),
   logBytes: described("number", "Write-ahead log"),
   reclaimableBytes: described("number", "Bytes of old versions that VACUUM can reclaim now"),

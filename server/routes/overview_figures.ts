@@ -20,6 +20,8 @@ export interface DiskFigures {
   readonly liveBytes: number;
   readonly historyBytes: number;
   readonly logBytes: number;
+  /** Newest values before compression. Absent on older releases. */
+  readonly logicalBytes?: number;
   /** The part of the old versions that VACUUM would give back now. */
   readonly reclaimableBytes: number;
 }
@@ -91,6 +93,9 @@ interface SizeStatistics {
   readonly tree?: {
     readonly levels: readonly { readonly sizeBytes: number; readonly entryCount: number }[];
     readonly deadEntryCount: number;
+    readonly unflushedBytes?: number;
+    readonly unflushedLiveBytes?: number;
+    readonly logicalBytes?: number;
     readonly reclaimableBytes: number;
   };
 }
@@ -104,11 +109,14 @@ export function diskFigures({ disk, log, tree: known }: SizeStatistics): DiskFig
   const entryCount = tree.levels.reduce((sum, level) => sum + level.entryCount, 0);
   const deadPart = Math.min(1, tree.deadEntryCount / Math.max(1, entryCount));
   const historyBytes = Math.round(sizeBytes * deadPart);
+  // Replicas flush independently, so one may have all of its data in memtables.
+  const { unflushedBytes = 0, unflushedLiveBytes = 0, logicalBytes = 0 } = tree;
   return {
     totalBytes: disk?.totalBytes ?? null,
     freeBytes: disk?.freeBytes ?? null,
-    liveBytes: sizeBytes - historyBytes,
-    historyBytes,
+    liveBytes: sizeBytes - historyBytes + unflushedLiveBytes,
+    historyBytes: historyBytes + unflushedBytes - unflushedLiveBytes,
+    logicalBytes,
     logBytes: log?.sizeBytes ?? 0,
     // Estimated before compression, so it may be more than there is.
     reclaimableBytes: Math.min(historyBytes, Math.round(tree.reclaimableBytes)),

@@ -48,6 +48,7 @@ export class Memtable {
   readonly #tree = new KeyTree();
   readonly #rows = new EntryColumns();
   #keyBytes = 0;
+  #liveBytes = 0;
 
   /** The number of entries, tombstones included. */
   get entryCount(): number {
@@ -57,6 +58,16 @@ export class Memtable {
   /** The approximate memory of all entries. */
   get sizeBytes(): number {
     return this.#rows.count * entryOverheadBytes + this.#keyBytes + this.#rows.valueBytes;
+  }
+
+  /** The bytes of the keys and values of all entries. */
+  get payloadBytes(): number {
+    return this.#keyBytes + this.#rows.valueBytes;
+  }
+
+  /** The part of the payload that is neither a tombstone nor superseded within this memtable. */
+  get liveBytes(): number {
+    return this.#liveBytes;
   }
 
   /** Copies an entry from [start, end) of `source`. It replaces one of the same key and version. */
@@ -74,6 +85,7 @@ export class Memtable {
     if (isNew) tree.insertFound(key, rows.add(version, kind, source, start, end));
     const leaf = tree.foundLeaf;
     if (version > leaf.newestVersion) leaf.newestVersion = version;
+    if (kind === EntryKind.value) this.#liveBytes += key.length + end - start;
     if (isNew) {
       this.#keyBytes += key.length;
       return;
@@ -84,6 +96,7 @@ export class Memtable {
       version >= rows.versions[head],
       () => `Versions of a key rise: ${rows.versions[head]}, then ${version}`,
     );
+    if (rows.kinds[head] === EntryKind.value) this.#liveBytes -= key.length + rows.sizes[head];
     if (version === rows.versions[head]) {
       rows.replace(head, kind, source, start, end);
       return;

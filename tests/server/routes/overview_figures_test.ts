@@ -14,10 +14,19 @@ Deno.test("diskFigures() parts the tables into newest values and old versions", 
     freeBytes: 4_000,
     liveBytes: 750,
     historyBytes: 250,
+    logicalBytes: 0,
     logBytes: 50,
     reclaimableBytes: 250,
   });
   equal(diskFigures({}), null);
+});
+
+Deno.test("diskFigures() counts the data of a replica that has not flushed yet", () => {
+  const sizes = { unflushedBytes: 90, unflushedLiveBytes: 70, logicalBytes: 70 };
+  const found = diskFigures({
+    tree: { levels: [], deadEntryCount: 0, reclaimableBytes: 0, ...sizes },
+  });
+  deepEqual([found?.liveBytes, found?.historyBytes, found?.logicalBytes], [70, 20, 70]);
 });
 
 Deno.test("figuresOf() tells of the archives for which this node works, and of its troubles", () => {

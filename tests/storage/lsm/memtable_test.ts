@@ -136,3 +136,13 @@ Deno.test("Memtable.put() replaces an entry of the same version, and refuses an 
   equal(shown(cursor), "k@5=second");
   throws(() => put(memtable, "k", 4, "late"), InvariantError);
 });
+
+Deno.test("Memtable.liveBytes excludes superseded, replaced and deleted values", () => {
+  const memtable = new Memtable();
+  put(memtable, "a", 1, "old");
+  put(memtable, "a", 2, "replaced");
+  put(memtable, "a", 2, "newest");
+  put(memtable, "b", 1, "deleted");
+  put(memtable, "b", 2);
+  deepEqual([memtable.liveBytes, memtable.payloadBytes], [7, 20]);
+});
