@@ -42,6 +42,7 @@ import {
 import { described, listSchema, objectSchema, versionstamp } from "../wire/schemas.ts";
 import { versionstampText } from "../wire/times.ts";
 import {
+  advisedIndexOf,
   catalogOf,
   explanationOf,
   indexAdvice,
@@ -367,10 +368,12 @@ async function checkWhole(
 ): Promise<void> {
   if (stoppedBy === "examined") {
     const limit = exchange.context.config.queryEntryCountMax;
+    const catalog = await catalogOf(exchange);
     throw tooLarge(`it examines more than ${limit} entries`, {
       examined: examinedCount,
       limit,
-      advice: indexAdvice(request, await catalogOf(exchange)) ??
+      ...advisedIndexOf(request, catalog),
+      advice: indexAdvice(request, catalog) ??
         `${narrowAdvice}, or stream the results without order=`,
     });
   }
@@ -385,10 +388,12 @@ async function checkWhole(
 }
 
 async function tooManyOrdered(exchange: Exchange, request: QueryRequest): Promise<RequestError> {
+  const catalog = await catalogOf(exchange);
   return tooLarge(`sorting without an index returns at most ${orderedCountMax} results`, {
     parameter: "order",
     limit: orderedCountMax,
-    advice: indexAdvice(request, await catalogOf(exchange)) ??
+    ...advisedIndexOf(request, catalog),
+    advice: indexAdvice(request, catalog) ??
       "Set a limit, or continue with a condition on the first sort field",
   });
 }

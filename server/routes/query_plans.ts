@@ -73,6 +73,7 @@ export const explanationSchema = objectSchema("Explanation", {
   partitions: nullable(objectSchema("PartitionsRead", { read: "integer", of: "integer" })),
   statistics: nullable(objectSchema("SampleState", { age: durationSchema, changed: "number" })),
   advice: "string|null",
+  "advisedIndex?": objectSchema("AdvisedIndex", { prefix: "string", fields: "string" }),
   versionstamp,
 });
 
@@ -143,6 +144,7 @@ export async function explanationOf(
       changed: Math.round(1_000 * Math.max(...samples.map(({ changed }) => changed))) / 1_000,
     },
     advice: [warning, remedy].filter(Boolean).join(". ") || null,
+    ...advice === undefined && isWasteful && advisedIndexOf(request, catalog),
     versionstamp: versionstampText(version),
   };
 }
@@ -176,6 +178,17 @@ export function indexAdvice(request: QueryRequest, catalog: Catalog): string | u
   if (index.wholeVersion === 0) return `${name}, but it is still being built`;
   if (index.wholeVersion > at) return `${name}, but it was not built at that version`;
   return forced === undefined || forced === index.fields ? undefined : `${name}: leave out index=`;
+}
+
+/** Returns the parameters for creating the index that {@linkcode indexAdvice} names, unless it exists. */
+export function advisedIndexOf(
+  { query, range }: QueryRequest,
+  catalog: Catalog,
+): { advisedIndex?: { prefix: string; fields: string } } {
+  const index = helpfulIndex(query, { range, catalog });
+  if (index?.version !== 0) return {};
+  const [prefix, fields] = [userKeyOf(index.prefix), index.fields].map(keyText);
+  return prefix === undefined || fields === undefined ? {} : { advisedIndex: { prefix, fields } };
 }
 
 export function shellWord(text: string): string {
