@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Browser } from "npm:playwright-core@1.64.1";
+import type { Browser, Page } from "npm:playwright-core@1.64.1";
 
 const names = ["chromium", "chromium-browser", "google-chrome"];
 const folders = (Deno.env.get("PATH") ?? "").split(":");
@@ -20,6 +20,19 @@ export const hasChromium = executablePath !== undefined;
 export async function launchChromium(): Promise<Browser> {
   const { chromium } = await import("npm:playwright-core@1.64.1");
   return await chromium.launch({ executablePath, args: flags });
+}
+
+/** Returns the findings of axe-core, which the page must have loaded, and any horizontal overflow. */
+export async function barriers(page: Page, where: string): Promise<string[]> {
+  const found: { id: string; nodes: { html: string }[] }[] = await page.evaluate(
+    "axe.run().then(({ violations }) => violations)",
+  );
+  const isTooWide = await page.evaluate("document.documentElement.scrollWidth > innerWidth");
+  return [
+    ...found.map(({ id, nodes }) => `${id}: ${nodes[0].html.slice(0, 200)}`),
+    ...(isTooWide ? ["too wide"] : []),
+  ]
+    .map((text) => `${where}: ${text}`);
 }
 
 function isFile(path: string): boolean {

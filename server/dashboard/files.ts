@@ -26,6 +26,8 @@ import plot from "uplot/dist/uPlot.iife.min.js" with { type: "text" };
 import app from "./app.js" with { type: "text" };
 import ask from "./core/ask.js" with { type: "text" };
 import changes from "./core/changes.js" with { type: "text" };
+import editing from "./core/editing.js" with { type: "text" };
+import keyNames from "./core/key_names.js" with { type: "text" };
 import live from "./core/live.js" with { type: "text" };
 import past from "./core/past.js" with { type: "text" };
 import place from "./core/place.js" with { type: "text" };
@@ -34,19 +36,24 @@ import shortcuts from "./core/shortcuts.js" with { type: "text" };
 import tuples from "./core/tuples.js" with { type: "text" };
 import verdict from "./core/verdict.js" with { type: "text" };
 import words from "./core/words.js" with { type: "text" };
+import writes from "./core/writes.js" with { type: "text" };
 import home from "./index.html" with { type: "text" };
 import { joinModules } from "./join_modules.ts";
 import logo from "./logo.svg" with { type: "text" };
 import chart from "./parts/chart.js" with { type: "text" };
 import command from "./parts/command.js" with { type: "text" };
+import conflicts from "./parts/conflicts.js" with { type: "text" };
 import dialog from "./parts/dialog.js" with { type: "text" };
 import events from "./parts/events.js" with { type: "text" };
+import field from "./parts/field.js" with { type: "text" };
 import heading from "./parts/heading.js" with { type: "text" };
 import help from "./parts/help.js" with { type: "text" };
 import icons from "./parts/icons.js" with { type: "text" };
 import keyTree from "./parts/key_tree.js" with { type: "text" };
+import newKey from "./parts/new_key.js" with { type: "text" };
 import nodeTable from "./parts/node_table.js" with { type: "text" };
 import palette from "./parts/palette.js" with { type: "text" };
+import queryPlan from "./parts/query_plan.js" with { type: "text" };
 import ring from "./parts/ring.js" with { type: "text" };
 import table from "./parts/table.js" with { type: "text" };
 import timeSlider from "./parts/time_slider.js" with { type: "text" };
@@ -57,7 +64,10 @@ import backups from "./places/backups.js" with { type: "text" };
 import cluster from "./places/cluster.js" with { type: "text" };
 import keys from "./places/keys.js" with { type: "text" };
 import overview from "./places/overview.js" with { type: "text" };
+import query from "./places/query.js" with { type: "text" };
+import replication from "./places/replication.js" with { type: "text" };
 import storage from "./places/storage.js" with { type: "text" };
+import dataStyle from "./style/data.css" with { type: "text" };
 import frameStyle from "./style/frame.css" with { type: "text" };
 import keysStyle from "./style/keys.css" with { type: "text" };
 import placesStyle from "./style/places.css" with { type: "text" };
@@ -75,6 +85,8 @@ const modules: Readonly<Record<string, string>> = {
   "app.js": app,
   "core/ask.js": ask,
   "core/changes.js": changes,
+  "core/editing.js": editing,
+  "core/key_names.js": keyNames,
   "core/live.js": live,
   "core/past.js": past,
   "core/place.js": place,
@@ -83,16 +95,21 @@ const modules: Readonly<Record<string, string>> = {
   "core/tuples.js": tuples,
   "core/verdict.js": verdict,
   "core/words.js": words,
+  "core/writes.js": writes,
   "parts/chart.js": chart,
   "parts/command.js": command,
+  "parts/conflicts.js": conflicts,
   "parts/dialog.js": dialog,
   "parts/events.js": events,
+  "parts/field.js": field,
   "parts/heading.js": heading,
   "parts/help.js": help,
   "parts/icons.js": icons,
   "parts/key_tree.js": keyTree,
+  "parts/new_key.js": newKey,
   "parts/node_table.js": nodeTable,
   "parts/palette.js": palette,
+  "parts/query_plan.js": queryPlan,
   "parts/ring.js": ring,
   "parts/table.js": table,
   "parts/time_slider.js": timeSlider,
@@ -103,6 +120,8 @@ const modules: Readonly<Record<string, string>> = {
   "places/cluster.js": cluster,
   "places/keys.js": keys,
   "places/overview.js": overview,
+  "places/query.js": query,
+  "places/replication.js": replication,
   "places/storage.js": storage,
 };
 
@@ -112,7 +131,9 @@ const texts: Readonly<Record<string, string>> = {
   "core/view.js": preact,
   "index.html": home,
   "logo.svg": logo,
-  "style/all.css": [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle].join("\n"),
+  "style/all.css": [plotStyle, tokensStyle, frameStyle, placesStyle, keysStyle, dataStyle].join(
+    "\n",
+  ),
   "uplot.js": plot,
 };
 

@@ -93,6 +93,7 @@ const listQuery = {
   exact: flag,
   count_only: flag,
   delimiter: text,
+  tuples: flag,
   at: moment,
   ...queryParameters,
 };
@@ -152,6 +153,7 @@ export function rangeRoutes(
         keys_only: "Omit the values",
         count_only: "Return only the number of matching keys",
         delimiter: "Group keys into folders at the first occurrence of this text after the prefix",
+        tuples: "With delimiter, group Deno KV keys by their next part",
         where: "Filter condition; repeat it to combine conditions with AND",
         order: "Sort fields; a leading - sorts in descending order",
         select: "Fields to return from each value",
@@ -181,6 +183,7 @@ export function rangeRoutes(
           ? { ...asked, range: cutRange(exchange, asked.range) }
           : asked;
         if (query.delimiter !== undefined) return await answerFolders(exchange, query, request);
+        if (query.tuples) throw unreadable({ parameter: "tuples" }, "it requires delimiter");
         // The later pages of a list outlast its index.
         if (request.index && hasQuery(request) && cursor === undefined) {
           await checkIndex(exchange, request);
@@ -387,6 +390,7 @@ async function answerFolders(
     range,
     prefix,
     delimiter,
+    groupsTuples: query.tuples,
     limit,
     at,
     freshness,

@@ -7,7 +7,7 @@ import { deepEqual, equal } from "node:assert/strict";
 import axe from "npm:axe-core@4.14.1/axe.min.js" with { type: "text" };
 import type { Page } from "npm:playwright-core@1.64.1";
 import { placeNames } from "../../server/dashboard/core/place.js";
-import { launchChromium } from "../chromium.ts";
+import { barriers, launchChromium } from "../chromium.ts";
 import { put } from "../cluster/cluster_life.ts";
 import { runCommand } from "../command_process.ts";
 import { spawnServe } from "../server/cli/serve_process.ts";
@@ -54,7 +54,7 @@ trial("the dashboard tells of a killed leader and a lost majority, and has no ba
     for (const name of placeNames) {
       await page.keyboard.type(`g${name[0]}`);
       await page.waitForSelector(`nav a[href="#/${name}"][aria-current=page]`);
-      await page.waitForSelector("main table, main .tree, main .events, main .command");
+      await page.waitForSelector("main table, main .tree, main .events, main .command, main form");
       found.push(...await barriers(page, `${name} at ${width}`));
     }
     await page.evaluate('location.hash = "#/keys/user/1"');
@@ -150,16 +150,4 @@ async function openPage({ stack }: Trial, url: string): Promise<Page> {
   await page.goto(url);
   await page.evaluate(axe);
   return page;
-}
-
-async function barriers(page: Page, where: string): Promise<string[]> {
-  const found: { id: string; nodes: { html: string }[] }[] = await page.evaluate(
-    "axe.run().then(({ violations }) => violations)",
-  );
-  const isTooWide = await page.evaluate("document.documentElement.scrollWidth > innerWidth");
-  return [
-    ...found.map(({ id, nodes }) => `${id}: ${nodes[0].html.slice(0, 200)}`),
-    ...(isTooWide ? ["too wide"] : []),
-  ]
-    .map((text) => `${where}: ${text}`);
 }

@@ -13,8 +13,8 @@ export const apiBugs: readonly PlantedBug[] = [
   {
     name: "a list of folders leaps over the key behind a folder",
     file: "server/routes/folders.ts",
-    find: ": prefixRange(folder).end;",
-    replace: ": `${prefixRange(folder).end}\\0`;",
+    find: ": folder.end;",
+    replace: ": `${folder.end}\\0`;",
     tests: ["tests/server/routes/folders_test.ts"],
   },
   {

@@ -3,18 +3,31 @@
  *
  * @module
  */
-const deadlineMs = 5_000;
-/** Time for the node, which then says the reason. */
-const nodeTime = "4s";
+import { decodeUtf8, encodeName } from "./key_names.js";
+
+/** Extra time for the node to report why a request timed out. */
+const graceMs = 1_000;
 const tokenName = "ankylo-token";
 
 /** An answer that is a problem, or none at all: `code` is then `no_answer` and `status` 0. */
 export class AskError extends Error {
-  constructor({ status = 0, code, detail }) {
+  constructor({ status = 0, code, detail, ...details }) {
     super(detail);
+    this.details = details;
     this.status = status;
     this.code = code;
   }
+}
+
+let clockOffsetMs = 0;
+
+/** Returns the node's time, so that a wrong browser clock does not change TTLs. */
+export const serverNow = () => Date.now() + clockOffsetMs;
+
+/** `Date` has whole seconds and may be cached for another, so a clock within that range is trusted. */
+function compareClocks(response, sentMs) {
+  const dateMs = Date.parse(response.headers.get("date")), now = Date.now();
+  clockOffsetMs = dateMs > now || dateMs + 2_000 < sentMs ? dateMs + 500 - now : 0;
 }
 
 /** The access token. It lives as long as the tab. */
@@ -28,19 +41,26 @@ export const token = {
  * Asks the node. Returns the JSON of the answer, or throws a `AskError`. A list has `isCut` if the
  * token may read only a part of it.
  *
- * `onlyIf` is the versionstamp that the key must still have; null if it must have no value.
+ * `onlyIf` is the versionstamp that the key must still have; null if it must have no value. With `isRaw`, the
+ * result is the `{ text, etag }` of a stored value.
  */
-export async function ask(path, { method = "GET", body, contentType, onlyIf } = {}) {
-  const headers = { accept: "application/json", "ankylo-timeout": nodeTime };
+export async function ask(
+  path,
+  { method = "GET", body, contentType, onlyIf, isRaw, timeoutMs = 4_000 } = {},
+) {
+  const headers = { accept: "application/json", "ankylo-timeout": `${timeoutMs / 1_000}s` };
   if (token.read()) headers.authorization = `Bearer ${token.read()}`;
   if (body !== undefined) headers["content-type"] = contentType ?? "application/json";
   if (onlyIf === null) headers["if-none-match"] = "*";
   else if (onlyIf !== undefined) headers["if-match"] = `"${onlyIf}"`;
-  const signal = AbortSignal.timeout(deadlineMs);
+  const signal = AbortSignal.timeout(timeoutMs + graceMs), sentMs = Date.now();
   let response, value;
   try {
-    response = await fetch(path, { method, headers, signal, body });
-    value = readJson(await response.text());
+    response = await fetch(path, { method, headers, signal, body, cache: "no-store" });
+    compareClocks(response, sentMs);
+    value = isRaw && response.ok
+      ? { text: decodeUtf8(await response.arrayBuffer()), etag: response.headers.get("etag") }
+      : readJson(await response.text());
   } catch {
     throw new AskError({ code: "no_answer", detail: "The node is unreachable" });
   }
@@ -48,7 +68,7 @@ export async function ask(path, { method = "GET", body, contentType, onlyIf } = 
   return response.headers.has("ankylo-cut") ? { ...value, isCut: true } : value;
 }
 
-/** Reads JSON. A number that JavaScript would round keeps its digits, so that an edit does not change it. */
+/** Reads JSON. A number that JavaScript would round keeps its digits. */
 export function readJson(text) {
   const keepDigits = (_name, value, context) =>
     typeof value === "number" && context !== undefined && String(value) !== context.source
@@ -59,12 +79,12 @@ export function readJson(text) {
 
 /** A key as it stands in a path. `/` stays, unless a browser would fold `a/../b` into another key. */
 export function keyPath(key) {
-  const parts = key.split("/").map(encodeURIComponent);
+  const parts = key.split("/").map(encodeName);
   return parts.join(parts.includes("..") || parts.includes(".") ? "%2F" : "/");
 }
 
 /** Returns a query. A node reads `+` as a plus, so a space is `%20`. */
 export function queryOf(parameters) {
   return Object.entries(parameters).filter(([, value]) => value !== undefined)
-    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`).join("&");
+    .map(([name, value]) => `${name}=${encodeName(String(value))}`).join("&");
 }

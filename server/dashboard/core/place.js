@@ -5,25 +5,19 @@
  * @module
  */
 import { keyPath } from "./ask.js";
+import { decodeName } from "./key_names.js";
 
 /** All places, in the order of the rail. */
 export const placeNames = [
   "overview",
   "keys",
+  "query",
   "cluster",
+  "replication",
   "storage",
   "backups",
   "activity",
 ];
-
-/** Somebody may have typed the address: a broken escape stays as it is. */
-function decode(text) {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text;
-  }
-}
 
 /** Returns `{ name, rest, query }` of an address; `rest` is a key, a node or empty. */
 export function readPlace(hash = location.hash) {
@@ -33,7 +27,7 @@ export function readPlace(hash = location.hash) {
   const rest = slash < 0 ? "" : path.slice(slash + 1);
   return {
     name: placeNames.includes(name) ? name : "overview",
-    rest: decode(rest),
+    rest: decodeName(rest),
     query: Object.fromEntries(new URLSearchParams(search)),
   };
 }

@@ -3,26 +3,23 @@
  *
  * @module
  */
+import { bytesOf } from "./key_names.js";
+
 const levels = ["read", "write", "admin"];
 
 /** A prefix may end within a character, so all is compared by bytes. */
-const bytesOfKey = (text) =>
-  Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("");
-
 const prefixesOf = ({ rights }, level) =>
   rights.filter(({ can }) => levels.indexOf(can) >= levels.indexOf(level))
-    .map(({ prefix, prefixBase64 }) =>
-      prefix === undefined ? atob(prefixBase64) : bytesOfKey(prefix)
-    );
+    .map(({ prefix, prefixBase64 }) => prefix === undefined ? atob(prefixBase64) : bytesOf(prefix));
 
 /** Tells if a token may use a key so. The empty key stands for all. */
 export const may = (who, level, key) =>
-  prefixesOf(who, level).some((prefix) => bytesOfKey(key).startsWith(prefix));
+  prefixesOf(who, level).some((prefix) => bytesOf(key).startsWith(prefix));
 
 /** Tells if a token may use any key that begins so. */
 export const maySome = (who, level, start = "") =>
   may(who, level, start) ||
-  prefixesOf(who, level).some((prefix) => prefix.startsWith(bytesOfKey(start)));
+  prefixesOf(who, level).some((prefix) => prefix.startsWith(bytesOf(start)));
 
 /** The rights in words: `write on shop/, read on all keys`. */
 export const rightsInWords = ({ rights }) =>

@@ -5,6 +5,7 @@
  */
 import { queryOf } from "../core/ask.js";
 import { html, useState } from "../core/view.js";
+import { nameOf, readTuple, showKey } from "../core/key_names.js";
 import { useAnswer } from "../core/live.js";
 import { go } from "../core/place.js";
 import { maySome } from "../core/rights.js";
@@ -24,22 +25,23 @@ function changeZone() {
 function findActions({ text, names, nodes, keys, changeTheme }) {
   const zone = `Show times in ${settings.isUtc ? "local time" : "UTC"}`;
   const toPlace = (name) => ({ icon: name, title: titleOf(name), kind: "page", run: () => go(name) });
-  const to = (place, kind) => (name) => ({ icon: place, title: name, kind, run: () => go(place, name) });
+  const to = (place, kind) => (name) => ({ icon: place, title: showKey(name), kind, run: () => go(place, name) });
   const fixed = [
     ...names.map(toPlace),
     ...nodes.map(({ name }) => name).map(to("cluster", "node")),
     { icon: "overview", title: "Toggle theme", kind: "setting", run: changeTheme },
     { icon: "activity", title: zone, kind: "setting", run: changeZone },
   ].filter(({ title }) => title.toLowerCase().includes(text.toLowerCase()));
-  const found = keys.flatMap(({ key }) => key ?? []).map(to("keys", "key"));
+  const found = keys.map(nameOf).map(to("keys", "key"));
   return [...fixed.slice(0, shownMax - found.length), ...found];
 }
 
 export function Palette({ who, names, nodes, close, changeTheme }) {
   const [text, setText] = useState("");
   const [index, setIndex] = useState(0);
-  const query = queryOf({ prefix: text, keys_only: "true", limit: keyCountMax });
-  const { value } = useAnswer(text.length > 1 && who && maySome(who, "read", text) ? `/v1/kv?${query}` : null);
+  const prefix = readTuple(text) ?? readTuple(`${text}]`) ?? text;
+  const query = queryOf({ prefix, keys_only: "true", limit: keyCountMax });
+  const { value } = useAnswer(text.length > 1 && who && maySome(who, "read", prefix) ? `/v1/kv?${query}` : null);
   const actions = findActions({ text, names, nodes, keys: value?.entries ?? [], changeTheme });
   const run = (action) => {
     close();

@@ -11,6 +11,7 @@ import { answerQuestions, judge, nextStep, runbookOf } from "../core/verdict.js"
 import { count, duration, leaderChanges, tick } from "../core/words.js";
 import { Chart } from "../parts/chart.js";
 import { Command } from "../parts/command.js";
+import { ConflictNotice } from "../parts/conflicts.js";
 import { Events } from "../parts/events.js";
 import { Section } from "../parts/heading.js";
 import { NodeTable } from "../parts/node_table.js";
@@ -106,6 +107,7 @@ export function Overview({ overview, isAdmin }) {
   return html`
     <${Verdict} overview=${overview} />
     ${problems.length > 0 && html`<${Todo} problems=${problems} />`}
+    <${ConflictNotice} />
     <${Questions} overview=${overview} />
     <div class="columns">
       ${isEmpty ? html`<${FirstSteps} overview=${overview} />` : html`<${Load} events=${events} />`}

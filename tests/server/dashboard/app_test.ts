@@ -83,7 +83,7 @@ function withVisit(run: (visit: Visit) => Promise<void>): Promise<void> {
     // A browser notes each failed request too. Some steps want one.
     page.on("console", (message) => {
       if (
-        !/status of 412|ERR_ABORTED/.test(message.text()) &&
+        !/status of 409|ERR_ABORTED/.test(message.text()) &&
         !message.location().url.includes("/never")
       ) errors.push(message.text());
     });
@@ -130,7 +130,7 @@ async function visitPlaces({ page }: Visit): Promise<void> {
   for (const name of placeNames) {
     await page.keyboard.type(`g${name[0]}`);
     await page.waitForSelector(`nav a[href="#/${name}"][aria-current=page]`);
-    await page.waitForSelector("main table, main .tree, main .events, main .command");
+    await page.waitForSelector("main table, main .tree, main .events, main .command, main form");
     await page.keyboard.press("t");
     if (!judgedPlaces.includes(name)) continue;
     await page.evaluate(axe);
@@ -291,7 +291,7 @@ async function visitWithRights({ page: first, put }: Visit): Promise<void> {
   await page.keyboard.type("gk");
   await page.getByText("Filtered by token permissions").waitFor();
   deepEqual(await page.locator(".tree .name").allTextContents(), ["news/", "shop/"]);
-  deepEqual(await page.locator(".rail nav a").count(), 3);
+  deepEqual(await page.locator(".rail nav a").count(), 5);
   deepEqual([await mayDelete("shop/a"), await mayDelete("news/a")], [true, false]);
   equal(await page.locator(".read-only").count(), 0);
   await page.evaluate('location.hash = "#/keys/other/a"');

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from "node:assert/strict";
 import { dashboardFiles } from "../../../server/dashboard/files.ts";
 
-const sizeBytesMax = 200_000;
+const sizeBytesMax = 240_000;
 
 Deno.test("dashboardFiles has every file that another one names", () => {
   for (const [path, { text, type }] of dashboardFiles) {

@@ -69,3 +69,18 @@ Deno.test("GET /v1/kv?delimiter= shows the past, and refuses what does not go wi
   }
   await problem(await h.send("GET", "/v1/kv?delimiter="), 400, "invalid_request");
 });
+
+Deno.test("GET /v1/kv?delimiter=&tuples groups Deno KV keys by their next part", async () => {
+  const h = harness();
+  const part = "\x02a/b\0";
+  for (const key of [part, `${part}&`, `${part}'&`, `db/x/${part}&`]) {
+    await put(h, encodeURIComponent(key), "1");
+  }
+  deepEqual(names(await read(h, "tuples")), [[part, "db/"], [part]]);
+  deepEqual(names(await read(h, "tuples&prefix=db/x/")), [[`db/x/${part}`], []]);
+  deepEqual(names(await read(h, `tuples&prefix=${encodeURIComponent(part)}`)), [[`${part}'`], [
+    part,
+    `${part}&`,
+  ]]);
+  equal((await (await h.send("GET", "/v1/kv?tuples")).json()).code, "invalid_request");
+});

@@ -1,0 +1,58 @@
+/**
+ * Conditional writes to a key, and the TTLs that they preserve.
+ *
+ * @module
+ */
+import { ask, keyPath, readJson, serverNow } from "./ask.js";
+import { bytesOf } from "./key_names.js";
+
+export const denoType = "application/x-deno-v8";
+
+/** Returns a version's remaining TTL, or undefined if it has none. */
+export const remainingMs = ({ expiresAt }, now = serverNow()) =>
+  expiresAt ? Math.max(1, Date.parse(expiresAt) - now) : undefined;
+
+/**
+ * Returns the TTL for restoring a version: that of the current value if it expires, or else the version's own.
+ * An elapsed TTL starts over, unless the key has since become permanent.
+ */
+export function restoredTtlMs(version, current, now = serverNow()) {
+  if (current?.expiresAt) return remainingMs(current, now);
+  if (!version.expiresAt) return undefined;
+  if (Date.parse(version.expiresAt) > now) return remainingMs(version, now);
+  return current?.op === "set" ? undefined : remainingMs(version, Date.parse(version.time));
+}
+
+/** Formats a TTL with at most nine digits, the limit of older nodes that a request may be forwarded to. */
+export function ttlText(ms) {
+  if (ms === undefined) return undefined;
+  if (ms < 1e9) return `${ms}ms`;
+  return ms < 1e12 ? `${Math.floor(ms / 1_000)}s` : `${Math.floor(ms / 60_000)}m`;
+}
+
+/** Stores text. Unlike `PUT`, a transaction accepts every key and never changes the content type. */
+export function writeText(name, { text, contentType, ttl, onlyIf }) {
+  const keyBase64 = btoa(bytesOf(name));
+  // The node converts JSON to the encoding of Deno KV.
+  const content = contentType === denoType
+    ? { value: readJson(text) }
+    : { valueBase64: btoa(bytesOf(text.toWellFormed())) };
+  const body = JSON.stringify({
+    checks: [{ keyBase64, versionstamp: onlyIf }],
+    mutations: [{ op: "set", keyBase64, ...content, contentType, ttl }],
+  });
+  return ask("/v1/txn", { method: "POST", body });
+}
+
+export function revertKey(name, { version, ttlMs, onlyIf }) {
+  const body = JSON.stringify({ revertTo: version.versionstamp, ttl: ttlText(ttlMs) });
+  return ask(`/v1/history/${keyPath(name)}`, { method: "POST", body, onlyIf });
+}
+
+export const isConcurrent = ({ code }) => code === "precondition_failed" || code === "check_failed";
+
+/** Returns the message for a failed write. */
+export const failureText = (problem) =>
+  isConcurrent(problem)
+    ? "The key was modified concurrently; review its new value"
+    : problem.message;

@@ -1,0 +1,78 @@
+/**
+ * The dialog that creates a key. It never overwrites an existing one.
+ *
+ * @module
+ */
+import { findMismatch } from "../core/editing.js";
+import { readTuple, showKey } from "../core/key_names.js";
+import { go } from "../core/place.js";
+import { may, rightsInWords } from "../core/rights.js";
+import { html, useState } from "../core/view.js";
+import { denoType, isConcurrent, writeText } from "../core/writes.js";
+import { Dialog } from "./dialog.js";
+import { Field } from "./field.js";
+
+/** Text that starts like an object counts as JSON, so that a typo is reported instead of stored. */
+const detectType = (text) =>
+  /^\s*\{\s*"/.test(text) || !findMismatch(text, "application/json") ? "application/json" : "text/plain";
+
+export function NewKey({ who, close, say }) {
+  const [key, setKey] = useState("");
+  const [text, setText] = useState("");
+  const [type, setType] = useState("");
+  const [ttl, setTtl] = useState("");
+  const [wantsTuple, setWantsTuple] = useState(true);
+  const [error, setError] = useState("");
+  const [isBusy, setBusy] = useState(false);
+  const looksLikeTuple = /^(db\/[^/]+\/)?\s*\[/.test(key), isTuple = looksLikeTuple && wantsTuple;
+  const name = isTuple ? readTuple(key) : key;
+  const detected = detectType(text);
+  const contentType = type.trim() || (isTuple ? denoType : detected), isDeno = contentType === denoType;
+  const validate = () => {
+    if (name === undefined) return 'Invalid tuple. Quote strings and add n to large integers: ["user", 1n].';
+    if (!may(who, "write", name)) return `The token may not write this key. It has ${rightsInWords(who)}.`;
+    return findMismatch(text, isDeno ? detected : contentType) ?? "";
+  };
+  const submit = async (event) => {
+    event.preventDefault();
+    const invalid = validate();
+    setError(invalid);
+    if (invalid) return;
+    setBusy(true);
+    try {
+      const source = isDeno && detected === "text/plain" ? JSON.stringify(text) : text;
+      await writeText(name, { text: source, contentType, ttl: ttl.trim() || undefined, onlyIf: null });
+      say({ text: `${showKey(name)} was created` });
+      close();
+      go("keys", name);
+    } catch (problem) {
+      setError(isConcurrent(problem) ? "This key already exists." : problem.message.replace("mutations[0].", ""));
+      setBusy(false);
+    }
+  };
+  // A click on the backdrop must not discard the input.
+  return html`<${Dialog} close=${close} label="New key" onClick=${null}>
+    <form class="form" onSubmit=${submit}>
+      <h2>New key</h2>
+      <${Field} label="Key" required value=${key} change=${setKey} placeholder=${'user/1 or ["user", 1]'} />
+      ${looksLikeTuple && html`<label>
+        <input type="checkbox" checked=${wantsTuple} onChange=${() => setWantsTuple(!wantsTuple)} />
+        ${" "}Deno KV tuple
+      </label>`}
+      <label class="field">
+        <span class="soft small">Value</span>
+        <textarea class="mono" rows="8" spellcheck=${false} value=${text}
+          onInput=${(event) => setText(event.target.value)} />
+      </label>
+      <div class="fields">
+        <${Field} label="Content type" value=${type} change=${setType} placeholder=${contentType} />
+        <${Field} label="TTL, such as 30d" value=${ttl} change=${setTtl} placeholder="never expires" />
+      </div>
+      ${error && html`<p class="critical" role="alert">${error}</p>`}
+      <div class="fields">
+        <button class="main" disabled=${isBusy}>Create</button>
+        <button type="button" onClick=${close}>Cancel</button>
+      </div>
+    </form>
+  </${Dialog}>`;
+}

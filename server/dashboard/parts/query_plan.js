@@ -1,0 +1,64 @@
+/**
+ * The plan of a query, and the button that creates the index it advises.
+ *
+ * @module
+ */
+import { ask, queryOf } from "../core/ask.js";
+import { showKey } from "../core/key_names.js";
+import { useAnswer } from "../core/live.js";
+import { html, useEffect, useState } from "../core/view.js";
+import { count, tellJob } from "../core/words.js";
+import { Section } from "./heading.js";
+import { Table } from "./table.js";
+
+/** Calls `rerun` once the index is ready. */
+function CreateIndex({ index, rerun, say }) {
+  const [id, setId] = useState(null);
+  const { value: job, problem } = useAnswer(id && `/v1/admin/jobs/${id}`, 500);
+  const finish = (text = `The index on ${index.fields} is ready`) => {
+    say({ text });
+    rerun();
+  };
+  useEffect(() => {
+    if (job?.state === "done") finish();
+    else if (job?.state === "failed") finish(`The index build failed: ${job.reason}`);
+    else if (problem?.status === 404) rerun();
+  }, [job?.state, problem]);
+  const create = async () => {
+    try {
+      const created = await ask(`/v1/admin/indexes?${queryOf(index)}`, { method: "PUT" });
+      if (created.id) setId(created.id);
+      else finish();
+    } catch (failure) {
+      say({ text: failure.message });
+    }
+  };
+  return id
+    ? html`<b role="status">Building the index${job && `: ${tellJob(job).detail}`}</b>`
+    : html`<button onClick=${create} title=${`${index.fields} under ${showKey(index.prefix) || "all keys"}`}>Create index</button>`;
+}
+
+/** `source` is an explanation or the details of an error. */
+export const Advice = ({ source: { advice, advisedIndex }, canIndex, ...rest }) =>
+  advice
+    ? html`<div class="notice plain">
+      <span>${advice}</span>
+      ${advisedIndex && canIndex && html`<${CreateIndex} index=${advisedIndex} ...${rest} />`}
+    </div>`
+    : null;
+
+const columns = [
+  { title: "Plan", show: ({ plan, rivals }) => html`<code>${plan}</code> ${rivals ? html`<b>(chosen)</b>` : ""}` },
+  { title: "Cost", kind: "number", show: ({ cost }) => count(cost) },
+  { title: "Estimated", kind: "number wide", show: ({ estimated }) => count(estimated) },
+  { title: "Examined", kind: "number", show: ({ examined }) => count(examined) },
+  { title: "Matched", kind: "number", show: ({ matched }) => count(matched) },
+];
+
+export function QueryPlan({ explanation, ...rest }) {
+  const { partitions, rivals } = explanation;
+  return html`<${Section} title="Plan" end=${partitions && `${partitions.read} of ${partitions.of} partitions read`}>
+    <${Advice} source=${explanation} ...${rest} />
+    <${Table} columns=${columns} rows=${[explanation, ...rivals]} nameOf=${({ plan }) => plan} />
+  </${Section}>`;
+}

@@ -1,0 +1,320 @@
+/**
+ * The dashboard's data workflows in Chromium, against three nodes that are linked to a second cluster.
+ *
+ * Set `ANKYLO_SCREENSHOTS` to a folder to save a screenshot of each inspected state.
+ *
+ * @module
+ */
+import { deepEqual, equal, ok } from "node:assert/strict";
+import type { Page } from "npm:playwright-core@1.64.1";
+import { barriers, hasChromium, launchChromium } from "../../chromium.ts";
+import { until } from "../../cluster/cluster_life.ts";
+import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
+import type { NodeProcess } from "../../cluster/node_process.ts";
+import { isLongRun } from "../../share.ts";
+import { withFolder } from "../cli/serve_process.ts";
+
+interface Visit {
+  readonly page: Page;
+  readonly east: NodeProcess;
+  readonly west: NodeProcess;
+}
+
+const id = "1234567890123456789";
+const patience = { "ankylo-timeout": "1m" };
+/** Disables the request and toast timeouts, polls faster, and sets the browser's clock ten minutes ahead. */
+const pageSetup = `
+  AbortSignal.timeout = () => new AbortController().signal;
+  const after = setTimeout, now = Date.now;
+  window.setTimeout = (run, ms, ...rest) => after(run, { 8000: 1e9, 5000: 1000 }[ms] ?? ms, ...rest);
+  Date.now = () => now() + 600_000;`;
+
+Deno.test({
+  name: "dashboard: a browser works with the data of linked clusters",
+  ignore: !hasChromium || !isLongRun,
+  sanitizeOps: false,
+  sanitizeResources: false,
+  fn: (test) =>
+    withFolder(async (folder) => {
+      await using stack = new AsyncDisposableStack();
+      const start = async (nodeCount: number) => {
+        const directory = await Deno.makeTempDir({ dir: folder });
+        const cluster = await ClusterProcesses.start({ directory, nodeCount, isDirect: true });
+        stack.defer(() => cluster.remove());
+        for (const node of cluster.nodes) await until("a write", () => node.takesWrite());
+        return cluster.nodes[nodeCount - 1];
+      };
+      const east = await start(3), west = await start(1);
+      const page = await stack.use(await launchChromium()).newPage({ reducedMotion: "reduce" });
+      page.setDefaultTimeout(120_000);
+      const errors: string[] = [];
+      page.on("pageerror", (error) => void errors.push(String(error)));
+      await page.addInitScript(pageSetup);
+      await page.setExtraHTTPHeaders(patience);
+      await page.goto(east.url);
+      const axe = await import("npm:axe-core@4.14.1/axe.min.js", { with: { type: "text" } });
+      await page.evaluate(axe.default);
+      const flows = {
+        "a query shows its plan and creates the advised index": query,
+        "an edit preserves digits, BOM, line endings, type and TTL": edit,
+        "undo and restore preserve the TTL": undo,
+        "a new key is validated and overwrites nothing": create,
+        "Deno KV keys are browsed by part": browseTuples,
+        "conflicts are announced, compared and resolved": resolve,
+        "a lock shows its holder": showLock,
+        "every replica reports its size": compareSizes,
+      };
+      for (const [name, flow] of Object.entries(flows)) {
+        await test.step(name, () => flow({ page, east, west }));
+      }
+      deepEqual(errors, []);
+    }),
+});
+
+async function query({ page, east }: Visit): Promise<void> {
+  const mutations = Array.from(
+    { length: 1_500 },
+    (_, age) => ({ op: "set", key: `my users/${age}`, value: { city: "Graz", age } }),
+  );
+  await send(east, "POST /v1/txn", { body: JSON.stringify({ mutations }) });
+  await send(east, "PUT /v1/kv/my users/ada", { body: `{"city":"New York+","age":36,"id":${id}}` });
+  await open(page, "query");
+  await page.getByLabel("Key prefix").fill("my users/");
+  await click(page, "Run query");
+  await click(page, "Show more");
+  await sees(page, "h2", "First 200 results");
+  await page.getByLabel("Conditions").fill("=1");
+  await click(page, "Run query");
+  await sees(page, "[role=alert]", "where");
+  await page.getByLabel("Conditions").fill("city = New York+\n\nage>=18");
+  await page.getByLabel("Select fields").fill("id, city");
+  await click(page, "Run query");
+  await sees(page, ".preview", id);
+  await sees(page, "td", "scan (chosen)");
+  await inspect(page, "query");
+  await click(page, "Create index");
+  await sees(page, "td", "index city,age");
+  await sees(page, "td", /index.*chosen/);
+}
+
+async function edit({ page, east }: Visit): Promise<void> {
+  const values = {
+    "application/json": `{"b":"old", "1":${id},\r\n"price":19.90}\n`,
+    "application/vnd.api+json": `\ufeff["old",${id}]`,
+    "text/plain": `\ufeffGrüße\r\nold\n${id}\r\n`,
+    "application/octet-stream": `<b>old</b>: ${id}\r`,
+  };
+  for (const [type, body] of Object.entries(values)) {
+    await send(east, `PUT /v1/kv/${type}?ttl=30d`, { body, type });
+    const before = await newest(east, type);
+    await open(page, `keys/${type}`);
+    await sees(page, "h1", type);
+    await sees(page, ".value", id);
+    await click(page, "Edit");
+    const editor = page.getByLabel("New value");
+    await editor.fill((await editor.inputValue()).replace("old", "new"));
+    if (type === "application/json") await inspect(page, "edit");
+    await click(page, "Save");
+    await sees(page, ".toast", `${type} was saved`);
+    equal(await send(east, `GET /v1/kv/${type}`), body.replace("old", "new"));
+    const after = await newest(east, type);
+    equal(after.contentType, type);
+    sameExpiry(after, before);
+  }
+}
+
+async function undo({ page, east }: Visit): Promise<void> {
+  for (const body of ["1", "2"]) await send(east, "PUT /v1/kv/session?ttl=30d", { body });
+  const before = await newest(east, "session");
+  await open(page, "keys/session");
+  await sees(page, "h1", "session");
+  await click(page, "Delete");
+  await sees(page, ".toast", "session was deleted");
+  await click(page, "Undo");
+  await sees(page, ".toast", "session was restored");
+  sameExpiry(await newest(east, "session"), before);
+  await page.click(".versions li:nth-child(4) button");
+  await click(page, "Restore this version");
+  await sees(page, ".toast", "to its value");
+  equal(await send(east, "GET /v1/kv/session"), "1");
+  sameExpiry(await newest(east, "session"), before);
+}
+
+async function create({ page, east }: Visit): Promise<void> {
+  await send(east, "PUT /v1/kv/taken", { body: "1" });
+  await click(page, "New key");
+  const submit = async (fields: Record<string, string>) => {
+    for (const [label, text] of Object.entries(fields)) {
+      await page.locator("dialog form").getByLabel(label).fill(text);
+    }
+    await page.click("dialog .main");
+  };
+  await submit({ Key: "taken", Value: '{"id":1,}' });
+  await sees(page, "[role=alert]", "Invalid JSON");
+  await submit({ Value: `{"id":${id}}`, TTL: "soon" });
+  await sees(page, "[role=alert]", "ttl");
+  await submit({ TTL: "30d" });
+  await sees(page, "[role=alert]", "already exists");
+  await inspect(page, "create");
+  await submit({ Key: "a b+ü?" });
+  await sees(page, ".key-title", /a b\+ü\?.*application\/json.*expires in 30.days/);
+  equal(await send(east, "GET /v1/kv/a%20b+ü%3F"), `{"id":${id}}`);
+  await click(page, "New key");
+  await submit({ Key: "['typed', 2]", Value: "by hand" });
+  await sees(page, ".tree [aria-selected=true]", '["typed", 2]');
+}
+
+async function browseTuples({ page, east }: Visit): Promise<void> {
+  const script = `
+    const kv = await Deno.openKv(Deno.args[0]), write = kv.atomic();
+    if ((await kv.get(["typed", 2])).value !== "by hand") Deno.exit(1);
+    for (let n = 0; n < 150; n++) write.set(["log", n], n);
+    for (const key of [["user"], ["user", 1], ["user", 2, "a/b"], ["user\\0", 1]]) write.set(key, { name: "Ada" });
+    await write.sum(["visits"], ${id}n).commit();`;
+  const { success } = await new Deno.Command(Deno.execPath(), {
+    args: ["eval", "--no-config", "--unstable-kv", script, east.url],
+    env: { DENO_KV_ACCESS_TOKEN: "unused" },
+  }).output();
+  ok(success);
+  const choose = (name: string) => page.getByRole("treeitem", { name, exact: true }).click();
+  for (const name of ['["log", …]', "Show more", '["log", 149]']) await choose(name);
+  await sees(page, ".value", "149");
+  for (const name of ['["log", …]', '["user", …]', '["user", 2, …]', '["user", 2, "a/b"]']) {
+    await choose(name);
+  }
+  await sees(page, ".value", "Ada");
+  deepEqual(await page.locator(".tree .name", { hasText: '["user' }).allTextContents(), [
+    '["user", …]',
+    '["user", 2, …]',
+    '["user", 2, "a/b"]',
+    '["user", 1]',
+    '["user\\u0000", …]',
+    '["user"]',
+  ]);
+  await inspect(page, "tuples");
+  await page.keyboard.press("Control+k");
+  await page.fill(".palette input", '["visits"');
+  await page.click("#found .mono");
+  await sees(page, ".value", id);
+}
+
+async function resolve({ page, east, west }: Visit): Promise<void> {
+  const cart = (count: number) => `{"customer":${id},"count":${count}}`;
+  await send(east, "PUT /v1/admin/links/west", {
+    body: JSON.stringify({ url: west.url, as: "east", prefixes: ["cart/"] }),
+  });
+  await send(east, "PUT /v1/kv/cart/3", { body: cart(0) });
+  const reaches = (key: string, text: string) =>
+    until(key, async () => await (await west.ask(`/v1/kv/${key}`)).text() === text);
+  await reaches("cart/3", cart(0));
+  await send(east, "POST /v1/admin/links/west/pause");
+  await open(page, "replication");
+  await sees(page, "td", "paused");
+  for (const key of [1, 2, 3]) await send(west, `PUT /v1/kv/cart/${key}`, { body: cart(1) });
+  for (const key of [1, 2]) await send(east, `PUT /v1/kv/cart/${key}`, { body: cart(2) });
+  await send(east, "DELETE /v1/kv/cart/3");
+  await send(east, "POST /v1/admin/links/west/resume");
+  await open(page, "overview");
+  await sees(page, ".notice", "unresolved conflicts");
+  await inspect(page, "overview");
+  await page.getByText("Compare and resolve").click();
+  await sees(page, ".conflict", "cart/3");
+  await sees(page, ".conflict .value", id);
+  await inspect(page, "replication");
+  for (
+    const [key, button, count] of [["cart/1", "Apply losing", 1], ["cart/2", "Keep current", 2], [
+      "cart/3",
+      "Apply losing",
+      1,
+    ]] as const
+  ) {
+    await open(page, `keys/${key}`);
+    await page.getByText("Compare and resolve").click();
+    await click(page, button);
+    await sees(page, "p", "No unresolved conflicts");
+    equal(await send(east, `GET /v1/kv/${key}`), cart(count));
+    await reaches(key, cart(count));
+  }
+}
+
+async function showLock({ page, east }: Visit): Promise<void> {
+  for (const [body, holder] of [["held by <ada>", "<ada>"], ["held", "a client of"]]) {
+    await send(east, "PUT /v1/kv/lock/deploy?ttl=1h", { body, type: "text/plain" });
+    await open(page, "keys/lock/deploy");
+    await sees(page, ".notice", `Lock held by ${holder}`);
+  }
+  await inspect(page, "lock");
+}
+
+async function compareSizes({ page, east }: Visit): Promise<void> {
+  // Only this replica flushes its memtable.
+  const job = JSON.parse(await send(east, "POST /v1/admin/vacuum", { body: "{}" }));
+  await until(
+    "a vacuum",
+    async () => JSON.parse(await send(east, `GET /v1/admin/jobs/${job.id}`)).state === "done",
+  );
+  await until("similar sizes", async () => {
+    const { nodes } = JSON.parse(await send(east, "GET /v1/overview"));
+    const sizes = nodes.map(({ disk }: { disk?: { logicalBytes: number } }) => disk?.logicalBytes);
+    const isFlushed = nodes.some(({ disk }: { disk?: Record<string, number> }) =>
+      disk?.liveBytes !== disk?.logicalBytes
+    );
+    return isFlushed && Math.min(...sizes) > Math.max(50_000, 0.9 * Math.max(...sizes));
+  });
+  await open(page, "storage");
+  for (const node of [1, 2, 3]) {
+    await sees(page, `.headline + div tr:nth-child(${node}) td:nth-child(5)`, "KiB");
+  }
+  await inspect(page, "storage");
+}
+
+/** Checks accessibility on a narrow dark screen and on a wide light one. */
+async function inspect(page: Page, name: string): Promise<void> {
+  const folder = Deno.env.get("ANKYLO_SCREENSHOTS");
+  const found: string[] = [];
+  for (const [width, colorScheme] of [[390, "dark"], [1_280, "light"]] as const) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.emulateMedia({ colorScheme });
+    if (folder) await page.screenshot({ path: `${folder}/${name}_${colorScheme}.png` });
+    found.push(...await barriers(page, `${name} at ${width}`));
+  }
+  deepEqual(found, []);
+}
+
+async function send(
+  node: NodeProcess,
+  line: string,
+  { body, type = "application/json" }: { body?: string; type?: string } = {},
+): Promise<string> {
+  const [method, path] = line.split(/ (.*)/);
+  const response = await node.ask(path, {
+    method,
+    body,
+    headers: { "content-type": type, ...patience },
+  });
+  const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(await response.bytes());
+  ok(response.ok, text);
+  return text;
+}
+
+async function newest(node: NodeProcess, key: string): Promise<Record<string, string>> {
+  return JSON.parse(await send(node, `GET /v1/history/${key}`)).versions[0];
+}
+
+/** A TTL counts from its commit, so it can drift by the time between the writes and the resolution of `Date`. */
+function sameExpiry(after: Record<string, string>, before: Record<string, string>): void {
+  const difference = (field: string) => Date.parse(after[field]) - Date.parse(before[field]);
+  ok(Math.abs(difference("expiresAt")) <= difference("time") + 5_000, `${after.expiresAt}`);
+}
+
+async function open(page: Page, place: string): Promise<void> {
+  await page.evaluate(`location.hash = "#/${place}"`);
+}
+
+function click(page: Page, name: string): Promise<void> {
+  return page.getByRole("button", { name: new RegExp(`^${name}`) }).click();
+}
+
+function sees(page: Page, selector: string, hasText: string | RegExp): Promise<void> {
+  return page.locator(selector, { hasText }).first().waitFor();
+}
