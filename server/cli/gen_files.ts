@@ -70,6 +70,8 @@ defaults
 
 frontend ankylo
   bind ${listen}
+  # Nodes reject the h2c upgrade that Java's HttpClient requests by default.
+  http-request del-header Upgrade
   acl reads method GET HEAD
   acl repeats req.hdr(Idempotency-Key) -m found
   http-request disable-l7-retry unless reads or repeats
