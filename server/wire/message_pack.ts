@@ -7,7 +7,7 @@
  * @module
  */
 import { isUtf8 } from "node:buffer";
-import { Packr, Unpackr } from "msgpackr/index-no-eval";
+import { type Options, Packr, Unpackr } from "msgpackr/index-no-eval";
 import { jsonDepthMax } from "../node/mod.ts";
 import { mapInSteps, type Steps } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
@@ -15,11 +15,45 @@ import { RequestError } from "./errors.ts";
 /** A larger array element is validated and decoded in separate steps. */
 const smallItemSizeBytesMax = 131_072;
 const unpackr = new Unpackr({ useRecords: false, mapsAsObjects: true, int64AsType: "auto" });
-const packr = new Packr({ useRecords: false, mapsAsObjects: true, variableMapSize: true });
+const packr = new Packr({
+  useRecords: false,
+  mapsAsObjects: true,
+  variableMapSize: true,
+  // As in JSON. The default for undefined is an extension type.
+  skipValues: [undefined],
+  encodeUndefinedAsNil: true,
+} as Options);
+const textDecoder = new TextDecoder("utf-8", { ignoreBOM: true });
+/** Strings with a leading byte order mark that `skipText` has passed. A change shows that a value contains one. */
+let markCount = 0;
 
 /** Returns a value in MessagePack. The caller may keep the bytes. */
 export function packMessage(value: unknown): Uint8Array<ArrayBuffer> {
-  return new Uint8Array(packr.pack(value));
+  return new Uint8Array(packr.pack(withWideIntegers(value)));
+}
+
+/** Replaces integers beyond 32 bits, which msgpackr writes as floats, with bigints. Copies only what changes. */
+function withWideIntegers(value: unknown): unknown {
+  if (typeof value === "number") {
+    const isWide = (value >= 2 ** 32 || value < -(2 ** 31)) && Number.isSafeInteger(value);
+    return isWide ? BigInt(value) : value;
+  }
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
+  if (Array.isArray(value)) {
+    let copy: unknown[] | undefined;
+    for (let at = 0; at < value.length; at++) {
+      const item = withWideIntegers(value[at]);
+      if (item !== value[at]) (copy ??= value.slice())[at] = item;
+    }
+    return copy ?? value;
+  }
+  const fields = value as Record<string, unknown>;
+  let copy: typeof fields | undefined;
+  for (const name in fields) {
+    const item = withWideIntegers(fields[name]);
+    if (item !== fields[name]) (copy ??= { ...fields })[name] = item;
+  }
+  return copy ?? value;
 }
 
 /**
@@ -28,14 +62,55 @@ export function packMessage(value: unknown): Uint8Array<ArrayBuffer> {
  * @throws {RequestError} `invalid_request` if JSON could not express it.
  */
 export function unpackMessage(bytes: Uint8Array): unknown {
-  const end = skipValue(bytes, 0, 0);
+  const value = checkedValue(bytes, 0, 0);
+  const { end } = value;
   if (end !== bytes.length) throw malformed(`${bytes.length - end} bytes are left at its end`);
-  return decode(bytes);
+  return decode(value);
 }
 
-function decode(bytes: Uint8Array): unknown {
+interface CheckedValue {
+  readonly bytes: Uint8Array;
+  /** Position after the value in its message. */
+  readonly end: number;
+  readonly hasMark: boolean;
+}
+
+function checkedValue(bytes: Uint8Array, start: number, depth: number): CheckedValue {
+  const marksBefore = markCount;
+  const end = skipValue(bytes, start, depth);
+  return { bytes: bytes.subarray(start, end), end, hasMark: markCount !== marksBefore };
+}
+
+/** Decodes a checked value item by item, because msgpackr drops the byte order mark of a string over 64 bytes. */
+function unpackWithMarks(bytes: Uint8Array): unknown {
+  let position = 0;
+  const next = (): unknown => {
+    const map = itemsAt(bytes, position, { short: 0x80, long: 0xde });
+    const items = map ?? itemsAt(bytes, position, { short: 0x90, long: 0xdc });
+    if (items !== undefined) {
+      position = items.start;
+      const slots = { length: items.count };
+      return map === undefined
+        ? Array.from(slots, next)
+        : Object.fromEntries(Array.from(slots, () => [nextName(), next()]));
+    }
+    const item = bytes.subarray(position, position = skipValue(bytes, position, 0));
+    const isLongText = item[0] >= 0xd9 && item[0] <= 0xdb;
+    return isLongText
+      ? textDecoder.decode(item.subarray(1 + (1 << item[0] - 0xd9)))
+      : unpackr.unpack(item);
+  };
+  const nextName = (): string => {
+    const name = next();
+    if (typeof name === "object" && name !== null) throw new TypeError("a map key is not text");
+    return String(name);
+  };
+  return next();
+}
+
+function decode({ bytes, hasMark }: CheckedValue): unknown {
   try {
-    return unpackr.unpack(bytes);
+    return hasMark ? unpackWithMarks(bytes) : unpackr.unpack(bytes);
   } catch (error) {
     throw malformed(error instanceof Error ? error.message : "it cannot be decoded");
   }
@@ -43,7 +118,7 @@ function decode(bytes: Uint8Array): unknown {
 
 /** Packs an object of up to 15 fields, each element of its arrays by itself. Returns the chunks of the message. */
 export function* packInSteps(body: object): Steps<Uint8Array[]> {
-  const fields = Object.entries(body);
+  const fields = Object.entries(body).filter(([, value]) => value !== undefined);
   let chunks: Uint8Array[] = [Uint8Array.of(0x80 | fields.length)];
   for (const [name, value] of fields) {
     chunks.push(packMessage(name));
@@ -61,20 +136,23 @@ export function* unpackInSteps(bytes: Uint8Array): Steps<unknown> {
   const map = itemsAt(bytes, 0, { short: 0x80, long: 0xde });
   if (map === undefined) return unpackMessage(bytes);
   let position = map.start;
-  const next = (depth: number) =>
-    decode(bytes.subarray(position, position = skipValue(bytes, position, depth)));
+  const next = (depth: number): CheckedValue => {
+    const value = checkedValue(bytes, position, depth);
+    position = value.end;
+    return value;
+  };
   const body: Record<string, unknown> = {};
   for (let field = 0; field < map.count; field++) {
-    const name = next(1);
+    const name = decode(next(1));
     if (typeof name !== "string") throw malformed("the name of a field is not text");
     if (name === "__proto__") throw malformed("it holds the name __proto__");
     const array = itemsAt(bytes, position, { short: 0x90, long: 0xdc });
-    if (array === undefined) body[name] = next(1);
+    if (array === undefined) body[name] = decode(next(1));
     else {
       const items: unknown[] = body[name] = [];
       for (position = array.start; items.length < array.count; yield) {
-        const item = bytes.subarray(position, position = skipValue(bytes, position, 2));
-        if (item.length > smallItemSizeBytesMax) yield;
+        const item = next(2);
+        if (item.bytes.length > smallItemSizeBytesMax) yield;
         items.push(decode(item));
       }
     }
@@ -146,6 +224,9 @@ function skipText(bytes: Uint8Array, start: number, length: number): number {
   const end = within(bytes, start + length);
   for (let position = start; position < end; position++) {
     if (bytes[position] < 0x80) continue;
+    if (bytes[start] === 0xef && bytes[start + 1] === 0xbb && bytes[start + 2] === 0xbf) {
+      markCount++;
+    }
     if (isUtf8(bytes.subarray(position, end))) break;
     throw malformed("it holds text that is not UTF-8");
   }

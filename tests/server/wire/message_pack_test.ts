@@ -68,3 +68,22 @@ Deno.test("unpackInSteps() reads a map with arrays, and refuses one that is cut 
     throws(() => finishSteps(unpackInSteps(bad)), { code: "invalid_request" });
   }
 });
+
+Deno.test("strings and map keys of any length keep a byte order mark", () => {
+  for (const length of [0, 28, 61, 62, 300, 70_000]) {
+    const text = `\ufeff${"a".repeat(length)}`;
+    const value = { [text]: text, items: [text, { [text]: [1.5, null, text, 2n ** 60n] }] };
+    deepEqual(unpackMessage(packMessage(value)), value);
+    deepEqual(finishSteps(unpackInSteps(packMessage(value))), value);
+  }
+});
+
+Deno.test("packMessage() writes integers as integers, and undefined as JSON does", () => {
+  for (const integer of [2 ** 32, -(2 ** 31) - 1, 1798347442495, Number.MAX_SAFE_INTEGER]) {
+    const value = { a: [integer] };
+    deepEqual(packMessage(value)[4], 0xd3);
+    deepEqual(value, { a: [integer] });
+    deepEqual(unpackMessage(packMessage(value)), value);
+  }
+  deepEqual(unpackMessage(packMessage({ a: undefined, b: [undefined] })), { b: [null] });
+});
