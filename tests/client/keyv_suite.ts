@@ -42,3 +42,34 @@ for (const part of [keyvTests, keyvIteratorTests]) {
   };
   part(test, Keyv, () => keyvStore(db));
 }
+
+Deno.test("without key prefixes, namespaces are separate and clear() empties one", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  const open = (namespace: string) =>
+    new Keyv({ store: keyvStore(db), namespace, useKeyPrefix: false });
+  await open("a").set("user:1", "A");
+  await open("b").set("user:1", "B");
+  deepEqual(await Array.fromAsync(open("a").iterator()), [["user:1", "A"]]);
+  await open("a").clear();
+  deepEqual([await open("a").get("user:1"), await open("b").get("user:1")], [undefined, "B"]);
+});
+
+Deno.test("keys of earlier releases stay readable, and do not reappear", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  const keyv = new Keyv({ store: keyvStore(db), useKeyPrefix: false });
+  for (const key of ["a", "b"]) await db.set(`keyv/${key}`, '{"value":"old"}');
+  equal(await keyv.get("a"), "old");
+  await keyv.set("a", "new");
+  equal(await keyv.delete("b"), true);
+  await keyv.clear();
+  deepEqual(await db.list({ prefix: "" }).toArray(), []);
+});
+
+Deno.test("instances that share a store keep the location of their keys", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  const store = keyvStore(db);
+  const instances = ["a", "b"].map((namespace) => new Keyv({ store, namespace }));
+  for (const keyv of instances) await keyv.set("k", 1);
+  const entries = await db.list({ prefix: "" }).toArray();
+  deepEqual(entries.map(({ key }) => key), ["keyv/a:k", "keyv/b:k"]);
+});
