@@ -54,6 +54,7 @@ import { ConfigError, type ServerConfig } from "./config/config.ts";
 import { certificateEnds, type Credentials, withNames } from "./config/credentials.ts";
 import { readKeyRing, warnOfKeyFile } from "./config/key_file.ts";
 import { type AppConfig, appConfig, type AppContext, type ReadPolicy } from "./http/context.ts";
+import type { PlusMeaning } from "./wire/query_encoding.ts";
 import { allowPages, type Handler } from "./middleware/page_access.ts";
 import { RequestServer } from "./middleware/serve.ts";
 import { shortWay } from "./short_way.ts";
@@ -336,6 +337,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
       tokens: withNames(credentials.tokens, namingKey),
       advertisedHost: advertisedHost(config),
       pageOrigin: config.word("corsOrigin"),
+      queryPlus: config.word("queryPlus") as PlusMeaning,
       isMetricsOpen: !config.isOn("metricsAuth"),
       valueSizeBytesMax: config.number("valueSizeMax"),
       requestCountMax: config.number("requestsMax"),

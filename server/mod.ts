@@ -358,6 +358,10 @@ function answerStarting({ method, url }: Request, why: string): Response {
   const isProbe = method === "GET" || method === "HEAD";
   if (isProbe && splitUrl(url).path === "/livez") return Response.json({ live: true });
   const detail = `Not ready: the node is starting: ${why}`;
-  const headers = { "content-type": "application/problem+json", "retry-after": "1" };
+  const headers = {
+    "content-type": "application/problem+json",
+    "retry-after": "1",
+    "cache-control": "no-cache",
+  };
   return new Response(JSON.stringify(problemBody("no_leader", detail)), { status: 503, headers });
 }

@@ -159,7 +159,8 @@ export function pausedText({ prefix, keepMicros }: Keeping): string {
 
 /** Returns a warning for each unique index that has failed. */
 export function indexWarnings(catalog: Catalog | undefined): readonly string[] {
-  const shown = (text: string) => JSON.stringify(new TextDecoder().decode(latin1Bytes(text)));
+  const shown = (text: string) =>
+    JSON.stringify(new TextDecoder("utf-8", { ignoreBOM: true }).decode(latin1Bytes(text)));
   const failed = catalog?.indexes.filter(({ clash }) => clash !== undefined) ?? [];
   return failed.map(({ prefix, fields }) =>
     `the unique index on ${shown(fields)} of ${shown(userKeyOf(prefix))} has duplicate values, ` +

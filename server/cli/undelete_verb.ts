@@ -79,7 +79,8 @@ async function runUndelete(io: CliIo, text: string, options: UndeleteOptions): P
 /** Returns the entity tag of a key's value, if it has one. */
 async function currentTag(client: ServerCalls, key: Uint8Array): Promise<string | undefined> {
   const response = await client.send(keyPath(key), { method: "HEAD", accepted: [404] });
-  return response.ok ? response.headers.get("etag") ?? undefined : undefined;
+  // A compressing proxy weakens the tag.
+  return response.ok ? response.headers.get("etag")?.replace("W/", "") ?? undefined : undefined;
 }
 
 /**

@@ -488,6 +488,14 @@ const securityFields: readonly ConfigField[] = [
     bounds: [mebibyte / 64, 16 * gibibyte],
   },
   {
+    name: "queryPlus",
+    kind: "choice",
+    shape: "MEANING",
+    description: "meaning of + in query values; use the same on every node",
+    default: "auto",
+    choices: ["auto", "plus", "space"],
+  },
+  {
     name: "corsOrigin",
     kind: "text",
     shape: "ORIGIN",

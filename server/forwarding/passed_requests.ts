@@ -12,8 +12,8 @@
  * A small body follows its head. A large one, and one without an end, has an id by which the other
  * side reads it piece by piece (`passed_bodies.ts`).
  *
- * The same application answers a passed request as one of its own clients: path and query are the
- * bytes that the client sent, never a parsed URL.
+ * The same application answers a passed request as one of its own clients: the path is the bytes that
+ * the client sent, never a parsed URL, and the query is normalized (`query_encoding.ts`).
  *
  * @module
  */
@@ -194,6 +194,8 @@ export class PassedRequests {
     // The other node was sent a name, and names the request in each answer.
     if (isNamed || status as number >= 400) headers.set("x-request-id", requestId);
     else headers.delete("x-request-id");
+    // An older node sends none.
+    if (!headers.has("cache-control")) headers.set("cache-control", "no-cache");
     const init = { status: status as number, headers };
     if (bodyId !== 0) {
       const endsAtClosing = !headers.has("content-length");

@@ -18,6 +18,7 @@ import type {
   Watch,
   WatchRequest,
 } from "../node/mod.ts";
+import type { PlusMeaning } from "../wire/query_encoding.ts";
 import { type Clock, invariant, type Logger } from "../../storage/env/mod.ts";
 import type { TrailPlace } from "../access/audit_seals.ts";
 import type { ThreadMeter } from "../telemetry/thread_meter.ts";
@@ -163,6 +164,7 @@ const configDefault = {
   isAccessLogged: false,
   /** True if every response names its node, shards, consistency level and request ID. */
   hasDiagnosticHeaders: false,
+  queryPlus: "auto" as PlusMeaning,
   auditLevel: "admin" as typeof auditLevels[number],
   /** Size of the audit's files, beyond which the oldest go. */
   auditSizeBytesMax: 256 * mebibyte,

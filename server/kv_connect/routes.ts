@@ -79,7 +79,7 @@ export function kvConnectRoutes(context: AppContext, timeouts: Timeouts): readon
       handle: async (exchange) => {
         const frames = await answerWatch(exchange, { pacer, timeouts });
         const response = exchange.answer(200, "application/octet-stream", frames);
-        response.headers.append("cache-control", "no-store");
+        response.headers.set("cache-control", "no-store");
         // Proxies that collect answers would hold frames back.
         response.headers.append("x-accel-buffering", "no");
         return response;
@@ -115,7 +115,7 @@ function answerProblem(exchange: Exchange, problem: ProblemBody): Response {
 }
 
 async function answerMetadata(exchange: Exchange): Promise<Response> {
-  const { context: { cluster, clock }, deadlineMs, path, request } = exchange;
+  const { context: { cluster, clock }, deadlineMs, path } = exchange;
   const kv = new KvDatabase(path);
   if (path.replace(/\/$/, "") !== kv.path) {
     throw new RequestError("not_found", "No such path");
@@ -129,18 +129,16 @@ async function answerMetadata(exchange: Exchange): Promise<Response> {
   const version = await negotiate(exchange);
   const { clusterId } = await cluster.view({ deadlineMs });
   const [, token = "none"] = bearer.exec(exchange.header("authorization") ?? "") ?? [];
-  // A relative URL leads through the same load balancer. Version 1 does not know them.
-  const origin = version === 1 ? originOf(exchange, request.url) : "";
   const expiresAt = new Date(clock.wallMicros() / 1_000 + dayMs).toISOString();
   const response = exchange.answerJson(JSON.stringify({
     version,
     databaseId: kv.idIn(clusterId),
-    endpoints: [{ url: `${origin}${kv.path}/v2`, consistency: "strong" }],
+    endpoints: [{ url: endpointOf(exchange, kv, version), consistency: "strong" }],
     // Clients have to name the same one that they have named here.
     token,
     expiresAt: expiresAt.replace(/\.\d+/, ""),
   }));
-  response.headers.append("cache-control", "no-store");
+  response.headers.set("cache-control", "no-store");
   return response;
 }
 
@@ -160,6 +158,18 @@ async function negotiate(exchange: Exchange): Promise<number> {
     ? versions.find((version) => supported.includes(version))
     : undefined;
   return common ?? refuse("Unsupported KV Connect version: this server supports 1, 2 and 3");
+}
+
+/** Returns the URL for data requests. It leads through the same proxy, which may serve the node below a path. */
+function endpointOf(exchange: Exchange, kv: KvDatabase, version: number): string {
+  const prefix = /^((?:\/[\w.~%@:+=-]+)+)\/?$/.exec(exchange.header("x-forwarded-prefix") ?? "")
+    ?.[1];
+  const path = `${prefix ?? ""}${kv.path}/v2`;
+  // Version 1 has no relative URLs.
+  if (version === 1) return originOf(exchange, exchange.request.url) + path;
+  if (prefix !== undefined) return path;
+  const name = exchange.path.slice(exchange.path.lastIndexOf("/") + 1);
+  return name === "" ? "./v2" : `./${name}/v2`;
 }
 
 function originOf(exchange: Exchange, url: string): string {

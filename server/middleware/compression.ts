@@ -19,14 +19,16 @@ export const plainSizeBytesMax = 1_024;
 
 const compressibleTypes =
   /^(?:text\/|application\/(?:json|problem\+json|msgpack|xml|javascript|x-www-form-urlencoded)|[^;]*\+(?:json|xml))/i;
-const gzipCoding = /(?:^|,)\s*(?:gzip|\*)\s*(?:;\s*q=([\d.]+)\s*)?(?:,|$)/i;
+const gzipCoding = /(?:^|,)\s*gzip\s*(?:;\s*q=([\d.]+)\s*)?(?:,|$)/i;
+/** Applies only to codings that the header does not name. */
+const anyCoding = /(?:^|,)\s*\*\s*(?:;\s*q=([\d.]+)\s*)?(?:,|$)/i;
 /** Small answers do without the memory that a large window takes. */
 const smallSizeBytesMax = 16_384;
 const header = Uint8Array.of(0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 4, 255);
 
 /** Tells whether a client takes gzip. @param accepted The header `Accept-Encoding`. */
 export function takesGzip(accepted: string | null): boolean {
-  const found = accepted === null ? null : gzipCoding.exec(accepted);
+  const found = accepted === null ? null : gzipCoding.exec(accepted) ?? anyCoding.exec(accepted);
   return found !== null && Number(found[1] ?? 1) > 0;
 }
 

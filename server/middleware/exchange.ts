@@ -52,6 +52,7 @@ import { packMessage, unpackMessage } from "../wire/message_pack.ts";
 import type { freshnessQuery } from "../wire/parameters.ts";
 import { appendGenerated, RequestHeaders } from "../wire/fast_headers.ts";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
+import { needsNormalizing, normalizeQuery } from "../wire/query_encoding.ts";
 import { splitUrl } from "../wire/url.ts";
 import { type AnswerMemory, answerSizeBytesSmall, pieceSizeBytes } from "./answer_memory.ts";
 import { type BodyLimits, type BodyReader, discardBody } from "./body.ts";
@@ -111,6 +112,8 @@ const longQueryMs = 500;
 const chunkedSizeBytes = 65_536;
 /** Requests in progress above which uploads are read so as to keep connection buffers small. */
 const crowdedCount = 32;
+const weakTagAdvice =
+  "a weak ETag never satisfies If-Match, so remove the W/ that a compressing proxy may have added";
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -121,8 +124,10 @@ export class Exchange {
   readonly headers: RequestHeaders;
   /** Path as the client sent it. */
   readonly path: string;
-  /** Query as the client sent it, without the question mark. */
+  /** Query without the question mark, normalized so that `+` is a plus. */
   readonly query: string;
+  /** Text for the `Ankylo-Warning` header. */
+  readonly warning: string | undefined;
   /** True if the client wants no body. */
   readonly isHead: boolean;
   /** Time of arrival, on the monotonic clock. */
@@ -133,6 +138,8 @@ export class Exchange {
   caller: Caller = stranger;
   /** Form of the answer. */
   form: BodyForm = "json";
+  /** Set if a cache must tell responses apart by `Accept`. */
+  isNegotiated = false;
   /** Memory reserved for the request body. */
   reservedSizeBytes = 0;
   /** Set if the request has taken a place among those in work. */
@@ -194,6 +201,16 @@ export class Exchange {
     this.headers = new RequestHeaders(request.headers);
     this.#isExplained = this.header("ankylo-explain") === "1" ||
       host.context.config.hasDiagnosticHeaders;
+    if (needsNormalizing(query)) {
+      // The forwarding node has already chosen the meaning, and audits the request by it.
+      const isForwarded = this.header("ankylo-forwarded") !== null;
+      const normalized = normalizeQuery(
+        query,
+        isForwarded ? "plus" : host.context.config.queryPlus,
+      );
+      this.query = normalized.query;
+      this.warning = normalized.warning;
+    }
   }
 
   /** Name of the request: the client's own, or a new one. */
@@ -565,6 +582,9 @@ export class Exchange {
   /** Returns a problem as the answer. */
   answerProblem(problem: ProblemBody): Response {
     const { status } = problem;
+    if (status === 412 && this.header("if-match")?.includes('W/"')) {
+      problem = { ...problem, detail: `${problem.detail}; ${weakTagAdvice}` };
+    }
     this.answered = problem;
     const response = this.answer(status, "application/problem+json", JSON.stringify(problem));
     if (status === 429 || status === 503) {
@@ -616,6 +636,9 @@ export class Exchange {
   /** Appends the session and the optional headers. Each takes as long as a look into the memtable. */
   #completed(response: Response): Response {
     const { headers } = response;
+    // Without it, caches derive a lifetime from Last-Modified or Expires, and keep 404s too.
+    appendGenerated(headers, "cache-control", "no-cache");
+    if (this.isNegotiated) appendGenerated(headers, "vary", "accept");
     if (this.#hasSession) {
       appendGenerated(headers, "ankylo-session", versionstampText(this.#sessionVersion));
     }

@@ -37,6 +37,8 @@ const shown = [
   "ankylo-node",
   "ankylo-session",
   "ankylo-shard",
+  "ankylo-stored-type",
+  "ankylo-warning",
   "etag",
   "retry-after",
   "x-request-id",

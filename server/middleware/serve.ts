@@ -28,6 +28,7 @@ import type { ThreadLoad } from "../telemetry/thread_meter.ts";
 import type { ThreadView } from "../telemetry/advice.ts";
 import { readQuery } from "../wire/fields.ts";
 import { negotiate } from "../wire/forms.ts";
+import { checkWriteHeaders } from "./write_headers.ts";
 import { hasDotSegment, hasPathInHost } from "../wire/url.ts";
 import { AnswerMemory } from "./answer_memory.ts";
 import { BodyReader } from "./body.ts";
@@ -177,6 +178,7 @@ export class RequestServer implements ExchangeHost {
     try {
       exchange.hasPlace = this.#admit(route, exchange);
       exchange.readCommonHeaders();
+      if (route.method !== "GET") checkWriteHeaders(route, exchange);
       const { workload, body } = route;
       exchange.workload = typeof workload === "function" ? workload(exchange.query) : workload;
       const waiting = body === undefined ? exchange.admit(0, exchange.startedAtMs) : undefined;
@@ -203,6 +205,7 @@ export class RequestServer implements ExchangeHost {
     const { clock, config, meter: thread } = this.context;
     if (thread !== undefined) thread.requestCount++;
     if (exchange.reservedSizeBytes > 0) this.bodies.release(exchange);
+    if (exchange.warning !== undefined) response.headers.append("ankylo-warning", exchange.warning);
     const { status } = response;
     const nowMs = clock.monotonicMs();
     this.giveBack(exchange, status, nowMs);
@@ -431,7 +434,10 @@ async function forwardOrAnswer(
 
 function answerHere(route: Route, exchange: Exchange): Response | Promise<Response> {
   const { forms, query } = route;
-  if (forms.length > 1) exchange.form = negotiate(exchange.header("accept"), forms);
+  if (forms.length > 1) {
+    exchange.isNegotiated = route.method === "GET";
+    exchange.form = negotiate(exchange.header("accept"), forms);
+  }
   return exchange.query === "" || query === "any"
     ? route.handle(exchange, noQuery)
     : route.handle(exchange, readQuery(query ?? noQuery, exchange.query));

@@ -108,7 +108,7 @@ export function checkNote({ disk, dataDirectory }: DamagedFolder, clusterId: str
   const bytes = new Uint8Array(Math.min(file.sizeBytes(), noteSizeBytesMax));
   file.readSync(bytes, 0);
   file.close();
-  const text = new TextDecoder().decode(bytes);
+  const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes);
   // `recover-quorum` may have made the folder a new cluster since.
   if (!text.startsWith(`${clusterId} `)) return;
   throw new ConsensusError("corruption", text.slice(clusterId.length + 1));

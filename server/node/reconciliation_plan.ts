@@ -193,5 +193,5 @@ function indexName({ isUnique, prefix, fields }: DeclaredIndex): string {
 }
 
 function quoted(bytes: string): string {
-  return JSON.stringify(new TextDecoder().decode(latin1Bytes(bytes)));
+  return JSON.stringify(new TextDecoder("utf-8", { ignoreBOM: true }).decode(latin1Bytes(bytes)));
 }

@@ -86,14 +86,13 @@ function answerHome(exchange: Exchange, status: 200 | 401): Response {
 
 /** Answers with a file. A browser asks each time if it has changed: files of two versions do not go together. */
 function answerFile(exchange: Exchange, file: DashboardFile, status: 200 | 401): Response {
-  const isKnown = status === 200 && exchange.header("if-none-match") === file.etag;
+  const isKnown = status === 200 && exchange.header("if-none-match")?.includes(file.etag) === true;
   const response = isKnown
     ? exchange.answerEmpty(304)
     : status === 200
     ? exchange.answerShared(bodyOf(file))
     : exchange.answer(status, file.type, file.text);
   response.headers.append("etag", file.etag);
-  response.headers.append("cache-control", "no-cache");
   response.headers.append("x-content-type-options", "nosniff");
   return response;
 }

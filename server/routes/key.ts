@@ -24,6 +24,7 @@ import {
   route,
 } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
+import { servedType, storedTypeHeader } from "../wire/charset.ts";
 import { contentType as typeField, parseType } from "../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../wire/etags.ts";
 import { appendGenerated } from "../wire/fast_headers.ts";
@@ -61,7 +62,14 @@ export const keyRoutes: readonly Route[] = [
       wait: "Long-poll up to this long for a version newer than after",
       after: "Last version that the client has seen; requires wait",
     },
-    responseHeaders: ["ETag", "Last-Modified", "Expires", "Ankylo-Expires-At", "Ankylo-Conflicts"],
+    responseHeaders: [
+      "ETag",
+      "Last-Modified",
+      "Expires",
+      "Ankylo-Expires-At",
+      "Ankylo-Conflicts",
+      "Ankylo-Stored-Type",
+    ],
     query: { ...freshnessQuery, at: moment, ...waitQuery },
     headers: ["If-Match", "If-None-Match"],
     forms: ["bytes"],
@@ -182,10 +190,10 @@ function answerRead(exchange: Exchange, key: string, { value, version }: GetResu
   }
   if (isKnown) return withValidators(exchange.answerEmpty(304), value);
   const bytes = value.bytes as Uint8Array<ArrayBuffer>;
-  const response = withValidators(
-    exchange.answer(200, value.contentType, cheapestBody(bytes, value.contentType)),
-    value,
-  );
+  const body = cheapestBody(bytes, value.contentType);
+  const type = typeof body === "string" ? value.contentType : servedType(value.contentType, bytes);
+  const response = withValidators(exchange.answer(200, type, body), value);
+  if (type !== value.contentType) response.headers.append(storedTypeHeader, value.contentType);
   if (exchange.isHead) response.headers.append("content-length", String(bytes.length));
   if (!plainTypes.test(value.contentType)) confine(response);
   return response;

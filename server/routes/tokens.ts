@@ -377,7 +377,7 @@ function answerSecret(exchange: Exchange, made: MadeToken, token: string): Respo
 
 function answerUnstored(exchange: Exchange, body: object): Response {
   const response = exchange.answerObject(body);
-  response.headers.append("cache-control", "no-store");
+  response.headers.set("cache-control", "no-store");
   return response;
 }
 

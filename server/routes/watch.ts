@@ -167,7 +167,7 @@ function overlap(left: KeyRange, right: KeyRange): boolean {
 
 function answer(exchange: Exchange, body: ReadableStream<Uint8Array<ArrayBuffer>> | null) {
   const response = exchange.answer(200, mediaTypes.events[0], body);
-  response.headers.append("cache-control", "no-store");
+  response.headers.set("cache-control", "no-store");
   // Proxies that collect answers would hold events back.
   response.headers.append("x-accel-buffering", "no");
   return response;

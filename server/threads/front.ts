@@ -217,6 +217,10 @@ export class Front {
 /** Answers a request that the main thread has not. */
 function answerFailure(error: unknown): Response {
   const { problem } = problemOf(error);
-  const headers = { "content-type": "application/problem+json", "retry-after": "1" };
+  const headers = {
+    "content-type": "application/problem+json",
+    "retry-after": "1",
+    "cache-control": "no-cache",
+  };
   return new Response(JSON.stringify(problem), { status: problem.status, headers });
 }

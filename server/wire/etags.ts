@@ -13,6 +13,8 @@ export type ConditionalHeader = "If-Match" | "If-None-Match";
 
 const tagCountMax = 100;
 const tagPattern = /^(W\/)?"([\x21\x23-\x7e\x80-\xff]*)"$/;
+/** A versionstamp copied from a JSON response, or one whose quotes a shell has removed. */
+const unquotedPattern = /^(W\/)?([0-9a-f]{20})$/;
 
 /** Returns a version as an entity tag. */
 export function entityTag(version: number): string {
@@ -32,9 +34,9 @@ export function parseEntityTags(header: ConditionalHeader, text: string): "*" | 
     throw unreadable({ header }, `it must have 1 to ${tagCountMax} entity tags`);
   }
   return tags.map((tag) => {
-    const match = tagPattern.exec(tag);
+    const match = tagPattern.exec(tag) ?? unquotedPattern.exec(tag);
     if (match === null) {
-      throw unreadable({ header }, 'it must be * or a list of versionstamps, each in "…"');
+      throw unreadable({ header }, "it must be * or a list of ETags or versionstamps");
     }
     const isIgnored = match[1] !== undefined && header === "If-Match";
     return isIgnored ? versionNever : parseVersionstamp(match[2]) ?? versionNever;

@@ -48,7 +48,7 @@ export class RequestHeaders {
 }
 
 /**
- * Appends a response header without validating it. Only for values that the server formats from numbers, such as
+ * Appends a response header without validating it. Only for constants and values formatted from numbers, such as
  * versionstamps and dates: never for text from a client.
  */
 export function appendGenerated(headers: Headers, name: string, value: string): void {

@@ -24,7 +24,7 @@ export const waitQuery = {
   after: textField(
     "the ETag or versionstamp of an earlier response, or empty",
     // Who has seen nothing waits for anything.
-    (given) => given === "" ? 0 : parseMoment(given.replace(/^"(.*)"$/, "$1")),
+    (given) => given === "" ? 0 : parseMoment(given.replace(/^(?:W\/)?"(.*)"$/, "$1")),
   ),
 };
 

@@ -2,7 +2,7 @@
  * URLs of requests, taken apart by hand. Keys are bytes: a URL library would decode them as text and
  * remove `..`, and it would take longer than the rest of a request.
  *
- * Bytes are latin1 strings, one character a byte. `+` stands for itself.
+ * Bytes are latin1 strings, one character a byte. `+` is a plus here; see `query_encoding.ts`.
  *
  * @module
  */

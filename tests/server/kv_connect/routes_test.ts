@@ -1,5 +1,5 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
-import { deserialize, serialize } from "node:v8";
+import { deserialize, Serializer } from "node:v8";
 import { makeRemoteService } from "npm:@deno/kv@0.14.0";
 import { commitsOf } from "../../../client/mod.ts";
 import { ClusterProcesses } from "../../cluster/cluster_processes.ts";
@@ -23,7 +23,7 @@ Deno.test("POST / tells where the data is, in the newest version that both know"
   const { databaseId, expiresAt, ...rest } = newest;
   match(databaseId, /^[0-9a-f-]{36}$/);
   match(expiresAt, /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/);
-  const endpoints = [{ url: "/v2", consistency: "strong" }];
+  const endpoints = [{ url: "./v2", consistency: "strong" }];
   deepEqual(rest, { version: 3, endpoints, token: "abc" });
   equal((await ask('{"supportedVersions":[2,1]}')).version, 2);
   const oldest = await ask();
@@ -72,7 +72,12 @@ Deno.test("Deno.openKv() keeps values of every type", async () => {
 
 /** Opens a database with the package's own client. On Deno its `openKv` would hand over to Deno's. */
 function openWithNpm(url: string, options: Partial<Parameters<typeof makeRemoteService>[0]> = {}) {
-  const encodeV8 = (value: unknown) => new Uint8Array(serialize(value));
+  const encodeV8 = (value: unknown) => {
+    const serializer = new Serializer();
+    serializer.writeHeader();
+    serializer.writeValue(value);
+    return new Uint8Array(serializer.releaseBuffer());
+  };
   return makeRemoteService({ accessToken, encodeV8, decodeV8: deserialize, ...options }).openKv(
     url,
   );

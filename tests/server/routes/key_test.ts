@@ -17,6 +17,7 @@ Deno.test("GET answers the bytes, their type and their validators", async () => 
   equal(response.headers.get("last-modified"), "Mon, 21 Sep 2026 14:13:21 GMT");
   deepEqual([...response.headers.keys()], [
     "ankylo-session",
+    "cache-control",
     "content-type",
     "etag",
     "last-modified",
@@ -157,7 +158,7 @@ Deno.test("If-Match: * needs a value and If-None-Match: * needs none", async () 
 });
 
 const badConditions: Record<string, Record<string, string>> = {
-  "a tag without quotes": { "if-match": "00000000000000010000" },
+  "a truncated tag without quotes": { "if-match": "0000000000000001" },
   "an empty list": { "if-match": " , " },
   "both headers": { "if-match": "*", "if-none-match": "*" },
   "If-None-Match with a tag on a write": { "if-none-match": '"00000000000000010000"' },
@@ -428,7 +429,7 @@ Deno.test("what curl -d sends is text, if it is UTF-8", async () => {
     await h.send("PUT", "/v1/kv/a", { body, headers: { "content-type": type } });
     return (await h.send("GET", "/v1/kv/a")).headers.get("content-type");
   };
-  equal(await typeOf("h\u00e4llo"), "text/plain");
+  equal(await typeOf("h\u00e4llo"), "text/plain; charset=utf-8");
   equal(await typeOf(Uint8Array.of(0xff)), "application/x-www-form-urlencoded");
   const form = "application/x-www-form-urlencoded;charset=UTF-8";
   equal(await typeOf("a=b", form), form);
