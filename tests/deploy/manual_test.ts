@@ -56,7 +56,16 @@ Deno.test("the manual's commands work when pasted in order", { ignore: !isLongRu
   try {
     // Hides the user's own curl configuration.
     Deno.writeTextFileSync(`${home}/.curlrc`, "");
-    for (const name of [...sourceFolders, "deno.json", "deno.lock", "mod.ts", "LICENSE"]) {
+    for (
+      const name of [
+        ...sourceFolders,
+        "deno.json",
+        "deno.lock",
+        "package.json",
+        "mod.ts",
+        "LICENSE",
+      ]
+    ) {
       cpSync(root + name, `${home}/checkout/${name}`, { recursive: true });
     }
     await t.step("README.md", () =>

@@ -1,6 +1,7 @@
 import { deepEqual, equal, throws } from "node:assert/strict";
 import project from "../../deno.json" with { type: "json" };
-import { relocated } from "../../deploy/pack.ts";
+import { relocated } from "../../deploy/npm/build.ts";
+import manifest from "../../package.json" with { type: "json" };
 
 Deno.test("relocated() points at packed files, and refuses others", () => {
   const url = (path: string) => `new URL("${path}", import.meta.url)`;
@@ -12,6 +13,13 @@ Deno.test("relocated() points at packed files, and refuses others", () => {
 Deno.test("relocated() names no folder of the machine that packs", () => {
   const code = "// ../ada/.cache/deno/npm/registry.example/@colors/colors/1.5.0/safe.js";
   equal(relocated(code), "// @colors/colors@1.5.0/safe.js");
+});
+
+Deno.test("package.json has the version and entry points of deno.json, and the gate's Deno", () => {
+  equal(manifest.version, project.version);
+  deepEqual(Object.keys(project.exports).filter((path) => !(path in manifest.exports)), []);
+  const gate = Deno.readTextFileSync(new URL("../../.ci/run", import.meta.url));
+  equal(manifest.optionalDependencies.deno, /deno@([\d.]+)/.exec(gate)?.[1]);
 });
 
 Deno.test("an installed ankylo has the permissions of the task", () => {

@@ -16,6 +16,8 @@ const skipped: ReadonlySet<string> = new Set([
   "node_modules",
   "data",
   "data-cluster",
+  "bin",
+  "lib",
   "coverage",
 ]);
 

@@ -1,0 +1,124 @@
+/**
+ * Builds the contents of the npm packages. npm runs this module when it installs from a Git URL.
+ *
+ * The command and each kind of thread are bundled, because Deno loads no TypeScript below `node_modules` and one
+ * file starts faster than hundreds. The client stays modular, so that its entry points share one `AnkyloError`.
+ *
+ * @module
+ */
+import { resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import { billOfMaterials } from "../sbom.ts";
+
+const root = fileURLToPath(new URL("../../", import.meta.url));
+
+/** Sources of the files in `lib/`, by their names without an ending. */
+const entries: Readonly<Record<string, string>> = {
+  mod: "mod.ts",
+  main: "server/main.ts",
+  data_worker: "server/threads/data_worker.ts",
+  thread_worker: "storage/compaction/thread_worker.ts",
+  front_worker: "server/threads/front_worker.ts",
+};
+
+/** The folder of a package in the cache of Deno, as the bundler names it, with name and version. */
+const packageFolder = /[^\s"]*\/npm\/[^/\s]+\/((?:@[^/\s]+\/)?[^/\s]+)\/(\d[^/\s]*)\//g;
+
+const clientExports = 'export * from "./client/mod.js";\n';
+const embeddingTypes = `${clientExports}
+/** The data directory, and any other setting by name. */
+export interface OpenOptions {
+  readonly dataDir: string;
+  readonly [field: string]: unknown;
+}
+/** Runs a node in this Deno process. Disposing of the client stops it. */
+export function openServer(options: OpenOptions): Promise<import("./client/mod.js").Client>;
+`;
+
+/** Writes the files that `package.json` lists into a directory. */
+export async function buildPackage(stage: string): Promise<void> {
+  let bundled = "";
+  for (const [name, source] of Object.entries(entries)) {
+    const path = `${stage}/lib/${name}.mjs`;
+    const isLibrary = name === "mod";
+    await run(Deno.execPath(), [
+      ...["bundle", "--quiet", "--lock=deno.lock", "--frozen"],
+      ...isLibrary ? ["--external=./client/mod.ts"] : [],
+      ...["--output", path, source],
+    ]);
+    const code = Deno.readTextFileSync(path);
+    const linked = isLibrary
+      ? code.replaceAll(/from "[^"]*\/client\/mod\.ts"/g, 'from "./client/mod.js"') + clientExports
+      : code;
+    Deno.writeTextFileSync(path, relocated(linked));
+    bundled += code;
+  }
+  Deno.writeTextFileSync(`${stage}/lib/mod.d.mts`, embeddingTypes);
+  await buildClient(stage);
+  Deno.mkdirSync(`${stage}/bin`, { recursive: true });
+  Deno.copyFileSync(`${root}deploy/npm/ankylo`, `${stage}/bin/ankylo`);
+  Deno.writeTextFileSync(`${stage}/lib/LICENSES`, licences(bundled));
+  Deno.writeTextFileSync(`${stage}/sbom.cdx.json`, billOfMaterials());
+}
+
+/** Writes the client's ES modules and type declarations into `lib/client` of a directory. */
+export async function buildClient(stage: string): Promise<void> {
+  const sources = [...Deno.readDirSync(`${root}client`)].map(({ name }) => `client/${name}`)
+    .filter((path) => path.endsWith(".ts"));
+  const flags = ["--quiet", "--declaration", "--outdir", `${stage}/lib`];
+  await run(Deno.execPath(), ["transpile", ...flags, ...sources]);
+  for (const { name } of Deno.readDirSync(`${stage}/lib/client`)) {
+    const path = `${stage}/lib/client/${name}`;
+    const code = Deno.readTextFileSync(path)
+      .replace(/^\/\/\/ <amd-module .*\n/m, "")
+      .replaceAll(/("\.\/\w+)\.ts"/g, '$1.js"');
+    const head = name.endsWith(".d.ts") ? '/// <reference lib="esnext.disposable" />\n' : "";
+    Deno.writeTextFileSync(path, head + code);
+  }
+}
+
+/**
+ * Returns bundled code that finds its files in the package, and names no folder of this machine.
+ *
+ * @throws if it wants a file that is not packed.
+ */
+export function relocated(code: string): string {
+  return code.replaceAll(packageFolder, "$1@$2/").replaceAll(
+    /new URL\("([^"]+)", import\.meta\.url\)/g,
+    (_, path: string) => {
+      const name = /(\w+)\.ts$/.exec(path)?.[1] ?? "";
+      if (!Object.hasOwn(entries, name)) throw new Error(`Cannot pack ${path}: it is no entry`);
+      return `new URL("./${name}.mjs", import.meta.url)`;
+    },
+  );
+}
+
+/** Returns our licence, and that of each package in bundled code. */
+function licences(code: string): string {
+  const texts = new Map([["Ankylo", Deno.readTextFileSync(`${root}LICENSE`)]]);
+  for (const [path, name, version] of code.matchAll(packageFolder)) {
+    const folder = resolve(root, path);
+    const file = [...Deno.readDirSync(folder)].find((entry) => /^licen[cs]e/i.test(entry.name));
+    if (file !== undefined) {
+      texts.set(`${name} ${version}`, Deno.readTextFileSync(`${folder}/${file.name}`));
+      continue;
+    }
+    // Some packages of the AWS SDK only declare the licence whose text the others ship.
+    const { license } = JSON.parse(Deno.readTextFileSync(`${folder}/package.json`));
+    if (!name.startsWith("@aws-sdk/") || license !== "Apache-2.0") {
+      throw new Error(`Cannot pack ${name}: it has no licence`);
+    }
+    texts.set(`${name} ${version}`, "Apache-2.0; see the text for @aws-sdk/core.");
+  }
+  return [...texts].map(([name, text]) => `# ${name}\n\n${text.trim()}\n`).join("\n");
+}
+
+/** Runs a program in the checkout, and returns its output. */
+export async function run(program: string, args: string[]): Promise<string> {
+  const command = new Deno.Command(program, { args, cwd: root, stderr: "inherit" });
+  const { code, stdout } = await command.output();
+  if (code !== 0) throw new Error(`Cannot pack: ${program} ${args[0]} has ended with ${code}`);
+  return new TextDecoder().decode(stdout);
+}
+
+if (import.meta.main) await buildPackage(resolve(root));

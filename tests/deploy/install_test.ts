@@ -1,0 +1,101 @@
+/**
+ * Installs the npm packages as a user does, and uses them outside the checkout. Every long run does all of it.
+ *
+ * @module
+ */
+import { deepEqual, doesNotMatch, equal, match, ok } from "node:assert/strict";
+import { cpSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { pack } from "../../deploy/pack.ts";
+import { sh } from "../programs.ts";
+import { RunningProcess } from "../running_process.ts";
+import { isLongRun } from "../share.ts";
+
+const root = fileURLToPath(new URL("../../", import.meta.url));
+const deno = `"${Deno.execPath()}"`;
+
+Deno.test("the npm packages install and run", { ignore: !isLongRun }, async (t) => {
+  const home = Deno.makeTempDirSync({ prefix: "ankylo_install_" });
+  const install = async (specifier: string): Promise<string> => {
+    const cwd = Deno.makeTempDirSync({ dir: home, prefix: "my app " });
+    Deno.writeTextFileSync(`${cwd}/package.json`, '{ "type": "module" }');
+    await sh(`npm install --no-audit --prefer-offline "${specifier}"`, { cwd });
+    return cwd;
+  };
+  try {
+    await t.step("from the tarball", async () => {
+      const file = await pack(home);
+      const content = await sh(`tar -xOf "${file}"`);
+      ok(!content.includes(root), "the package names the checkout");
+      equal(content.match(/(from |import\()"npm:.*/g), null, "every package is bundled");
+      const cwd = await install(file);
+      await useCommand(cwd);
+      await embed(cwd);
+    });
+    await t.step("from a Git URL", async () => {
+      // A repository of the working tree, so that uncommitted changes are tested.
+      const source = `${home}/source`;
+      const folders = ["client", "consensus", "deploy", "server", "sharding", "storage"];
+      const files = [".gitignore", "LICENSE", "deno.json", "deno.lock", "mod.ts", "package.json"];
+      for (const name of [...folders, ...files]) {
+        cpSync(root + name, `${source}/${name}`, { recursive: true });
+      }
+      const git = "git -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false";
+      await sh(`git init; git add .; ${git} commit -qm test`, { cwd: source });
+      const cwd = await install(`git+file://${source}`);
+      Deno.removeSync(source, { recursive: true });
+      await useCommand(cwd);
+    });
+    await t.step("the client alone, with types", async () => {
+      const cwd = await install(await pack(home, { isClientOnly: true }));
+      deepEqual(await sh("ls node_modules", { cwd }), "ankylo-client\n");
+      await useClient(cwd, "ankylo-client", '"http://127.0.0.1", { fetch: memory() }');
+      Deno.copyFileSync(`${cwd}/app.js`, `${cwd}/typed.ts`);
+      const wrong = 'import { connect } from "ankylo-client"; connect(7);';
+      Deno.writeTextFileSync(`${cwd}/wrong.ts`, wrong);
+      const tsc = "npx -y -p typescript@5.9.3 tsc --noEmit --strict --module nodenext -t es2022";
+      const errors = await sh(`${tsc} typed.ts wrong.ts || true`, { cwd });
+      match(errors, /^wrong\.ts.* TS2345: .*\n$/);
+    });
+  } finally {
+    Deno.removeSync(home, { recursive: true });
+  }
+});
+
+async function useCommand(cwd: string): Promise<void> {
+  // npx does not forward signals, so the whole process group gets them.
+  const script = `set -m; cd "$0"; npx --no ankylo serve --listen 127.0.0.1:0 &
+    trap 'kill -- -$!' TERM; wait`;
+  await using node = new RunningProcess(["-c", script, cwd], { program: "bash" });
+  const url = (await node.ready)?.slice("ready ".length);
+  ok(url, node.lines.join("\n"));
+  await useClient(cwd, "ankylo/client", JSON.stringify(url));
+  const options = { cwd, env: { ANKYLO_URL: url } };
+  match(await sh("npx --no ankylo get greeting", options), /^hello/);
+  match(await (await fetch(`${url}/dashboard/uplot.js`)).text(), /uPlot/);
+  doesNotMatch(node.lines.join("\n"), /"level":"error"/);
+}
+
+/** Runs every entry point under Node.js. */
+async function useClient(cwd: string, name: string, connectArguments: string): Promise<void> {
+  const program = `import { connect } from "${name}";
+    import { keyvStore } from "${name}/keyv";
+    import { memory } from "${name}/memory";
+    import { unstorageDriver } from "${name}/unstorage";
+    const db = connect(${connectArguments});
+    await db.set("greeting", "hello");
+    await keyvStore(db).set("a", "b");
+    console.log(await db.get("greeting"), await keyvStore(db).get("a"), await unstorageDriver(db).hasItem("c"));
+    await db[Symbol.asyncDispose]();`;
+  Deno.writeTextFileSync(`${cwd}/app.js`, program);
+  equal(await sh("node app.js", { cwd }), "hello b false\n");
+}
+
+async function embed(cwd: string): Promise<void> {
+  const program = `import { AnkyloError, openServer } from "ankylo";
+    import * as client from "ankylo/client";
+    await using db = await openServer({ dataDir: "embedded" });
+    console.log([await db.add("starts"), AnkyloError === client.AnkyloError].join());`;
+  Deno.writeTextFileSync(`${cwd}/embed.ts`, program);
+  equal(await sh(`${deno} run --check -A embed.ts`, { cwd }), "1,true\n");
+}
