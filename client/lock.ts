@@ -20,14 +20,15 @@ export async function holdLock<T>(
     readonly lease?: Duration;
     readonly wait?: Duration;
     readonly prefix?: string;
+    readonly holder?: string;
   } = {},
 ): Promise<T> {
-  const { lease = "30s", wait, prefix = "lock/", signal, timeout } = options;
+  const { lease = "30s", wait, prefix = "lock/", holder, signal, timeout } = options;
   const key = prefix + name;
   const leaseMs = millisecondsOf(lease);
   const waitsUntil = now() + (wait ? millisecondsOf(wait) : Infinity);
   const take = (ifVersion: string | null, call: Timed) =>
-    db.set(key, "held", { ...call, ttl: lease, ifVersion });
+    db.set(key, holder ? `held by ${holder}` : "held", { ...call, ttl: lease, ifVersion });
   let heldFrom = 0;
   let version = "";
   let taken: string | null = null;
@@ -43,7 +44,12 @@ export async function holdLock<T>(
       }
     } catch (error) {
       taken = null;
-      if (!isConflict(error) || heldFrom > waitsUntil) throw error;
+      if (!isConflict(error)) throw error;
+      if (heldFrom > waitsUntil) {
+        const value = await db.get(key, { signal, timeout }).catch(() => {});
+        if (typeof value === "string") error.message += ` (the lock is ${value})`;
+        throw error;
+      }
       const from = error.problem?.versionstamp as string | null;
       // Nobody holds it.
       if (from === null) continue;

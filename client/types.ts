@@ -293,6 +293,8 @@ export interface Client extends AsyncDisposable {
       readonly lease?: Duration;
       readonly wait?: Duration;
       readonly prefix?: string;
+      /** Name that `ankylo locks` and other contenders see. */
+      readonly holder?: string;
     },
   ): Promise<T>;
   /** Highest version that this client has seen, for `connect` in another place. */

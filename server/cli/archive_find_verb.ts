@@ -10,7 +10,6 @@ import { type ArchivedWrite, findWrites, type FoundWrites, prefixRange } from ".
 import { SystemClock } from "../../storage/env/mod.ts";
 import { timelineUrl } from "../archive/open_store.ts";
 import { keyJson } from "../wire/entries.ts";
-import { keyText } from "../wire/keys.ts";
 import { timeText, versionstampText } from "../wire/times.ts";
 import { surveyPasts } from "./archive_moment.ts";
 import {
@@ -21,6 +20,7 @@ import {
 } from "./archive_options.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
+import { shownKey } from "./entry_text.ts";
 import { prefixText } from "./key_argument.ts";
 import { localTimeText, readMoment } from "./moment_argument.ts";
 import { printTable, Progress, shellOptions, visible, writerText } from "./output.ts";
@@ -126,7 +126,7 @@ async function runFind(io: CliIo, options: FindOptions): Promise<void> {
     writes.map(({ key, version, kind, ...writer }) => [
       localTimeText(version),
       kind,
-      keyText(key) ?? `base64:${btoa(key)}`,
+      shownKey({ keyBase64: btoa(key) }),
       writerText(writer),
       versionstampText(version),
     ]),

@@ -12,6 +12,7 @@ import { indexCheckObject } from "../routes/indexes.ts";
 import { checkedDirectory } from "./caller_paths.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
+import { shownKey } from "./entry_text.ts";
 import { indexesRoute, type IndexName, keysShown } from "./index_verb.ts";
 import { runJob } from "./job_follower.ts";
 import { flatten, printJson, printPairs, printTable, Progress } from "./output.ts";
@@ -133,7 +134,7 @@ async function checkIndexes(io: CliIo, options: CheckOptions): Promise<void> {
   else await printPairs(io, flatten(counts));
   if (counts.faultCount === 0) return;
   const rows = faults.map(({ kind, key, keyBase64, index }) => [
-    key ?? `base64:${keyBase64}`,
+    shownKey({ key, keyBase64 }),
     index === null ? "none" : `${keysShown(index)} ${index.fields}`,
     kind,
   ]);

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { conflictCountMax } from "../wire/limits.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { shownValue } from "./history_verb.ts";
+import { shownKey, shownValue } from "./entry_text.ts";
 import { keyBytes, prefixBase64Help, type Prefixed, prefixShown, queryOf } from "./key_argument.ts";
 import { printJson, printTable, writerText } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
@@ -162,7 +162,7 @@ async function runList(io: CliIo, options: ConflictOptions): Promise<void> {
     io,
     ["key", "side", "value", "by", "time", "id"],
     conflicts.flatMap(({ id, key, keyBase64, shown, lost }) => [
-      [key ?? `base64:${keyBase64}`, "shown", ...cellsOf(shown), ""],
+      [shownKey({ key, keyBase64 }), "shown", ...cellsOf(shown), ""],
       ["", "lost", ...cellsOf(lost), id],
     ]),
   );

@@ -12,7 +12,7 @@ import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { keyBehind, keyBytes, keyPath, queryOf } from "./key_argument.ts";
 import { quoted } from "./key_verbs.ts";
-import { grouped, printJson, Progress } from "./output.ts";
+import { counted, printJson, Progress } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
@@ -73,7 +73,7 @@ async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Pr
   if (options.output === "json") {
     return await printJson(io, { deleted: deletedCount, versionstamp });
   }
-  await io.write(`deleted ${grouped(deletedCount)} keys\n`);
+  await io.write(`deleted ${counted(deletedCount, "key")}\n`);
 }
 
 /** Deletes all keys with a prefix. @param range.total The expected number, for the progress bar. */
@@ -114,10 +114,12 @@ export async function deleteRange(
 export function confirmDeletion(io: CliIo, count: number): void {
   if (!io.isInputTerminal) {
     throw usageError(
-      `Deleting ${count} keys requires confirmation and stdin is not a terminal: use --yes`,
+      `Deleting ${
+        counted(count, "key")
+      } requires confirmation and stdin is not a terminal: use --yes`,
     );
   }
-  if (!io.confirm(`Delete ${grouped(count)} keys?`)) {
+  if (!io.confirm(`Delete ${counted(count, "key")}?`)) {
     throw new CliError("cancelled", "Deletion cancelled");
   }
 }

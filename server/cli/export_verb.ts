@@ -1,14 +1,15 @@
 /**
- * `ankylo export`: writes all entries of a range as NDJSON, from one snapshot.
+ * `ankylo export`: writes all entries of a range as NDJSON, JSON or CSV, from one snapshot.
  *
  * An incomplete file is called `<name>.partial`. Only its user can read it, as with the data folder.
  *
  * @module
  */
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { type CliIo, givenPath } from "./cli_io.ts";
+import { type ExportFormat, exportFormats } from "./export_formats.ts";
 import { keyBytes, prefixBase64Help, queryOf } from "./key_argument.ts";
-import { grouped, Progress } from "./output.ts";
+import { counted, Progress } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
   atHelp,
@@ -23,6 +24,7 @@ interface ExportOptions extends ServerVerbOptions {
   readonly keyBase64?: boolean;
   readonly file?: string;
   readonly at?: string;
+  readonly format: string;
 }
 
 const encoder = new TextEncoder();
@@ -31,13 +33,19 @@ const pieceLengthMax = 262_144;
 export function addExport(program: Command, io: CliIo): void {
   const command = program
     .command("export")
-    .description("export keys and values as NDJSON from a consistent snapshot")
+    .description("export keys and values as NDJSON, JSON or CSV from a consistent snapshot")
     .argument("[prefix]", "only keys with this prefix")
     .option("--key-base64", prefixBase64Help)
     .option("--at <version>", atHelp, moment)
+    .addOption(
+      new Option("--format <format>", "file format").choices(Object.keys(exportFormats)).default(
+        "ndjson",
+      ),
+    )
     .option("-f, --file <path>", "write to a file instead of stdout");
   withExamples(withServer(command), [
     "export city/ --file cities.ndjson",
+    "export city/ --format csv --file cities.csv",
     "export > all.ndjson",
     "export --at 2026-11-23T08:00:00Z > yesterday.ndjson",
   ]);
@@ -56,7 +64,12 @@ async function runExport(
   const range = { prefix, at: options.at };
   const { count } = await client.json(`/v1/kv${queryOf({ ...range, count_only: "true" })}`);
   const progress = new Progress(io, { unit: "entries", total: Number(count) });
-  const source = { client, path: `/v1/kv${queryOf({ ...range, exact: "true" })}`, progress };
+  const source = {
+    client,
+    path: `/v1/kv${queryOf({ ...range, exact: "true" })}`,
+    progress,
+    format: exportFormats[options.format],
+  };
   let entryCount: number;
   try {
     entryCount = options.file === undefined
@@ -65,13 +78,14 @@ async function runExport(
   } finally {
     progress.stop();
   }
-  io.writeError(`exported ${grouped(entryCount)} entries\n`);
+  io.writeError(`exported ${counted(entryCount, "entry", "entries")}\n`);
 }
 
 interface Source {
   readonly client: ServerCalls;
   readonly path: string;
   readonly progress: Progress;
+  readonly format: ExportFormat;
 }
 
 async function writeFile(source: Source, path: string): Promise<number> {
@@ -99,16 +113,15 @@ async function copyEntries(
   write: (chunk: Uint8Array) => Promise<void>,
 ): Promise<number> {
   let entryCount = 0;
-  let piece = "";
+  let piece = source.format.head;
   for await (const line of source.client.lines(source.path)) {
-    entryCount++;
-    piece += line + "\n";
+    piece += source.format.entry(line, entryCount++);
     if (piece.length < pieceLengthMax) continue;
     await write(encoder.encode(piece));
     piece = "";
     source.progress.update(entryCount);
   }
-  await write(encoder.encode(piece));
+  await write(encoder.encode(piece + source.format.tail));
   source.progress.update(entryCount);
   return entryCount;
 }

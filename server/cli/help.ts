@@ -15,8 +15,22 @@ export const helpWidth = 100;
 
 /** The top-level commands by heading, in the order in which they are listed. */
 export const commandGroups: Readonly<Record<string, readonly string[]>> = {
-  "Keys": ["get", "put", "del", "list", "txn", "watch", "history", "undelete", "import", "export"],
-  "Locks": ["lock", "elect"],
+  "Keys": [
+    "get",
+    "put",
+    "del",
+    "list",
+    "incr",
+    "ttl",
+    "touch",
+    "txn",
+    "watch",
+    "history",
+    "undelete",
+    "import",
+    "export",
+  ],
+  "Locks and queues": ["lock", "elect", "locks", "queue"],
   "Indexes and queries": ["index", "partition", "explain", "analyze", "stats"],
   "Running and monitoring": ["serve", "cluster", "status", "events", "hot"],
   "Cluster membership": [

@@ -6,8 +6,9 @@
 import type { Command } from "commander";
 import { historyVersionCountMax } from "../wire/limits.ts";
 import type { CliIo } from "./cli_io.ts";
+import { shownValue } from "./entry_text.ts";
 import { keyBytes, keyPath, queryOf } from "./key_argument.ts";
-import { printJson, printTable, shorten, writerText } from "./output.ts";
+import { printJson, printTable, writerText } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
   clientOf,
@@ -66,15 +67,6 @@ function rowOf(version: HistoryVersion, withValues: boolean): string[] {
   const row = [versionstamp, time, op, contentType ?? "", expiresAt ?? "", writerText(version)];
   if (withValues) row.splice(3, 0, shownValue(version));
   return row;
-}
-
-/** Returns a value as it stands in a table. */
-export function shownValue(
-  { value, valueBase64 }: Pick<HistoryVersion, "value" | "valueBase64">,
-): string {
-  if (valueBase64 !== undefined) return shorten(`base64:${valueBase64}`, 60);
-  if (value === undefined) return "";
-  return shorten(typeof value === "string" ? value : JSON.stringify(value), 60);
 }
 
 /** One version of a key. */

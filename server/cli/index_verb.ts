@@ -5,6 +5,7 @@
  */
 import type { Command } from "commander";
 import type { CliIo } from "./cli_io.ts";
+import { shownKey } from "./entry_text.ts";
 import { runJob } from "./job_follower.ts";
 import { keyBytes, prefixBase64Help, type Prefixed, prefixShown, queryOf } from "./key_argument.ts";
 import { grouped, printJson, printTable, sizeText } from "./output.ts";
@@ -133,7 +134,7 @@ async function runList(io: CliIo, options: IndexOptions): Promise<void> {
 }
 
 function stateOf({ state, progress, holders }: Index): string {
-  const keys = holders?.map(({ key, keyBase64 }) => key ?? `base64:${keyBase64}`);
+  const keys = holders?.map(({ key, keyBase64 }) => shownKey({ key, keyBase64 }));
   if (keys !== undefined) return `${state}: ${keys.join(" = ")}`;
   if (!progress?.totalBytes) return state;
   return `${state} ${Math.floor(100 * progress.doneBytes / progress.totalBytes)} %`;

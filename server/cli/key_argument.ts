@@ -9,6 +9,7 @@
  */
 import { latin1Decode } from "../../storage/env/mod.ts";
 import { usageError } from "./cli_error.ts";
+import { shownKey } from "./entry_text.ts";
 
 const encoder = new TextEncoder();
 const plain = /[A-Za-z0-9._~/-]/;
@@ -24,7 +25,7 @@ export interface Prefixed {
 
 /** Returns the prefix of an answer for people. */
 export function prefixShown({ prefix, prefixBase64 }: Prefixed): string {
-  return prefix ?? `base64:${prefixBase64}`;
+  return shownKey({ key: prefix, keyBase64: prefixBase64 });
 }
 
 /** Returns a prefix as one character a byte; empty without one. @throws {CliError} `invalid_usage` */

@@ -5,12 +5,16 @@
  */
 import type { Command } from "commander";
 import { latin1Decode } from "../../storage/env/mod.ts";
+import { jsonOfV8, valueForm } from "../node/mod.ts";
 import { entryJson } from "../wire/entries.ts";
 import { parseTime, parseVersionstamp } from "../wire/times.ts";
 import { usageError } from "./cli_error.ts";
-import { type CliIo, readInput } from "./cli_io.ts";
+import type { CliIo } from "./cli_io.ts";
 import { keyBytes, keyPath, queryOf } from "./key_argument.ts";
-import { printJson } from "./output.ts";
+import { givenPrefix } from "./key_forms.ts";
+import { runList } from "./list_verb.ts";
+import { printJson, visible } from "./output.ts";
+import { givenValue, type ValueOptions, withValue } from "./value_argument.ts";
 import {
   atHelp,
   clientOf,
@@ -27,11 +31,10 @@ interface KeyOptions extends ServerVerbOptions {
 
 interface GetOptions extends KeyOptions {
   readonly at?: string;
+  readonly prefix?: string | true;
 }
 
-interface PutOptions extends KeyOptions {
-  readonly file?: string;
-  readonly contentType?: string;
+interface PutOptions extends KeyOptions, ValueOptions {
   readonly ttl?: string;
   readonly ifMatch?: string;
   readonly ifAbsent?: boolean;
@@ -44,7 +47,8 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     .description(
       "print the value of a key. The bytes are written unchanged, without a trailing newline",
     )
-    .argument("<key>", "the key, as text")
+    .argument("[key]", "the key, as text")
+    .option("--prefix [prefix]", "list the keys with this prefix instead, as `list` does")
     .option("--key-base64", "the key is base64-encoded")
     .option("--at <version>", atHelp, moment);
   withExamples(withServer(get), [
@@ -52,7 +56,11 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     "get city/AT/Wien --output json",
     "get greeting --at 2026-11-23T08:00:00Z",
   ]);
-  get.action((key: string, options: GetOptions) => runGet(io, key, options));
+  get.action((key: string | undefined, options: GetOptions) => {
+    if (options.prefix !== undefined) return runList(io, givenPrefix(key, options.prefix), options);
+    if (key === undefined) throw usageError("missing required argument 'key'");
+    return runGet(io, key, options);
+  });
 
   const put = program
     .command("put")
@@ -60,13 +68,8 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
       "set the value of a key from an argument, a file or stdin. Prints the new versionstamp",
     )
     .argument("<key>", "the key, as text")
-    .argument("[value]", "the value, as text; - reads stdin and allows an empty value")
-    .option("--key-base64", "the key is base64-encoded")
-    .option("-f, --file <path>", "read the value from a file")
-    .option(
-      "-t, --content-type <type>",
-      "media type (default text/plain for an argument, otherwise application/octet-stream)",
-    )
+    .option("--key-base64", "the key is base64-encoded");
+  withValue(put)
     .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl)
     .option("--if-match <versionstamp>", "apply only if the key's current versionstamp matches")
     .option("--if-absent", "write only if the key does not exist")
@@ -76,7 +79,7 @@ export function addKeyVerbs(program: Command, io: CliIo): void {
     );
   withExamples(withServer(put), [
     "put greeting hello",
-    `put user/1 '{"name":"Ada"}' --content-type application/json`,
+    `put user/1 '{"name":"Ada"}' -t json`,
     "put photo --file photo.png --content-type image/png --if-absent",
     "put session/7 active --ttl 30m",
   ]);
@@ -90,7 +93,13 @@ async function runGet(io: CliIo, text: string, options: GetOptions): Promise<voi
   const path = keyPath(key) + queryOf({ at: options.at });
   const response = await clientOf(io, options).send(path);
   const bytes = await response.bytes();
-  if (options.output === "table") return await io.write(bytes);
+  if (options.output === "table") {
+    // A serialized Deno KV value is unreadable on a terminal. A pipe always gets the stored bytes.
+    const isDecoded = io.isOutputTerminal &&
+      valueForm(response.headers.get("content-type") ?? "") === "v8";
+    const json = isDecoded ? jsonOfV8(bytes) : undefined;
+    return await io.write(json === undefined ? bytes : `${visible(json)}\n`);
+  }
   const versionstamp = response.headers.get("etag")?.replaceAll('"', "") ?? "";
   await io.write(
     entryJson(latin1Decode(key, 0, key.length), {
@@ -107,40 +116,20 @@ async function runPut(
   given: { readonly key: string; readonly value: string | undefined },
   options: PutOptions,
 ): Promise<void> {
-  if (given.value !== undefined && options.file !== undefined) {
-    throw usageError("A value argument and --file are mutually exclusive");
-  }
   if (options.ifMatch !== undefined && options.ifAbsent === true) {
     throw usageError("--if-match and --if-absent are mutually exclusive");
   }
   const path = keyPath(keyBytes(given.key, options.keyBase64 === true)) +
     queryOf({ ttl: options.ttl });
-  const isText = options.file === undefined && given.value !== undefined && given.value !== "-";
-  const body = isText
-    ? new TextEncoder().encode(given.value)
-    : options.file === undefined
-    ? await readValue(io, given.value)
-    : await readInput(io, options.file);
-  const headers: Record<string, string> = {
-    "content-type": options.contentType ?? (isText ? "text/plain" : "application/octet-stream"),
-  };
+  const { body, contentType } = await givenValue(io, given.value, options);
+  const headers: Record<string, string> = { "content-type": contentType };
   if (options.ifMatch !== undefined) headers["if-match"] = quoted(options.ifMatch);
   if (options.ifAbsent === true) headers["if-none-match"] = "*";
   if (options.idempotencyKey !== undefined) headers["idempotency-key"] = options.idempotencyKey;
   const client = clientOf(io, options);
-  const answer = await client.json(path, { method: "PUT", headers, body: new Uint8Array(body) });
+  const answer = await client.json(path, { method: "PUT", headers, body });
   if (options.output === "json") return await printJson(io, answer);
   await io.write(`${answer.versionstamp}\n`);
-}
-
-/** Reads a value from stdin. Without `-` an empty one is refused: it was hardly meant. */
-async function readValue(io: CliIo, value: string | undefined): Promise<Uint8Array> {
-  if (io.isInputTerminal) io.writeError("enter the value, then press Ctrl-D\n");
-  const bytes = await readInput(io, "-");
-  if (bytes.length > 0 || value === "-") return bytes;
-  throw usageError(
-    "No value was given and stdin is empty; use - or '' to store an empty value",
-  );
 }
 
 /** Returns the entity tag of a versionstamp. `*` stays as it is. */

@@ -8,6 +8,7 @@ import { parseTokens } from "../config/credentials.ts";
 import { decodeTextFile } from "../config/text_file.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import { type CliIo, readInput } from "./cli_io.ts";
+import { shownKey } from "./entry_text.ts";
 import { runJob } from "./job_follower.ts";
 import { type Prefixed, prefixShown } from "./key_argument.ts";
 import { ageText, grouped, printJson, printTable, sizeText, visible } from "./output.ts";
@@ -231,7 +232,7 @@ async function runCheck(io: CliIo, name: string, options: LinkOptions): Promise<
   if (options.output === "json") await printJson(io, found);
   else if (differingCount === 0) await io.write(`${grouped(keyCount)} keys, no differences\n`);
   else {
-    const keys = differing.map(({ key, keyBase64 }) => visible(key ?? `base64:${keyBase64}`));
+    const keys = differing.map(({ key, keyBase64 }) => visible(shownKey({ key, keyBase64 })));
     await io.write(keys.map((key) => `${key}\n`).join(""));
   }
   if (differingCount === 0) return;

@@ -6,8 +6,9 @@
 import type { Command } from "commander";
 import type { Explanation } from "../../client/mod.ts";
 import type { CliIo } from "./cli_io.ts";
+import { shownKey, shownValue } from "./entry_text.ts";
 import { keyBytes, queryOf } from "./key_argument.ts";
-import { printJson, printTable, shorten } from "./output.ts";
+import { printJson, printTable } from "./output.ts";
 import {
   atHelp,
   moment,
@@ -139,7 +140,8 @@ async function runExplain(
   for (const line of lines) if (line) await io.write(`${line}\n`);
 }
 
-async function runList(
+/** Prints the entries with a prefix. */
+export async function runList(
   io: CliIo,
   prefix: string | undefined,
   options: ListOptions,
@@ -151,7 +153,10 @@ async function runList(
     if (options.output === "json") return await printJson(io, answer);
     if (options.group === undefined) return await io.write(`${answer.count}\n`);
     const groups = answer.groups as (Shown & { readonly count: number })[];
-    const rows = groups.map((group) => [shownGroup(group), String(group.count)]);
+    // `"1"` and `1` are different groups.
+    const rows = groups.map((
+      group,
+    ) => [shownValue(group, { isQuoted: true }), String(group.count)]);
     return await printTable(io, ["value", "count"], rows);
   }
   if (options.all === true) {
@@ -187,7 +192,7 @@ type Column = readonly [name: string, cell: (entry: ListedEntry) => string];
 
 /** Returns the columns. `expires` appears only if an entry expires. */
 function columnsOf(entries: readonly ListedEntry[], isKeysOnly: boolean): readonly Column[] {
-  const columns: Column[] = [["key", ({ key, keyBase64 }) => key ?? `base64:${keyBase64}`]];
+  const columns: Column[] = [["key", shownKey]];
   if (!isKeysOnly) {
     columns.push(["value", shownValue], ["type", ({ contentType }) => contentType ?? ""]);
   }
@@ -196,17 +201,4 @@ function columnsOf(entries: readonly ListedEntry[], isKeysOnly: boolean): readon
     columns.push(["expires", ({ expiresAt }) => expiresAt ?? ""]);
   }
   return columns;
-}
-
-/** Shows text in quotes: `"1"` and `1` are two groups. */
-function shownGroup(group: Shown): string {
-  return group.value === undefined ? shownValue(group) : shorten(JSON.stringify(group.value), 60);
-}
-
-function shownValue(entry: Shown): string {
-  if (entry.valueBase64 !== undefined) return shorten(`base64:${entry.valueBase64}`, 60);
-  return shorten(
-    typeof entry.value === "string" ? entry.value : JSON.stringify(entry.value ?? ""),
-    60,
-  );
 }

@@ -18,7 +18,8 @@ import { SystemClock } from "../../storage/env/mod.ts";
 import { trustingFetch } from "../wire/trusting_fetch.ts";
 import { CliError, exitCodes } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { printJson } from "./output.ts";
+import { holderOf, ownHolderName } from "./lock_holders.ts";
+import { printJson, visible } from "./output.ts";
 import {
   clientOf,
   duration,
@@ -31,6 +32,7 @@ interface LockOptions extends ServerVerbOptions {
   readonly lease: Duration;
   readonly wait?: Duration;
   readonly prefix: string;
+  readonly holder?: string;
 }
 
 /** Time that a command has to end by itself. */
@@ -46,7 +48,8 @@ export function addLockVerbs(program: Command, io: CliIo): void {
       "time until the lock is released if its holder stops renewing it",
       duration,
       "30s",
-    ).option("--prefix <prefix>", "key prefix under which locks are stored", "lock/");
+    ).option("--prefix <prefix>", "key prefix under which locks are stored", "lock/")
+      .option("--holder <name>", "name that others see (default: user, host and process ID)");
   const lock = program
     .command("lock")
     .description(
@@ -91,20 +94,26 @@ interface LockRequest {
 }
 
 async function runLock(io: CliIo, { name, command, options }: LockRequest): Promise<void> {
-  const { lease, wait, prefix } = options;
+  const { lease, wait, prefix, holder = ownHolderName(io) } = options;
   const exitCode = await withClient(io, options, async (db, signal) => {
+    const otherHolder = async () =>
+      holderOf(await db.get(prefix + name, { signal }).catch(() => undefined));
+    const awaited = io.isErrorTerminal ? await otherHolder() : undefined;
+    if (awaited !== undefined) io.writeError(`waiting for the lock, held by ${visible(awaited)}\n`);
     try {
       return await db.lock(name, async (lock) => {
         const code = await runCommand(command, lock);
         if (!lock.signal.aborted || signal.aborted) return code;
         const message = `Terminated ${command[0]}: the lock ${name} was lost`;
         throw new CliError("lock_lost", message);
-      }, { lease, wait, prefix, signal });
+      }, { lease, wait, prefix, holder, signal });
     } catch (error) {
       if (!(error instanceof AnkyloError) || error.code !== "conflict") throw error;
+      const other = await otherHolder();
       throw new CliError(
         "locked",
-        `Cannot run ${command[0]}: another client holds the lock ${name}`,
+        `Cannot run ${command[0]}: another client holds the lock ${name}` +
+          (other === undefined ? "" : `: ${visible(other)}`),
       );
     }
   });
@@ -112,7 +121,7 @@ async function runLock(io: CliIo, { name, command, options }: LockRequest): Prom
 }
 
 async function runElect(io: CliIo, { name, command, options }: LockRequest): Promise<void> {
-  const { lease, output, prefix } = options;
+  const { lease, output, prefix, holder = ownHolderName(io) } = options;
   let told: string | null | undefined;
   /** Tells of a change; null while another one leads. A command has the output for itself. */
   const tell = async (token: string | null) => {
@@ -129,7 +138,7 @@ async function runElect(io: CliIo, { name, command, options }: LockRequest): Pro
           await tell(lock.token);
           const code = await (command.length > 0 ? runCommand(command, lock) : lossOf(lock));
           return lock.signal.aborted ? undefined : code;
-        }, { lease, prefix, signal });
+        }, { lease, prefix, holder, signal });
         if (code !== undefined) return code;
       } catch (error) {
         if (signal.aborted) break;

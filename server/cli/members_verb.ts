@@ -348,6 +348,14 @@ async function run(io: CliIo, options: ServerVerbOptions, order: Order): Promise
   const answer: OrderAnswer = await client.json(`/v1/admin/cluster/${order.verb}`, {
     method: "POST",
     json: order.body,
+  }).catch(async (error) => {
+    if (order.verb !== "transfer" || error.cause?.reason !== "already_there") throw error;
+    // The requested state holds, so repeating a transfer succeeds.
+    const { to } = order.body as { to?: string };
+    const machines = (await client.json("/v1/cluster")).members as readonly MemberRow[];
+    const leader = [...machines, ...machines.flatMap(threadsOf)].find(({ name }) => name === to);
+    if (leader === undefined) throw error;
+    return { done: true, nodeId: leader.nodeId };
   });
   if (order.emptied !== undefined) await untilEmptied(io, client, order.emptied);
   if (options.output === "json") return await printJson(io, answer);

@@ -6,6 +6,7 @@
 import cliProgress from "cli-progress";
 import Table from "cli-table3";
 import { styleText } from "node:util";
+import { isRawNumber } from "../wire/exact_json.ts";
 import type { CliIo } from "./cli_io.ts";
 
 /** The form of a verb's output. */
@@ -52,6 +53,7 @@ export function hasColor(io: CliIo): boolean {
  */
 export function flatten(value: unknown, path = ""): [string, unknown][] {
   if (typeof value !== "object" || value === null) return [[path, value]];
+  if (isRawNumber(value)) return [[path, value.rawJSON]];
   const isNumbers = Array.isArray(value) && value.every((item) => typeof item === "number");
   if (isNumbers && value.length > 0) return [[path, value.join(" ")]];
   const entries = Object.entries(value);
@@ -78,6 +80,11 @@ export function grouped(value: number, fractionDigits = 0): string {
     minimumFractionDigits: fractionDigits,
     maximumFractionDigits: fractionDigits,
   });
+}
+
+/** Returns a count with its noun, such as `1 key` or `1,200 keys`. */
+export function counted(count: number, singular: string, plural = `${singular}s`): string {
+  return `${grouped(count)} ${count === 1 ? singular : plural}`;
 }
 
 const sizeUnits: readonly string[] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];

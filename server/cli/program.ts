@@ -21,20 +21,25 @@ import { addComplete } from "./complete_verb.ts";
 import { addCompletions } from "./completions.ts";
 import { addConflicts } from "./conflicts_verb.ts";
 import { addDelete } from "./delete_verb.ts";
+import { addExpiryVerbs } from "./expiry_verbs.ts";
 import { addExport } from "./export_verb.ts";
 import { addGen } from "./gen_verb.ts";
 import { addHelp, helpWidth } from "./help.ts";
 import { addHistory } from "./history_verb.ts";
 import { addHot } from "./hot_verb.ts";
 import { addImport } from "./import_verb.ts";
+import { addIncrement } from "./increment_verb.ts";
 import { addIndex } from "./index_verb.ts";
+import { addKeyForms } from "./key_forms.ts";
 import { addKeyVerbs } from "./key_verbs.ts";
 import { addLink } from "./link_verb.ts";
 import { addList } from "./list_verb.ts";
+import { addLocks } from "./lock_holders.ts";
 import { addLockVerbs } from "./lock_verb.ts";
 import { addMembers, addMembershipVerbs } from "./members_verb.ts";
 import { addPartition } from "./partition_verb.ts";
 import { addPromoteStandby } from "./promote_standby_verb.ts";
+import { addQueue } from "./queue_verb.ts";
 import { addRecoverQuorum } from "./recover_quorum_verb.ts";
 import { addReserve } from "./reserve_verb.ts";
 import { addRestorePoint } from "./restore_point_verb.ts";
@@ -120,6 +125,10 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addConflicts(program, io);
   addWatch(program, io);
   addLockVerbs(program, io);
+  addLocks(program, io);
+  addQueue(program, io);
+  addIncrement(program, io);
+  addExpiryVerbs(program, io);
   addShell(program, io, runCli);
   addImport(program, io);
   addExport(program, io);
@@ -142,6 +151,7 @@ export function buildProgram(io: CliIo, print: (text: string) => void): Command 
   addGen(program, io);
   addCompletions(program, io);
   addComplete(program, io);
+  addKeyForms(program, io);
   addHelp(program, io);
   return program;
 }
@@ -173,7 +183,9 @@ function withAdvice(code: string, message: string): string {
 
 function failureOf(error: unknown): { code: string; message: string; exitCode: number } {
   if (error instanceof CliError) {
-    return { code: error.code, message: oneLine(error.message), exitCode: error.exitCode };
+    // The code before the message already says so.
+    const message = oneLine(error.message).replace(/^Operation refused: /, "");
+    return { code: error.code, message, exitCode: error.exitCode };
   }
   if (error instanceof ConfigError) {
     return { code: error.code, message: oneLine(error.message), exitCode: exitCodes.usage };

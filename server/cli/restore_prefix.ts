@@ -14,14 +14,16 @@
  */
 import { archivedKeys, type StoredEntry } from "../node/mod.ts";
 import { latin1Bytes, SystemClock } from "../../storage/env/mod.ts";
+import { keyDetails } from "../wire/keys.ts";
 import { transactionCheckCountMax, ttlMsMin } from "../wire/limits.ts";
 import { durationText, parseTime, timeText, versionstampText } from "../wire/times.ts";
 import type { FoundMoment, OpenArchive } from "./archive_moment.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, readLines } from "./cli_io.ts";
+import { shownKey } from "./entry_text.ts";
 import { readImportLine } from "./import_line.ts";
 import { keyBehind, prefixText, queryOf } from "./key_argument.ts";
-import { grouped, printJson, printTable, Progress, visible } from "./output.ts";
+import { counted, grouped, printJson, printTable, Progress, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, diskOf, type KeyOptions, type ServerVerbOptions } from "./verb_options.ts";
 
@@ -102,7 +104,7 @@ export async function restorePrefix(
     if (options.diff === true) return;
     if (total === 0) return io.writeError("nothing to restore\n");
     if (
-      options.yes !== true && io.isInputTerminal && !io.confirm(`Write ${grouped(total)} keys?`)
+      options.yes !== true && io.isInputTerminal && !io.confirm(`Write ${counted(total, "key")}?`)
     ) {
       throw new CliError("cancelled", "Restore cancelled");
     }
@@ -115,7 +117,7 @@ export async function restorePrefix(
     if (options.output === "json") {
       return await printJson(io, { restored: writtenCount, left, versionstamp });
     }
-    await io.write(`restored ${grouped(writtenCount)} keys\n`);
+    await io.write(`restored ${counted(writtenCount, "key")}\n`);
     if (left.length === 0) return;
     await io.write(`skipped ${grouped(left.length)} that changed during the restore:\n`);
     for (const key of left.slice(0, shownCountMax)) await io.write(`  ${visible(key)}\n`);
@@ -270,9 +272,10 @@ async function showDifferences(
   if (isJson && options.diff !== true) return;
   const rows: string[][] = [];
   for await (const { kind, keyBase64, then, now } of linesOf(path)) {
-    if (isJson) await printJson(io, { change: kind, ...shownKey(keyBase64), then, now });
+    if (isJson) await printJson(io, { change: kind, ...keyDetails(atob(keyBase64)), then, now });
     else if (
-      rows.push([changeTexts[kind], keyOf(keyBase64), then ?? "", now ?? ""]) === shownCountMax
+      rows.push([changeTexts[kind], shownKey({ keyBase64 }), then ?? "", now ?? ""]) ===
+        shownCountMax
     ) break;
   }
   if (isJson) return;
@@ -370,7 +373,9 @@ async function commitStep(
     }
     const failed = new Set(answer.failedChecks as readonly number[] | undefined);
     if (failed.size === 0) throw new CliError(String(answer.code), String(answer.detail));
-    left.push(...rest.filter((_, at) => failed.has(at)).map(({ keyBase64 }) => keyOf(keyBase64)));
+    left.push(
+      ...rest.filter((_, at) => failed.has(at)).map(({ keyBase64 }) => shownKey({ keyBase64 })),
+    );
     rest = rest.filter((_, at) => !failed.has(at));
   }
   return { writtenCount: 0, left, versionstamp: undefined };
@@ -385,21 +390,6 @@ function mutationOf({ keyBase64, value, expiresAt }: Difference): object {
 function ttlText(expiresAt: number): string {
   const leftMs = Math.max(ttlMsMin, Math.ceil(expiresAt / 1_000 - Date.now()));
   return durationText(leftMs <= exactMsMax ? leftMs : Math.ceil(leftMs / 1_000) * 1_000);
-}
-
-function shownKey(keyBase64: string): object {
-  const text = keyOf(keyBase64);
-  return text.startsWith("base64:") ? { keyBase64 } : { key: text };
-}
-
-/** Returns a key as text; one that is no text as base64. */
-function keyOf(keyBase64: string): string {
-  try {
-    const bytes = Uint8Array.fromBase64(keyBase64);
-    return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
-  } catch {
-    return `base64:${keyBase64}`;
-  }
 }
 
 async function* linesOf(path: string): AsyncGenerator<Difference, void, undefined> {

@@ -19,6 +19,7 @@
 import { AnkyloError, Connection, type Problem } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
 import { serverUrl } from "../config/values.ts";
+import { parseExactJson } from "../wire/exact_json.ts";
 import { trustingFetch } from "../wire/trusting_fetch.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
@@ -142,10 +143,12 @@ export class ServerCalls {
     return this.#call(path, { ...request, read: (answer) => answer });
   }
 
-  /** Sends a request and returns the answer's JSON. @throws {CliError} as `send`. */
+  /** Sends a request and returns the answer's JSON, with exact numbers. @throws {CliError} as `send`. */
   json(path: string, request: ApiRequest = {}): Promise<Record<string, unknown>> {
     const headers = { accept: "application/json", ...request.headers };
-    return this.#call(path, { ...request, headers, read: (answer) => answer.json() });
+    const read = async (answer: Response) =>
+      parseExactJson(await answer.text()) as Record<string, unknown>;
+    return this.#call(path, { ...request, headers, read });
   }
 
   /**

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
 import { keyBytes, prefixBase64Help, queryOf } from "./key_argument.ts";
-import { grouped, printJson, printTable, shorten, sizeText } from "./output.ts";
+import { counted, grouped, printJson, printTable, shorten, sizeText } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
 interface PrefixOptions extends ServerVerbOptions {
@@ -66,7 +66,7 @@ async function runStats(io: CliIo, prefix: string, options: PrefixOptions): Prom
   const { entries, bytes, sampled, age, changed, fields } = answer as unknown as StatisticsAnswer;
   const about = sampled < entries ? "about " : "";
   await io.write(
-    `${about}${grouped(entries)} entries, ${sizeText(bytes)}; ` +
+    `${about}${counted(entries, "entry", "entries")}, ${sizeText(bytes)}; ` +
       `${grouped(sampled)} sampled ${age} ago, ${percent(changed)} changed since\n`,
   );
   if (fields.length === 0) return;
@@ -86,7 +86,9 @@ async function runStats(io: CliIo, prefix: string, options: PrefixOptions): Prom
 
 /** Shows a value as a condition takes it: text in quotes. */
 function cell(value: unknown): string {
-  return value === undefined ? "" : shorten(JSON.stringify(value), 16);
+  return value === undefined
+    ? ""
+    : shorten(JSON.stringify(value), typeof value === "string" ? 16 : 24);
 }
 
 function percent(share: number): string {

@@ -7,7 +7,8 @@ import type { Command } from "commander";
 import { decodeTextFile } from "../config/text_file.ts";
 import { CliError } from "./cli_error.ts";
 import { type CliIo, readInput } from "./cli_io.ts";
-import { printJson, printTable, shorten } from "./output.ts";
+import { shownKey, shownValue } from "./entry_text.ts";
+import { printJson, printTable } from "./output.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
 interface TransactionOptions extends ServerVerbOptions {
@@ -61,8 +62,8 @@ async function runTransaction(
   if (reads.length === 0) return;
   const rows = reads.map((read) =>
     read === null ? ["", "(none)", ""] : [
-      String(read.key ?? `base64:${read.keyBase64}`),
-      shorten(JSON.stringify(read.value ?? read.valueBase64), 60),
+      shownKey(read),
+      shownValue(read, { isQuoted: true }),
       String(read.versionstamp),
     ]
   );

@@ -12,8 +12,10 @@ import type { Command } from "commander";
 import { parseVersionstamp, versionstampText } from "../wire/times.ts";
 import { CliError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
+import { shownKey } from "./entry_text.ts";
+import { remainingMs, remainingTtl } from "./expiry_verbs.ts";
 import { historyPages, historyPath } from "./history_verb.ts";
-import { keyBytes, keyPath } from "./key_argument.ts";
+import { keyBytes, keyPath, queryOf } from "./key_argument.ts";
 import { printJson } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
@@ -28,7 +30,7 @@ import {
 interface UndeleteOptions extends ServerVerbOptions {
   readonly keyBase64?: boolean;
   readonly to?: string;
-  readonly ttl?: string;
+  readonly ttl?: string | false;
 }
 
 export function addUndelete(program: Command, io: CliIo): void {
@@ -42,7 +44,12 @@ export function addUndelete(program: Command, io: CliIo): void {
       "restore the value as of this versionstamp or time, such as 14:05",
       moment,
     )
-    .option("--ttl <duration>", "time to live, such as 30m (default: no expiry)", ttl);
+    .option(
+      "--ttl <duration>",
+      "time to live, such as 30m (default: keep the expiry of that version, unless it has passed)",
+      ttl,
+    )
+    .option("--no-ttl", "restore the value without an expiry");
   withExamples(withServer(command), [
     "undelete user/1",
     "undelete user/1 --to 2026-11-23T08:00:00Z",
@@ -51,8 +58,9 @@ export function addUndelete(program: Command, io: CliIo): void {
   command.action((key: string, options: UndeleteOptions) => runUndelete(io, key, options));
 }
 
-async function runUndelete(io: CliIo, text: string, options: UndeleteOptions): Promise<void> {
-  const key = keyBytes(text, options.keyBase64 === true);
+async function runUndelete(io: CliIo, given: string, options: UndeleteOptions): Promise<void> {
+  const key = keyBytes(given, options.keyBase64 === true);
+  const text = shownKey({ keyBase64: key.toBase64() });
   const client = clientOf(io, options);
   const current = await currentTag(client, key);
   if (current !== undefined && options.to === undefined) {
@@ -63,6 +71,15 @@ async function runUndelete(io: CliIo, text: string, options: UndeleteOptions): P
     );
   }
   const revertTo = options.to ?? await versionBeforeEnd(client, key, text);
+  const old = options.ttl === undefined
+    // If that version is unreadable, the revert fails too, and with a full error message.
+    ? await client.send(keyPath(key) + queryOf({ at: revertTo }), {
+      method: "HEAD",
+      accepted: [400, 404, 410],
+    })
+    : undefined;
+  const hasExpired = old !== undefined && remainingMs(old) === 0;
+  const ttl = old === undefined || hasExpired ? options.ttl || undefined : remainingTtl(old);
   const answer = await client.json(historyPath(key), {
     method: "POST",
     headers: {
@@ -70,8 +87,13 @@ async function runUndelete(io: CliIo, text: string, options: UndeleteOptions): P
       "idempotency-key": crypto.randomUUID(),
       ...(current === undefined ? { "if-none-match": "*" } : { "if-match": current }),
     },
-    body: JSON.stringify({ revertTo, ttl: options.ttl }),
+    body: JSON.stringify({ revertTo, ttl }),
   });
+  if (hasExpired) {
+    io.writeError(
+      "that version had expired, so the key now has no TTL; set one with `ankylo touch`\n",
+    );
+  }
   if (options.output === "json") return await printJson(io, { ...answer, revertedTo: revertTo });
   await io.write(`${answer.versionstamp}\n`);
 }

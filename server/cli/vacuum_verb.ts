@@ -9,7 +9,7 @@ import { parseDurationMs } from "../wire/times.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { runJob } from "./job_follower.ts";
-import { prefixBase64Help } from "./key_argument.ts";
+import { prefixBase64Help, prefixShown } from "./key_argument.ts";
 import { ageText, grouped, printJson, printPairs, printTable, sizeText } from "./output.ts";
 import {
   clientOf,
@@ -190,7 +190,7 @@ export async function printReport(io: CliIo, report: VacuumReportView): Promise<
     io,
     ["prefix", ...figureHead],
     prefixes.map(({ prefix, prefixBase64, ...figures }) => [
-      prefix === "" ? "(none)" : prefix ?? `base64:${prefixBase64}`,
+      prefix === "" ? "(none)" : prefixShown({ prefix, prefixBase64 }),
       ...figureCells(figures),
     ]),
   );

@@ -6,11 +6,13 @@
 import { type Command, Option } from "commander";
 import { AnkyloError, type Commit, commitsOf } from "../../client/mod.ts";
 import { type Clock, SystemClock } from "../../storage/env/mod.ts";
+import { parseExactJson } from "../wire/exact_json.ts";
 import { backoffMs, retryAfterOf } from "./backoff.ts";
-import { CliError, oneLine } from "./cli_error.ts";
+import { CliError, oneLine, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
+import { shownKey, shownValue } from "./entry_text.ts";
 import { keyBytes, queryOf } from "./key_argument.ts";
-import { type OutputForm, shorten, visible } from "./output.ts";
+import { type OutputForm, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
   moment,
@@ -20,6 +22,7 @@ import {
   withExamples,
   withServer,
 } from "./verb_options.ts";
+import { runForEvent } from "./watch_exec.ts";
 
 interface WatchVerbOptions extends ServerVerbOptions {
   readonly prefix?: string;
@@ -30,6 +33,7 @@ interface WatchVerbOptions extends ServerVerbOptions {
   readonly prev?: boolean;
   readonly conflicts?: boolean;
   readonly count?: number;
+  readonly exec?: readonly string[];
 }
 
 /** The fields of an event. */
@@ -46,27 +50,58 @@ interface EventData {
   readonly prev?: EventData | null;
 }
 
-const valueLengthMax = 100;
+const valueStyle = { isQuoted: true, lengthMax: 100 };
 
 export function addWatch(program: Command, io: CliIo): void {
   const command = program
     .command("watch")
     .description("stream changes to keys. Reconnects and resumes after a lost connection")
+    .argument("[key]", "only this key")
+    .argument("[command...]", "the command for --exec, after --")
     .addOption(new Option("--prefix <prefix>", "only keys with this prefix").conflicts("key"))
-    .option("--key <key>", "only this key")
+    .option("--key <key>", "same as the key argument")
     .option("--key-base64", "the key or prefix is base64-encoded")
     .option("--from <version>", "start after this versionstamp or time, such as 14:05", moment)
     .addOption(new Option("--initial", "print the current values first").conflicts("from"))
     .option("--prev", "include the previous value")
     .option("--conflicts", "include conflicts with writes from linked clusters")
+    .addOption(
+      new Option(
+        "--exec [command...]",
+        "run a program for each event, without a shell, and stop if it fails. It gets the value on stdin, " +
+          "and ANKYLO_WATCH_EVENT, _KEY, _KEY_BASE64, _VERSIONSTAMP and _CONTENT_TYPE",
+      ).conflicts("prev"),
+    )
     .option("-n, --count <n>", "exit after this many events", wholeNumber(1));
   withExamples(withServer(command), [
     "watch --prefix user/",
-    "watch --key user/1 --prev --output json",
+    "watch config/app --exec -- ./reload.sh --quiet",
+    "watch user/1 --prev --output json",
     "watch --prefix config/ --initial",
     "watch --from 2026-11-23T08:00:00Z --count 100",
   ]);
-  command.action((options: WatchVerbOptions) => runWatch(io, options));
+  command.hook("preAction", () => moveArgumentsToOptions(command));
+  command.action(() => runWatch(io, command.opts()));
+}
+
+/** Turns the key argument into `--key`, and the words after `--` into `--exec`. */
+function moveArgumentsToOptions(command: Command): void {
+  const { exec, key, prefix } = command.opts();
+  // Only the raw arguments show where `--` was.
+  const { rawArgs } = command.parent as unknown as { rawArgs: string[] };
+  const tail = exec !== undefined && rawArgs.includes("--")
+    ? rawArgs.slice(rawArgs.indexOf("--") + 1)
+    : [];
+  const keys = command.args.slice(0, command.args.length - tail.length);
+  if (keys.length > ((key ?? prefix) === undefined ? 1 : 0)) {
+    throw usageError("Specify one key or --prefix PREFIX; to run a command, add --exec -- COMMAND");
+  }
+  command.processedArgs[0] = undefined;
+  command.setOptionValue("key", key ?? keys[0]);
+  if (exec === undefined) return;
+  const words = [...exec === true ? [] : exec, ...tail];
+  if (words.length === 0) throw usageError("--exec requires a command");
+  command.setOptionValue("exec", words);
 }
 
 async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
@@ -78,6 +113,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     // On later connections the last id counts.
     initial: options.initial === true ? "true" : undefined,
     prev: options.prev === true ? "true" : undefined,
+    exact: options.exec === undefined ? undefined : "true",
     conflicts: options.conflicts === true ? "true" : undefined,
   });
   const stopping = new AbortController();
@@ -95,7 +131,14 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     for await (const { events } of commits) {
       const shown = events.slice(0, left);
       left -= shown.length;
-      await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
+      if (options.exec === undefined) {
+        await io.write(shown.map((event) => lineOf(event, options.output)).join(""));
+      } else {
+        for (const event of shown) {
+          if (stopping.signal.aborted) return;
+          await runForEvent(io, options.exec, { event, signal: stopping.signal });
+        }
+      }
       if (left === 0) break;
     }
   } finally {
@@ -109,19 +152,14 @@ function lineOf({ type: kind, id, data }: Commit["events"][number], output: Outp
     const lead = id === undefined ? "" : `"id":${JSON.stringify(id)},`;
     return `{"kind":${JSON.stringify(kind)},${lead}${data.slice(1)}\n`;
   }
-  const { key, keyBase64, versionstamp, prev, ...rest } = JSON.parse(data) as EventData;
-  const name = key ?? rest.prefix ?? `base64:${keyBase64 ?? rest.prefixBase64}`;
+  const { key, keyBase64, versionstamp, prev, ...rest } = parseExactJson(data) as EventData;
+  const name = shownKey({ key: key ?? rest.prefix, keyBase64: keyBase64 ?? rest.prefixBase64 });
   const before = prev === undefined
     ? ""
-    : ` (was ${prev === null ? "nothing" : shownValue(prev).trim()})`;
-  const value = kind === "set" ? shownValue(rest) : "";
+    : ` (was ${prev === null ? "nothing" : shownValue(prev, valueStyle)})`;
+  const value = kind === "set" ? ` ${shownValue(rest, valueStyle)}` : "";
   const origin = rest.cluster === undefined ? "" : ` (from ${rest.cluster})`;
   return visible(`${versionstamp} ${kind.padEnd(6)} ${name}${value}${origin}${before}`) + "\n";
-}
-
-function shownValue({ value, valueBase64 }: EventData): string {
-  const text = valueBase64 === undefined ? JSON.stringify(value) : `base64:${valueBase64}`;
-  return ` ${shorten(text, valueLengthMax)}`;
 }
 
 /** A watch to follow. */

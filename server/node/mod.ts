@@ -153,6 +153,7 @@ export { helpfulIndex } from "../../sharding/shard/query/advice.ts";
 export {
   bytesOfText,
   documentForm,
+  isInvalidJson,
   type Scalar,
   utf8Text,
   type ValueForm,

@@ -15,7 +15,7 @@ Deno.test("completions bash completes verbs and options in bash", async () => {
   deepEqual(await complete("ankylo", "put", "--if-"), "--if-match --if-absent");
   deepEqual(await complete("ankylo", "serve", "--data"), "--data-dir --data-threads");
   deepEqual(await complete("ankylo", "retention", "re"), "remove");
-  deepEqual(await complete("ankylo", "retention", "set", "--key"), "--key-base64");
+  deepEqual(await complete("ankylo", "retention", "set", "--key"), "--key-base64 --key-format");
 });
 
 Deno.test("completions zsh and fish name every verb", async () => {

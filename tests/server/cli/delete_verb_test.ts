@@ -18,7 +18,7 @@ Deno.test("del --prefix removes more keys than one step may, and no other", asyn
     await run(["import", "-"], { stdin: lines + '{"key":"p0","value":1}\n{"key":"o","value":1}' });
     const unasked = await run(["del", "--prefix", "p/"]);
     equal(unasked.exitCode, 2);
-    match(unasked.stderr, /20001 keys .*use --yes/);
+    match(unasked.stderr, /20,001 keys .*use --yes/);
     const denied = await run(["del", "--prefix", "p/"], { isTerminal: true, answer: false });
     equal(denied.exitCode, 1);
     const done = await run(["del", "--prefix", "p/", "--yes", "-o", "json"]);

@@ -49,7 +49,7 @@ Deno.test("serve --help and help config list every setting under a heading", asy
 });
 
 Deno.test("a bare command group prints its help, unless it has a default subcommand", async () => {
-  const withoutDefault = ["audit", "gen", "link", "partition"];
+  const withoutDefault = ["audit", "gen", "link", "partition", "queue"];
   await withNode(async (_run, { url }, folder) => {
     const environment = { ANKYLO_URL: url, ANKYLO_DATA_DIR: `${folder}/data` };
     for (const group of program.commands.filter(({ commands }) => commands.length > 0)) {

@@ -158,7 +158,7 @@ Deno.test("restore --prefix lists and leaves what has changed since the differen
       const done = await run(["restore", "--from", from, "--to", "latest", "--prefix", "city/"]);
       match(
         done.stdout,
-        /restored 1 keys\nskipped 1 that changed during the restore:\n {2}city\/a\n$/,
+        /restored 1 key\nskipped 1 that changed during the restore:\n {2}city\/a\n$/,
       );
       const { checks, mutations } = JSON.parse(sent.at(-1)?.body ?? "");
       deepEqual(checks, [{ keyBase64: btoa("city/b"), versionstamp: null }]);
@@ -188,7 +188,7 @@ Deno.test("restore --prefix does without its label on a node that knows none", a
     await withStub(answer, async (run) => {
       const from = `file://${folder}/archive`;
       const done = await run(["restore", "--from", from, "--to", "latest", "--prefix", "a"]);
-      match(done.stdout, /restored 1 keys\n$/);
+      match(done.stdout, /restored 1 key\n$/);
     });
   } finally {
     await Deno.remove(folder, { recursive: true });

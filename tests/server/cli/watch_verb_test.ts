@@ -20,7 +20,7 @@ Deno.test("watch prints a line for each event, that cannot disturb a terminal", 
     const { exitCode, stdout } = await run(args);
     equal(exitCode, 0);
     deepEqual(stdout.split("\n"), [
-      `${versionstamp} set    a {"n":12345678901234567000} (was nothing)`,
+      `${versionstamp} set    a {"n":12345678901234567890} (was nothing)`,
       `${versionstamp} delete base64:/w== (was "x\\u001b")`,
       "",
     ]);
