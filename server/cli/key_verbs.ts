@@ -6,6 +6,7 @@
 import type { Command } from "commander";
 import { latin1Decode } from "../../storage/env/mod.ts";
 import { jsonOfV8, valueForm } from "../node/mod.ts";
+import { storedTypeHeader } from "../wire/charset.ts";
 import { entryJson } from "../wire/entries.ts";
 import { parseTime, parseVersionstamp } from "../wire/times.ts";
 import { usageError } from "./cli_error.ts";
@@ -96,15 +97,18 @@ async function runGet(io: CliIo, text: string, options: GetOptions): Promise<voi
   if (options.output === "table") {
     // A serialized Deno KV value is unreadable on a terminal. A pipe always gets the stored bytes.
     const isDecoded = io.isOutputTerminal &&
-      valueForm(response.headers.get("content-type") ?? "") === "v8";
+      valueForm(
+          response.headers.get(storedTypeHeader) ?? response.headers.get("content-type") ?? "",
+        ) === "v8";
     const json = isDecoded ? jsonOfV8(bytes) : undefined;
     return await io.write(json === undefined ? bytes : `${visible(json)}\n`);
   }
-  const versionstamp = response.headers.get("etag")?.replaceAll('"', "") ?? "";
+  const versionstamp = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
   await io.write(
     entryJson(latin1Decode(key, 0, key.length), {
       bytes,
-      contentType: response.headers.get("content-type") ?? "application/octet-stream",
+      contentType: response.headers.get(storedTypeHeader) ?? response.headers.get("content-type") ??
+        "application/octet-stream",
       version: parseVersionstamp(versionstamp) ?? 0,
       expiresAt: parseTime(response.headers.get("ankylo-expires-at") ?? ""),
     }) + "\n",

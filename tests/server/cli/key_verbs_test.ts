@@ -9,6 +9,10 @@ Deno.test("put and get carry bytes, media types and conditions", async () => {
     match(put.stdout, /^[0-9a-f]{20}\n$/);
     equal((await run(["get", "a/../b ä"])).stdout, "hello");
 
+    await run(["put", "text", "\ufeffGrüße\r\n"]);
+    const text = JSON.parse((await run(["get", "text", "-o", "json"])).stdout);
+    deepEqual([text.value, text.contentType], ["\ufeffGrüße\r\n", "text/plain"]);
+
     const bytes = new Uint8Array([0, 255, 10, 13, 128]);
     const key = bytes.toBase64();
     equal((await run(["put", key, "--key-base64"], { stdin: bytes })).exitCode, 0);
