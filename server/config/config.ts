@@ -207,11 +207,16 @@ function settingName(given: string): string {
 }
 
 function jsonHint(text: string): string {
+  if (text.trim() === "") return "; the file is empty, so write at least {}";
+  if (text.trimStart().startsWith("```")) return "; remove the Markdown code fence";
   if (/\\(?!["/bfnrt]|u[\da-fA-F]{4})/.test(text.replaceAll("\\\\", ""))) {
     return "; double each backslash in a path, or use forward slashes";
   }
   const syntax = text.replaceAll(/"(?:[^"\\]|\\.)*"/g, '""');
   if (/\/[/*]|#/.test(syntax)) return "; remove the comments";
+  if (/\b(NaN|Infinity|True|False|None)\b/.test(syntax)) {
+    return "; NaN, Infinity, True, False and None are not JSON values";
+  }
   if (/,\s*[}\]]/.test(syntax)) return "; remove the trailing comma";
   return /['“”]/.test(syntax) ? "; use straight double quotes" : "";
 }

@@ -7,7 +7,7 @@
  */
 import { createHmac, createPrivateKey, X509Certificate } from "node:crypto";
 import { ConfigError, type ServerConfig } from "./config.ts";
-import { decodeTextFile } from "./text_file.ts";
+import { decodeTextFile, trimmedLines } from "./text_file.ts";
 
 /** An access token. */
 export interface AccessToken {
@@ -178,8 +178,7 @@ function endOf(cert: string): Date {
 export function parseTokens(text: string, path: string): AccessToken[] {
   const tokens: AccessToken[] = [];
   const seen = new Set<string>();
-  for (const [index, raw] of text.split("\n").entries()) {
-    const line = raw.trim();
+  for (const [index, line] of trimmedLines(text).entries()) {
     if (line === "" || line.startsWith("#")) continue;
     const colon = line.indexOf(":");
     const name = colon < 0 ? "" : line.slice(0, colon);
@@ -243,7 +242,7 @@ function readCertificate(config: ServerConfig, name: string, text: string): X509
 
 /** The runtime rejects a private key with trailing spaces or empty lines. */
 function readPem(config: ServerConfig, name: string): string {
-  const lines = readSecret(config, name).split(/[\r\n]/).map((line) => line.trim());
+  const lines = trimmedLines(readSecret(config, name));
   return `${lines.filter((line) => line !== "").join("\n")}\n`;
 }
 

@@ -15,7 +15,7 @@ import {
   secureRandom,
 } from "../../storage/env/mod.ts";
 import { ConfigError } from "./config.ts";
-import { readTextFile } from "./text_file.ts";
+import { readTextFile, trimmedLines } from "./text_file.ts";
 
 const linePattern = /^(?:([^:]*):)?([0-9A-Fa-f]{64})$/;
 const lineForm = "expected ID:64 HEX DIGITS, where the ID has 1 to 32 letters, digits, dots, " +
@@ -38,8 +38,7 @@ export function readKeyFile(path: string, { mayLackIds = false } = {}): readonly
     throw refuse("read", error instanceof Error ? error.message : String(error));
   }
   const keys: NamedKey[] = [];
-  for (const [index, raw] of text.split("\n").entries()) {
-    const line = raw.trim();
+  for (const [index, line] of trimmedLines(text).entries()) {
     if (line === "" || line.startsWith("#")) continue;
     const use = `use line ${index + 1} of`;
     const [, given, digits] = linePattern.exec(line) ?? [];

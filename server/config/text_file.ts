@@ -31,3 +31,8 @@ export function decodeTextFile(bytes: Uint8Array, { fatal = false } = {}): strin
 export function readTextFile(path: string): string {
   return decodeTextFile(Deno.readFileSync(path));
 }
+
+/** Splits a text into trimmed lines. CR ends a line only in a text without LF. */
+export function trimmedLines(text: string): string[] {
+  return text.split(text.includes("\n") ? "\n" : "\r").map((line) => line.trim());
+}

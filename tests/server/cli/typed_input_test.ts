@@ -54,6 +54,8 @@ Deno.test("an ambiguous setting is refused with its cause", () => {
     '{"dataDir":"a","data-dir":"b"}': /twice/,
     '{"dataDir":"C:\\data"}': /backslash/,
     '{"dataDir":"a",}': /trailing comma/,
+    '{"accessLog":True}': /not JSON values/,
+    "": /empty/,
   };
   for (const [text, message] of Object.entries(causes)) {
     throws(() => fromFile(text), { code: "invalid_config", message });

@@ -5,6 +5,7 @@ import { certificates, hasOpenssl } from "../../certificates.ts";
 import { withFolder } from "../cli/serve_process.ts";
 
 Deno.test("parseTokens() reads tokens with and without a name", () => {
+  deepEqual(parseTokens("# all\ra:b\r", "f"), [{ name: "a", token: "b" }]);
   deepEqual(parseTokens("# all\nada:s3cret\n\n  plain \nb:c:d", "f"), [
     { name: "ada", token: "s3cret" },
     { name: "", token: "plain" },
