@@ -24,6 +24,7 @@ import {
   type Workload,
 } from "../admission/controller.ts";
 import type { AppContext } from "../http/context.ts";
+import { parseBoolean } from "../wire/booleans.ts";
 import {
   type ProblemBody,
   problemBody,
@@ -199,7 +200,8 @@ export class Exchange {
     this.deadlineMs = this.startedAtMs + timeoutMsDefault;
     this.#host = host;
     this.headers = new RequestHeaders(request.headers);
-    this.#isExplained = this.header("ankylo-explain") === "1" ||
+    const explain = this.header("ankylo-explain");
+    this.#isExplained = (explain !== null && parseBoolean(explain)) ||
       host.context.config.hasDiagnosticHeaders;
     if (needsNormalizing(query)) {
       // The forwarding node has already chosen the meaning, and audits the request by it.

@@ -65,7 +65,7 @@ import {
   prefixProperties,
   versionstamp,
 } from "../wire/schemas.ts";
-import { versionstampText } from "../wire/times.ts";
+import { parseMoment, versionstampText } from "../wire/times.ts";
 import { identityOf, runCommand } from "./commands.ts";
 import { readFolders } from "./folders.ts";
 import { cursorEnded, CursorLeases } from "./cursor_leases.ts";
@@ -94,7 +94,15 @@ const listQuery = {
   count_only: flag,
   delimiter: text,
   tuples: flag,
-  at: moment,
+  at: {
+    ...moment,
+    parse(given: unknown) {
+      const version = moment.parse(given);
+      return version === undefined
+        ? undefined
+        : { version, isRelative: parseMoment(String(given)) === undefined };
+    },
+  },
   ...queryParameters,
 };
 
@@ -335,7 +343,7 @@ function readList(exchange: Exchange, query: ListQuery): PageRequest {
     isKeysOnly: keys_only,
     isExact: exact,
     limit,
-    at,
+    at: at?.version,
     freshness: exchange.freshness(query),
   };
 }
@@ -359,7 +367,8 @@ function readToken(
   decoded: CursorToken,
 ): CursorToken {
   const token = { ...decoded, range: orderedRange(decoded.range) };
-  if (at !== undefined && at !== token.version) {
+  // A paging loop repeats its parameters, and `at=5m` is a later time on each page.
+  if (query.at?.isRelative === false && at !== token.version) {
     throw unreadable({ parameter: "at" }, "it differs from the cursor's version");
   }
   const isSame = (!hasRange(query) ||

@@ -104,7 +104,7 @@ Deno.test("a node accepts typed forms and long TTLs, and its absence is reported
     const list = async (query: Record<string, string>) =>
       await (await fetch(`${server.url}/v1/kv?${new URLSearchParams(query)}`)).json();
     const { cursor } = await list({ keys_only: "True", limit: "1" });
-    equal((await list({ keys_only: "True", cursor })).entries?.length, 3);
+    equal((await list({ keys_only: "True", at: "1 ms ago", cursor })).entries?.[0].key, "keyv/k");
     match((await list({ at: "2026-01-01 10:00" })).detail, /time zone/);
   });
   for (const args of [["get", "k"], ["put", "k", "v"]]) {
