@@ -33,6 +33,7 @@ const nodePackages = [
   "cli-table3",
   "commander",
   "croner",
+  "csv-parse",
   "hono",
   "htm",
   "msgpackr",

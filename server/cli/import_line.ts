@@ -18,13 +18,6 @@ import { RequestError } from "../wire/errors.ts";
 import { v8OfJson, valueForm } from "../node/mod.ts";
 import { checkJson } from "../wire/entries.ts";
 
-/** A line that was not imported. */
-export interface LineFailure {
-  /** Counted from 1. */
-  readonly line: number;
-  readonly reason: string;
-}
-
 /** The operation of a line. */
 export interface ImportOperation {
   readonly op: "set";

@@ -37,6 +37,8 @@ export interface ApiRequest {
   readonly accepted?: readonly number[];
   /** Set if the caller retries a 429 itself. */
   readonly handlesOverload?: boolean;
+  /** Set for a POST that only reads. An `Idempotency-Key` would send it through the log. */
+  readonly isReadOnly?: boolean;
   /** Ends the request. */
   readonly signal?: AbortSignal;
 }
@@ -195,7 +197,7 @@ export class ServerCalls {
     const headers = { ...json && { "content-type": "application/json" }, ...request.headers };
     const body = json === undefined ? request.body : JSON.stringify(json);
     const isOrder = !isRead(request) && path.startsWith(orderPrefix);
-    const isWrite = !isRead(request) && !isOrder;
+    const isWrite = !isRead(request) && !isOrder && request.isReadOnly !== true;
     let answered: Problem | undefined;
     let isLost = false;
     const isLast = (failure: AnkyloError, tryCount: number) => {
@@ -219,7 +221,7 @@ export class ServerCalls {
         isLast,
       });
     } catch (error) {
-      const hadNoEffect = isRead(request) || error instanceof NotSentError;
+      const hadNoEffect = !(isWrite || isOrder) || error instanceof NotSentError;
       // A node that has answered knows more than one that is away.
       const problem = error instanceof AnkyloError
         ? error.problem ?? (hadNoEffect ? answered : undefined)

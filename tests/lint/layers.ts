@@ -62,7 +62,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/kv_connect"],
   ["server/threads"],
   ["server"],
-  ["server/cli"],
+  ["server/cli", "server/cli/import"],
   ["server/main.ts", "server/threads/data_worker.ts"],
 
   ["mod.ts", "deploy", "deploy/npm"],

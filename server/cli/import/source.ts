@@ -39,8 +39,8 @@ export interface ImportRejection {
 export type ImportRecord = ImportEntry | ImportDeletion | ImportRejection;
 
 /** Consecutive records, of a few megabytes at most. May be empty. */
-export interface ImportChunk {
-  readonly records: readonly ImportRecord[];
+export interface ImportChunk<Item = ImportRecord> {
+  readonly records: readonly Item[];
   /** The value of `--resume` that continues after this chunk. */
   readonly position?: string;
   /** The progress after this chunk, in the source's `unit`. */
@@ -68,14 +68,14 @@ export interface SourceContext {
 }
 
 /** An open source. It is read once; `--verify` compares its records instead of writing them. */
-export interface ImportSource {
+export interface ImportSource<Item = ImportRecord> {
   /** The name of the format, such as `csv`. */
   readonly format: string;
   readonly unit: "bytes" | "keys";
   /** The expected final `progress`, or 0 if unknown. */
   readonly total: number;
   /** @throws {CliError} if reading cannot continue. Earlier chunks are still written. */
-  chunks(): AsyncIterable<ImportChunk>;
+  chunks(): AsyncIterable<ImportChunk<Item>>;
   /** Releases files and connections. Always called, once. */
   close(): void | Promise<void>;
 }

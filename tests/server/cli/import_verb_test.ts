@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { ServerCalls } from "../../../server/cli/server_calls.ts";
-import { ImportSender } from "../../../server/cli/import_verb.ts";
+import { ImportSender } from "../../../server/cli/import/sender.ts";
 import { SystemClock } from "../../../storage/env/mod.ts";
 import { cli, withNode } from "./harness.ts";
 
@@ -114,17 +114,12 @@ async function sendTo(answer: (seen: readonly Seen[]) => Response) {
   const url = `http://127.0.0.1:${server.addr.port}`;
   const clock = new ImpatientClock();
   const sender = new ImportSender(new ServerCalls({ url }), clock);
-  const batch = {
-    firstLine: 1,
-    lastLine: 3,
-    byteCount: 0,
-    operations: ['{"key":"a"}', '{"key":"b"}', '{"key":"c"}'],
-    lines: [1, 2, 3],
-    refused: [],
-    expiredCount: 0,
-  };
   try {
-    return { failures: await sender.send(batch), seen, sleptMs: clock.sleptMs };
+    const results = await sender.send(["a", "b", "c"].map((key) => ({ op: "set", key })));
+    const failures = results.flatMap(({ status, code, detail }, index) =>
+      status === 200 ? [] : { line: index + 1, reason: `${code}: ${detail}` }
+    );
+    return { failures, seen, sleptMs: clock.sleptMs };
   } finally {
     await server.shutdown();
   }
@@ -150,7 +145,7 @@ Deno.test("ImportSender.send() sends again only what may still succeed", async (
     Response.json({ results: all.length === 1 ? [done, passing, lasting] : [done] })
   );
   deepEqual(failures, [{ line: 3, reason: "value_too_large: too large" }]);
-  deepEqual(seen[1].operations, [{ key: "b" }]);
+  deepEqual(seen[1].operations, [{ op: "set", key: "b" }]);
   equal(seen[0].key === seen[1].key, false);
 });
 

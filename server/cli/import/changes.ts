@@ -1,0 +1,115 @@
+/**
+ * Converts the records of any source to batch operations.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { formatTuple } from "../../dashboard/core/tuples.js";
+import { utf8Text } from "../../node/mod.ts";
+import { keySizeBytesMax } from "../../wire/limits.ts";
+import { durationText } from "../../wire/times.ts";
+import type { ImportOperation } from "../import_line.ts";
+import type { ImportEntry, ImportRecord, ImportRejection } from "./source.ts";
+
+/** An entry in the export format. It has no operation if it has expired. */
+export interface ExportedEntry {
+  readonly operation: ImportOperation | undefined;
+  readonly line: number;
+}
+
+export type InputRecord = ImportRecord | ExportedEntry;
+
+type KeyFields = Pick<ImportOperation, "key" | "keyBase64">;
+
+/** A write to one key. */
+export interface Change {
+  /** The bytes of the key, one per character, however the source spelled it. */
+  readonly id: string;
+  readonly line: number | undefined;
+  readonly operation: ImportOperation | KeyFields & { readonly op: "delete" };
+}
+
+const nonAscii = /[\x80-\uffff]/;
+/** Control characters other than whitespace indicate binary data. */
+const binary = /[^\t-\r -\uffff]/;
+/** Avoids the cost of a failed `JSON.parse` for most text. */
+const jsonStart = /^\s*(?:[{["]|(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?)\s*$)/;
+
+/** Returns the change for a record, or `undefined` if the record has expired. */
+export function changeOf(
+  record: InputRecord,
+  { keyPrefix, nowMs }: { readonly keyPrefix: string; readonly nowMs: number },
+): Change | ImportRejection | undefined {
+  if ("reason" in record) return record;
+  const { line } = record;
+  let operation: Change["operation"] | undefined = "operation" in record
+    ? record.operation
+    : "isDeleted" in record
+    ? { op: "delete", ...keyFields(record.key) }
+    : setOperation(record, nowMs);
+  if (operation === undefined) return undefined;
+  let id: string;
+  try {
+    id = operation.key === undefined
+      ? atob((operation.keyBase64 ?? "").replaceAll("-", "+").replaceAll("_", "/"))
+      : byteString(operation.key);
+  } catch {
+    return { line, reason: "invalid_request: keyBase64 is not valid base64" };
+  }
+  if (operation.key?.isWellFormed() === false) {
+    return { line, reason: "invalid_request: the key contains an unpaired surrogate" };
+  }
+  if (keyPrefix !== "") {
+    id = byteString(keyPrefix) + id;
+    operation = { ...operation, key: undefined, keyBase64: btoa(id) };
+  }
+  if (id.length > keySizeBytesMax) {
+    const reason = `key_too_large: the key has ${id.length} bytes; the limit is ${keySizeBytesMax}`;
+    return { line, key: keyLabel(id), reason };
+  }
+  return { id, line, operation };
+}
+
+/** Returns the `id` of a change, or the bytes of a key, for display. */
+export function keyLabel(id: string | Uint8Array): string {
+  const bytes = typeof id === "string" ? Buffer.from(id, "latin1") : id;
+  return formatTuple(bytes) ?? utf8Text(bytes) ?? `base64:${bytes.toBase64()}`;
+}
+
+/** Returns the content type for a value that has none. */
+export function detectContentType(value: string | Uint8Array): string {
+  const text = typeof value === "string" ? value : utf8Text(value);
+  if (text === undefined || binary.test(text)) return "application/octet-stream";
+  if (!jsonStart.test(text)) return "text/plain";
+  try {
+    JSON.parse(text.startsWith("\ufeff") ? text.slice(1) : text);
+    return "application/json";
+  } catch {
+    return "text/plain";
+  }
+}
+
+function setOperation(entry: ImportEntry, nowMs: number): ImportOperation | undefined {
+  const { value, expiresAtMs } = entry;
+  if (expiresAtMs !== undefined && expiresAtMs <= nowMs) return undefined;
+  return {
+    op: "set",
+    ...keyFields(entry.key),
+    valueBase64: typeof value === "string" ? Buffer.from(value).toBase64() : value.toBase64(),
+    contentType: entry.contentType ?? detectContentType(value),
+    ttl: expiresAtMs === undefined ? entry.ttl : remainingTtl(expiresAtMs - nowMs),
+  };
+}
+
+/** Rounds up. Earlier releases accept at most nine digits, so long durations use seconds. */
+function remainingTtl(leftMs: number): string {
+  return durationText(leftMs < 999_999_999 ? Math.ceil(leftMs) : Math.ceil(leftMs / 1_000) * 1_000);
+}
+
+function keyFields(key: string | Uint8Array): KeyFields {
+  return typeof key === "string" ? { key } : { keyBase64: key.toBase64() };
+}
+
+function byteString(text: string): string {
+  return nonAscii.test(text) ? Buffer.from(text).toString("latin1") : text;
+}

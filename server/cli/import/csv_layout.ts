@@ -1,0 +1,136 @@
+/**
+ * Finds the delimiter and the header of a table.
+ *
+ * The header is the row that names the fields of `--key`, or a key and a value column. That
+ * distinguishes it from titles above it, and the correct delimiter from the others.
+ *
+ * @module
+ */
+import { shorten } from "../output.ts";
+import { type Dialect, readRows, type Row } from "./csv_rows.ts";
+import { InputError, lineError } from "./input_error.ts";
+import { keyRequired } from "./key_template.ts";
+import { type TextInput, undecodable, undecodableReason } from "./text_input.ts";
+
+export interface Layout {
+  readonly dialect: Dialect;
+  /** The column names, without empty ones at the end. */
+  readonly names: readonly string[];
+  /** 0 if the file has no header. */
+  readonly headerLine: number;
+}
+
+interface Candidate {
+  readonly dialect: Dialect;
+  readonly rows: readonly Row[];
+  readonly header: Row;
+  readonly isMatch: boolean;
+}
+
+/** The columns that `ankylo export` writes, and `ttl`. */
+export const entryColumns: readonly string[] = [
+  "key",
+  "keyBase64",
+  "value",
+  "valueBase64",
+  "contentType",
+  "versionstamp",
+  "expiresAt",
+  "ttl",
+];
+const searchedRowCount = 100;
+
+/** @throws {InputError} if there is no usable header. */
+export async function findLayout(input: TextInput): Promise<Layout> {
+  const { head, format, options, template, context } = input;
+  const declared = options.delimiter ?? /^"?sep=(.)"?[\r\n]/i.exec(head)?.[1];
+  const candidates: Candidate[] = [];
+  for (const delimiter of declared ?? (format === "tsv" ? "\t,;|" : ",;\t|")) {
+    const dialect = { delimiter, isPadded: false, hasQuotes: options.quotes };
+    const found = await tryDialect(dialect, input);
+    const isPadded = found !== undefined && found.header.cells.length > 1 &&
+      found.header.cells.slice(1).every((cell, index) =>
+        cell.startsWith(" ") || found.header.cells[index].endsWith(" ")
+      );
+    if (found === undefined) continue;
+    candidates.push(isPadded && await tryDialect({ ...dialect, isPadded }, input) || found);
+  }
+  candidates.sort((a, b) =>
+    Number(b.isMatch) - Number(a.isMatch) || width(b.header) - width(a.header)
+  );
+  if (candidates.length === 0) {
+    throw lineError(options.headerLine ?? 1, "no header found; check the quotes and --header-line");
+  }
+  const [{ dialect, header, rows }] = candidates;
+  const names = (options.columns?.split(",") ?? header.cells).map((name) => name.trim());
+  while (names.at(-1) === "") names.pop();
+  if (names.join().includes(undecodable)) throw lineError(header.line, undecodableReason);
+  if (!isHeader(names, input)) {
+    if (template === undefined) throw keyRequired(header.line, names);
+    const missing = template.fields.find((field) => columnIndex(names, field) < 0);
+    throw lineError(
+      header.line,
+      `--key needs a column "${missing}", but the columns are: ${
+        shorten(names.join(", "), 300)
+      }. ` +
+        "If that is not the header, use --header-line, --columns or --delimiter",
+    );
+  }
+  const repeated = names.find((name, index) => name !== "" && names.indexOf(name) < index);
+  if (repeated !== undefined) {
+    throw lineError(
+      header.line,
+      `two columns are named "${repeated}"; rename them with --columns and --header-line ${header.line}`,
+    );
+  }
+  const headerLine = options.headerLine ?? (options.columns === undefined ? header.line : 0);
+  context.note(
+    "rows skipped above the header",
+    rows.filter(({ line }) => line < headerLine).length,
+  );
+  return { dialect, names, headerLine };
+}
+
+/** Returns the index of a column, ignoring case if no name matches exactly, or -1. */
+export function columnIndex(names: readonly string[], name: string): number {
+  const fold = (text: string) => text.trim().normalize().toLowerCase();
+  return names.includes(name) ? names.indexOf(name) : names.map(fold).indexOf(fold(name));
+}
+
+async function tryDialect(dialect: Dialect, input: TextInput): Promise<Candidate | undefined> {
+  const { headerLine, columns } = input.options;
+  const rows: Row[] = [];
+  try {
+    for await (
+      const found of readRows(input.head.match(/[^]{1,4096}/gu) ?? [], {
+        dialect,
+        sizeBytesMax: Infinity,
+      })
+    ) {
+      rows.push(...found);
+      if (rows.length >= searchedRowCount + (headerLine ?? 0)) break;
+    }
+  } catch (error) {
+    // The delimiter may be wrong, or the sample may end inside a quoted field.
+    if (!(error instanceof InputError)) throw error;
+  }
+  const eligible = rows.filter(({ line }) => line === (headerLine ?? line));
+  const widthMax = Math.max(...eligible.map(width));
+  const isWide = (row: Row) => width(row) > widthMax / 2;
+  const matches = eligible.filter(({ cells }) =>
+    columns === undefined ? isHeader(cells, input) : cells.length === columns.split(",").length
+  );
+  const header = matches.find(isWide) ?? matches.at(0) ?? eligible.find(isWide);
+  return header && { dialect, rows, header, isMatch: matches.length > 0 };
+}
+
+function isHeader(cells: readonly string[], { template }: TextInput): boolean {
+  const has = (name: string) => columnIndex(cells, name) >= 0;
+  if (template !== undefined) return template.fields.every(has);
+  return (has("key") || has("keyBase64")) && (has("value") || has("valueBase64")) &&
+    cells.every((cell) => cell.trim() === "" || columnIndex(entryColumns, cell) >= 0);
+}
+
+function width({ cells }: Row): number {
+  return cells.filter((cell) => cell.trim() !== "").length;
+}

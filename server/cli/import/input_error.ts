@@ -1,0 +1,28 @@
+/**
+ * Errors in a file that prevent reading the rest of it.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { CliError } from "../cli_error.ts";
+import { sizeText } from "../output.ts";
+
+export class InputError extends CliError {}
+
+export function lineError(line: number, cause: string): InputError {
+  return new InputError("invalid_line", `line ${line}: ${cause}`);
+}
+
+export function sizeError(line: number, sizeBytesMax: number): InputError {
+  return lineError(
+    line,
+    `the record exceeds ${
+      sizeText(sizeBytesMax)
+    }; check for an unclosed quote or bracket, or raise --max-record-size`,
+  );
+}
+
+/** Returns whether a text exceeds a size in UTF-8. */
+export function exceeds(text: string, sizeBytesMax: number): boolean {
+  return text.length * 3 > sizeBytesMax && Buffer.byteLength(text) > sizeBytesMax;
+}

@@ -1,0 +1,66 @@
+/**
+ * The options of `ankylo import`.
+ *
+ * @module
+ */
+import { usageError } from "../cli_error.ts";
+import type { ServerVerbOptions } from "../verb_options.ts";
+
+export const fileFormats = ["ndjson", "json", "csv", "tsv", "etcd", "consul", "deno-kv"] as const;
+export type FileFormat = typeof fileFormats[number];
+
+export const columnTypes = ["string", "number", "boolean", "json"] as const;
+export type ColumnType = typeof columnTypes[number];
+
+export interface ImportOptions extends ServerVerbOptions {
+  readonly format?: FileFormat;
+  readonly key?: string;
+  readonly keyPrefix?: string;
+  readonly records?: string;
+  readonly encoding?: string;
+  readonly delimiter?: string;
+  readonly decimal?: "point" | "comma";
+  readonly headerLine?: number;
+  readonly columns?: string;
+  readonly types?: ReadonlyMap<string, ColumnType>;
+  readonly padRows?: boolean;
+  readonly quotes: boolean;
+  readonly prefix?: string;
+  readonly follow?: boolean;
+  readonly dryRun?: boolean;
+  readonly verify?: boolean;
+  readonly resume?: string;
+  readonly skipLines: number;
+  readonly maxRecordSize: number;
+  readonly batchSize: number;
+  readonly concurrency: number;
+}
+
+const tables = ["csv", "tsv"];
+/** The options that apply to some kinds of source only. */
+const scopes: Partial<Record<keyof ImportOptions, readonly string[]>> = {
+  format: fileFormats,
+  encoding: fileFormats,
+  key: ["ndjson", "json", ...tables],
+  skipLines: ["ndjson", ...tables],
+  records: ["json"],
+  delimiter: tables,
+  decimal: tables,
+  headerLine: tables,
+  columns: tables,
+  types: tables,
+  padRows: tables,
+  prefix: ["server"],
+  follow: ["server"],
+};
+
+/** @throws {CliError} for an option that this kind of source would ignore. */
+export function refuseOtherOptions(options: ImportOptions, kind: FileFormat | "server"): void {
+  for (const [name, kinds] of Object.entries(scopes)) {
+    if (!options[name as keyof ImportOptions] || kinds.includes(kind)) continue;
+    const flag = name.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`);
+    throw usageError(
+      `--${flag} does not apply to ${kind} input, only to ${kinds.join(", ")} input`,
+    );
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * Groups records into batches and applies several batches concurrently.
+ *
+ * The last record of a key wins: a batch keeps only the last change to each key, and it waits for
+ * earlier batches that share a key with it. Only the keys of unfinished batches are held in memory.
+ *
+ * @module
+ */
+import { type Change, changeOf, type InputRecord } from "./changes.ts";
+import type { ImportReport } from "./report.ts";
+import type { ImportChunk } from "./source.ts";
+
+export interface PipelineOptions {
+  readonly batchSize: number;
+  readonly concurrency: number;
+  readonly keyPrefix: string;
+  readonly report: ImportReport;
+  /** Writes, compares or previews changes to distinct keys. */
+  apply(changes: readonly Change[]): Promise<void>;
+  /** Called in source order, when a chunk and all chunks before it have been applied. */
+  onCheckpoint(checkpoint: Checkpoint): void;
+  /** Called when `apply` fails. No later checkpoint is reported. */
+  onError(error: unknown): void;
+}
+
+type Checkpoint = Pick<ImportChunk, "position" | "progress">;
+
+interface RunningBatch {
+  readonly changes: ReadonlyMap<string, Change>;
+  /** Resolves after all earlier batches, to whether they and this one succeeded. */
+  readonly done: Promise<boolean>;
+}
+
+/** The size that closes a batch, far below the limit of a request. */
+const batchSizeBytesMax = 4_194_304;
+
+export class ImportPipeline {
+  readonly #options: PipelineOptions;
+  readonly #running: RunningBatch[] = [];
+  #changes = new Map<string, Change>();
+  #sizeBytes = 0;
+  #replacedCount = 0;
+  #checkpoint: Checkpoint = {};
+  #hasFailed = false;
+
+  constructor(options: PipelineOptions) {
+    this.#options = options;
+  }
+
+  /** Adds a chunk. Waits while the maximum number of batches is running. */
+  async add(chunk: ImportChunk<InputRecord>): Promise<void> {
+    const { report, keyPrefix, batchSize } = this.#options;
+    const context = { keyPrefix, nowMs: Date.now() };
+    for (const record of chunk.records) {
+      if (this.#hasFailed) return;
+      const change = changeOf(record, context);
+      if (change === undefined) report.expiredCount++;
+      else if ("reason" in change) report.fail(change);
+      else {
+        const { id, operation } = change;
+        if (this.#changes.get(id)?.operation.op === "set") this.#replacedCount++;
+        this.#changes.set(id, change);
+        this.#sizeBytes += id.length + (operation.op === "set" ? operation.valueBase64.length : 0);
+        if (this.#changes.size < batchSize && this.#sizeBytes < batchSizeBytesMax) continue;
+        await this.#dispatch();
+        context.nowMs = Date.now();
+      }
+    }
+    const { position = this.#checkpoint.position, progress = this.#checkpoint.progress } = chunk;
+    this.#checkpoint = { position, progress };
+    if (chunk.flush === true) await this.flush();
+    else if (this.#changes.size === 0) await this.#dispatch();
+  }
+
+  /** Applies everything that was added, unless a batch has failed. Never rejects. */
+  async flush(): Promise<void> {
+    await this.#dispatch();
+    await this.#running.at(-1)?.done;
+  }
+
+  async #dispatch(): Promise<void> {
+    const { concurrency, onCheckpoint } = this.#options;
+    if (this.#running.length >= concurrency) await this.#running.shift()?.done;
+    if (this.#hasFailed) return;
+    const changes = this.#changes;
+    const checkpoint = this.#checkpoint;
+    const previous = this.#running.at(-1)?.done ?? true;
+    const done = Promise.all([previous, this.#apply(changes, this.#replacedCount)])
+      .then((outcomes) => {
+        if (outcomes.includes(false)) return false;
+        onCheckpoint(checkpoint);
+        return true;
+      });
+    this.#running.push({ changes, done });
+    this.#changes = new Map();
+    this.#sizeBytes = this.#replacedCount = 0;
+  }
+
+  async #apply(changes: ReadonlyMap<string, Change>, replacedCount: number): Promise<boolean> {
+    const { apply, report, onError } = this.#options;
+    const list = [...changes.values()];
+    const overlapping = this.#running.findLast((batch) =>
+      list.some(({ id }) => batch.changes.has(id))
+    );
+    if (await overlapping?.done === false) return false;
+    try {
+      if (list.length > 0) await apply(list);
+      report.doneCount += replacedCount;
+      report.note("records replaced by a later one with the same key, at least", replacedCount);
+      return true;
+    } catch (error) {
+      this.#hasFailed = true;
+      onError(error);
+      return false;
+    }
+  }
+}

@@ -1,0 +1,44 @@
+/**
+ * Counts the outcomes of an import, and keeps the first failures.
+ *
+ * @module
+ */
+import { grouped, shorten, visible } from "../output.ts";
+import { keyLabel } from "./changes.ts";
+import type { ImportRejection } from "./source.ts";
+
+const failuresShownMax = 20;
+
+export class ImportReport {
+  doneCount = 0;
+  deletedCount = 0;
+  failedCount = 0;
+  expiredCount = 0;
+  readonly notes: Map<string, number> = new Map();
+  readonly #failures: string[] = [];
+
+  note(text: string, count = 1): void {
+    if (count > 0) this.notes.set(text, (this.notes.get(text) ?? 0) + count);
+  }
+
+  fail({ line, key = "", reason }: ImportRejection): void {
+    if (++this.failedCount > failuresShownMax) return;
+    const label = shorten(typeof key === "string" ? key : keyLabel(key), 100);
+    const text = shorten(reason, 600);
+    if (line === undefined) this.#failures.push(`key ${label}: ${text}`);
+    else this.#failures.push(`line ${line}: ${text}${label === "" ? "" : ` (key ${label})`}`);
+  }
+
+  /** Returns the failures since the last call, for stderr. */
+  takeFailures(): string {
+    return this.#failures.splice(0).map((text) => `${visible(text)}\n`).join("");
+  }
+
+  /** Returns the remaining failures and the notes, for stderr. */
+  finalText(): string {
+    const lines = [...this.notes].map(([text, count]) => `${visible(text)}: ${grouped(count)}\n`);
+    const hiddenCount = this.failedCount - failuresShownMax;
+    if (hiddenCount > 0) lines.unshift(`and ${grouped(hiddenCount)} more failures\n`);
+    return this.takeFailures() + lines.join("");
+  }
+}

@@ -1,0 +1,167 @@
+/**
+ * Runs an import: connects a source to a target, handles signals and prints the summary.
+ *
+ * @module
+ */
+import { CliError, exitCodes, oneLine, usageError } from "../cli_error.ts";
+import type { CliIo } from "../cli_io.ts";
+import { grouped, printJson, Progress, shellWord, visible } from "../output.ts";
+import { clientOf } from "../verb_options.ts";
+import type { InputRecord } from "./changes.ts";
+import { lineFormats, openFileSource } from "./file_source.ts";
+import { InputError } from "./input_error.ts";
+import { type ImportOptions, refuseOtherOptions } from "./options.ts";
+import { ImportPipeline } from "./pipeline.ts";
+import { ImportReport } from "./report.ts";
+import { ImportSender } from "./sender.ts";
+import type { ImportSource, OpenServerSource, SourceContext } from "./source.ts";
+import { type ImportTarget, previewTarget, writingTarget } from "./targets.ts";
+
+interface Run {
+  readonly io: CliIo;
+  readonly options: ImportOptions;
+  readonly report: ImportReport;
+  readonly stop: AbortController;
+}
+
+/** The live sources by URL scheme, without the colon. */
+const serverSources: ReadonlyMap<string, () => Promise<OpenServerSource>> = new Map();
+
+export async function runImport(io: CliIo, name: string, options: ImportOptions): Promise<void> {
+  const sender = new ImportSender(clientOf(io, options).retryOverload(io));
+  const report = new ImportReport();
+  const run = { io, options, report, stop: new AbortController() };
+  const source = await openSource(name, run);
+  try {
+    const target = options.dryRun === true
+      ? previewTarget(source.format, report)
+      : options.verify === true
+      ? (await import("./verify.ts")).verifyingTarget(sender, report)
+      : writingTarget(sender, report);
+    const fatal = await transfer(source, target, run);
+    const { text, json, error } = target.finish();
+    const { failedCount: failed, expiredCount: expired } = report;
+    io.writeError(report.finalText());
+    if (options.output === "json") {
+      const notes = report.notes.size === 0 ? undefined : Object.fromEntries(report.notes);
+      await printJson(io, { ...json, failed, expired, notes });
+    } else {
+      const skipped = expired === 0 ? "" : `, skipped ${grouped(expired)} that had expired`;
+      await io.write(`${text}${skipped}\n`);
+    }
+    if (fatal !== undefined) throw fatal;
+    if (error !== undefined) throw error;
+    if (failed > 0) {
+      const unit = lineFormats.has(source.format) ? "lines" : "records";
+      const action = options.verify === true ? "verify" : "import";
+      throw new CliError("import_failed", `Cannot ${action} ${failed} of the ${unit}`);
+    }
+  } finally {
+    await source.close();
+  }
+}
+
+async function openSource(
+  name: string,
+  { io, options, report, stop }: Run,
+): Promise<ImportSource<InputRecord>> {
+  const context: SourceContext = {
+    resume: options.resume,
+    prefix: options.prefix,
+    follow: options.follow === true,
+    signal: stop.signal,
+    recordSizeBytesMax: options.maxRecordSize,
+    note: (text, count) => report.note(text, count),
+    log: (text) => io.writeError(`${io.isErrorTerminal ? "\r\x1b[K" : ""}${visible(text)}\n`),
+    environment: (variable) => io.environment(variable),
+  };
+  const scheme = /^([a-z][a-z\d+]+):\/\//i.exec(name)?.[1].toLowerCase();
+  if (scheme === undefined) return await openFileSource(name, { io, options, context });
+  const load = serverSources.get(scheme);
+  // The URL may contain a password, so messages do not repeat it.
+  if (load === undefined) {
+    throw usageError(`Cannot import from ${scheme}:// URLs; use a file or stdin`);
+  }
+  if (!URL.canParse(name)) throw usageError(`Invalid source: expected ${scheme}://HOST:PORT`);
+  refuseOtherOptions(options, "server");
+  return await (await load())(new URL(name), context);
+}
+
+/** Returns the error that stopped the import early, if any. */
+async function transfer(
+  source: ImportSource<InputRecord>,
+  target: ImportTarget,
+  { io, options, report, stop }: Run,
+): Promise<CliError | undefined> {
+  const isByLine = lineFormats.has(source.format);
+  let position = options.resume ?? (isByLine ? String(options.skipLines) : undefined);
+  const hint = () =>
+    position === undefined || options.dryRun === true || options.verify === true
+      ? ""
+      : `; resume with ${isByLine ? "--skip-lines" : "--resume"} ${shellWord(position)}`;
+  let fatal: unknown;
+  const bar = new Progress(io, source);
+  const pipeline = new ImportPipeline({
+    ...options,
+    keyPrefix: options.keyPrefix ?? "",
+    report,
+    apply: target.apply,
+    onCheckpoint({ position: reached, progress }) {
+      position = reached ?? position;
+      if (progress !== undefined) bar.update(progress, Math.max(source.total, progress));
+      if (options.follow === true) io.writeError(report.takeFailures());
+    },
+    onError(error) {
+      fatal ??= error;
+      stop.abort();
+    },
+  });
+  using _signals = onSignals(() => {
+    bar.stop();
+    if (stop.signal.aborted) {
+      io.writeError(`${report.finalText()}ankylo: interrupted: The import was aborted${hint()}\n`);
+      Deno.exit(exitCodes.interrupted);
+    }
+    io.writeError("finishing pending requests; interrupt again to abort\n");
+    stop.abort();
+  });
+  let isFollowing = false;
+  try {
+    for await (const chunk of source.chunks()) {
+      await pipeline.add(chunk);
+      isFollowing ||= options.follow === true && chunk.flush === true;
+      // A followed source decides when to end, so that it can deliver its last changes.
+      if (fatal !== undefined || (stop.signal.aborted && !isFollowing)) break;
+    }
+  } catch (error) {
+    if (!stop.signal.aborted || (isFollowing && error instanceof CliError)) fatal ??= error;
+  }
+  if (stop.signal.aborted && !isFollowing) {
+    fatal ??= new CliError("interrupted", "The import was interrupted", {
+      exitCode: exitCodes.interrupted,
+    });
+  }
+  await pipeline.flush();
+  bar.stop();
+  if (fatal === undefined) return undefined;
+  const known = fatal instanceof CliError ? fatal : undefined;
+  const message = visible(oneLine(fatal instanceof Error ? fatal.message : String(fatal)));
+  // Resuming unchanged input would only fail at the same place.
+  const advice = fatal instanceof InputError
+    ? report.doneCount === 0 ? "" : hint().replace("; ", "; after correcting this, ")
+    : hint();
+  return new CliError(known?.code ?? "import_failed", message + advice, {
+    cause: fatal,
+    exitCode: known?.exitCode,
+  });
+}
+
+function onSignals(listener: () => void): Disposable {
+  const signals: Deno.Signal[] = ["SIGINT", Deno.build.os === "windows" ? "SIGBREAK" : "SIGTERM"];
+  for (const signal of signals) Deno.addSignalListener(signal, listener);
+  return {
+    [Symbol.dispose]() {
+      for (const signal of signals) Deno.removeSignalListener(signal, listener);
+    },
+  };
+}

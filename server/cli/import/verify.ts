@@ -1,0 +1,102 @@
+/**
+ * `ankylo import --verify`: compares the entries of a source with the cluster, without writing.
+ *
+ * A difference is final only at the end of the source, because a later record can replace the key.
+ * Until then, differences are kept in a temporary SQLite file so that memory stays bounded.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
+import { contentJson } from "../../wire/entries.ts";
+import { parseExactJson } from "../../wire/exact_json.ts";
+import { CliError } from "../cli_error.ts";
+import { grouped, visible } from "../output.ts";
+import { type Change, keyLabel } from "./changes.ts";
+import type { ImportReport } from "./report.ts";
+import type { ImportSender, OperationResult } from "./sender.ts";
+import type { ImportTarget } from "./targets.ts";
+
+const differencesShownMax = 20;
+
+/** Returns a target that compares changes with the cluster. */
+export function verifyingTarget(sender: ImportSender, report: ImportReport): ImportTarget {
+  const folder = Deno.makeTempDirSync({ prefix: "ankylo_verify_" });
+  const database = new DatabaseSync(join(folder, "differences"));
+  database.exec(`PRAGMA synchronous = OFF; BEGIN;
+    CREATE TABLE differences (key BLOB PRIMARY KEY, reason TEXT)`);
+  const insert = database.prepare("REPLACE INTO differences VALUES (?, ?)");
+  const remove = database.prepare("DELETE FROM differences WHERE key = ?");
+  let hasDiffered = false;
+  return {
+    async apply(changes) {
+      const results = await sender.send(
+        changes.map(({ id }) => ({ op: "get", keyBase64: btoa(id) })),
+      );
+      results.forEach((result, index) => {
+        const { id, line, operation } = changes[index];
+        if (result.status !== 200 && result.code !== "key_not_found") {
+          return report.fail({
+            line,
+            key: keyLabel(id),
+            reason: `${result.code}: ${result.detail}`,
+          });
+        }
+        report.doneCount++;
+        const reason = differenceOf(operation, result);
+        hasDiffered ||= reason !== undefined;
+        if (reason !== undefined) insert.run(Buffer.from(id, "latin1"), reason);
+        else if (hasDiffered) remove.run(Buffer.from(id, "latin1"));
+      });
+    },
+    finish() {
+      try {
+        return summarize(database, report.doneCount);
+      } finally {
+        database.close();
+        Deno.removeSync(folder, { recursive: true });
+      }
+    },
+  };
+}
+
+function summarize(database: DatabaseSync, compared: number): ReturnType<ImportTarget["finish"]> {
+  const { missing, different } = database.prepare(
+    "SELECT total(reason = 'missing') missing, total(reason != 'missing') different FROM differences",
+  ).get() as { missing: number; different: number };
+  const first = database.prepare("SELECT * FROM differences ORDER BY key LIMIT ?")
+    .all(differencesShownMax)
+    .map(({ key, reason }) => ({ key: keyLabel(key as Uint8Array), reason }));
+  const counts = `${grouped(missing)} missing, ${grouped(different)} different`;
+  const message = `The cluster does not match the source: ${counts}. ` +
+    "Nothing was written; run without --verify to import";
+  return {
+    text: first.map(({ key, reason }) => `${visible(`${key}: ${reason}`)}\n`).join("") +
+      `compared ${grouped(compared)} entries: ${counts}`,
+    json: { compared, missing, different, first },
+    error: first.length === 0 ? undefined : new CliError("verify_failed", message),
+  };
+}
+
+function differenceOf(operation: Change["operation"], found: OperationResult): string | undefined {
+  if (operation.op === "delete") return found.status === 200 ? "not deleted" : undefined;
+  if (found.status !== 200) return "missing";
+  const { contentType } = operation;
+  if (found.contentType !== contentType) {
+    return `the content type is ${found.contentType}, not ${contentType}`;
+  }
+  const bytes = Buffer.from(operation.valueBase64, "base64");
+  // A batch embeds text and JSON in its response, so the expected value is rendered the same way.
+  const isSame = found.valueBase64 !== undefined
+    ? found.valueBase64 === bytes.toBase64()
+    : JSON.stringify(found.value) === JSON.stringify(
+      (parseExactJson(
+        `{${contentJson({ bytes, contentType, version: 0, expiresAt: undefined })}}`,
+      ) as OperationResult)
+        .value,
+    );
+  if (!isSame) return "the value differs";
+  if ((operation.ttl === undefined) === (found.expiresAt === null)) return undefined;
+  return `expires only in the ${operation.ttl === undefined ? "cluster" : "source"}`;
+}

@@ -1,0 +1,158 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { gzipSync } from "node:zlib";
+import { runCli } from "../../../../server/cli/program.ts";
+import { fakeIo } from "../harness.ts";
+
+type Input = string | Uint8Array;
+
+async function preview(chunks: Iterable<Uint8Array>, flags: string) {
+  const { io, outcome } = fakeIo();
+  const args = `import - --dry-run -o json ${flags}`.trim().split(" ");
+  const result = outcome(await runCli(args, { ...io, stdin: ReadableStream.from(chunks) }));
+  const first: Record<string, string>[] = JSON.parse(result.stdout || "{}").first ?? [];
+  return { ...result, first, entries: first.map(({ key, preview }) => `${key} ${preview}`) };
+}
+
+/** Tiny chunks put boundaries inside characters, escapes and line endings. */
+function* pieces(input: Input): Generator<Uint8Array> {
+  const bytes = Buffer.from(input);
+  for (let at = 0; at < bytes.length; at += 3) yield bytes.subarray(at, at + 3);
+}
+
+const latin1 = (text: string) => Buffer.from(text, "latin1");
+const byId = "--key {id}";
+const csv = 'id,city,zip,price\n9007199254740993,Köln €,01234,1234.50\n2,"a ""]}",12345,\n';
+const records = [
+  '{"id":9007199254740993,"city":"Köln €","zip":"01234","price":1234.50}',
+  '{"id":2,"city":"a \\"]}","zip":"12345","price":null}',
+];
+const indented = records.map((text) => text.replaceAll(/([{,])"/g, '$1\r\n  "'));
+const spellings: Readonly<Record<string, Input>> = {
+  "CSV": csv,
+  "TSV": csv.replaceAll(",", "\t"),
+  "a BOM and CRLF": `\ufeff${csv.replaceAll("\n", "\r\n")}`,
+  "CR": csv.replaceAll("\n", "\r"),
+  "UTF-16LE": Buffer.from(`\ufeff${csv}`, "utf16le"),
+  "UTF-16BE without a BOM": Buffer.from(records.join("\n"), "utf16le").swap16(),
+  "Windows-1252": latin1(csv.replace("€", "\x80")),
+  "semicolons and decimal commas": csv.replaceAll(",", ";").replace("1234.50", "1.234,50"),
+  "a title and empty rows": `Prices; all cities,,,\nSorted by,id\n\n${csv},,,\n\n`,
+  "padding": csv.replaceAll(",", ", "),
+  "concatenated gzip members": Buffer.concat([gzipSync(csv.slice(0, 20)), gzipSync(csv.slice(20))]),
+  "NDJSON": records.join("\r\n\r\n"),
+  "a JSON array": `[${records}]`,
+  "an indented JSON array": `[\n${indented.join(",\n")}\n]\n`,
+  "concatenated JSON objects": indented.join("\n"),
+};
+for (const [name, input] of Object.entries(spellings)) {
+  Deno.test(`import reads the same records from ${name}`, async () => {
+    const { entries, exitCode, stderr } = await preview(pieces(input), byId);
+    equal(exitCode, 0, stderr);
+    deepEqual(entries, [`9007199254740993 ${records[0]}`, `2 ${records[1]}`]);
+  });
+}
+
+/** An input, its error, and the flags that make it one entry. */
+const ambiguities: readonly (readonly [Input, RegExp, string, string])[] = [
+  ["id;n\n1;1.234", /line 2: "1.234".*--decimal/, "--decimal comma", '{"id":1,"n":1234}'],
+  ['id,n\n1,"1,234"', /line 2: "1,234".*--types/, "--types n=string", '{"id":1,"n":"1,234"}'],
+  ["1,TRUE", /line 1: .*--columns/, "--columns id,n", '{"id":1,"n":true}'],
+  ["id,id\n1,2", /line 1: .*--columns/, "--columns id,n --header-line 1", '{"id":1,"n":2}'],
+  ["id,n\n\n1", /line 3: .*--pad-rows/, "--pad-rows", '{"id":1,"n":""}'],
+  ['id\tn\n1\t"a', /line 2: .*--no-quotes/, "--no-quotes", '{"id":1,"n":"\\"a"}'],
+  [
+    latin1("id,n\n1,\xcc\xee\xf1\xea\xe2\xe0"),
+    /line 2: .*--encoding/,
+    "--encoding cp1251",
+    '{"id":1,"n":"Москва"}',
+  ],
+  ['{"a":[1],"data":[{"id":1}]}', /line 1: .*--records data/, "--records data", '{"id":1}'],
+];
+for (const [input, message, flags, value] of ambiguities) {
+  Deno.test(`import asks for ${flags} instead of guessing`, async () => {
+    const refused = await preview(pieces(input), byId);
+    deepEqual([refused.exitCode, refused.entries], [1, []]);
+    match(refused.stderr, message);
+    deepEqual((await preview(pieces(input), `${byId} ${flags}`)).entries, [`1 ${value}`]);
+  });
+}
+
+const failures: readonly (readonly [string, Input, string, RegExp, string[]])[] = [
+  ["an RDB file", "REDIS0011\xfa", "", /unsupported_format: .*redis:\/\//, []],
+  ["CSV without --key", csv, "", /--key 'item\/\{id\}'/, []],
+  ["NDJSON without --key", records[0], "", /--key 'item\/\{id\}'/, []],
+  ["truncated JSON", '[{"id":1},\n{"id"', byId, /line 2: .*truncated/, ["1"]],
+  ["truncated gzip", gzipSync(csv).subarray(0, -12), byId, /truncated/, []],
+  ["an unclosed quote", 'id,n\n1,"a\n2,b\n3,"c"\n', byId, /line 2: .*not closed/, []],
+  ["a row after a multiline field", 'id,n\r\n1,"a\r\nb"\r\n2,b,c', byId, /^line 4: /, ["1"]],
+  ["a rounded ID", "id\n1.23457E+18\n2", byId, /^line 2: .*rounded/, ["2"]],
+  [
+    "mixed encodings",
+    latin1('{"id":"\xc3\xb6"}\n{"id":"\xf6"}\n{"id":3}'),
+    byId,
+    /^line 2: .*--encoding/,
+    ["ö", "3"],
+  ],
+  [
+    "a line after skipped ones",
+    '{"id":1}\n\n{"id":3}\nno\n{"id":5}',
+    `${byId} --skip-lines 1`,
+    /^line 4: /,
+    ["3", "5"],
+  ],
+];
+for (const [name, input, flags, message, keys] of failures) {
+  Deno.test(`import reports ${name}`, async () => {
+    const { exitCode, stderr, first } = await preview(pieces(input), flags);
+    match(stderr, message);
+    deepEqual([exitCode, first.map(({ key }) => key)], [1, keys]);
+  });
+}
+
+Deno.test("import refuses an oversized record without reading the rest of it", async () => {
+  for (const start of ['{"id":1}\n{"id":"', '[\n{"id":"', 'id\n"']) {
+    let count = 0;
+    const chunks = function* () {
+      yield Buffer.from(start);
+      while (++count < 1_000) yield Buffer.alloc(8_192, "x");
+    };
+    const { stderr } = await preview(chunks(), `${byId} --max-record-size 1KiB`);
+    match(stderr, /invalid_line: line 2: .*--max-record-size/);
+    ok(count < 20);
+  }
+});
+
+Deno.test("import types the values of etcd and Consul, and counts what they lose", async () => {
+  const values = ['{"a":1}', "007", "", "\xff"].map(btoa);
+  const kvs = values.map((value, n) => ({
+    key: btoa(`${n}/`),
+    value: value || undefined,
+    lease: n,
+  }));
+  const consul = values.map((value, n) => ({ key: `${n}/`, flags: n, value }));
+  for (const file of [{ header: { revision: 5 }, kvs, count: 4 }, consul]) {
+    const { first, entries, stderr } = await preview(pieces(JSON.stringify(file)), "");
+    deepEqual(entries, ['0/ {"a":1}', "1/ 007", "2/ ", "3/ (1 bytes)"]);
+    deepEqual(first.map(({ contentType }) => contentType), [
+      "application/json",
+      "text/plain",
+      "text/plain",
+      "application/octet-stream",
+    ]);
+    match(stderr, file === consul ? /flags.*: 3\n/ : /lease.*: 3\n/);
+    const resumed = await preview(pieces(JSON.stringify(file, null, "\t")), "--resume 2");
+    deepEqual(resumed.entries, entries.slice(2));
+  }
+});
+
+Deno.test("import builds keys from nested fields and literal braces", async () => {
+  const { first } = await preview(
+    pieces('{"a":{"b":"é"},"c.d":0}'),
+    "--key {{{a.b}}}/{c.d} --key-prefix ü/",
+  );
+  equal(first[0].key, "ü/{é}/0");
+  for (const flags of ["--key id", "--key {id", "--decimal comma", "--resume x"]) {
+    equal((await preview(pieces(records[0]), flags)).exitCode, 2, flags);
+  }
+});

@@ -1,0 +1,68 @@
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
+import { gzipSync } from "node:zlib";
+import { openKv } from "../../kv_connect/kv_client.ts";
+import { withNode } from "../harness.ts";
+
+Deno.test("import --verify compares the last record of each key, and writes nothing", () =>
+  withNode(async (run) => {
+    const stdin = 'key,value\na,1\nb,9007199254740993\nc,x\nd,x\ne,x\nf,"[1.0,\n2]"\na,2\n';
+    const verify = () =>
+      run(["import", "-", "--verify", "--batch-size", "2", "-o", "json"], { stdin });
+    await run(["import", "-", "--dry-run"], { stdin });
+    equal(JSON.parse((await verify()).stdout).missing, 6);
+    equal((await run(["list", "--count"])).stdout, "0\n");
+    const imported = await run(["import", "-"], { stdin, isTerminal: true });
+    equal(imported.stdout, "imported 7 entries\n");
+    match(imported.stderr, new RegExp(`${stdin.length} bytes`));
+    equal((await verify()).exitCode, 0);
+    await run(["put", "b", "9007199254740992", "-t", "application/json"]);
+    await run(["del", "c"]);
+    await run(["put", "d", "x", "-t", "text/html"]);
+    await run(["put", "e", "x", "--ttl", "1h"]);
+    const { stdout, stderr } = await verify();
+    deepEqual(JSON.parse(stdout).first.map(({ key }: { key: string }) => key), [..."bcde"]);
+    match(stderr, /verify_failed: .*1 missing, 3 different/);
+  }));
+
+Deno.test("import moves a file written by Deno KV to Deno.openKv(url)", () =>
+  withNode(async (run, { url }, folder) => {
+    const path = `${folder}/kv.sqlite3`;
+    const contents = (kv: Deno.Kv) =>
+      Array.fromAsync(kv.list({ prefix: [] }), ({ key, value }) => [key, value]);
+    let expected: unknown;
+    {
+      using local = await Deno.openKv(path);
+      const write = local.atomic()
+        .set(["user", 1], { name: "Zoë", tags: new Set([1n]), born: new Date(0) })
+        .set([2n ** 70n, true, Uint8Array.of(0, 255)], new Deno.KvU64(2n ** 63n))
+        .set(["bytes"], new TextEncoder().encode("{}"))
+        .set(["empty"], new Uint8Array())
+        .set(["session"], "s", { expireIn: 30 * 86_400_000 })
+        .enqueue("later", { delay: 60_000 });
+      for (let index = 0; index < 260; index++) write.set(["n", index], { index });
+      await write.commit();
+      expected = await contents(local);
+      // The database is still open, so its rows are in the write-ahead log.
+      const { stdout, stderr } = await run(["import", path]);
+      equal(stdout, "imported 265 entries\n", stderr);
+      match(stderr, /queue messages.*: 1\n/);
+    }
+    equal((await run(["import", path, "--verify"])).exitCode, 0);
+    match(
+      (await run(["import", path, "--dry-run", "--resume", "026f"])).stdout,
+      /import 3 entries/,
+    );
+    const { expiresAt } = JSON.parse((await run(["get", "\x02session\0", "-o", "json"])).stdout);
+    ok(Math.abs(Date.parse(expiresAt) - Date.now() - 30 * 86_400_000) < 3_600_000);
+    const database = new DatabaseSync(path);
+    database.exec("PRAGMA busy_timeout = 5000");
+    database.prepare("VACUUM INTO ?").run(`${path}.copy`);
+    database.close();
+    const stdin = new Uint8Array(gzipSync(await Deno.readFile(`${path}.copy`)));
+    equal((await run(["import", "-", "--key-prefix", "db/shop/"], { stdin })).exitCode, 0);
+    for (const address of [url, `${url}/db/shop`]) {
+      using remote = await openKv(address);
+      deepEqual(await contents(remote), expected);
+    }
+  }));
