@@ -37,7 +37,7 @@ const refused = [
   { args: ["--listen", "0.0.0.0:1"], want: /non-loopback address/, code: "invalid_config" },
   { args: ["--replicas", "0"], want: /replicas/, code: "invalid_config" },
   { args: ["--cluster", "a=b:1"], want: /node1, is not among the members/, code: "invalid_config" },
-  { args: ["--archive", "/a"], want: /expected file:\/\/\/PATH/, code: "invalid_config" },
+  { args: ["--archive", "a:"], want: /expected file:\/\/\/PATH/, code: "invalid_config" },
   { args: ["--config", "/nowhere.json"], want: /--config/, code: "invalid_config" },
   { args: ["--wrong"], want: /--wrong/, code: "invalid_usage" },
 ];

@@ -87,7 +87,7 @@ Deno.test("status tries the next URL where none listens at the first", async () 
     const none = await cli(["status", "--url", "http://127.0.0.1:1"]);
     equal(none.exitCode, 1);
     match(none.stderr, /^ankylo: unreachable: [^\n]+\n$/);
-    equal((await cli(["status", "--url", "localhost"])).exitCode, 2);
+    equal((await cli(["status", "--url", "localhost:x"])).exitCode, 2);
   });
 });
 
