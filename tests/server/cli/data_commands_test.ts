@@ -144,6 +144,21 @@ Deno.test("data commands against one node", (t) =>
       ok(csv.includes(`\r\n,${btoa("=0")},,${btoa("=1+1")},text/plain,`));
     });
 
+    await t.step("import reads both formats back byte for byte", async () => {
+      await out("put", "=p", " [1] ", "-t", "json");
+      await out("put", "=q", "\ufeff{\r\n}", "-t", "json");
+      await out("put", "=t", "-5", "--ttl", "3h");
+      const stored = async () => (await out("export", "=")).replaceAll(/,"versionstamp".*/g, "");
+      const before = await stored();
+      for (const format of ["csv", "json"]) {
+        await out("export", "=", "--format", format, "--file", `${folder}/export`);
+        await out("del", "--prefix", "=", "--yes");
+        await out("import", `${folder}/export`);
+        equal(await stored(), before);
+        equal(await hoursLeft("=t"), 3);
+      }
+    });
+
     await t.step("a transfer to the leader succeeds", async () => {
       const { members } = await (await fetch(`${url}/v1/cluster`)).json();
       match(await out("transfer", "--to", members[0].name), /^done/);
