@@ -391,3 +391,15 @@ Deno.test("Audit names the token that somebody was not allowed to revoke", async
   const { status, about } = audited.lines()[1];
   deepEqual([status, about], [403, { id }]);
 });
+
+Deno.test("Audit and permissions read + in a query as the route does", async () => {
+  const audited = new Audited({ tokens, auditLevel: "all" });
+  const { send, cluster } = audited.app;
+  const headers = await grant(cluster, { name: "shop" }, { "a b/": "write" });
+  for (const prefix of ["a+b%2F", "a+b/"]) {
+    await send("DELETE", `/v1/kv?prefix=${prefix}`, { headers });
+  }
+  await audited.close();
+  const lines = audited.lines().map(({ prefix, status }) => [prefix, status]);
+  deepEqual(lines, [["a b/", 200], ["a+b/", 403]]);
+});
