@@ -8,9 +8,6 @@ const causes: readonly (readonly [RegExp, string])[] = [
   [/connection refused|actively refused/i, "connection refused; start the server, or check --url"],
   [/dns error|failed to lookup/i, "host not found; check --url"],
   [/no route to host|network is unreachable/i, "no route to the host; check --url"],
-  [/UnknownIssuer/, "its certificate is not trusted (UnknownIssuer); pass the CA with --tls-ca"],
-  [/InvalidContentType/, "it does not use TLS; try http://"],
-  [/invalid HTTP version/i, "it does not use plain HTTP; try https://, or check the port"],
 ];
 
 /** Shortens a message of the form `Cannot reach URL: …`. An unknown cause is kept. */

@@ -139,7 +139,9 @@ export function ttl(text: string): string {
 
 /** Returns a versionstamp or a time as the API takes it. A time without an offset is of this machine's zone. */
 export function moment(text: string): string {
-  if (parseVersionstamp(text) !== undefined) return text;
+  // Every release accepts these forms, and JSON output repeats them as they were given.
+  const isRfc3339 = /^[\d-]{10}T[\d:]{8}(\.\d{1,6})?(Z|[+-]\d\d:\d\d)$/i.test(text);
+  if ((isRfc3339 ? parseMoment(text) : parseVersionstamp(text)) !== undefined) return text;
   const version = parseMoment(text, Date.now()) ?? localVersion(text, Date.now());
   if (version !== undefined) return timeText(version);
   throw new InvalidArgumentError(
