@@ -143,7 +143,9 @@ export function moment(text: string): string {
   const isRfc3339 = /^[\d-]{10}T[\d:]{8}(\.\d{1,6})?(Z|[+-]\d\d:\d\d)$/i.test(text);
   if ((isRfc3339 ? parseMoment(text) : parseVersionstamp(text)) !== undefined) return text;
   const version = parseMoment(text, Date.now()) ?? localVersion(text, Date.now());
-  if (version !== undefined) return timeText(version);
+  // Every server reads this form, and JSON output repeats it as given.
+  const isPortable = /^\d{4}-\d\d-\d\dT\d\d:\d\d:[0-5]\d(\.\d{1,6})?(Z|[-+]\d\d:\d\d)$/.test(text);
+  if (version !== undefined) return isPortable ? text : timeText(version);
   throw new InvalidArgumentError(
     'Use a versionstamp, or a time such as 14:05, "yesterday 14:05", "10 minutes ago" or 2026-11-23T08:00:00Z' +
       momentHint(text),
