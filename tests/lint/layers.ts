@@ -66,6 +66,7 @@ const layers: readonly (readonly string[])[] = [
   ["server/main.ts", "server/threads/data_worker.ts"],
 
   ["mod.ts", "deploy", "deploy/npm"],
+  ["docs/examples"],
 ];
 
 /** A range of layers that hides its files behind entry points. */
@@ -122,6 +123,7 @@ const modules: readonly Module[] = [
     entryPoints: ["server/mod.ts"],
     uses: ["env", "node", "client"],
   },
+  { name: "examples", files: /^docs\/examples\//, entryPoints: [], uses: [] },
   {
     name: "package",
     files: /^(deploy\/|mod\.ts$)/,

@@ -115,7 +115,7 @@ const fileName: Deno.lint.Rule = {
       Program(node) {
         if (/^(index|utils?|helpers?|common|misc)\.tsx?$/.test(name)) {
           context.report({ node, message: `Cannot name a file ${name}: it says nothing` });
-        } else if (!/^[a-z0-9]+(_[a-z0-9]+)*(\.d)?\.(tsx?|js)$/.test(name)) {
+        } else if (!/^[a-z0-9]+(_[a-z0-9]+)*(\.d)?\.(tsx?|m?js)$/.test(name)) {
           context.report({ node, message: `Cannot name a file ${name}: names are snake_case` });
         }
       },
