@@ -3,8 +3,8 @@
  * [--before FOLDER]`.
  *
  * The parts are compare, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
- * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links
- * and cores, separated by commas.
+ * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
+ * import and cores, separated by commas.
  *
  * Prints what it does, then the tables, and writes them beside the raw figures under
  * `.tmp/results/`. Peers that are not installed are left out.
@@ -27,6 +27,7 @@ import { runExpiryPart } from "./expiry_part.ts";
 import { runFailoverPart } from "./failover_part.ts";
 import { runGroupsPart } from "./groups_part.ts";
 import { runHttpPart } from "./http_part.ts";
+import { runImportPart } from "./import_part.ts";
 import { runIndexedPutsPart } from "./indexed_puts_part.ts";
 import { runLinksPart } from "./links_part.ts";
 import { runLookupsPart } from "./lookups_part.ts";
@@ -78,6 +79,7 @@ const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) =
     links: runLinksPart,
     access: runAccessPart,
     stalls: runStallsPart,
+    import: runImportPart,
     cores: runCoresPart,
   };
 
