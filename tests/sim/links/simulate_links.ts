@@ -10,6 +10,7 @@
  * @module
  */
 import { equal, ok } from "node:assert/strict";
+import { decodeMessage } from "../../../server/links/message.ts";
 import { SeededRandom } from "../../../storage/env/mod.ts";
 import { type TellLine, Trace } from "../cluster/trace.ts";
 import { PowerLossError, Scheduler } from "../scheduler.ts";
@@ -22,7 +23,7 @@ import { drawPlan, oneOf, type Plan, sourcesOf, wide } from "./plan.ts";
 import { Site } from "./site.ts";
 import type { Stage } from "./stage.ts";
 import { eventually, pause, type World } from "./world.ts";
-import { Way } from "./way.ts";
+import { type Step, Way } from "./way.ts";
 
 // What a process without power still had under way ends nowhere.
 globalThis.addEventListener("unhandledrejection", (event) => {
@@ -50,7 +51,6 @@ export interface LinksOptions {
 const agreedMsMax = 10_000;
 const sentCountMax = 3;
 const echoedCount = 10;
-const briefTtlMsMax = 2_050;
 const lookMs = 100;
 const runMsMax = 600_000;
 
@@ -156,18 +156,25 @@ async function judgeEchoes(stage: Stage, clients: Clients): Promise<void> {
   const sentCounts = async () =>
     (await Promise.all(sites.map(linksOf))).flat().map(({ counts }) => counts.sentKeys);
   const giver = sites.filter(({ name }) => name === (direction === "in" ? called : caller))[0];
-  // Each cluster sends the expiry of an earlier key to all others, which would count as echoes.
-  if (sites.length > 2) await pause(stage, briefTtlMsMax);
   await eventually(stage, agreedMsMax, async () => {
     await pause(stage, 500);
     const before = await sentCounts();
+    const messages = new Set<Uint8Array>();
+    const watch = ({ bytes }: Step) => void messages.add(bytes);
+    stage.way.watchers.add(watch);
     for (let count = 0; count < echoedCount; count++) {
       await clients.putNew(count % 2 === 0 ? giver : oneOf(random, sites));
       await pause(stage, 0, 100);
     }
     await pause(stage, 1_000);
     const sent = (await sentCounts()).map((count, place) => count - before[place]);
-    const total = sent.reduce((sum, count) => sum + count);
+    stage.way.watchers.delete(watch);
+    // The expiry of an earlier key is a change of its own, and no echo of these writes.
+    const expiries = [...messages].flatMap((bytes) =>
+      decodeMessage(new Uint8Array(bytes)).keys ?? []
+    )
+      .filter(({ key }) => key.includes("/brief/"));
+    const total = sent.reduce((sum, count) => sum + count) - expiries.length;
     if (total < echoedCount / 2 || sent.some((count) => count < 0)) return `[${sent}] were sent`;
     ok(total <= sentCountMax * echoedCount, `[${sent}] keys were sent for ${echoedCount} writes`);
     stage.count("keys sent for counted writes", total);
