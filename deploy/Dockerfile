@@ -11,9 +11,8 @@ WORKDIR /ankylo
 COPY . .
 # Cache the runtime dependencies of every thread's entry point, so that startup needs no network. Two warm-up
 # runs fill the code cache, which a read-only container cannot write.
-ENV DENO_UNSTABLE_NPM_LAZY_CACHING=1 DENO_NO_UPDATE_CHECK=1
-RUN deno cache --frozen server/main.ts storage/compaction/thread_worker.ts \
-    server/threads/front_worker.ts server/threads/data_worker.ts \
+ENV DENO_NO_UPDATE_CHECK=1
+RUN sh deploy/cache.sh \
   && deno run --no-prompt --allow-read=deno.lock deploy/sbom.ts > sbom.cdx.json \
   && install -m 755 deploy/ankylo /usr/local/bin/ankylo \
   && install -d -o 1993 -g 1993 -m 700 /data /backup /etc/ankylo \

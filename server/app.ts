@@ -7,8 +7,8 @@
  *
  * @module
  */
-import { Hono } from "hono";
-import { RegExpRouter } from "hono/router/reg-exp-router";
+import { Hono } from "npm:hono@4.13.19";
+import { RegExpRouter } from "npm:hono@4.13.19/router/reg-exp-router";
 import { KeyRotation } from "./access/key_rotation.ts";
 import type { AppContext } from "./http/context.ts";
 import { RequestError } from "./wire/errors.ts";

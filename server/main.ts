@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { processIo } from "./cli/cli_io.ts";
-import { runCli } from "./cli/program.ts";
+import "./runtime_check.ts";
 
-if (import.meta.main) Deno.exit(await runCli(Deno.args, processIo()));
+// The import is dynamic so that the check runs even if Deno cannot load the program.
+if (import.meta.main) await import("./cli/entry.ts");

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import type { Hono } from "hono";
+import type { Hono } from "npm:hono@4.13.19";
 import type { Handler } from "./middleware/page_access.ts";
 import type { RequestServer } from "./middleware/serve.ts";
 import { keyPathPrefix, keyRoutes } from "./routes/key.ts";

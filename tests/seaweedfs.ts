@@ -5,7 +5,7 @@
  */
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { AwsClient } from "aws4fetch";
+import { AwsClient } from "npm:aws4fetch@1.0.20";
 import { until } from "./cluster/cluster_life.ts";
 import { freePorts } from "./free_ports.ts";
 import { findProgram } from "./programs.ts";

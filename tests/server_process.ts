@@ -97,7 +97,7 @@ function startArguments(options: ServerProcessOptions): string[] {
     ? new URL("../deno.json", import.meta.url)
     : `${sourceDirectory}/deno.json`;
   const { tasks } = JSON.parse(Deno.readTextFileSync(path)) as { tasks: { start: string } };
-  const command = tasks.start.slice("deno ".length).replaceAll("./data", dataDirectory)
+  const command = tasks.start.replace(/^(.* && )?deno /, "").replaceAll("./data", dataDirectory)
     .replace("--allow-read=.", `--allow-read=${sourceDirectory ?? "."},${dataDirectory}`)
     .replace("server/main.ts", `${sourceDirectory ?? "."}/server/main.ts`);
   // A permission for a folder holds only if the folder is there.

@@ -15,7 +15,7 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 /** Sources of the files in `lib/`, by their names without an ending. */
 const entries: Readonly<Record<string, string>> = {
   mod: "mod.ts",
-  main: "server/main.ts",
+  main: "server/cli/entry.ts",
   data_worker: "server/threads/data_worker.ts",
   thread_worker: "storage/compaction/thread_worker.ts",
   front_worker: "server/threads/front_worker.ts",

@@ -6,6 +6,7 @@
  *
  * @module
  */
+import type * as Sdk from "npm:@aws-sdk/credential-provider-node@3.973.2";
 import { ArchiveError } from "../node/mod.ts";
 import { addressOf, awsEndpoint } from "./bucket_location.ts";
 import type { ExpiringCredentials } from "./credential_cache.ts";
@@ -41,7 +42,10 @@ export async function loadFromChain(region: string): Promise<ExpiringCredentials
   const late = Promise.withResolvers<never>();
   let timer: ReturnType<typeof setTimeout> | undefined;
   try {
-    const { defaultProvider } = await import("@aws-sdk/credential-provider-node");
+    // The cast defers the download until now.
+    const { defaultProvider }: typeof Sdk = await import(
+      "npm:@aws-sdk/credential-provider-node@3.973.2" as string
+    );
     const provider = defaultProvider({
       ignoreCache: true,
       timeout: metadataMsMax,

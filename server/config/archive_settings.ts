@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { Cron } from "croner";
+import { Cron } from "npm:croner@11.0.0";
 import type { BackupSchedule, NextTime } from "../node/mod.ts";
 import { durationHint, parseDurationMs } from "../wire/durations.ts";
 import { splitUrls } from "./archive_url.ts";

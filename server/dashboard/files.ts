@@ -20,9 +20,9 @@
  * @module
  */
 import { hash } from "node:crypto";
-import preact from "htm/preact/standalone" with { type: "text" };
-import plotStyle from "uplot/dist/uPlot.min.css" with { type: "text" };
-import plot from "uplot/dist/uPlot.iife.min.js" with { type: "text" };
+import preact from "npm:htm@3.1.1/preact/standalone" with { type: "text" };
+import plotStyle from "npm:uplot@1.6.32/dist/uPlot.min.css" with { type: "text" };
+import plot from "npm:uplot@1.6.32/dist/uPlot.iife.min.js" with { type: "text" };
 import app from "./app.js" with { type: "text" };
 import ask from "./core/ask.js" with { type: "text" };
 import changes from "./core/changes.js" with { type: "text" };

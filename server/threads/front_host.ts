@@ -7,7 +7,7 @@
  *
  * @module
  */
-import type { Hono } from "hono";
+import type { Hono } from "npm:hono@4.13.19";
 import { type AccessState, type AdminCommand, ratesOf, type Standings } from "../node/mod.ts";
 import type { Logger } from "../../storage/env/mod.ts";
 import type { Audit } from "../access/audit.ts";

@@ -15,7 +15,7 @@
  *
  * @module
  */
-import { Packr } from "msgpackr/index-no-eval";
+import { Packr } from "npm:msgpackr@2.1.3/index-no-eval";
 import { type NodeId, PeerCallError } from "../../consensus/mod.ts";
 import type { Clock, Timer } from "../../storage/env/mod.ts";
 import { ShardError } from "../shard/model/errors.ts";

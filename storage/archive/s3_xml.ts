@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseXml, XmlElement } from "@rgrove/parse-xml";
+import { parseXml, XmlElement } from "npm:@rgrove/parse-xml@5.0.0";
 
 /** An element of a response; undefined if the body is not XML. */
 export type S3Element = XmlElement | undefined;

@@ -11,7 +11,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { AwsClient } from "aws4fetch";
+import { AwsClient } from "npm:aws4fetch@1.0.20";
 import type { Clock, Random } from "../env/mod.ts";
 import { CopyPacer } from "./copy_pacer.ts";
 import {

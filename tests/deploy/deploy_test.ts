@@ -129,7 +129,7 @@ Deno.test("the image has Deno in the version of the gate, and all modules of a n
   ];
   for (const entry of entries) {
     ok(
-      files.get("deploy/Dockerfile")?.includes(entry),
+      files.get("deploy/cache.sh")?.includes(entry),
       `the image caches the packages of ${entry}`,
     );
     const { stdout } = await new Deno.Command(Deno.execPath(), {
@@ -166,7 +166,6 @@ Deno.test("the image's command starts a node that is ready, and gives its token 
         stderr: "null",
         env: {
           PATH: `${folder}/bin:${Deno.env.get("PATH")}`,
-          DENO_UNSTABLE_NPM_LAZY_CACHING: "1",
           ANKYLO_TOKEN: "",
           ANKYLO_DATA_DIR: `${folder}/data`,
           ANKYLO_ACCESS_TOKEN_FILE: `${folder}/etc/tokens`,

@@ -1,6 +1,7 @@
 import { deepEqual, equal, match, notEqual, ok, throws } from "node:assert/strict";
 import project from "../../deno.json" with { type: "json" };
 import { billOfMaterials } from "../../deploy/sbom.ts";
+import importMap from "../../server/import_map.json" with { type: "json" };
 
 const root = new URL("../../", import.meta.url).pathname;
 const lockText = Deno.readTextFileSync(`${root}deno.lock`);
@@ -51,9 +52,12 @@ Deno.test("billOfMaterials() requires the packages that the source imports, and 
   const source = ["server", "sharding", "consensus", "storage", "client"].flatMap((room) =>
     textsBelow(root + room)
   ).join("\n");
-  for (const [name, specifier] of Object.entries(project.imports)) {
+  const mapped = Object.entries(importMap.imports)
+    .filter(([name]) => source.includes(`from "${name}"`)).map(([, specifier]) => specifier);
+  const imported = new Set([...mapped, ...source.match(/(?<=")npm:.[^@"]*@[^/"]+/g) ?? []]);
+  for (const specifier of new Set([...imported, ...Object.keys(lock.specifiers)])) {
     const { scope } = bill.components.find((one) => `npm:${one["bom-ref"]}` === specifier) ?? {};
-    equal(scope === "required", new RegExp(`(from |import\\()"${name}["/]`).test(source), name);
+    equal(scope === "required", imported.has(specifier), specifier);
   }
   deepEqual(
     ["string-width", "pure-rand", "playwright-core"].map((name) => component(name)?.scope),

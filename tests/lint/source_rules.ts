@@ -123,19 +123,14 @@ export function machinePaths(tree: Tree): string[] {
   );
 }
 
-/** Finds imports of deno.json that no file uses. */
+/** Finds entries of the import map that no file uses. */
 export function unusedPackages(tree: Tree, facts: readonly SourceFacts[]): string[] {
-  const settings: unknown = JSON.parse(tree.get("deno.json") ?? "{}");
-  const { imports = {}, allowScripts } = settings as {
-    imports?: Record<string, string>;
-    allowScripts?: { deny?: string[] };
-  };
+  const settings: unknown = JSON.parse(tree.get("server/import_map.json") ?? "{}");
+  const { imports = {} } = settings as { imports?: Record<string, string> };
   const used = facts.flatMap(({ packages }) => packages);
-  const denied = allowScripts?.deny ?? [];
   return Object.keys(imports).filter((name) =>
-    !used.some((specifier) => specifier === name || specifier.startsWith(`${name}/`)) &&
-    !denied.includes(`npm:${name}`)
-  ).map((name) => `deno.json: nothing imports ${name}`);
+    !used.some((specifier) => specifier === name || specifier.startsWith(`${name}/`))
+  ).map((name) => `server/import_map.json: nothing imports ${name}`);
 }
 
 function withoutComments(text: string): string {

@@ -92,10 +92,10 @@ Deno.test("machinePaths() finds a home folder and lets routes pass", () => {
   deepEqual(machinePaths(plant({ "a.ts": 'get("/v1/kv/Users/ada")' }).tree), []);
 });
 
-Deno.test("unusedPackages() finds an import of deno.json that no file uses", () => {
+Deno.test("unusedPackages() finds an entry of the import map that no file uses", () => {
   const settings = '{ "imports": { "hono": "npm:hono@4", "zod": "npm:zod@4" } }';
   const { tree, facts } = plant({
-    "deno.json": settings,
+    "server/import_map.json": settings,
     "server/a.ts": 'import { stream } from "hono/streaming";\nstream;',
   });
   finds(unusedPackages(tree, facts), /zod/);

@@ -4,7 +4,7 @@
  * @module
  */
 import { deepEqual, equal } from "node:assert/strict";
-import type { Hono } from "hono";
+import type { Hono } from "npm:hono@4.13.19";
 import { MemoryDisk } from "../storage/memory_disk.ts";
 import { withApp } from "./real_node.ts";
 

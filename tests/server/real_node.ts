@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Hono } from "hono";
+import type { Hono } from "npm:hono@4.13.19";
 import { appConfig } from "../../server/http/context.ts";
 import { Node, openScratch } from "../../server/node/mod.ts";
 import { InlineCompactionExecutor } from "../../storage/compaction/executor.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Hono } from "hono";
+import type { Hono } from "npm:hono@4.13.19";
 import type { Handler } from "../../../server/middleware/page_access.ts";
 import type { RequestServer } from "../../../server/middleware/serve.ts";
 import type { Commons } from "../../../server/http/commons.ts";
