@@ -38,7 +38,9 @@ export function addComplete(program: Command, io: CliIo): void {
       const words = wordsOf(`${line}x`)?.slice(1) ?? [];
       const start = words.pop()?.slice(0, -1) ?? "";
       const slot = slotAfter(program, words);
-      if (/^(file|path|dir|command|)$/.test(slot.kind)) throw new CliError("file_wanted", "");
+      if (/^(file|source|path|dir|command|)$/.test(slot.kind)) {
+        throw new CliError("file_wanted", "");
+      }
       // The verb will tell that there is no server.
       const values = slot.choices ?? await askServer(io, { ...slot, start }).catch(() => []);
       const fitting = values.filter((value) => value.startsWith(start) && !/\p{Cc}/u.test(value));

@@ -13,12 +13,19 @@ export function addImport(program: Command, io: CliIo): void {
   const command = program
     .command("import")
     .description("import keys and values from a file or another database")
-    .argument("<file>", "input file, optionally gzipped, or - for stdin")
+    .argument("<source>", "a file (optionally gzipped), - for stdin, or an etcd:// or redis:// URL")
     .addOption(
       new Option("--format <format>", "file format; detected if omitted").choices(fileFormats),
     )
     .option("--key <template>", "build keys from the fields of records, such as 'user/{id}'")
     .option("--key-prefix <text>", "prepend this text to every key")
+    .option("--prefix <prefix>", "etcd and Redis servers: read only keys with this prefix")
+    .addOption(
+      new Option("--follow", "etcd server: keep applying changes until interrupted").conflicts([
+        "dryRun",
+        "verify",
+      ]),
+    )
     .option("--dry-run", "show the first keys and the counts without writing")
     .addOption(
       new Option("--verify", "compare the source with the cluster without writing").conflicts(
@@ -64,6 +71,8 @@ export function addImport(program: Command, io: CliIo): void {
     "import cities.ndjson",
     "import users.csv --key 'user/{id}' --dry-run",
     "import consul.json.gz --verify",
+    "import etcd://127.0.0.1:2379 --follow",
+    "import redis://127.0.0.1:6379/0 --prefix session:",
     "export --url http://old:4512 | ankylo import - --url http://new:4512",
   ]);
   command.action(async (source: string, options: ImportOptions) => {

@@ -8,10 +8,12 @@ import type { CliIo } from "../cli_io.ts";
 import { grouped, printJson, Progress, shellWord, visible } from "../output.ts";
 import { clientOf } from "../verb_options.ts";
 import type { InputRecord } from "./changes.ts";
+import { openEtcdServer } from "./etcd_server.ts";
 import { lineFormats, openFileSource } from "./file_source.ts";
 import { InputError } from "./input_error.ts";
 import { type ImportOptions, refuseOtherOptions } from "./options.ts";
 import { ImportPipeline } from "./pipeline.ts";
+import { openRedisServer } from "./redis_server.ts";
 import { ImportReport } from "./report.ts";
 import { ImportSender } from "./sender.ts";
 import type { ImportSource, OpenServerSource, SourceContext } from "./source.ts";
@@ -25,7 +27,12 @@ interface Run {
 }
 
 /** The live sources by URL scheme, without the colon. */
-const serverSources: ReadonlyMap<string, () => Promise<OpenServerSource>> = new Map();
+const serverSources: ReadonlyMap<string, OpenServerSource> = new Map([
+  ["etcd", openEtcdServer],
+  ["etcds", openEtcdServer],
+  ["redis", openRedisServer],
+  ["rediss", openRedisServer],
+]);
 
 export async function runImport(io: CliIo, name: string, options: ImportOptions): Promise<void> {
   const sender = new ImportSender(clientOf(io, options).retryOverload(io));
@@ -77,14 +84,20 @@ async function openSource(
   };
   const scheme = /^([a-z][a-z\d+]+):\/\//i.exec(name)?.[1].toLowerCase();
   if (scheme === undefined) return await openFileSource(name, { io, options, context });
-  const load = serverSources.get(scheme);
+  const open = serverSources.get(scheme);
   // The URL may contain a password, so messages do not repeat it.
-  if (load === undefined) {
-    throw usageError(`Cannot import from ${scheme}:// URLs; use a file or stdin`);
+  if (open === undefined) {
+    throw usageError(
+      `Cannot import from ${scheme}:// URLs; use etcd://, redis://, a file or stdin`,
+    );
   }
-  if (!URL.canParse(name)) throw usageError(`Invalid source: expected ${scheme}://HOST:PORT`);
+  if (!URL.canParse(name)) {
+    throw usageError(
+      `Invalid source: expected ${scheme}://HOST:PORT, with any password percent-encoded`,
+    );
+  }
   refuseOtherOptions(options, "server");
-  return await (await load())(new URL(name), context);
+  return await open(new URL(name), context);
 }
 
 /** Returns the error that stopped the import early, if any. */
@@ -143,8 +156,12 @@ async function transfer(
   }
   await pipeline.flush();
   bar.stop();
-  if (fatal === undefined) return undefined;
+  if (fatal === undefined) {
+    if (isFollowing) io.writeError(`stopped following${hint()}\n`);
+    return undefined;
+  }
   const known = fatal instanceof CliError ? fatal : undefined;
+  if (known?.code === "source_compacted") return known;
   const message = visible(oneLine(fatal instanceof Error ? fatal.message : String(fatal)));
   // Resuming unchanged input would only fail at the same place.
   const advice = fatal instanceof InputError

@@ -1,0 +1,188 @@
+/**
+ * Imports from a running etcd: a snapshot at one revision and then, with `--follow`, its changes.
+ *
+ * A position is `REVISION:KEY` within the snapshot, with the next key in hex, and `REVISION` after it.
+ *
+ * @module
+ */
+import { setTimeout as delay } from "node:timers/promises";
+import { backoffMs } from "../backoff.ts";
+import { usageError } from "../cli_error.ts";
+import {
+  EtcdGateway,
+  type EtcdPage,
+  type EtcdRange,
+  type EtcdWatchResult,
+  isTransient,
+} from "./etcd_gateway.ts";
+import { EtcdLeases } from "./etcd_leases.ts";
+import type { ImportChunk, ImportSource, SourceContext } from "./source.ts";
+
+const leasePollMs = 1_000;
+/** By default, etcd reports the progress of an idle watch at least every 22 minutes. */
+const silenceMsMax = 25 * 60_000;
+
+/** Opens `etcd://` or `etcds://`. */
+export async function openEtcdServer(url: URL, context: SourceContext): Promise<ImportSource> {
+  const source = new EtcdSource(new EtcdGateway(url, context), context);
+  try {
+    await source.locate();
+    return source;
+  } catch (error) {
+    source.close();
+    throw error;
+  }
+}
+
+class EtcdSource implements ImportSource {
+  readonly format = "etcd";
+  readonly unit = "keys";
+  total = 0;
+  readonly #gateway: EtcdGateway;
+  readonly #context: SourceContext;
+  readonly #leases: EtcdLeases;
+  readonly #range: EtcdRange;
+  /** The part of the snapshot that earlier runs have not copied. */
+  #remaining: EtcdRange | undefined;
+  #revision = 0n;
+
+  constructor(gateway: EtcdGateway, context: SourceContext) {
+    this.#gateway = gateway;
+    this.#context = context;
+    this.#leases = new EtcdLeases(gateway, context.follow);
+    this.#range = this.#remaining = rangeOf(context.prefix ?? "");
+  }
+
+  /** Chooses the revision, and counts the keys to copy. */
+  async locate(): Promise<void> {
+    const { resume, prefix = "" } = this.#context;
+    const [, revision, nextKey] = /^([1-9]\d{0,18})(?::((?:[0-9a-f]{2})+))?$/.exec(resume ?? "") ??
+      [];
+    if (resume !== undefined) {
+      if (
+        revision === undefined ||
+        nextKey?.startsWith(new TextEncoder().encode(prefix).toHex()) === false
+      ) {
+        throw usageError(
+          "--resume needs the position printed by an import from etcd with the same --prefix",
+        );
+      }
+      this.#remaining = nextKey === undefined
+        ? undefined
+        : { ...this.#range, key: Uint8Array.fromHex(nextKey).toBase64() };
+    }
+    const request = { ...this.#remaining ?? this.#range, revision, count_only: true };
+    const { header, count = 0 } = await this.#gateway.call<EtcdPage>("kv/range", request);
+    this.#revision = BigInt(revision ?? header.revision);
+    if (this.#remaining !== undefined) this.total = Number(count);
+  }
+
+  async *chunks(): AsyncGenerator<ImportChunk> {
+    try {
+      if (this.#remaining !== undefined) yield* this.#snapshot(this.#remaining);
+      if (this.#context.follow) yield* this.#follow();
+    } catch (error) {
+      if (!this.#context.signal.aborted) throw error;
+    }
+  }
+
+  close(): void {
+    this.#gateway.close();
+  }
+
+  async *#snapshot(range: EtcdRange): AsyncGenerator<ImportChunk> {
+    const revision = String(this.#revision);
+    let progress = 0;
+    for await (const { pairs, nextKey } of this.#gateway.pages({ ...range, revision })) {
+      const leasedCount = pairs.filter(({ lease }) => lease !== undefined).length;
+      if (leasedCount > 0) this.#context.note("keys whose lease became a TTL", leasedCount);
+      progress += pairs.length;
+      const position = nextKey === undefined ? revision : `${revision}:${nextKey.toHex()}`;
+      yield { records: await this.#leases.entriesOf(pairs), position, progress };
+    }
+  }
+
+  async *#follow(): AsyncGenerator<ImportChunk> {
+    const { resume, signal } = this.#context;
+    yield { records: [], position: String(this.#revision), flush: true };
+    if (resume !== undefined) {
+      for await (const { pairs } of this.#gateway.pages({ ...this.#range, keys_only: true })) {
+        for (const pair of pairs) this.#leases.track(pair, 0);
+      }
+    }
+    for (let failureCount = 0;;) {
+      try {
+        for await (const chunk of this.#changes()) {
+          failureCount = 0;
+          yield chunk;
+        }
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        this.#context.log(`${error.message}; reconnecting`);
+        await delay(backoffMs(++failureCount), undefined, { signal });
+      }
+    }
+  }
+
+  /** Yields changes and lease renewals until one connection fails or goes silent. */
+  async *#changes(): AsyncGenerator<ImportChunk> {
+    const stop = new AbortController();
+    // A watch that starts exactly at a compaction can miss that revision's deletions. Starting one
+    // revision early turns this case into an error.
+    const results = this.#gateway.watch(this.#range, this.#revision, stop.signal);
+    let next = results.next();
+    try {
+      for (let heardAtMs = Date.now(), pollAtMs = 0; Date.now() < heardAtMs + silenceMsMax;) {
+        const result = await resultWithin(next, leasePollMs);
+        if (result !== undefined) yield await this.#chunkOf(result.value);
+        if (Date.now() >= pollAtMs) {
+          for await (const records of this.#leases.renewals(this.#revision)) yield { records };
+          yield { records: [], flush: true };
+          pollAtMs = Date.now() + leasePollMs / 2;
+        }
+        if (result !== undefined) [next, heardAtMs] = [results.next(), Date.now()];
+      }
+    } finally {
+      stop.abort();
+    }
+  }
+
+  async #chunkOf({ header, created, events = [] }: EtcdWatchResult): Promise<ImportChunk> {
+    if (created) {
+      this.#context.log(`Following etcd from revision ${this.#revision}; press Ctrl-C to stop`);
+      return { records: [] };
+    }
+    const fresh = events.filter(({ kv }) => BigInt(kv.mod_revision) > this.#revision);
+    const entries = await this.#leases.entriesOf(fresh.map(({ kv }) => kv));
+    const records = entries.map((entry, index) =>
+      fresh[index].type === "DELETE" || entry.expiresAtMs === 0
+        ? { key: entry.key, isDeleted: true as const }
+        : entry
+    );
+    // While a watch catches up, the header is ahead of the events.
+    const revision = BigInt(events.at(-1)?.kv.mod_revision ?? header.revision);
+    if (revision > this.#revision) this.#revision = revision;
+    return { records, position: String(this.#revision) };
+  }
+}
+
+function rangeOf(prefix: string): EtcdRange {
+  // A range from one zero byte to one zero byte means all keys.
+  const start = new TextEncoder().encode(prefix || "\0");
+  // UTF-8 has no byte 0xff, so the increment cannot overflow.
+  const end = prefix === "" ? start : start.with(-1, start[start.length - 1] + 1);
+  return { key: start.toBase64(), range_end: end.toBase64() };
+}
+
+async function resultWithin<Result>(
+  promise: Promise<Result>,
+  waitMs: number,
+): Promise<Result | undefined> {
+  const late = Promise.withResolvers<undefined>();
+  const timer = setTimeout(() => late.resolve(undefined), waitMs);
+  try {
+    return await Promise.race([promise, late.promise]);
+  } finally {
+    clearTimeout(timer);
+  }
+}

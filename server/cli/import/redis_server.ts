@@ -1,0 +1,181 @@
+/**
+ * Imports one database of a running Redis with SCAN.
+ *
+ * A position is `RUN:CURSOR`. A cursor is valid only in the process that issued it, which `RUN` names.
+ *
+ * @module
+ */
+import type { Buffer } from "node:buffer";
+import { CliError, usageError } from "../cli_error.ts";
+import { readCollection } from "./redis_collections.ts";
+import { clusterModeError, connectRedis, type RedisConnection } from "./redis_connection.ts";
+import type { ImportChunk, ImportRecord, ImportSource, SourceContext } from "./source.ts";
+
+interface RedisKey {
+  readonly key: Buffer;
+  readonly type: string;
+  /** The length of a string, or a guess for a collection. */
+  readonly sizeBytes: number;
+}
+
+const chunkSizeBytes = 4 * 2 ** 20;
+/** Lets 32 collections be read at once. */
+const collectionSizeBytes = chunkSizeBytes / 32;
+const namedKeyCountMax = 5;
+
+/** Opens `redis://` or `rediss://`. */
+export async function openRedisServer(url: URL, context: SourceContext): Promise<ImportSource> {
+  if (context.follow) throw usageError("--follow works only with etcd");
+  const source = new RedisSource(await connectRedis(url, context), context);
+  try {
+    await source.locate(Number(url.pathname.replaceAll("/", "")));
+    return source;
+  } catch (error) {
+    source.close();
+    throw error;
+  }
+}
+
+class RedisSource implements ImportSource {
+  readonly format = "redis";
+  readonly unit = "keys";
+  total = 0;
+  readonly #redis: RedisConnection;
+  readonly #context: SourceContext;
+  readonly #skippedCounts = new Map<string, number>();
+  #runId: string | undefined;
+  #cursor = "0";
+
+  constructor(redis: RedisConnection, context: SourceContext) {
+    this.#redis = redis;
+    this.#context = context;
+  }
+
+  /** Checks the kind of server, and finds where to start. */
+  async locate(database: number): Promise<void> {
+    const { resume, prefix } = this.#context;
+    // Read-only users may not run INFO, but HELLO also reports the mode. Other failures recur in SCAN.
+    const info = String(
+      await this.#redis.command("INFO").catch(() => this.#redis.command("HELLO", "2")).catch(() =>
+        ""
+      ),
+    );
+    if (/mode[:,]cluster/.test(info)) throw clusterModeError();
+    if (/mode[:,]sentinel/.test(info)) {
+      throw new CliError(
+        "source_unsupported",
+        "This is a Redis Sentinel: import from the primary that it monitors",
+      );
+    }
+    this.#runId = /^run_id:(\w{8})/m.exec(info)?.[1].concat(`-${database}`);
+    for (const [, number, count] of info.matchAll(/^db(\d+):keys=(\d+)/gm)) {
+      if (Number(number) !== database) {
+        this.#context.note(`keys left in database ${number} (URL path /${number})`, Number(count));
+      } else if (!prefix && resume === undefined) this.total = Number(count);
+    }
+    if (resume === undefined) return;
+    const position = /^([\w-]+):(\d+|end)$/.exec(resume);
+    if (position === null || position[1] !== this.#runId) {
+      throw usageError(
+        "The position is not from this Redis database, or Redis has restarted: import again without --resume",
+      );
+    }
+    this.#cursor = position[2];
+  }
+
+  async *chunks(): AsyncGenerator<ImportChunk> {
+    const pattern = `${(this.#context.prefix ?? "").replaceAll(/[\\*?[\]]/g, "\\$&")}*`;
+    try {
+      for (let progress = 0; this.#cursor !== "end";) {
+        const [next, names] = await this.#redis.command<[Buffer, Buffer[]]>(
+          "SCAN",
+          this.#cursor,
+          "MATCH",
+          pattern,
+          "COUNT",
+          "1000",
+        );
+        for (const keys of groupsOf(await Promise.all(names.map((key) => this.#inspect(key))))) {
+          const records = await Promise.all(
+            keys.map((key) => this.#recordsOf(key).catch((error) => retyped(key.key, error))),
+          );
+          progress += keys.length;
+          yield { records: records.flat(), progress };
+        }
+        this.#cursor = String(next) === "0" ? "end" : String(next);
+        yield { records: [], position: this.#runId?.concat(":", this.#cursor) };
+      }
+    } catch (error) {
+      if (!this.#context.signal.aborted) throw error;
+    }
+  }
+
+  close(): void {
+    this.#redis.close();
+  }
+
+  async #inspect(key: Buffer): Promise<RedisKey> {
+    const type = String(await this.#redis.command("TYPE", key));
+    if (type !== "string") return { key, type, sizeBytes: collectionSizeBytes };
+    try {
+      return { key, type, sizeBytes: await this.#redis.command<number>("STRLEN", key) };
+    } catch (error) {
+      if (!isWrongType(error)) throw error;
+      return { key, type, sizeBytes: 0 };
+    }
+  }
+
+  /** Returns no record for an unsupported type, or a key that has disappeared since the scan. */
+  async #recordsOf({ key, type, sizeBytes }: RedisKey): Promise<ImportRecord[]> {
+    const sizeBytesMax = this.#context.recordSizeBytesMax;
+    const tooLarge = [{ key, reason: `the ${type} is larger than ${sizeBytesMax} bytes` }];
+    let content: { value: string | Uint8Array; contentType?: string };
+    if (type === "string") {
+      if (sizeBytes > sizeBytesMax) return tooLarge;
+      const value = await this.#redis.command<Buffer | null>("GET", key);
+      if (value === null) return [];
+      content = { value };
+    } else if (["hash", "list", "set"].includes(type)) {
+      const collection = await readCollection(this.#redis, { key, type, sizeBytesMax });
+      if (collection === undefined) return tooLarge;
+      if (collection.isEmpty) return [];
+      if (collection.hasBinary) this.#context.note("collections with binary elements in base64");
+      content = { value: collection.json, contentType: "application/json" };
+    } else {
+      if (type !== "none") this.#skip(key, type);
+      return [];
+    }
+    // -1 means no expiry, and -2 no key.
+    const ttlMs = await this.#redis.command<number>("PTTL", key);
+    return ttlMs === -2
+      ? []
+      : [{ key, ...content, expiresAtMs: ttlMs < 0 ? undefined : Date.now() + ttlMs }];
+  }
+
+  #skip(key: Buffer, type: string): void {
+    this.#context.note(`skipped keys of type ${type}`);
+    const count = (this.#skippedCounts.get(type) ?? 0) + 1;
+    this.#skippedCounts.set(type, count);
+    if (count <= namedKeyCountMax) {
+      this.#context.log(`Skipping the ${type} ${JSON.stringify(String(key))}`);
+    }
+  }
+}
+
+function isWrongType(error: unknown): boolean {
+  return error instanceof CliError && error.message.includes("WRONGTYPE");
+}
+
+function retyped(key: Buffer, error: unknown): ImportRecord[] {
+  if (!isWrongType(error)) throw error;
+  return [{ key, reason: "its type changed during the import" }];
+}
+
+function* groupsOf(keys: readonly RedisKey[]): Generator<RedisKey[]> {
+  for (let start = 0, end = 0; start < keys.length; start = end) {
+    for (let sizeBytes = 0; end < keys.length && sizeBytes < chunkSizeBytes; end++) {
+      sizeBytes += keys[end].sizeBytes;
+    }
+    yield keys.slice(start, end);
+  }
+}

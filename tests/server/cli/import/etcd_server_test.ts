@@ -1,0 +1,251 @@
+/**
+ * Imports from a real etcd.
+ *
+ * @module
+ */
+import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { openEtcdServer } from "../../../../server/cli/import/etcd_server.ts";
+import { freePorts } from "../../../free_ports.ts";
+import { canUse, startListening, untilPasses } from "../../../installed_programs.ts";
+import { RunningProcess } from "../../../running_process.ts";
+import { isLongRun, numbersTo } from "../../../share.ts";
+import { withNode } from "../harness.ts";
+import { expectOutcome, password, sourceContext, stored, writeTlsFiles } from "./live_sources.ts";
+
+const needsEtcd = { ignore: !isLongRun || !canUse("etcd", "openssl") };
+
+class Etcd {
+  readonly #ports = freePorts(3);
+  readonly url = `etcd://127.0.0.1:${this.#ports[0]}`;
+  readonly tlsUrl = `etcds://127.0.0.1:${this.#ports[2]}`;
+  #process: RunningProcess | undefined;
+
+  /** Starts or restarts the server. */
+  async start(folder: string, tlsFlags: string[] = []): Promise<this> {
+    await this[Symbol.asyncDispose]();
+    const [client, peer] = this.#ports.map((port) => `http://127.0.0.1:${port}`);
+    const clients = tlsFlags.length === 0
+      ? client
+      : `${client},${this.tlsUrl.replace("etcd", "http")}`;
+    this.#process = await startListening([
+      ...["etcd", `--data-dir=${folder}/etcd`, `--initial-cluster=default=${peer}`, ...tlsFlags],
+      ...[`--listen-client-urls=${clients}`, `--advertise-client-urls=${clients}`],
+      ...[`--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`],
+      ...["--heartbeat-interval=10", "--election-timeout=100", "--bcrypt-cost=4"],
+    ], this.#ports[0]);
+    await untilPasses(() => this.call("cluster/member/list", {}));
+    return this;
+  }
+
+  async call(path: string, body: object): Promise<{ header: { revision: string } }> {
+    const url = `${this.url.replace("etcd", "http")}/v3/${path}`;
+    const response = await fetch(url, { method: "POST", body: JSON.stringify(body) });
+    const text = await response.text();
+    ok(response.ok, text);
+    return JSON.parse(text);
+  }
+
+  /** Writes Latin-1 text, and returns the revision. */
+  async put(key: string, value: string, lease?: string): Promise<string> {
+    return (await this.call("kv/put", { key: btoa(key), value: btoa(value), lease })).header
+      .revision;
+  }
+
+  async fill(): Promise<void> {
+    const puts = numbersTo(100).map((number) => ({
+      key: btoa(`k/${100 + number}`),
+      value: btoa("old"),
+    }));
+    await this.call("kv/txn", { success: puts.map((put) => ({ request_put: put })) });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#process?.signal("SIGKILL");
+    await this.#process?.ended;
+  }
+}
+
+Deno.test(
+  "import etcd:// previews, copies and verifies values and leases",
+  needsEtcd,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      const load = (...flags: string[]) => run(["import", etcd.url, ...flags]);
+      await expectOutcome(load(), 0, /imported 0 /);
+      await etcd.fill();
+      const json = '{"id": 1234567890123456789}';
+      for (const [key, value] of [["json", json], ["k0", ""], ["\xff\0", "\xfe\0"]]) {
+        await etcd.put(key, value);
+      }
+      const grantedAtMs = Date.now();
+      await etcd.call("lease/grant", { ID: "9007199254740993", TTL: 3_600 });
+      await etcd.put("leased", "x", "9007199254740993");
+      await expectOutcome(load("--dry-run"), 0, /would import 104 /, /k\/101/);
+      await expectOutcome(load("--verify"), 1, /104 missing/);
+      await expectOutcome(load("--prefix", "k/"), 0, /imported 100 /);
+      await expectOutcome(load(), 0, /imported 104 /, /TTL: 1\n/);
+      equal((await stored(url, "json"))?.text, json);
+      equal((await stored(url, "json"))?.type, "application/json");
+      equal((await stored(url, "k0"))?.text, "");
+      deepEqual((await stored(url, "%FF%00"))?.bytes, [0xfe, 0]);
+      const startMs = Number((await stored(url, "leased"))?.expiresAtMs) - 3_600_000;
+      ok(grantedAtMs - 1_000 <= startMs && startMs <= Date.now() + 1_000);
+      await expectOutcome(load("--verify"), 0, /compared 104 /);
+      await etcd.put("k/150", "new");
+      await expectOutcome(load("--verify"), 1, /k\/150/, /1 different/);
+      await expectOutcome(load("--verify", "--follow"), 2, /--follow/);
+      // After many small values, these exceed the size of one response.
+      for (const number of numbersTo(27)) await etcd.put(`large/${number}`, "x".repeat(1_000_000));
+      await expectOutcome(load("--dry-run"), 0, /would import 131 /);
+    }),
+);
+
+Deno.test(
+  "import etcd:// pages and resumes at one revision, until it is compacted",
+  needsEtcd,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      await etcd.fill();
+      const source = await openEtcdServer(new URL(etcd.url), sourceContext());
+      try {
+        const chunks = source.chunks()[Symbol.asyncIterator]();
+        const { records, position } = (await chunks.next()).value;
+        await etcd.put("k/200", "new");
+        const revision = await etcd.put("later", "new");
+        const resume = ["import", etcd.url, "--resume", position];
+        await expectOutcome(run(resume), 0, new RegExp(`imported ${100 - records.length} `));
+        equal((await stored(url, "k/200"))?.text, "old");
+        await expectOutcome(run([...resume, "--prefix", "z"]), 2, /same --prefix/);
+        await etcd.call("kv/compaction", { revision });
+        await rejects(chunks.next(), { code: "source_compacted" });
+        await expectOutcome(run(resume), 1, /source_compacted/);
+      } finally {
+        await source.close();
+      }
+      const followed = await openEtcdServer(new URL(etcd.url), sourceContext({ follow: true }));
+      try {
+        await rejects(async () => {
+          for await (const { flush, position } of followed.chunks()) {
+            // This is the chunk between the snapshot and the watch.
+            if (!flush || position === undefined) continue;
+            const { header } = await etcd.call("kv/deleterange", { key: btoa("later") });
+            await etcd.call("kv/compaction", { revision: header.revision, physical: true });
+          }
+        }, { code: "source_compacted" });
+      } finally {
+        await followed.close();
+      }
+    }),
+);
+
+Deno.test(
+  "import --follow applies writes, deletes and keep-alives, across restarts",
+  needsEtcd,
+  () =>
+    withNode(async (run, { url }, folder) => {
+      await using etcd = await new Etcd().start(folder);
+      const follow = (...flags: string[]) =>
+        new RunningProcess(
+          [
+            "run",
+            "-A",
+            "--no-check",
+            "server/main.ts",
+            "import",
+            etcd.url,
+            "--follow",
+            "--url",
+            url,
+            ...flags,
+          ],
+        );
+      const becomes = (key: string, text?: string) =>
+        untilPasses(async () => equal((await stored(url, key))?.text, text));
+      const isExtended = async (key: string) => {
+        const before = Number((await stored(url, key))?.expiresAtMs);
+        await untilPasses(async () => {
+          await etcd.call("lease/keepalive", { ID: "7" });
+          ok(Number((await stored(url, key))?.expiresAtMs) > before);
+        });
+      };
+      await etcd.put("a", "1");
+      await using first = follow();
+      await becomes("a", "1");
+      await etcd.call("kv/deleterange", { key: btoa("a") });
+      await becomes("a", undefined);
+      await etcd.start(folder);
+      await etcd.put("b", "2");
+      await becomes("b", "2");
+      await etcd.call("lease/grant", { ID: "7", TTL: 15 });
+      for (const key of ["alive", "detached"]) await etcd.put(key, "leased", "7");
+      const revision = await etcd.put("detached", "permanent");
+      await becomes("detached", "permanent");
+      await isExtended("alive");
+      first.signal("SIGINT");
+      equal(await first.ended, 0, first.lines.join("\n"));
+      match(first.lines.join("\n"), new RegExp(`--resume ${revision}\\b`));
+
+      await etcd.call("kv/deleterange", { key: btoa("b") });
+      await using _second = follow("--resume", revision);
+      await isExtended("alive");
+      await becomes("b", undefined);
+      await etcd.call("lease/revoke", { ID: "7" });
+      await etcd.put("last", "3");
+      await becomes("last", "3");
+      equal(await stored(url, "alive"), undefined);
+      await expectOutcome(run(["import", etcd.url, "--verify"]), 0, /compared 2 /);
+    }),
+);
+
+Deno.test(
+  "import etcd:// uses client certificates and passwords, and renews its token",
+  needsEtcd,
+  () =>
+    withNode(async (run, _server, folder) => {
+      const files = await writeTlsFiles(folder);
+      const tls = [`--cert-file=${folder}/cert`, `--key-file=${folder}/key`];
+      await using etcd = await new Etcd().start(folder, [
+        ...tls,
+        `--trusted-ca-file=${folder}/ca`,
+        "--client-cert-auth",
+      ]);
+      await etcd.fill();
+      const login = (text: string) => etcd.url.replace("//", `//root:${encodeURIComponent(text)}@`);
+      await expectOutcome(run(["import", `${etcd.tlsUrl}?${files}`]), 0, /imported 100 /);
+      await expectOutcome(run(["import", etcd.tlsUrl]), 1, /source_unavailable.*certificate/);
+      await expectOutcome(run(["import", etcd.tlsUrl.replace("etcds", "etcd")]), 1, /etcds:/);
+      await expectOutcome(run(["import", login(password)]), 0, /imported 100 /);
+      await etcd.call("auth/user/add", { name: "root", password });
+      await etcd.call("auth/user/grant", { user: "root", role: "root" });
+      // It was opened without a token, and needs one for its first page and its watch.
+      const stop = new AbortController();
+      const lines: string[] = [];
+      const log = (line: string) => (lines.push(line), stop.abort());
+      const source = await openEtcdServer(
+        new URL(login(password)),
+        sourceContext({ follow: true, signal: stop.signal, log }),
+      );
+      try {
+        await etcd.call("auth/enable", {});
+        equal(
+          (await Array.fromAsync(source.chunks())).flatMap(({ records }) => records).length,
+          100,
+        );
+        match(lines[0], /^Following/);
+      } finally {
+        await source.close();
+      }
+      await expectOutcome(run(["import", etcd.url]), 1, /source_denied/);
+      await expectOutcome(run(["import", login("s3cret")]), 1, /source_denied/);
+      await expectOutcome(
+        run(["import", `${etcd.tlsUrl}?${files}`]),
+        1,
+        /source_denied.*common name/,
+      );
+      await etcd.start(folder, tls);
+      const environment = { ETCDCTL_USER: `root:${password}`, ETCDCTL_CACERT: `${folder}/ca` };
+      await expectOutcome(run(["import", etcd.tlsUrl], { environment }), 0, /imported 100 /);
+    }),
+);
