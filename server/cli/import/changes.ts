@@ -30,7 +30,7 @@ export interface Change {
 }
 
 const nonAscii = /[\x80-\uffff]/;
-/** Control characters other than whitespace indicate binary data. */
+/** Control characters other than whitespace and terminal colors indicate binary data. */
 const binary = /[^\t-\r -\uffff]/;
 /** Avoids the cost of a failed `JSON.parse` for most text. */
 const jsonStart = /^\s*(?:[{["]|(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?)\s*$)/;
@@ -79,7 +79,9 @@ export function keyLabel(id: string | Uint8Array): string {
 /** Returns the content type for a value that has none. */
 export function detectContentType(value: string | Uint8Array): string {
   const text = typeof value === "string" ? value : utf8Text(value);
-  if (text === undefined || binary.test(text)) return "application/octet-stream";
+  if (text === undefined || binary.test(text.replaceAll("\x1b[", ""))) {
+    return "application/octet-stream";
+  }
   if (!jsonStart.test(text)) return "text/plain";
   try {
     JSON.parse(text.startsWith("\ufeff") ? text.slice(1) : text);

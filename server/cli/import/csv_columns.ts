@@ -24,14 +24,17 @@ export interface Column {
   readonly isDeclared: boolean;
   /** Unset if nothing shows which separator the column uses. */
   readonly decimal?: Decimal;
-  /** The separator that is customary with the file's delimiter. */
+  /** `comma` if the file's delimiter is one that locales with decimal commas use. */
   readonly usualDecimal: Decimal;
 }
 
 const integer = /^-?(?:0|[1-9]\d*)$/;
 const boolean = /^(?:true|false)$/i;
 /** Placeholders for missing data do not make a column textual. */
-const placeholder = /^(?:|-|#?n\/?a|nan|null|none|\\N)$/i;
+const placeholder = /^(?:|-|#?n\/?a|nan|null|none|\\N|-?inf(?:inity)?|#[a-z/0]+[!?])$/i;
+/** The label of a spreadsheet's summary row. */
+export const totalLabel: RegExp = /^(?:(?:grand |sub)?totals?|sum|summe|gesamt):?$/i;
+const withUnit = /^-?\p{Sc}\s?-?[\d.,]+$|^-?[\d.,]+\s?[\p{Sc}%]$/u;
 /** Captures the sign, integer part, fraction and exponent. */
 const numberPatterns: Readonly<Record<Decimal, RegExp>> = {
   point: /^([-−+]?)(0?|[1-9]\d*|[1-9]\d{0,2}(?:[,'’\s]\d{3})+)(?:\.(\d+))?([eE][-+]?\d+)?$/,
@@ -55,10 +58,10 @@ export function inferColumns(
     if (index < 0) throw usageError(`Invalid --types: there is no column "${name}"`);
     declared.set(index, type);
   }
-  const usualDecimal = dialect.delimiter === ";" ? "comma" : "point";
+  const usualDecimal = dialect.delimiter === "," ? "point" : "comma";
   const found = names.map((name, index): Column => {
     const cells = sample.map(({ cells }) => cells[index]?.trim() ?? "").filter((cell) =>
-      !placeholder.test(cell)
+      !placeholder.test(cell) && !totalLabel.test(cell)
     );
     const given = declared.get(index) ?? options.types?.get("*");
     const type = given ?? inferType(cells);
@@ -67,7 +70,8 @@ export function inferColumns(
     );
     const decimal = type === "number" && fitting.length === 1 ? fitting[0] : undefined;
     if (
-      given === undefined && type === "string" && cells.filter(isNumber).length > cells.length / 2
+      given === undefined && type === "string" && cells.length > 0 &&
+      cells.filter((cell) => isNumber(cell) || withUnit.test(cell)).length >= cells.length / 2
     ) {
       const example = shorten(cells.find((cell) => !isNumber(cell)) ?? "", 40);
       context.log(`column "${name}" is imported as text because of "${example}" (see --types)`);
@@ -82,7 +86,9 @@ export function inferColumns(
   });
   // Other columns are evidence only if they agree with each other.
   const seen = new Set(found.flatMap(({ decimal }) => decimal ?? []));
-  const shared = seen.size === 1 && seen.has(usualDecimal) ? usualDecimal : undefined;
+  const shared = seen.size === 1 && (usualDecimal === "comma" || seen.has("point"))
+    ? [...seen][0]
+    : undefined;
   return found.map((column, index) => {
     const decimal = options.decimal ?? column.decimal ?? shared;
     if (column.type !== "number" || decimal !== undefined) return { ...column, decimal };
@@ -149,7 +155,7 @@ function isNumber(text: string): boolean {
 }
 
 function numberJson(text: string, decimal: Decimal): string | undefined {
-  const match = numberPatterns[decimal].exec(text);
+  const match = numberPatterns[decimal].exec(plainNumber(text));
   if (match === null) return undefined;
   const [, sign, whole, fraction, exponent = ""] = match;
   if (whole === "" && fraction === undefined) return undefined;
@@ -157,9 +163,15 @@ function numberJson(text: string, decimal: Decimal): string | undefined {
     (fraction === undefined ? "" : `.${fraction}`) + exponent;
 }
 
+/** Rewrites full-width digits, and accounting negatives such as (7.25) and 7.25-. */
+function plainNumber(text: string): string {
+  if (!/[)\-０-９]$/.test(text)) return text;
+  return text.normalize("NFKC").replace(/^\((\d+[.,][\d.,]+)\)$|^(\d+[.,][\d.,]+)-$/, "-$1$2");
+}
+
 /** 1,234 always has two readings. 1.234 has two where decimal commas are customary. */
 function isAmbiguous(text: string, usualDecimal: Decimal): boolean {
-  return /^[-−+]?[1-9]\d{0,2}[.,]\d{3}$/.test(text) &&
+  return /^[-−+]?[1-9]\d{0,2}[.,]\d{3}$/.test(plainNumber(text)) &&
     (usualDecimal === "comma" || text.includes(","));
 }
 

@@ -8,7 +8,7 @@ import { Buffer } from "node:buffer";
 import { readImportLine } from "../import_line.ts";
 import { peek } from "./byte_input.ts";
 import { detectContentType, type InputRecord } from "./changes.ts";
-import { cellJson, type Column, inferColumns } from "./csv_columns.ts";
+import { cellJson, type Column, inferColumns, totalLabel } from "./csv_columns.ts";
 import { columnIndex, entryColumns, findLayout, type Layout } from "./csv_layout.ts";
 import { readRows, type Row } from "./csv_rows.ts";
 import type { KeyTemplate } from "./key_template.ts";
@@ -29,13 +29,15 @@ export async function* readCsv(input: TextInput): AsyncGenerator<ImportChunk<Inp
     misfit(cells, { count: names.length, padRows: options.padRows });
   // The sample includes skipped rows, so that a resumed import infers the same types.
   const sample: Row[] = [];
+  const keyIndexes = template?.fields.map((field) => columnIndex(names, field)) ?? [];
   let rowCount = 0;
   let length = 0;
   const [, chunks] = await peek(
     dataRows(input, layout),
     (seen) =>
       seen[seen.length - 1].some((row) => {
-        if (misfitOf(row) === undefined) sample.push(row);
+        const hasKey = keyIndexes.every((index) => row.cells[index]);
+        if (hasKey && misfitOf(row) === undefined) sample.push(row);
         length += row.cells.join().length;
         return ++rowCount >= sampleRowCount || length >= sampleLengthMax;
       }),
@@ -98,6 +100,11 @@ function recordConverter(
   const isUnnamed = names.map((name, index) => name === `column${index + 1}`);
   const keyPart = (cell = "", { type, name }: Column) => {
     if (type === "string") return cell;
+    if (totalLabel.test(cell.trim())) {
+      throw new TypeError(
+        `"${cell}" looks like a summary row; remove it, or declare "${name}" as a string with --types`,
+      );
+    }
     if (!/^\d[.,]\d+E\+\d\d$/.test(cell)) return cell.trim();
     throw new TypeError(
       `${cell} in key column "${name}" looks like an ID that a spreadsheet rounded; ` +

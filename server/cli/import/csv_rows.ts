@@ -1,6 +1,9 @@
 /**
  * Parses delimited text into rows with line numbers.
  *
+ * csv-parse examines every byte, which makes it the bottleneck for wide rows. Rows are therefore split
+ * directly as long as each is one well-formed line, and csv-parse takes over at the first that is not.
+ *
  * @module
  */
 import type * as Csv from "npm:csv-parse@7.0.3";
@@ -20,13 +23,73 @@ export interface Dialect {
   readonly hasQuotes: boolean;
 }
 
+interface RowOptions {
+  readonly dialect: Dialect;
+  readonly sizeBytesMax: number;
+}
+
+const simpleLineLengthMax = 1_048_576;
 const quoteAdvice = 'a quoted field is not closed properly; write a quote inside it as "", ' +
   "or use --no-quotes if quotes are ordinary characters";
 
 /** Yields the non-empty rows. @throws {InputError} after yielding the rows before the error. */
 export async function* readRows(
   texts: AsyncIterable<string> | Iterable<string>,
-  { dialect, sizeBytesMax }: { readonly dialect: Dialect; readonly sizeBytesMax: number },
+  options: RowOptions,
+): AsyncGenerator<Row[]> {
+  const input = (async function* () {
+    yield* texts;
+  })();
+  let line = 1;
+  let rest = "";
+  for (let isSimple = !options.dialect.isPadded; isSimple;) {
+    const { value, done } = await input.next();
+    if (done) break;
+    const lines = (rest + value).split("\n");
+    const rows: Row[] = [];
+    let index = 0;
+    for (; index < lines.length - 1; index++, line++) {
+      const cells = splitLine(lines[index], options);
+      if (cells === undefined) break;
+      if (cells.some((cell) => cell.trim() !== "")) rows.push({ cells, line });
+    }
+    rest = lines.slice(index).join("\n");
+    isSimple = index === lines.length - 1 &&
+      rest.length <= Math.min(options.sizeBytesMax, simpleLineLengthMax);
+    yield rows;
+  }
+  async function* remaining(): AsyncGenerator<string> {
+    yield rest;
+    yield* input;
+  }
+  yield* parseRows(remaining(), { ...options, line });
+}
+
+/** Returns the cells of a line, or `undefined` if it needs the full parser. */
+function splitLine(line: string, { dialect, sizeBytesMax }: RowOptions): string[] | undefined {
+  const { delimiter, hasQuotes } = dialect;
+  const text = line.endsWith("\r") ? line.slice(0, -1) : line;
+  if (text.includes("\r") || exceeds(text, sizeBytesMax)) return undefined;
+  if (!hasQuotes || !text.includes('"')) return text.split(delimiter);
+  const cells: string[] = [];
+  for (let start = 0, end: number; start <= text.length; start = end + 1) {
+    if (text[start] === '"') {
+      end = text.indexOf('"', start + 1) + 1;
+      while (end > 0 && text[end] === '"') end = text.indexOf('"', end + 1) + 1;
+      if (end === 0 || (end < text.length && text[end] !== delimiter)) return undefined;
+      cells.push(text.slice(start + 1, end - 1).replaceAll('""', '"'));
+    } else {
+      end = text.indexOf(delimiter, start);
+      if (end < 0) end = text.length;
+      cells.push(text.slice(start, end));
+    }
+  }
+  return cells;
+}
+
+async function* parseRows(
+  texts: AsyncIterable<string>,
+  { dialect, sizeBytesMax, line }: RowOptions & { readonly line: number },
 ): AsyncGenerator<Row[]> {
   const { Parser }: typeof Csv = await import("npm:csv-parse@7.0.3" as string);
   const parser = new Parser({
@@ -38,7 +101,6 @@ export async function* readRows(
     relax_quotes: true,
   });
   const rows: Row[] = [];
-  let line = 1;
   let error: InputError | undefined;
   /** The input since the chunk in which the last row ended. */
   let recent = "";

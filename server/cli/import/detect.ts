@@ -4,7 +4,7 @@
  * @module
  */
 import type { Buffer } from "node:buffer";
-import { InputError } from "./input_error.ts";
+import { InputError, lineError } from "./input_error.ts";
 import type { FileFormat, ImportOptions } from "./options.ts";
 
 /** Signatures in hexadecimal, and the advice for each. */
@@ -57,6 +57,9 @@ export function detectTextFormat(
   const table = extension === "tsv" ? "tsv" : "csv";
   if (options.delimiter !== undefined || options.columns !== undefined) return table;
   if (text === "") return extension === undefined ? "ndjson" : table;
+  if (/^(```|\/[/*]|#).*\s+(\[\s*\{|\{\s*"header"|\{[\r\n])/.test(text)) {
+    throw lineError(1, "remove the comment or Markdown fence around the JSON");
+  }
   const hasKeys = options.key === undefined;
   const etcd = /^\{\s*("(count|more)"\s*:\s*\w+\s*,\s*)*("header"\s*:\s*\{|"kvs"\s*:\s*\[)/;
   if (hasKeys && etcd.test(text)) return "etcd";

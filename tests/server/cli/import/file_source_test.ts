@@ -57,6 +57,7 @@ for (const [name, input] of Object.entries(spellings)) {
 const ambiguities: readonly (readonly [Input, RegExp, string, string])[] = [
   ["id;n\n1;1.234", /line 2: "1.234".*--decimal/, "--decimal comma", '{"id":1,"n":1234}'],
   ['id,n\n1,"1,234"', /line 2: "1,234".*--types/, "--types n=string", '{"id":1,"n":"1,234"}'],
+  ["id\tn\n1\t(1.234)", /line 2: .*--decimal/, "--decimal point", '{"id":1,"n":-1.234}'],
   ["1,TRUE", /line 1: .*--columns/, "--columns id,n", '{"id":1,"n":true}'],
   ["id,id\n1,2", /line 1: .*--columns/, "--columns id,n --header-line 1", '{"id":1,"n":2}'],
   ["id,n\n\n1", /line 3: .*--pad-rows/, "--pad-rows", '{"id":1,"n":""}'],
@@ -86,6 +87,8 @@ const failures: readonly (readonly [string, Input, string, RegExp, string[]])[] 
   ["truncated gzip", gzipSync(csv).subarray(0, -12), byId, /truncated/, []],
   ["an unclosed quote", 'id,n\n1,"a\n2,b\n3,"c"\n', byId, /line 2: .*not closed/, []],
   ["a row after a multiline field", 'id,n\r\n1,"a\r\nb"\r\n2,b,c', byId, /^line 4: /, ["1"]],
+  ["a summary row", "id,n\n1,2\nTotal,2", byId, /^line 3: .*summary/, ["1"]],
+  ["a comment above JSON", '// users\n[{"id":1}]', byId, /line 1: .*comment/, []],
   ["a rounded ID", "id\n1.23457E+18\n2", byId, /^line 2: .*rounded/, ["2"]],
   [
     "mixed encodings",

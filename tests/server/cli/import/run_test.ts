@@ -1,6 +1,8 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { gzipSync } from "node:zlib";
+import { until } from "../../../bench/ankylo_node.ts";
+import { isLongRun } from "../../../share.ts";
 import { openKv } from "../../kv_connect/kv_client.ts";
 import { withNode } from "../harness.ts";
 
@@ -66,3 +68,66 @@ Deno.test("import moves a file written by Deno KV to Deno.openKv(url)", () =>
       deepEqual(await contents(remote), expected);
     }
   }));
+
+Deno.test("import restores every export format byte for byte", () =>
+  withNode(async (run) => {
+    const values = [
+      "",
+      " a ",
+      "'=1",
+      "=1+1",
+      "-5",
+      '"',
+      '"a",""',
+      "1.0",
+      " [1] ",
+      "\xf8\0",
+      "\xef\xbb\xbfa",
+      '"a\r\n"b',
+      "a\rb",
+    ];
+    const stdin = values.flatMap((value) =>
+      ["text/plain", "application/json", "+a/b;=c"].map((contentType, index) =>
+        JSON.stringify({ keyBase64: btoa(value + index), valueBase64: btoa(value), contentType })
+      )
+    ).join("\n");
+    const exported = async () =>
+      (await run(["export"])).stdout.replaceAll(/"versionstamp":"\w+"/g, "");
+    equal((await run(["import", "-"], { stdin })).exitCode, 0);
+    const before = await exported();
+    for (const format of ["csv", "json", "ndjson"]) {
+      const { stdout } = await run(["export", "--format", format]);
+      await run(["del", "--prefix", "", "--yes"]);
+      equal((await run(["import", "-"], { stdin: stdout })).stderr, "");
+      deepEqual((await exported()).split("\n"), before.split("\n"));
+    }
+  }));
+
+Deno.test(
+  "an interrupted import drops its partial line and can resume",
+  { ignore: !isLongRun },
+  () =>
+    withNode(async (run, { url }) => {
+      const stdin = '{"key":"a","value":1}\n{"key":"b","value":2}\n';
+      const main = import.meta.resolve("../../../../server/main.ts");
+      await using child = new Deno.Command(Deno.execPath(), {
+        args: ["run", "-A", main, "import", "-", "--batch-size", "1", "--url", url],
+        stdin: "piped",
+        stdout: "null",
+        stderr: "piped",
+      }).spawn();
+      const writer = child.stdin.getWriter();
+      await writer.write(new TextEncoder().encode(stdin.slice(0, -5)));
+      await until("the first key", async () => (await run(["get", "a"])).exitCode === 0);
+      child.kill("SIGINT");
+      const { code, stderr } = await child.output();
+      await writer.close();
+      equal(code, 130);
+      match(new TextDecoder().decode(stderr), /interrupted: .*--skip-lines 1$/m);
+      equal(
+        (await run(["import", "-", "--skip-lines", "1"], { stdin })).stdout,
+        "imported 1 entries\n",
+      );
+      equal((await run(["import", "-", "--verify"], { stdin })).exitCode, 0);
+    }),
+);
