@@ -30,6 +30,7 @@ export interface ImportOperation {
 
 /** The longest duration that the API accepts in milliseconds. */
 const exactMsMax = 999_999_999;
+const exportedTail = /^,"contentType":".*","versionstamp":"/;
 const encoder = new TextEncoder();
 const known: ReadonlySet<string> = new Set([
   "key",
@@ -160,7 +161,10 @@ export function rawField(json: string, name: string): string | undefined {
     const valueStart = json.indexOf(":", nameEnd) + 1;
     const valueEnd = endOfValue(json, valueStart);
     if (JSON.parse(json.slice(nameStart, nameEnd)) === name) {
-      found = json.slice(valueStart, valueEnd).trim();
+      found = json.slice(valueStart, valueEnd);
+      // The server adds no spaces to an entry, so any around its value are stored bytes.
+      const trimmed = found.trim();
+      if (trimmed !== found && !exportedTail.test(json.slice(valueEnd))) found = trimmed;
     }
     nameStart = valueEnd + 1;
   }
