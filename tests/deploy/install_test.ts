@@ -72,6 +72,10 @@ async function useCommand(cwd: string): Promise<void> {
   await useClient(cwd, "ankylo/client", JSON.stringify(url));
   const options = { cwd, env: { ANKYLO_URL: url } };
   match(await sh("npx --no ankylo get greeting", options), /^hello/);
+  // The CSV parser is loaded on demand, and must be in the package.
+  Deno.writeTextFileSync(`${cwd}/users.csv`, "id,name\n1,Ada\n");
+  await sh("npx --no ankylo import users.csv --key 'user/{id}'", options);
+  match(await (await fetch(`${url}/v1/kv/user/1`)).text(), /"name":"Ada"/);
   match(await (await fetch(`${url}/dashboard/uplot.js`)).text(), /uPlot/);
   doesNotMatch(node.lines.join("\n"), /"level":"error"/);
 }
