@@ -103,12 +103,12 @@ function licences(code: string): string {
       texts.set(`${name} ${version}`, Deno.readTextFileSync(`${folder}/${file.name}`));
       continue;
     }
-    // Some packages of the AWS SDK only declare the licence whose text the others ship.
-    const { license } = JSON.parse(Deno.readTextFileSync(`${folder}/package.json`));
-    if (!name.startsWith("@aws-sdk/") || license !== "Apache-2.0") {
+    // Some packages only declare a licence whose text others in this file include.
+    const { license, homepage } = JSON.parse(Deno.readTextFileSync(`${folder}/package.json`));
+    if (!["Apache-2.0", "MIT"].includes(license)) {
       throw new Error(`Cannot pack ${name}: it has no licence`);
     }
-    texts.set(`${name} ${version}`, "Apache-2.0; see the text for @aws-sdk/core.");
+    texts.set(`${name} ${version}`, `${license}; see ${homepage} for its copyright notice.`);
   }
   return [...texts].map(([name, text]) => `# ${name}\n\n${text.trim()}\n`).join("\n");
 }
