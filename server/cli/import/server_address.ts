@@ -5,6 +5,7 @@
  *
  * @module
  */
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import { decodeTextFile } from "../../config/text_file.ts";
 import { usageError } from "../cli_error.ts";
 
@@ -61,12 +62,19 @@ export function rootCauseOf(error: unknown): string {
 function readPem(name: string, path: string): string {
   let text: string;
   try {
-    text = decodeTextFile(Deno.readFileSync(path));
+    text = decodeTextFile(Deno.readFileSync(path)).replaceAll(/\r\n?/g, "\n");
   } catch (error) {
     throw usageError(`Cannot read the source's ${name} file: ${rootCauseOf(error)}`);
   }
-  if (text.includes("-----BEGIN ")) return text;
-  throw usageError(`The source's ${name} file ${path} is not in PEM format`);
+  // The TLS client ignores a malformed file, or fails without naming it.
+  try {
+    if (name === "key") createPrivateKey(text);
+    else new X509Certificate(text);
+    return text;
+  } catch {
+    const expected = name === "key" ? "an unencrypted private key" : "a certificate";
+    throw usageError(`The source's ${name} file ${path} is not ${expected} in PEM format`);
+  }
 }
 
 function decodeCredential(text: string): string {

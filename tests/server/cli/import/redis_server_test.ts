@@ -150,6 +150,9 @@ Deno.test(
       await redis.command("CONFIG", "SET", "requirepass", password);
       const login = (text: string) => redis.url.replace("//", `//${text}@`);
       const owner = login(`:${encodeURIComponent(password)}`);
+      const authority = Deno.readTextFileSync(`${folder}/ca`);
+      Deno.writeTextFileSync(`${folder}/cr`, `# Authority\n${authority}`.replaceAll("\n", "\r"));
+      Deno.writeTextFileSync(`${folder}/flat`, authority.replaceAll("\n", " "));
       const secure = `rediss://reader:s3cret@127.0.0.1:${tlsPort}/3`;
       for (
         const [url, code, pattern] of [
@@ -159,6 +162,9 @@ Deno.test(
           [`${secure}?${files}`, 0, /imported 1 /],
           [secure, 1, /source_unavailable.*(certificate|issuer)/i],
           [secure.replace("rediss", "redis"), 1, /source_unavailable.*rediss:/],
+          [`${secure}?${files.replace("windows+ca", "cr")}`, 0, /imported 1 /],
+          [`${secure}?cacert=${folder}/flat`, 2, /cacert file .* PEM/],
+          [`${secure}?cert=${folder}/cert&key=${folder}/cert`, 2, /key file .* PEM/],
           [`${owner}/99`, 1, /out of range/],
           [redis.url, 1, /source_denied/],
           [login(":s3cret"), 1, /source_denied/],
