@@ -18,7 +18,7 @@ function count(printed: string, exitCode: number): { lines: string[]; code: numb
       { mode: 0o755 },
     );
     const { code, stdout } = new Deno.Command("bash", {
-      args: [script],
+      args: [script, "--no-install"],
       env: { PATH: `${folder}:${Deno.env.get("PATH")}` },
     }).outputSync();
     const lines = new TextDecoder().decode(stdout).trimEnd().split("\n");
