@@ -19,7 +19,7 @@ const rooms = ["storage", "consensus", "sharding", "server", "client"];
 const steps: readonly Step[] = [
   { name: "format", arguments: ["fmt", "--check"] },
   { name: "lint", arguments: ["lint"] },
-  { name: "types", arguments: ["check", "."] },
+  { name: "types", arguments: ["check", "--lock=deno.lock", "--frozen", "."] },
   { name: "docs", arguments: ["check", "--doc-only", "."] },
   {
     name: "examples",

@@ -27,7 +27,7 @@ const longImport = /\/(share|mutant_runner)\.ts"/;
 /** Runs the tests of a file and prints what they print. */
 async function runFile(path: string, seconds: number): Promise<boolean> {
   const { success, stdout, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: ["test", "-A", "--no-check", "--no-prompt", path],
+    args: ["test", "--lock=deno.lock", "--frozen", "-A", "--no-check", "--no-prompt", path],
     cwd: root,
     env: {
       ANKYLO_TEST_SECONDS: String(seconds),
