@@ -109,7 +109,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       if (
         typeof value === "bigint"
           ? typeof sum !== "bigint" && !Number.isSafeInteger(sum)
-          : typeof sum === "bigint" || connection.json.hasRounded(sum)
+          : typeof sum === "bigint"
       ) {
         const message = `The addition was applied, but a ${typeof value} cannot hold the sum; ` +
           "for integers beyond 2^53, connect with { bigint: true } and add a bigint";

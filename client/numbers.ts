@@ -2,21 +2,24 @@
  * Integers beyond 2^53, which a JavaScript number cannot hold.
  *
  * With the option `bigint` they are read and written as bigints. Without it they are read as the nearest number, and
- * the client refuses to write that number back. Node 20 has no `JSON.rawJSON`, so digits pass through marked strings.
+ * the client refuses to write it back to a field of the same name, which would corrupt another program's ID. Counters
+ * are exempt, because `add` gives them extra digits even in a program that only uses doubles.
+ *
+ * Node 20 has no `JSON.rawJSON`, so digits pass through marked strings.
  *
  * @module
  */
 import { AnkyloError } from "./errors.ts";
 
-const mayHaveLargeInteger = /[:,[]\s*-?\d{16}/;
+const mayHaveLargeInteger = /[:,[]\s*-?(?:9\d{15}|\d{17})/;
 const tokenPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[-+.\deE]*/g;
 const roundedCountMax = 100_000;
 
 /** Parses responses and prints requests for one client. */
 export class JsonCodec {
   readonly #usesBigint: boolean;
-  /** The most recent numbers that `parse` has rounded. */
-  readonly #rounded = new Set<unknown>();
+  /** The most recent fields that `parse` has rounded. */
+  readonly #rounded = new Set<string>();
   readonly #mark = `${crypto.getRandomValues(new Uint32Array(4)).join("-")}:`;
 
   constructor(usesBigint = false) {
@@ -32,25 +35,31 @@ export class JsonCodec {
   /** As `JSON.parse`. */
   parse<Parsed>(json: string): Parsed {
     if (!mayHaveLargeInteger.test(json)) return JSON.parse(json);
-    const mark = this.#mark;
+    const [mark, rounded, usesBigint] = [this.#mark, this.#rounded, this.#usesBigint];
     const marked = json.replace(tokenPattern, (token) => {
       if (!/^-?\d{16,}$/.test(token) || Number.isSafeInteger(+token)) return token;
-      if (this.#usesBigint) return `"${mark}${token}"`;
-      if (`${+token}` !== token) this.#rounded.add(+token);
-      return token;
+      return usesBigint || `${+token}` !== token ? `"${mark}${token}"` : token;
     });
-    for (const oldest of this.#rounded) {
-      if (this.#rounded.size <= roundedCountMax) break;
-      this.#rounded.delete(oldest);
-    }
     if (marked === json) return JSON.parse(json);
-    return JSON.parse(
-      marked,
-      (_, value) =>
-        typeof value === "string" && value.startsWith(mark)
-          ? BigInt(value.slice(mark.length))
-          : value,
-    );
+    // In a response, users' documents are the objects and arrays named `value`.
+    const restore = (holder: Record<string, unknown>, isDocument: boolean) => {
+      for (const [name, item] of Object.entries(holder)) {
+        if (typeof item === "object" && item) {
+          restore(item as typeof holder, isDocument || name === "value");
+        } else if (typeof item === "string" && item.startsWith(mark)) {
+          const digits = item.slice(mark.length);
+          holder[name] = usesBigint ? BigInt(digits) : +digits;
+          if (isDocument && !usesBigint) rounded.add(fieldOf(holder, name, +digits));
+        }
+      }
+    };
+    const parsed = JSON.parse(marked);
+    restore(parsed, false);
+    for (const oldest of rounded) {
+      if (rounded.size <= roundedCountMax) break;
+      rounded.delete(oldest);
+    }
+    return parsed;
   }
 
   /** As `JSON.stringify`. `check` sees each original item other than a bigint. @throws {AnkyloError} */
@@ -62,7 +71,9 @@ export class JsonCodec {
     let isMarked = false;
     const json = JSON.stringify(value, function (this: Record<string, unknown>, name, shown) {
       const given = this[name];
-      if (typeof given === "bigint" ? !usesBigint : rounded.has(given)) throw inexact(given);
+      const isRounded = typeof given === "number" && Math.abs(given) > Number.MAX_SAFE_INTEGER &&
+        rounded.has(fieldOf(this, name, given));
+      if (isRounded || (typeof given === "bigint" && !usesBigint)) throw inexact(given);
       if (typeof given !== "bigint") {
         check?.(this, name);
         return shown;
@@ -72,22 +83,15 @@ export class JsonCodec {
     });
     return isMarked ? json.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1") : json;
   }
-
-  /** Returns whether a parsed value contains a number that was rounded. */
-  hasRounded(value: unknown): boolean {
-    return this.#rounded.size > 0 && largeNumbersIn(value).some((one) => this.#rounded.has(one));
-  }
 }
 
-/** Returns the numbers beyond 2^53 in a value. */
-export function largeNumbersIn(value: unknown): number[] {
-  if (typeof value === "number") return Math.abs(value) > Number.MAX_SAFE_INTEGER ? [value] : [];
-  const isParent = typeof value === "object" && value && !(value instanceof Uint8Array);
-  return isParent ? Object.values(value).flatMap(largeNumbersIn) : [];
+/** Identifies a number in a field, or at any position of an array. */
+function fieldOf(holder: object, name: string, number: number): string {
+  return Array.isArray(holder) ? `${number}` : `${number} ${name}`;
 }
 
 /** Returns the error for a number that the client cannot write exactly. */
-export function inexact(number: unknown): AnkyloError {
+function inexact(number: unknown): AnkyloError {
   const message =
     `Cannot store ${number} exactly: connect with { bigint: true } to use integers beyond 2^53`;
   return new AnkyloError("invalid", message, { code: "inexact_number" });

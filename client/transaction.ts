@@ -8,7 +8,7 @@ import { isConflict } from "./errors.ts";
 import { now, pauseBefore } from "./time.ts";
 import type { Atomic, Call, Key, Transaction, Value } from "./types.ts";
 import { jsonOf, nameOf, type Operation, parse, type Shown, valueOf } from "./wire.ts";
-import { decimalSum, inexact, largeNumbersIn } from "./numbers.ts";
+import { decimalSum } from "./numbers.ts";
 
 /** Writes of one commit. */
 interface Changes extends Atomic {
@@ -88,14 +88,11 @@ function attempt(
   // Keys that are read next, together.
   let wanted: string[] = [];
   let reads: Promise<readonly (Shown | null)[]> = Promise.resolve([]);
-  // Once a read has been rounded, any large number may have been derived from it.
-  let hasRounded = false;
 
   const readNext = async () => {
     const keys = wanted;
     wanted = [];
     const { reads } = await seen.send(keys, options);
-    hasRounded ||= connection.json.hasRounded(reads);
     keys.forEach((key, at) => {
       for (const one of [seen, changes]) one.check(key, reads[at]?.versionstamp ?? null);
     });
@@ -126,8 +123,6 @@ function attempt(
       return (value === undefined ? value : await parse(key, value)) as Value<K> | undefined;
     },
     set(key, value, options) {
-      const [large] = hasRounded ? largeNumbersIn(value) : [];
-      if (large !== undefined) throw inexact(large);
       changes.set(key, value, options);
       return keep(key, () => value);
     },
@@ -142,11 +137,7 @@ function attempt(
         const value = await before() ?? 0;
         const sum = decimalSum(typeof value === "bigint" ? value : Number(value), n);
         // The sum is read as if the server had sent it.
-        const [read] = typeof sum === "bigint"
-          ? connection.json.parse<unknown[]>(`[${sum}]`)
-          : [sum];
-        hasRounded ||= connection.json.hasRounded(read);
-        return read;
+        return typeof sum === "bigint" ? connection.json.parse<unknown[]>(`[${sum}]`)[0] : sum;
       });
     },
   };

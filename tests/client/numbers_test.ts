@@ -30,13 +30,29 @@ Deno.test("without the option bigint, a rounded integer is not written back", as
   deepEqual(await db.get("k"), { id: Number(id) });
   await rejects(db.set("k", await db.get("k")), refused);
   await rejects(
-    db.transaction(async (tx) => tx.set("n", Number(await tx.get("n")) + 1e6)),
+    db.transaction(async (tx) => tx.set("k", { ...await tx.get("k") as object, seen: true })),
     refused,
   );
-  await rejects(db.add("n"), { ...refused, code: "unknown" });
+  await db.set("unrelated", { limit: Number(id) });
+  await rejects(exact.add("n"), { ...refused, code: "unknown" });
   deepEqual([await exact.get("k"), await exact.get("n")], [{ id }, id + 1n]);
 
   await db.set("double", 2 ** 70 / 3);
   await db.transaction(async (tx) => tx.set("double", await tx.get("double")));
   equal(await db.get("double"), 2 ** 70 / 3);
+});
+
+Deno.test("without the option bigint, a program can store and add any double", async () => {
+  await using db = connect("http://test", { fetch: memory() });
+  for (const value of [2 ** 60, 1e21, -(2 ** 63), 1e300, 0.5]) {
+    for (const step of [1, 0.1]) {
+      await db.set("n", value);
+      equal(await db.add("n", step), value + step);
+      await db.set("n", await db.get("n"));
+      await db.transaction(async (tx) => tx.set("list", [await tx.add("n").get("n")]));
+      await db.set("document", { value });
+      await db.set("document", await db.get("document"));
+      deepEqual(await db.get("document"), { value });
+    }
+  }
 });
