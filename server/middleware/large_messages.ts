@@ -11,7 +11,7 @@ import { formOfBody, mediaTypes } from "../wire/forms.ts";
 import { parseJsonInSteps } from "../wire/json_steps.ts";
 import { packInSteps, unpackInSteps } from "../wire/message_pack.ts";
 import type { Exchange, Message } from "./exchange.ts";
-import { parseExactJson } from "../wire/exact_json.ts";
+import { parseExactJsonInSteps } from "../wire/exact_json.ts";
 
 /** Largest message that is processed in one turn of the event loop. */
 const smallSizeBytesMax = 524_288;
@@ -33,9 +33,25 @@ export function parseLargeMessage(
   exchange: Exchange,
   bytes: Uint8Array,
 ): Message | Promise<Message> {
-  return bytes.length <= smallSizeBytesMax
-    ? exchange.messageOf(bytes, parseExactJson)
-    : parseInSlices(exchange, bytes);
+  if (bytes.length > smallSizeBytesMax) return parseInSlices(exchange, bytes);
+  // Even a small body needs several steps if it has thousands of long numbers.
+  let rest: Steps<unknown> | undefined;
+  const message = exchange.messageOf(bytes, (text) => {
+    const steps = parseExactJsonInSteps(text);
+    const { done, value } = steps.next();
+    if (!done) rest = steps;
+    return value;
+  });
+  return rest === undefined ? message : finishParsing(exchange, message, rest);
+}
+
+async function finishParsing(
+  exchange: Exchange,
+  message: Message,
+  rest: Steps<unknown>,
+): Promise<Message> {
+  exchange.asked = await runSteps(rest, exchange.context.clock);
+  return { ...message, value: exchange.asked };
 }
 
 async function parseInSlices(exchange: Exchange, bytes: Uint8Array): Promise<Message> {

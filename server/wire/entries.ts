@@ -31,6 +31,8 @@ import { timeText, versionstampText } from "./times.ts";
 import { exactNumber, isRawNumber } from "./exact_json.ts";
 import { doubleOf, numberText, packableJson } from "./numbers.ts";
 
+/** Flags in the result of `checkJson`. Only a bigint needs a replacer, which slows down `JSON.stringify`. */
+const [hasRawNumber, hasBigint] = [1, 2];
 const typePattern = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+\/[!#$%&'*+.^_`|~0-9A-Za-z-]+( *;.*)?$/;
 const printable = /^[\t\x20-\x7e]*$/;
 /** Printable ASCII that needs no escape in JSON. */
@@ -208,7 +210,10 @@ function decodedValue(
   switch (valueForm(type) === "text" ? "text" : documentForm(type)) {
     case "json":
     case "+json": {
-      const json = JSON.stringify(value, checkJson(value, field, 0) ? printBigint : undefined);
+      const json = JSON.stringify(
+        value,
+        checkJson(value, field, 0) & hasBigint ? printBigint : undefined,
+      );
       return { bytes: encoder.encode(json), contentType: type };
     }
     case "v8": {
@@ -245,28 +250,30 @@ function withDoubles(value: unknown, field: string): unknown {
 /**
  * Refuses what MessagePack can say and JSON cannot, and what nests too deeply.
  *
- * @returns Whether the value contains a bigint or a raw number.
+ * @returns Zero unless the value contains a bigint or a raw number.
  * @throws {RequestError}
  */
-export function checkJson(value: unknown, field: string, depth: number): boolean {
+export function checkJson(value: unknown, field: string, depth: number): number {
   if (depth > jsonDepthMax) throw unreadable({ field }, `it nests deeper than ${jsonDepthMax}`);
-  if (value === null || typeof value === "string" || typeof value === "boolean") return false;
-  if (typeof value === "number" && Number.isFinite(value)) return false;
+  if (value === null || typeof value === "string" || typeof value === "boolean") return 0;
+  if (typeof value === "number" && Number.isFinite(value)) return 0;
   const isExact = typeof value === "bigint" || isRawNumber(value);
-  if (isExact && numberText(value) !== undefined) return true;
+  if (isExact && numberText(value) !== undefined) {
+    return typeof value === "bigint" ? hasBigint : hasRawNumber;
+  }
   if (isExact || typeof value !== "object" || value instanceof Uint8Array) {
     throw unreadable({ field }, "it contains something that JSON cannot express");
   }
-  let hasExact = false;
+  let found = 0;
   // These loops allocate nothing. A garbage collection here would have to move the whole value, which was just parsed.
   if (Array.isArray(value)) {
     for (let at = 0; at < value.length; at++) {
-      if (checkJson(value[at], field, depth + 1)) hasExact = true;
+      found |= checkJson(value[at], field, depth + 1);
     }
   } else {
     for (const name in value) {
-      if (checkJson((value as Record<string, unknown>)[name], field, depth + 1)) hasExact = true;
+      found |= checkJson((value as Record<string, unknown>)[name], field, depth + 1);
     }
   }
-  return hasExact;
+  return found;
 }

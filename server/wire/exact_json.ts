@@ -21,9 +21,14 @@ const rawJson = JSON as unknown as {
   isRawJSON?(value: unknown): boolean;
 };
 
-/** Finds every number except short integers. A match inside a string only costs time. */
-const candidatePattern = /(?:^|[:,[])\s*(-0|-?(?:\d{16}|\d{1,15}[.eE])[-+.\deE]*)(?=[\s,\]}]|$)/g;
-const numberPattern = /[-+.\deE]+/y;
+/**
+ * Finds the numbers that may not be plain: negative zero, over 15 digits, below 10^-6, with a trailing zero, or with an
+ * exponent. It also matches inside strings.
+ */
+const candidatePattern =
+  /(?:^|[:,[])\s*((?:-0(?!\.)|-?(?:[\d.]{17}|9\d{15}|0\.0{6}|\d+\.\d*0(?!\d)|[\d.]+[eE]))[-+.\deE]*)/g;
+const stepCandidateCount = 1_024;
+const stepItemCount = 16_384;
 /** No plain number lies in this range, so its doubles can stand for raw numbers. */
 const placeholderStart = 2 ** 53;
 const placeholderEnd = 2 ** 54;
@@ -32,16 +37,52 @@ const placeholderEnd = 2 ** 54;
  * As `JSON.parse`, but returns a {@linkcode RawNumber} for each integer beyond 2^53 and for each number that
  * `JSON.stringify` would spell differently.
  *
- * @throws {SyntaxError} @throws {RangeError} if JSON with such a number nests thousands of levels deep.
+ * @throws {SyntaxError}
  */
 export function parseExactJson(text: string): unknown {
-  const rounded = JSON.parse(text);
-  if (rawJson.isRawJSON === undefined) return rounded;
-  candidatePattern.lastIndex = 0;
-  for (let found; (found = candidatePattern.exec(text)) !== null;) {
-    if (!isPlain(found[1])) return parseWithPlaceholders(text);
+  const steps = parseExactJsonInSteps(text);
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done) return value;
   }
-  return rounded;
+}
+
+/**
+ * As {@linkcode parseExactJson}, but yields while it works through many numbers. Only the first step can throw.
+ *
+ * Raw numbers pass through `JSON.parse` as placeholders, because a reviver is slower and cannot yield.
+ */
+export function* parseExactJsonInSteps(json: string): Generator<undefined, unknown, void> {
+  const rounded = JSON.parse(json);
+  if (rawJson.isRawJSON === undefined) return rounded;
+  const numbers: RawNumber[] = [];
+  const placeholders = new Map<string, string>();
+  const parts: string[] = [];
+  let replaced = "";
+  let copied = 0;
+  let outside = 0;
+  for (let end = 0, count = 1;; count++) {
+    if (count % stepCandidateCount === 0) {
+      replaced += parts.splice(0).join("");
+      yield;
+    }
+    candidatePattern.lastIndex = Math.max(end, outside);
+    const text = candidatePattern.exec(json)?.[1];
+    if (text === undefined) break;
+    end = candidatePattern.lastIndex;
+    if (isPlain(text)) continue;
+    outside = nextOutsideString(json, outside, end);
+    if (outside > end) continue;
+    let placeholder = placeholders.get(text);
+    if (placeholder === undefined) {
+      placeholders.set(text, placeholder = String(placeholderStart + 2 * numbers.length));
+      numbers.push(rawJson.rawJSON(text));
+    }
+    parts.push(json.slice(copied, end - text.length), placeholder);
+    copied = end;
+  }
+  if (numbers.length === 0) return rounded;
+  return yield* restore(JSON.parse(replaced + parts.join("") + json.slice(copied)), numbers);
 }
 
 /** Returns whether an item of a parsed value is a {@linkcode RawNumber}. */
@@ -65,42 +106,33 @@ function isPlain(text: string): boolean {
     (Math.abs(number) <= Number.MAX_SAFE_INTEGER || text.includes("e"));
 }
 
-/** Parses valid JSON. A reviver with source text is several times slower, and would block the event loop. */
-function parseWithPlaceholders(json: string): unknown {
-  const numbers: RawNumber[] = [];
-  const placeholders = new Map<string, string>();
-  const parts: string[] = [];
-  let copied = 0;
-  for (let at = 0; at < json.length; at++) {
-    const character = json[at];
-    if (character === '"') {
-      while (json[++at] !== '"') if (json[at] === "\\") at++;
-    } else if (character === "-" || (character >= "0" && character <= "9")) {
-      numberPattern.lastIndex = at;
-      numberPattern.test(json);
-      const text = json.slice(at, numberPattern.lastIndex);
-      let placeholder = placeholders.get(text);
-      if (placeholder === undefined && !isPlain(text)) {
-        placeholders.set(text, placeholder = String(placeholderStart + 2 * numbers.length));
-        numbers.push(rawJson.rawJSON(text));
-      }
-      if (placeholder !== undefined) {
-        parts.push(json.slice(copied, at), placeholder);
-        copied = at + text.length;
-      }
-      at += text.length - 1;
-    }
+/** Returns the first position from `target` on that is outside every string of valid JSON, as `start` is. */
+function nextOutsideString(json: string, start: number, target: number): number {
+  let at = start;
+  for (; at < target; at++) {
+    if (json[at] !== '"') continue;
+    while (json[++at] !== '"') if (json[at] === "\\") at++;
   }
-  return restore(JSON.parse(parts.join("") + json.slice(copied)), numbers);
+  return at;
 }
 
-function restore(value: unknown, numbers: readonly RawNumber[]): unknown {
-  if (typeof value === "number" && value >= placeholderStart && value < placeholderEnd) {
-    return numbers[(value - placeholderStart) / 2];
+/** Replaces the placeholders in a parsed value. */
+function* restore(
+  value: unknown,
+  numbers: readonly RawNumber[],
+): Generator<undefined, unknown, void> {
+  const root = [value];
+  const pending: object[] = [root];
+  for (let count = 0; pending.length > 0;) {
+    const items = pending.pop() as Record<string, unknown>;
+    for (const name of Array.isArray(items) ? items.keys() : Object.keys(items)) {
+      const item = items[name];
+      if (typeof item === "object" && item !== null) pending.push(item);
+      else if (typeof item === "number" && item >= placeholderStart && item < placeholderEnd) {
+        items[name] = numbers[(item - placeholderStart) / 2];
+      }
+      if (++count % stepItemCount === 0) yield;
+    }
   }
-  if (typeof value !== "object" || value === null) return value;
-  if (Array.isArray(value)) return value.map((item) => restore(item, numbers));
-  const items = value as Record<string, unknown>;
-  for (const name of Object.keys(items)) items[name] = restore(items[name], numbers);
-  return items;
+  return root[0];
 }

@@ -9,7 +9,7 @@
  */
 import { latin1Bytes, type Steps } from "../../storage/env/mod.ts";
 import { RequestError } from "./errors.ts";
-import { parseExactJson } from "./exact_json.ts";
+import { parseExactJsonInSteps } from "./exact_json.ts";
 
 const [quote, backslash, comma] = latin1Bytes('"\\,');
 const [openingBrace, closingBrace, openingBracket, closingBracket] = latin1Bytes("{}[]");
@@ -27,10 +27,10 @@ export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): St
     const items: unknown[] = [];
     for (let at = 1; at < cuts.length; at++) {
       const where = `in the elements after byte ${cuts[at - 1]}`;
-      const some = parse(
+      const some = (yield* parse(
         `[${decode(bytes.subarray(cuts[at - 1] + 1, cuts[at]))}]`,
         where,
-      ) as unknown[];
+      )) as unknown[];
       if (some.length === 0 && cuts.length > 2) throw malformed(where, "one is missing");
       for (const item of some) items.push(item);
       yield;
@@ -38,7 +38,10 @@ export function* parseJsonInSteps(bytes: Uint8Array, stepSizeBytes = 65_536): St
     outline += decode(bytes.subarray(position, cuts[0] + 1)) + (arrays.push(items) - 1);
     position = cuts[cuts.length - 1];
   }
-  const body = parse(outline + decode(bytes.subarray(position)), "outside its complete arrays");
+  const body = yield* parse(
+    outline + decode(bytes.subarray(position)),
+    "outside its complete arrays",
+  );
   if (arrays.length === 0) return body;
   for (const [name, value] of Object.entries(body as object)) {
     if (Array.isArray(value)) Object.defineProperty(body, name, { value: arrays[value[0]] });
@@ -90,9 +93,9 @@ function decode(bytes: Uint8Array): string {
   }
 }
 
-function parse(text: string, where: string): unknown {
+function* parse(text: string, where: string): Steps<unknown> {
   try {
-    return parseExactJson(text);
+    return yield* parseExactJsonInSteps(text);
   } catch (error) {
     throw malformed(where, error instanceof Error ? error.message : String(error));
   }

@@ -8,7 +8,7 @@ import { exactNumber, isRawNumber, parseExactJson, roundedNumber } from "./exact
 import type { BodyForm } from "./forms.ts";
 
 /** Matches all JSON that has a number beyond 2^53. */
-const largeNumberPattern = /(?:^|[:,[])\s*-?(?:\d{16}|[\d.]+[eE]\+?\d)/;
+const largeNumberPattern = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17}|[\d.]+[eE]\+?\d)/;
 
 /** Returns the text of a finite number in a parsed request, or undefined for any other value. */
 export function numberText(value: unknown): string | undefined {

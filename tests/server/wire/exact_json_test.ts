@@ -1,5 +1,12 @@
 import { deepEqual, ok, throws } from "node:assert/strict";
-import { isRawNumber, parseExactJson, roundedNumber } from "../../../server/wire/exact_json.ts";
+import {
+  exactNumber,
+  isRawNumber,
+  parseExactJson,
+  parseExactJsonInSteps,
+  roundedNumber,
+} from "../../../server/wire/exact_json.ts";
+import * as fc from "../../fast_check.ts";
 
 Deno.test("parseExactJson() keeps the spelling of every number", () => {
   const numbers = "1234567890123456789 -9007199254740993 9007199254740992 19.90 1.0 -0 -0.0 1E3 " +
@@ -21,5 +28,35 @@ Deno.test("parseExactJson() otherwise agrees with JSON.parse()", () => {
   ok(!isRawNumber({ rawJSON: "1" }));
   for (const bad of ["[1.0,]", "01.0", "1.", ""]) {
     throws(() => parseExactJson(bad), SyntaxError);
+  }
+});
+
+Deno.test("parseExactJson() keeps numbers of every length, and leaves them alone in strings", () => {
+  fc.assert(fc.property(fc.integer({ min: 1, max: 999_999_999 }), (seed) => {
+    const digits = `${seed}`.repeat(20);
+    const numbers = Array.from({ length: 20 }, (_, at) => digits.slice(0, at + 1)).flatMap((
+      one,
+    ) => [
+      one,
+      `-${one}.${seed % 100}`,
+      `9.${one}`,
+      `-0.${"0".repeat(seed % 9)}${one}`,
+      `${one}e${seed % 30}`,
+    ]);
+    deepEqual(
+      parseExactJson(`[${numbers.map((one) => `",${one}",${one}`)}]`),
+      numbers.flatMap((one) => [`,${one}`, exactNumber(one)]),
+    );
+  }));
+});
+
+Deno.test("parseExactJsonInSteps() yields among long numbers, but not for prices or timestamps", () => {
+  const listOf = (number: string) => `[${new Array(5_000).fill(number)}]`;
+  for (const number of ["-0.25", "19.99", "1798390263.123", "1798390263123456"]) {
+    deepEqual([...parseExactJsonInSteps(listOf(number))], []);
+  }
+  for (const number of ["1.0", "1234567890123456789", "0.30000000000000004"]) {
+    ok([...parseExactJsonInSteps(listOf(number))].length >= 4);
+    deepEqual(JSON.stringify(parseExactJson(listOf(number))), listOf(number));
   }
 });

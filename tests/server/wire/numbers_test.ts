@@ -21,6 +21,10 @@ Deno.test("numbers keep their digits in transactions, batches, selections and qu
       equal(await client.get(`/v1/kv/${key}`), json);
     }
   }
+  const many = `[${new Array(200).fill("1.0")}]`;
+  const sets = new Array(6).fill(`{"op":"set","key":"many","value":${many}}`);
+  await client.send("POST /v1/txn", `{"mutations":[${sets}]}`);
+  equal(await client.get("/v1/kv/many"), many);
   await client.send("POST /v1/queue/q", json);
   for (
     const [line, body] of [
