@@ -128,7 +128,7 @@ export class Exchange {
   /** Query without the question mark, normalized so that `+` is a plus. */
   readonly query: string;
   /** Text for the `Ankylo-Warning` header. */
-  readonly warning: string | undefined;
+  warning: string | undefined;
   /** True if the client wants no body. */
   readonly isHead: boolean;
   /** Time of arrival, on the monotonic clock. */

@@ -137,8 +137,8 @@ export {
   type Declaration,
   findIndex,
   successorOf,
-  visibleIndexes,
 } from "../../sharding/shard/model/declarations.ts";
+export { listedIndexes } from "../../sharding/shard/model/catalog_journal.ts";
 export { calculate } from "../../sharding/shard/model/decimal.ts";
 export { isUncertain } from "../../sharding/shard/model/failures.ts";
 export { untilReplaced } from "../../sharding/shard/rpc/group_calls.ts";

@@ -97,7 +97,14 @@ export class Node {
     const { replica, leader, gate, watches } = router;
     const damaged = () =>
       parts.shards.find(({ engine }) => engine.damage !== undefined) ?? parts.shards.at(0);
-    const whyInexact = () => whyUnknown(parts, protocolSince.exactJson);
+    const whyInexact = () => {
+      const reason = whyUnknown(parts, protocolSince.exactJson);
+      if (reason === undefined || olderMember(parts, protocolSince.exactJson)) return reason;
+      // Once exact numbers are in use, an unreachable member needs them anyway.
+      const isInUse = router.placed.usesExactJson ||
+        parts.shards.some(({ replica }) => replica.usesExactJson);
+      return isInUse ? undefined : reason;
+    };
     const database = new LocalDatabase({
       replica,
       leader,

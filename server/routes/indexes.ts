@@ -12,13 +12,13 @@ import {
   type IndexCheckReport,
   type IndexFigures,
   joinedIndexFigures,
+  listedIndexes,
   parseIndexFields,
   pause,
   type ReplicaIndexFigures,
   ShardError,
   successorOf,
   userKeyOf,
-  visibleIndexes,
 } from "../node/mod.ts";
 import type { AppContext } from "../http/context.ts";
 import { RequestError } from "../wire/errors.ts";
@@ -110,10 +110,11 @@ export function indexRoutes(context: AppContext, jobs: Jobs): readonly Route[] {
       problems: [...readProblems, "upgrading"],
       async handle(exchange) {
         const catalog = await database.catalog({ deadlineMs: exchange.deadlineMs });
-        const indexes = visibleIndexes(catalog);
+        const indexes = listedIndexes(catalog);
         const figures = await measure(indexes, exchange.deadlineMs);
         const shown = indexes.map((index, place) => ({
           ...indexObject(index, figures[place]),
+          createdAt: timeText(index.createdAt),
           ...!index.isExact && index.wholeVersion > 0 &&
             { upgrade: upgradeObject(successorOf(catalog, index)) },
         }));

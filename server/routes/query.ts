@@ -83,6 +83,9 @@ const orderedPieceSizeBytesMax = 4_194_304;
 const sampleCount = 1_000;
 /** Entries that `explain` checks for invalid JSON, unless the query itself has examined more. */
 const validatedCountMin = 10_000;
+const legacyIndexWarning =
+  "This query used an index that is not upgraded yet: it omits JSON with a " +
+  "byte order mark or a +json type, and sorts large integers as doubles. Pass index=none to scan";
 
 /** Returns the text of the query that parameters state; undefined for a plain list. */
 export function queryTextOf(given: ValuesOf<typeof queryParameters>): QueryText | undefined {
@@ -355,7 +358,9 @@ async function run(
   const memory = exchange.queryMemory();
   try {
     const bounds = { deadlineMs, sizeBytesMax: pageSizeBytesMax, onStep: memory.need };
-    return await readsOf(exchange).query(range, { ...options, ...bounds });
+    const found = await readsOf(exchange).query(range, { ...options, ...bounds });
+    if (found.isTransitional) exchange.warning ??= legacyIndexWarning;
+    return found;
   } finally {
     memory.end();
   }

@@ -214,7 +214,8 @@ export class LocalDatabase implements Database, ShardReader {
           !hasExactIndexes(this.#replica.horizons.catalog);
         if (isLegacy) return await run({ ...query, where: query.where.map(roundedCondition) });
         const found = await run({ ...query, rules: "exact" });
-        return found.needsLegacyIndex ? await run({ ...query, rules: "transitional" }) : found;
+        if (!found.needsLegacyIndex) return found;
+        return { ...await run({ ...query, rules: "transitional" }), isTransitional: true };
       } finally {
         held?.release();
       }

@@ -10,6 +10,7 @@ import { fetchOf } from "./cluster_client.ts";
 /** A complete response. */
 export interface Reply {
   readonly status: number;
+  readonly headers: Headers;
   readonly bytes: Uint8Array;
   readonly text: string;
 }
@@ -31,7 +32,12 @@ export class ExactClient {
     return this.#cluster.world.scheduler.until(
       this.#fetch(`http://127.0.0.1${path}`, init).then(async (response) => {
         const bytes = await response.bytes();
-        return { status: response.status, bytes, text: new TextDecoder().decode(bytes) };
+        return {
+          status: response.status,
+          headers: response.headers,
+          bytes,
+          text: new TextDecoder().decode(bytes),
+        };
       }),
     );
   }

@@ -251,6 +251,8 @@ export interface QueryResult extends ScanResult {
   readonly invalidCount?: number;
   /** Internal: the result is void, and the database repeats the query with transitional rules. */
   readonly needsLegacyIndex?: boolean;
+  /** Set if the query was repeated with those rules. */
+  readonly isTransitional?: boolean;
   /** The bound that has stopped it; undefined if the answer is whole. */
   readonly stoppedBy: "examined" | "groups" | undefined;
   /** If it was stopped, in the order of keys: the entries are all matches up to this key, if it has come to one. */

@@ -8,12 +8,19 @@
  * @module
  */
 import { ByteReader, ByteWriter, latin1Bytes, latin1Decode } from "../../../storage/env/mod.ts";
-import { type Catalog, type Declared, emptyCatalog, isOfLinks } from "../../../storage/mod.ts";
+import {
+  type Catalog,
+  type Declared,
+  type DeclaredIndex,
+  emptyCatalog,
+  isOfLinks,
+} from "../../../storage/mod.ts";
 import {
   type Declaration,
   decodeDeclaration,
   encodeDeclaration,
   journaledAs,
+  visibleIndexes,
   withDeclaration,
 } from "./declarations.ts";
 
@@ -48,6 +55,20 @@ export function withJournaled(
   const journal = [...catalog.declarations ?? [], ...entries]
     .sort((left, right) => left.version - right.version);
   return { ...changed, declarations: shortened(journal, horizon) };
+}
+
+/** Returns the visible indexes in the order of their creation, which an upgrade does not change. */
+export function listedIndexes(catalog: Catalog): (DeclaredIndex & { createdAt: number })[] {
+  const predecessors = new Map<number, number>();
+  for (const declared of catalog.declarations ?? []) {
+    const declaration = declarationOf(declared);
+    if (declaration.action === "upgrade_index") {
+      predecessors.set(declared.version, declaration.indexVersion);
+    }
+  }
+  return visibleIndexes(catalog)
+    .map((index) => ({ ...index, createdAt: predecessors.get(index.version) ?? index.version }))
+    .sort((left, right) => left.createdAt - right.createdAt);
 }
 
 /** Returns a journal without the declarations that were undone or replaced at or below a version. */

@@ -9,7 +9,7 @@ import {
   shortened,
   withJournaled,
 } from "../../../sharding/shard/model/catalog_journal.ts";
-import type { Declaration } from "../../../sharding/shard/model/declarations.ts";
+import { type Declaration, visibleIndexes } from "../../../sharding/shard/model/declarations.ts";
 import { emptyCatalog, joinedChanges } from "../../../storage/mod.ts";
 
 const history: readonly Declaration[] = [
@@ -21,6 +21,10 @@ const history: readonly Declaration[] = [
   { action: "drop_index", prefix: "c/", fields: "x" },
   { action: "create_index", prefix: "c/", fields: "x", isUnique: false },
   { action: "unset_partitions", prefix: "b/" },
+  { action: "upgrade_index", prefix: "a/", fields: "x", isUnique: true, indexVersion: 1 },
+  { action: "retire_index", prefix: "a/", fields: "x", indexVersion: 9 },
+  { action: "upgrade_index", prefix: "b/", fields: "x", isUnique: false, indexVersion: 2 },
+  { action: "retire_index", prefix: "b/", fields: "x", indexVersion: 11 },
 ];
 
 function applied(shard: ShardDefinitions, declarations: readonly Declaration[], base: number) {
@@ -40,8 +44,8 @@ function shardAt(groupId: number, count: number): ShardDefinitions {
 }
 
 Deno.test("planReconciliation() makes any two copies equal, wherever it is interrupted", () => {
-  const essence = ({ catalog: { indexes, partitionings, drops } }: ShardDefinitions) => ({
-    indexes: indexes.map(({ prefix, isUnique }) => `${prefix} ${isUnique}`).sort(),
+  const essence = ({ catalog, catalog: { partitionings, drops } }: ShardDefinitions) => ({
+    indexes: visibleIndexes(catalog).map(({ prefix, isUnique }) => `${prefix} ${isUnique}`).sort(),
     partitionings,
     drops: drops.filter(({ prefix }) => prefix.endsWith("b/1")),
   });

@@ -8,7 +8,7 @@ import { ArchivedCluster } from "../../../server/backup/archive_fixture.ts";
 import { ExactClient } from "../../../server/exact_client.ts";
 import { MemoryDisk } from "../../../storage/memory_disk.ts";
 import { built, loneNode, putAll } from "../../indexed_cluster.ts";
-import { run } from "../../resharding/resharded_cluster.ts";
+import { reshard, run } from "../../resharding/resharded_cluster.ts";
 import { commit, placedCluster, restart } from "../../router/placed_cluster.ts";
 import { dataDirectory, TestNode } from "../../test_node.ts";
 import { packBody } from "../../../../sharding/shard/rpc/group_calls.ts";
@@ -202,5 +202,65 @@ Deno.test("an older node cannot join after exact arithmetic or an exact index", 
       scheduler.until(node.peers.ask("a", "join", packBody({ ...who, protocolVersion }), soon));
     await rejects(join(13), { code: "refused", message: /exact numbers/ });
     await join(14);
+  }
+});
+
+Deno.test("numbers stay exact on a node that restarts while another member is down", async () => {
+  await using cluster = ArchivedCluster.closed(["a", "b", "c"], {});
+  await cluster.start(cluster.names.map((one) => [one, undefined]), { isArchiving: false });
+  await cluster.run(1_000);
+  let client = new ExactClient(cluster);
+  await client.calculate("add", "n", id);
+  await client.calculate("add", "f", "0.1");
+  cluster.kill("c");
+  await restart(cluster, "a");
+  await cluster.run(3_000);
+  client = new ExactClient(cluster);
+  match((await client.calculate("add", "f", "0.2")).text, /\[0\.3\]/);
+  match((await client.calculate("add", "n", "1")).text, /\[1234567890123456790\]/);
+});
+
+Deno.test("indexes keep their order, creation time and uniqueness when a shard splits during their upgrade", async () => {
+  await using cluster = await ArchivedCluster.open(["a"], { indexWork: { buildKeyCount: 1 } });
+  const client = await blockUpgrade(cluster);
+  await commit(cluster, { kind: "declare", declaration: { ...unique, fields: "a" } });
+  const listed = async () =>
+    (await client.get("/v1/admin/indexes")).match(/"(fields|createdAt)":"[^"]+"/g);
+  const before = await listed();
+  await reshard(cluster, { kind: "split", shard: 1 });
+  await client.put("u/bom", `\ufeff{"id":${neighbor}}`);
+  await until(cluster, async ({ indexes }) => {
+    equal(await client.put("u/2", `{"id":${id}}`), 409);
+    deepEqual(await listed(), before);
+    return indexes.every(({ isExact }) => isExact);
+  });
+  equal(await client.put("u/2", `{"id":${neighbor}}`), 409);
+  const { node, scheduler } = cluster.member();
+  deepEqual((await scheduler.until(node.checkIndexes())).faults, []);
+});
+
+Deno.test("an index is upgraded at the limit on the number of indexes", async () => {
+  await using cluster = await loneNode();
+  for (let count = 1; count <= 64; count++) {
+    const declaration = { ...unique, fields: `f${count}`, isUnique: false, isExact: count < 64 };
+    await commit(cluster, { kind: "declare", declaration });
+  }
+  await until(cluster, ({ indexes }) => indexes.every(({ isExact }) => isExact));
+});
+
+Deno.test("a query that omits values because of a legacy index carries a warning", async () => {
+  await using cluster = await loneNode();
+  const client = await blockUpgrade(cluster);
+  for (let part = 0; part < 9; part++) {
+    await putAll(cluster, Array.from({ length: 500 }, (_, at) => [`u/${part}-${at}`, 0]));
+  }
+  for (const [index, count] of [["", 1], ["&index=none", 2]] as const) {
+    const { text, headers } = await client.send(
+      `GET /v1/kv?prefix=u/&where=id=${id}&group=id${index}`,
+    );
+    deepEqual([JSON.parse(text).groups[0].count, headers.has("ankylo-warning")], [
+      count,
+      count < 2,
+    ]);
   }
 });
