@@ -48,14 +48,19 @@ export function parseExactJson(text: string): unknown {
 }
 
 /**
- * As {@linkcode parseExactJson}, but yields while it works through many numbers. Only the first step can throw.
+ * As {@linkcode parseExactJson}, but yields while it works through many numbers. Only the first step throws a `SyntaxError`.
  *
  * Raw numbers pass through `JSON.parse` as placeholders, because a reviver is slower and cannot yield.
+ *
+ * @param convert Returns the value to use instead of a raw number.
  */
-export function* parseExactJsonInSteps(json: string): Generator<undefined, unknown, void> {
+export function* parseExactJsonInSteps(
+  json: string,
+  convert: (text: string) => unknown = rawJson.rawJSON,
+): Generator<undefined, unknown, void> {
   const rounded = JSON.parse(json);
   if (rawJson.isRawJSON === undefined) return rounded;
-  const numbers: RawNumber[] = [];
+  const numbers: unknown[] = [];
   const placeholders = new Map<string, string>();
   const parts: string[] = [];
   let replaced = "";
@@ -76,7 +81,7 @@ export function* parseExactJsonInSteps(json: string): Generator<undefined, unkno
     let placeholder = placeholders.get(text);
     if (placeholder === undefined) {
       placeholders.set(text, placeholder = String(placeholderStart + 2 * numbers.length));
-      numbers.push(rawJson.rawJSON(text));
+      numbers.push(convert(text));
     }
     parts.push(json.slice(copied, end - text.length), placeholder);
     copied = end;
@@ -119,7 +124,7 @@ function nextOutsideString(json: string, start: number, target: number): number 
 /** Replaces the placeholders in a parsed value. */
 function* restore(
   value: unknown,
-  numbers: readonly RawNumber[],
+  numbers: readonly unknown[],
 ): Generator<undefined, unknown, void> {
   const root = [value];
   const pending: object[] = [root];
