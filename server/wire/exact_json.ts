@@ -30,7 +30,7 @@ const candidatePattern =
 const stepCandidateCount = 1_024;
 const stepItemCount = 16_384;
 /** No plain number lies in this range, so its doubles can stand for raw numbers. */
-const placeholderStart = 2 ** 53;
+const placeholderStart = 1e16;
 const placeholderEnd = 2 ** 54;
 
 /**
@@ -80,7 +80,9 @@ export function* parseExactJsonInSteps(
     if (outside > end) continue;
     let placeholder = placeholders.get(text);
     if (placeholder === undefined) {
-      placeholders.set(text, placeholder = String(placeholderStart + 2 * numbers.length));
+      // Printing a double this large would be slow.
+      placeholder = `1${String(2 * numbers.length).padStart(16, "0")}`;
+      placeholders.set(text, placeholder);
       numbers.push(convert(text));
     }
     parts.push(json.slice(copied, end - text.length), placeholder);
@@ -107,8 +109,8 @@ export function roundedNumber(value: unknown): unknown {
 
 function isPlain(text: string): boolean {
   const number = Number(text);
-  return String(number) === text &&
-    (Math.abs(number) <= Number.MAX_SAFE_INTEGER || text.includes("e"));
+  return (Math.abs(number) <= Number.MAX_SAFE_INTEGER || text.includes("e")) &&
+    String(number) === text;
 }
 
 /** Returns the first position from `target` on that is outside every string of valid JSON, as `start` is. */

@@ -3,8 +3,9 @@
  *
  * @module
  */
+import { finishSteps } from "../../storage/env/mod.ts";
 import { calculate } from "../node/mod.ts";
-import { exactNumber, isRawNumber, parseExactJson, roundedNumber } from "./exact_json.ts";
+import { exactNumber, isRawNumber, parseExactJsonInSteps, roundedNumber } from "./exact_json.ts";
 import type { BodyForm } from "./forms.ts";
 
 /** Matches all JSON that has a number beyond 2^53. */
@@ -35,24 +36,17 @@ export function responseNumber(number: number | bigint | string, form: BodyForm)
 export function packableJson(text: string): unknown {
   try {
     return largeNumberPattern.test(text)
-      ? withPackableNumbers(parseExactJson(text))
+      ? finishSteps(parseExactJsonInSteps(text, requirePackable))
       : JSON.parse(text);
   } catch {
     return undefined;
   }
 }
 
-/** Replaces raw numbers in place. @throws {RangeError} */
-function withPackableNumbers(value: unknown): unknown {
-  if (typeof value !== "object" || value === null) return value;
-  if (isRawNumber(value)) {
-    const number = packableNumber(value.rawJSON);
-    if (number === undefined) throw new RangeError("MessagePack has no type for the number");
-    return number;
-  }
-  const items = value as Record<string, unknown>;
-  for (const name in items) items[name] = withPackableNumbers(items[name]);
-  return items;
+function requirePackable(text: string): number | bigint {
+  const number = packableNumber(text);
+  if (number === undefined) throw new RangeError("MessagePack has no type for the number");
+  return number;
 }
 
 function packableNumber(text: string): number | bigint | undefined {
