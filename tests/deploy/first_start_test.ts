@@ -28,14 +28,14 @@ Deno.test("server/deno.jsonc enforces the lockfile and repeats the root's settin
 });
 
 Deno.test("an old Deno gets one line with the required version", async () => {
-  const codes = { "1.46.3": 2, "2.8.3": 2, "2.10.0": 0, "3.0.0": 0 };
+  const codes = { "1.46.3": 2, "2.7.14": 2, "2.8.3": 0, "2.10.0": 0, "3.0.0": 0 };
   for (const [version, expected] of Object.entries(codes)) {
     const program = `Object.defineProperty(Deno, "version", { value: { deno: "${version}" } });
       await import("${root}server/runtime_check.ts");`;
     const args = ["eval", "--no-config", program];
     const { code, stderr } = await new Deno.Command(Deno.execPath(), { args }).output();
     equal(code, expected, version);
-    const line = expected === 0 ? /^$/ : /^ankylo: deno_too_old: .* 2\.9 .*\n$/;
+    const line = expected === 0 ? /^$/ : /^ankylo: deno_too_old: .* 2\.8 .*\n$/;
     match(new TextDecoder().decode(stderr), line);
   }
 });
