@@ -176,6 +176,8 @@ export class Exchange {
   subject: Subject | undefined;
 
   readonly #host: ExchangeHost;
+  /** No cache may store the response to a `PUT`, so it saves a header. */
+  readonly #isPut: boolean;
   readonly #isExplained: boolean;
   /** Highest version that the client has seen, this answer included. */
   #sessionVersion = 0;
@@ -195,7 +197,9 @@ export class Exchange {
     this.connection = connection;
     this.path = path;
     this.query = query;
-    this.isHead = request.method === "HEAD";
+    const { method } = request;
+    this.isHead = method === "HEAD";
+    this.#isPut = method === "PUT";
     this.startedAtMs = host.context.clock.monotonicMs();
     this.deadlineMs = this.startedAtMs + timeoutMsDefault;
     this.#host = host;
@@ -639,7 +643,7 @@ export class Exchange {
   #completed(response: Response): Response {
     const { headers } = response;
     // Without it, caches derive a lifetime from Last-Modified or Expires, and keep 404s too.
-    appendGenerated(headers, "cache-control", "no-cache");
+    if (!this.#isPut) appendGenerated(headers, "cache-control", "no-cache");
     if (this.isNegotiated) appendGenerated(headers, "vary", "accept");
     if (this.#hasSession) {
       appendGenerated(headers, "ankylo-session", versionstampText(this.#sessionVersion));
