@@ -38,7 +38,7 @@ Deno.test("ankylo names the flag for a token, and the scheme that a server speak
   await withNode(async (run, { url }) => {
     match((await run(["get", "a"])).stderr, /; provide a token with --token or ANKYLO_TOKEN\n$/);
     const { stderr } = await cli(["get", "a", "--url", url.replace("http", "https")]);
-    match(stderr, /does not use TLS; try http:\/\/\n$/);
+    match(stderr, /the server may require http:\/\/\n$/);
   }, { accessToken: "t" });
 });
 
