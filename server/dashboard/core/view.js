@@ -14,4 +14,4 @@ export {
   useMemo,
   useRef,
   useState,
-} from "htm/preact/standalone";
+} from "npm:htm@3.1.1/preact/standalone";
