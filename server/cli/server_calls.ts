@@ -66,6 +66,8 @@ export class ServerCalls {
   readonly ca: string | undefined;
   /** Called for the first answer that leaves out keys which the token may not read. */
   onCut: (() => void) | undefined;
+  /** Called for the first response with an `Ankylo-Warning` header. */
+  onWarning: ((text: string) => void) | undefined;
   readonly #connection: Connection;
   /** The URLs at which a server has answered. */
   readonly #found = new Set<string>();
@@ -105,6 +107,11 @@ export class ServerCalls {
         if (answer.ok && answer.headers.has("ankylo-cut")) {
           this.onCut?.();
           this.onCut = undefined;
+        }
+        const warning = answer.headers.get("ankylo-warning");
+        if (warning !== null) {
+          this.onWarning?.(oneLine(warning));
+          this.onWarning = undefined;
         }
         return answer;
       },

@@ -99,6 +99,7 @@ export function clientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
 export function rangeClientOf(io: CliIo, options: ServerVerbOptions): ServerCalls {
   const client = clientOf(io, options);
   client.onCut = () => io.writeError("results are filtered to the keys that the token can read\n");
+  client.onWarning = (text) => io.writeError(`warning: ${text}\n`);
   return client;
 }
 

@@ -1,6 +1,6 @@
 import { deepEqual, equal, match, rejects, throws } from "node:assert/strict";
 import { ServerCalls } from "../../../server/cli/server_calls.ts";
-import { withStub } from "./harness.ts";
+import { cli, withStub } from "./harness.ts";
 import { shortPauses } from "../../short_pauses.ts";
 
 interface Seen {
@@ -181,4 +181,19 @@ Deno.test("ServerCalls.lines() fails where the answer ends in the middle", async
   const client = new ServerCalls({ url: `http://127.0.0.1:${listener.addr.port}` });
   await rejects(() => Array.fromAsync(client.lines("/")), { code: "stream_cut" });
   await serving;
+});
+
+Deno.test("ankylo list prints the server's warning", async () => {
+  const headers = { "ankylo-warning": "the index is old" };
+  await using server = Deno.serve(
+    { hostname: "127.0.0.1", port: 0, onListen() {} },
+    () => Response.json({ count: 1 }, { headers }),
+  );
+  const { stderr } = await cli([
+    "list",
+    "--count",
+    "--url",
+    `http://127.0.0.1:${server.addr.port}`,
+  ]);
+  equal(stderr, "warning: the index is old\n");
 });
