@@ -10,23 +10,33 @@ import type { Route } from "./route.ts";
 
 /** Checks a request whose method is not `GET` or `HEAD`. @throws {RequestError} `invalid_request`. */
 export function checkWriteHeaders(route: Route, exchange: Exchange): void {
-  if (exchange.header("content-range") !== null) {
+  const range = exchange.header("content-range");
+  if (range !== null && !isWholeBody(range, exchange.header("content-length"))) {
     throw unsupported("Content-Range", "partial writes are not supported; send the whole value");
   }
-  const isConditional = route.headers?.includes("If-Match") === true;
-  // If-Match takes precedence over the date.
-  if (
-    exchange.header("if-unmodified-since") !== null &&
-    (!isConditional || exchange.header("if-match") === null)
-  ) {
-    throw unsupported(
-      "If-Unmodified-Since",
-      "a key can change twice in one second; send its ETag in If-Match",
-    );
-  }
-  if (!isConditional && exchange.header("if-match") !== null) {
+  if (route.headers?.includes("If-Match")) return;
+  if ((exchange.header("if-match") ?? "*") !== "*") {
     throw unsupported("If-Match", "this route has no ETag; use the checks of /v1/txn");
   }
+  // A resource without a modification time ignores the date, but a deletion could destroy newer data.
+  const limit = route.method === "DELETE" ? modificationLimit(exchange) : undefined;
+  if (limit !== undefined && limit <= exchange.context.clock.wallMicros()) {
+    throw unsupported("If-Unmodified-Since", "only a single key has a modification time");
+  }
+}
+
+/** Returns the first version that violates `If-Unmodified-Since`. RFC 9110 requires ignoring an invalid date. */
+export function modificationLimit(exchange: Exchange): number | undefined {
+  const text = exchange.header("if-unmodified-since");
+  if (text === null || !/\d:\d\d/.test(text)) return undefined;
+  // The obsolete asctime format has no zone.
+  const dateMs = Date.parse(text.replace(/ \d{4}$/, "$& GMT"));
+  return Number.isNaN(dateMs) ? undefined : (Math.floor(dateMs / 1_000) + 1) * 1_000_000;
+}
+
+function isWholeBody(range: string, length: string | null): boolean {
+  const [, last = -1, total] = /^bytes[ =](?:0-(-1|\d+)|\*)\/(\d+)$/i.exec(range) ?? [];
+  return Number(last) + 1 === Number(total) && Number(length ?? total) === Number(total);
 }
 
 function unsupported(header: string, reason: string): RequestError {

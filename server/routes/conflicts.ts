@@ -69,7 +69,7 @@ import {
 } from "../wire/schemas.ts";
 import { durationText, timeText, versionstampText } from "../wire/times.ts";
 import { refusalOf, runCommand } from "./commands.ts";
-import { answerWritten, identityOfWrite, readCondition } from "./key.ts";
+import { answerWritten, dateCondition, identityOfWrite, readCondition } from "./key.ts";
 
 const pathPrefix = "/v1/conflicts/";
 const policyPath = "/v1/admin/conflicts";
@@ -194,7 +194,7 @@ export const conflictRoutes: readonly Route[] = [
     problems: [...writeProblems, "not_found", "not_home"],
     async handle(exchange) {
       const id = exchange.path.slice(pathPrefix.length);
-      const condition = readCondition(exchange);
+      let condition = readCondition(exchange);
       const { form, bytes, value } = await exchange.readMessage();
       const { take } = readFields(decisionFields, value);
       const named = parseId(id);
@@ -207,6 +207,7 @@ export const conflictRoutes: readonly Route[] = [
         contentType: form,
         body: bytes,
       });
+      condition ??= await dateCondition(exchange, named.key);
       const command = { kind: "resolve", ...named, take, condition } as const;
       const { version, numbers } = await runCommand(exchange, command, { key: named.key, request });
       return answerWritten(exchange, Number(numbers?.[0] ?? version));

@@ -53,7 +53,7 @@ import {
 } from "../wire/schemas.ts";
 import { oldestDetails, parseVersionstamp, timeText, versionstampText } from "../wire/times.ts";
 import { runCommand } from "./commands.ts";
-import { answerWritten, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
+import { answerWritten, dateCondition, identityOfWrite, keyOfPath, readCondition } from "./key.ts";
 
 const pathPrefix = "/v1/history/";
 const revertFields = { revertTo: required(moment), ttl };
@@ -151,7 +151,7 @@ export const historyRoutes: readonly Route[] = [
     problems: [...keyWriteProblems, "key_not_found", "version_vacuumed", "not_unique"],
     async handle(exchange) {
       const key = keyOfPath(exchange, pathPrefix, "write");
-      const condition = readCondition(exchange);
+      const condition = readCondition(exchange) ?? await dateCondition(exchange, key);
       const { form, bytes, value } = await exchange.readMessage();
       const { revertTo: toVersion, ttl: ttlMicros } = readFields(revertFields, value);
       // A version ahead of the clock is refused: the newest one would stand in for it.

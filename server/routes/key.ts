@@ -24,6 +24,7 @@ import {
   route,
 } from "../middleware/route.ts";
 import { traits } from "../middleware/route_traits.ts";
+import { modificationLimit } from "../middleware/write_headers.ts";
 import { servedType, storedTypeHeader } from "../wire/charset.ts";
 import { contentType as typeField, parseType } from "../wire/entries.ts";
 import { entityTag, matchesVersion, writeCondition } from "../wire/etags.ts";
@@ -32,7 +33,7 @@ import { moment, ruleBroken, ttl, unreadable } from "../wire/fields.ts";
 import { checkKey, keyDetails } from "../wire/keys.ts";
 import { freshnessQuery, waitQuery } from "../wire/parameters.ts";
 import { deleted, written } from "../wire/schemas.ts";
-import { httpDate, timeText, versionstampText } from "../wire/times.ts";
+import { httpDate, timeText, versionNever, versionstampText } from "../wire/times.ts";
 import { percentDecode } from "../wire/url.ts";
 import { identityOf, runCommand } from "./commands.ts";
 import { whenNewer } from "./key_wait.ts";
@@ -135,7 +136,7 @@ export const keyRoutes: readonly Route[] = [
     problems: keyWriteProblems,
     async handle(exchange) {
       const key = keyOfPath(exchange, keyPathPrefix, "write");
-      const condition = readCondition(exchange);
+      let condition = readCondition(exchange);
       if (condition?.kind === "absent") {
         const message = "DELETE supports If-Match but not If-None-Match";
         throw new RequestError("invalid_request", message, { header: "If-None-Match" });
@@ -145,6 +146,7 @@ export const keyRoutes: readonly Route[] = [
         key,
         contentType: "",
       });
+      condition ??= await dateCondition(exchange, key);
       const command = { kind: "delete", key, condition } as const;
       const { version, deletedCount } = await runCommand(exchange, command, { key, request });
       const versionstamp = versionstampText(version);
@@ -228,6 +230,8 @@ async function write(
   const scope = { pathPrefix: keyPathPrefix, key, contentType, body: bytes };
   const request = identityOfWrite(exchange, scope);
   const value = { bytes, contentType: typeOfValue(contentType, bytes), ttlMicros };
+  const dated = condition === undefined ? dateCondition(exchange, key) : undefined;
+  if (dated !== undefined) condition = await dated;
   const command = { kind: "put", key, value, condition } as const;
   const { version } = await runCommand(exchange, command, { key, request });
   return answerWritten(exchange, version);
@@ -280,6 +284,27 @@ export function readCondition(exchange: Exchange): Condition | undefined {
   return ifMatch === null && ifNoneMatch === null
     ? undefined
     : writeCondition(ifMatch, ifNoneMatch);
+}
+
+/**
+ * Turns `If-Unmodified-Since` into a condition on the current version, so that a concurrent write is not lost. A date
+ * that fails becomes a condition too, because a retry with an idempotency key must get its original result.
+ */
+export function dateCondition(exchange: Exchange, key: string): Promise<Condition> | undefined {
+  const limit = modificationLimit(exchange);
+  if (limit === undefined) return undefined;
+  exchange.caller.rights.checkKey("write", key);
+  return unmodifiedCondition(exchange, key, limit);
+}
+
+async function unmodifiedCondition(
+  { context, deadlineMs }: Exchange,
+  key: string,
+  limit: number,
+): Promise<Condition> {
+  const { value } = await context.database.get(key, { deadlineMs });
+  if (value === undefined) return { kind: "absent" };
+  return { kind: "version", versions: [value.version < limit ? value.version : versionNever] };
 }
 
 /** Returns the identity of a write of one key. @throws {RequestError} `invalid_request`. */

@@ -116,8 +116,9 @@ Deno.test("a write with an unsupported restriction changes nothing", async () =>
   const date = "Mon, 01 Jan 2001 00:00:00 GMT";
   const cases = [
     ["PUT", "/v1/kv/a", "Content-Range", "bytes 0-0/9"],
-    ["PUT", "/v1/kv/a", "If-Unmodified-Since", date],
-    ["DELETE", "/v1/kv/a", "If-Unmodified-Since", date],
+    ["PUT", "/v1/kv/a", "Content-Range", "bytes 1-8/9"],
+    ["PUT", "/v1/kv/a", "Content-Range", "bytes 0-8/*"],
+    ["DELETE", "/v1/kv?prefix=a", "If-Unmodified-Since", date],
     ["DELETE", "/v1/kv?prefix=a", "If-Match", stamp],
   ];
   for (const [method, path, name, value] of cases) {
@@ -126,6 +127,37 @@ Deno.test("a write with an unsupported restriction changes nothing", async () =>
   }
   const headers = { "if-match": stamp, "if-unmodified-since": date };
   equal((await h.send("DELETE", "/v1/kv/a", { headers })).status, 200);
+});
+
+Deno.test("a write is applied if its date or range holds", async () => {
+  const h = harness();
+  const body = JSON.stringify({ revertTo: await put(h, "a", "1") });
+  const status = async (line: string, given: Record<string, string>) => {
+    const [method, path] = line.split(" ");
+    const headers = { "content-type": "application/json", ...given };
+    return (await h.send(method, path, { headers, ...method !== "DELETE" && { body } })).status;
+  };
+  const since = (ms: number) => ({ "if-unmodified-since": new Date(ms).toUTCString() });
+  for (const line of ["PUT /v1/kv/a", "POST /v1/history/a", "DELETE /v1/kv/a"]) {
+    const modifiedMs = Date.parse(
+      (await h.send("GET", "/v1/kv/a")).headers.get("last-modified") ?? "",
+    );
+    equal(await status(line, since(modifiedMs - 1_000)), 412, line);
+    equal(await status(line, since(modifiedMs)), 200, line);
+  }
+  const retried = { ...since(0), "idempotency-key": "once" };
+  const accepted: [string, Record<string, string>][] = [
+    ["DELETE /v1/kv/a", since(0)],
+    ["PUT /v1/kv/a", retried],
+    ["PUT /v1/kv/a", retried],
+    ["PUT /v1/kv/a", { "if-unmodified-since": "0" }],
+    ["PUT /v1/kv/a", { "content-range": `bytes 0-${body.length - 1}/${body.length}` }],
+    ["DELETE /v1/kv?prefix=a", { "if-match": "*" }],
+    ["DELETE /v1/kv?prefix=a", since(Date.UTC(2200, 0))],
+  ];
+  for (const [line, headers] of accepted) {
+    equal(await status(line, headers), 200, JSON.stringify(headers));
+  }
 });
 
 Deno.test("a named content coding overrides *", () => {
