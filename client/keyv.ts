@@ -21,8 +21,13 @@ export interface KeyvStore {
   iterator(namespace?: string): AsyncGenerator<[string, unknown], void>;
 }
 
-/** Follows the namespace in a stored key that Keyv passed without one, so that iteration can return it that way. */
+/**
+ * With `useKeyPrefix: false`, a key lies outside its namespace's range, where clients of every release look for it. A
+ * marker inside the range, `NAMESPACE:(bare):KEY`, lets `clear()` and iteration find it.
+ */
 const bareMark = "(bare):";
+const bareMarkEnd = "(bare);";
+const clearBatchSize = 100;
 
 /**
  * Returns a store whose keys stand behind a prefix: `new Keyv({ store: keyvStore(db) })`. Give each Keyv its own
@@ -35,11 +40,10 @@ export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
   const rangeOf = (namespace?: string) => ({
     prefix: namespace ? `${prefix}${namespace}:` : prefix,
   });
-  /** Returns where a key is stored, followed by where earlier releases stored it if that differs. */
-  const locationsOf = (key: string): string[] => {
-    if (!current || namespaces.some((start) => key.startsWith(start))) return [prefix + key];
-    return [rangeOf(current).prefix + bareMark + key, prefix + key];
-  };
+  const markerOf = (key: string): string | undefined =>
+    !current || namespaces.some((start) => key.startsWith(start))
+      ? undefined
+      : rangeOf(current).prefix + bareMark + key;
   const store: KeyvStore = {
     opts: { url: "", dialect: "etcd" },
     get namespace(): string | undefined {
@@ -49,30 +53,50 @@ export function keyvStore(db: Client, prefix = "keyv/"): KeyvStore {
       current = namespace;
       if (namespace && !namespaces.includes(`${namespace}:`)) namespaces.push(`${namespace}:`);
     },
-    async get(key) {
-      const values = await Promise.all(locationsOf(key).map((location) => db.get(location)));
-      return values.find((value) => value !== undefined);
-    },
+    get: (key) => db.get(prefix + key),
     getMany: (keys) => Promise.all(keys.map(store.get)),
     async set(key, value, ttl) {
-      const [location, former] = locationsOf(key);
-      await db.set(location, value, { ttl: ttl ? `${Math.ceil(ttl)}ms` : undefined });
-      // Otherwise the older value would reappear when this one expires.
-      if (former !== undefined && await db.get(former) !== undefined) await db.delete(former);
+      const options = { ttl: ttl ? `${Math.ceil(ttl)}ms` as const : undefined };
+      const marker = markerOf(key);
+      if (marker === undefined) await db.set(prefix + key, value, options);
+      else await db.atomic().set(prefix + key, value, options).set(marker, "{}", options).commit();
       return true;
     },
-    delete: async (key) =>
-      (await Promise.all(locationsOf(key).map((location) => db.delete(location)))).some(Boolean),
+    async delete(key) {
+      const marker = markerOf(key);
+      // In this order, a concurrent write cannot be left without its marker.
+      if (marker !== undefined) await db.delete(marker);
+      return await db.delete(prefix + key);
+    },
     deleteMany: async (keys) => (await Promise.all(keys.map(store.delete))).every(Boolean),
     has: async (key) => await store.get(key) !== undefined,
     async clear() {
-      await db.deleteAll(rangeOf(current));
+      const range = rangeOf(current);
+      if (!current) return void await db.deleteAll(range);
+      const bare = range.prefix + bareMark;
+      let batch = db.atomic();
+      let count = 0;
+      for await (const { key } of db.list({ prefix: bare })) {
+        batch = batch.delete(key).delete(prefix + key.slice(bare.length));
+        if (++count % clearBatchSize !== 0) continue;
+        await batch.commit();
+        batch = db.atomic();
+      }
+      if (count % clearBatchSize !== 0) await batch.commit();
+      // The markers of keys that were written meanwhile must stay.
+      await db.deleteAll({ ...range, end: bare });
+      await db.deleteAll({ ...range, start: range.prefix + bareMarkEnd });
     },
     async *iterator(namespace = current) {
       const range = rangeOf(namespace);
       const bare = range.prefix + bareMark;
       for await (const { key, value } of db.list(range)) {
-        yield [key.slice(namespace && key.startsWith(bare) ? bare.length : prefix.length), value];
+        if (namespace && key.startsWith(bare)) {
+          const stored = await store.get(key.slice(bare.length));
+          if (stored !== undefined) yield [key.slice(bare.length), stored];
+        } else if (value !== "{}" || !key.includes(`:${bareMark}`)) {
+          yield [key.slice(prefix.length), value];
+        }
       }
     },
   };

@@ -43,23 +43,27 @@ for (const part of [keyvTests, keyvIteratorTests]) {
   part(test, Keyv, () => keyvStore(db));
 }
 
-Deno.test("without key prefixes, namespaces are separate and clear() empties one", async () => {
+Deno.test("without key prefixes, clear() deletes the keys that its namespace wrote", async () => {
   await using db = connect("http://test", { fetch: memory() });
   const open = (namespace: string) =>
     new Keyv({ store: keyvStore(db), namespace, useKeyPrefix: false });
   await open("a").set("user:1", "A");
-  await open("b").set("user:1", "B");
+  await open("b").set("user:2", "B");
   deepEqual(await Array.fromAsync(open("a").iterator()), [["user:1", "A"]]);
   await open("a").clear();
-  deepEqual([await open("a").get("user:1"), await open("b").get("user:1")], [undefined, "B"]);
+  deepEqual([await open("a").get("user:1"), await open("b").get("user:2")], [undefined, "B"]);
 });
 
-Deno.test("keys of earlier releases stay readable, and do not reappear", async () => {
+Deno.test("unprefixed keys are shared with clients of earlier releases", async () => {
   await using db = connect("http://test", { fetch: memory() });
   const keyv = new Keyv({ store: keyvStore(db), useKeyPrefix: false });
   for (const key of ["a", "b"]) await db.set(`keyv/${key}`, '{"value":"old"}');
   equal(await keyv.get("a"), "old");
   await keyv.set("a", "new");
+  equal(JSON.parse(String(await db.get("keyv/a"))).value, "new");
+  await db.set("keyv/a", '{"value":"newer"}');
+  equal(await keyv.get("a"), "newer");
+  for (let at = 0; at < 120; at++) await keyv.set(`k${at}`, at);
   equal(await keyv.delete("b"), true);
   await keyv.clear();
   deepEqual(await db.list({ prefix: "" }).toArray(), []);
