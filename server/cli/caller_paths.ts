@@ -5,7 +5,7 @@
  *
  * @module
  */
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { type CliIo, givenPath } from "./cli_io.ts";
 
@@ -13,7 +13,10 @@ import { type CliIo, givenPath } from "./cli_io.ts";
 export function servedPath(io: CliIo, path: string, { isDataDirectory = false } = {}): string {
   const given = givenPath(io, path);
   if (given === resolve(path)) return path;
-  if (!existsSync(isDataDirectory ? join(path, "NODE") : path)) return given;
+  if (!(isDataDirectory ? isDataInCheckout(path, given) : existsSync(path))) {
+    if (isDataDirectory) io.writeError(`note: the data directory is ${given}\n`);
+    return given;
+  }
   io.writeError(
     `note: using the existing ${resolve(path)}; give an absolute path to use ${given}\n`,
   );
@@ -23,6 +26,18 @@ export function servedPath(io: CliIo, path: string, { isDataDirectory = false } 
 /** Resolves the data directory of `check`. The caller's directory takes precedence. */
 export function checkedDirectory(io: CliIo, path = "./data"): string {
   const given = givenPath(io, path);
-  if (given !== resolve(path) && existsSync(given)) return given;
+  if (given !== resolve(path) && (hasNode(given) || !isDataInCheckout(path, given))) return given;
   return servedPath(io, path, { isDataDirectory: true });
+}
+
+/** An empty volume or a directory that has lost its `NODE` file counts too, but a source folder such as `storage` does not. */
+function isDataInCheckout(path: string, given: string): boolean {
+  if (hasNode(path)) return true;
+  if (hasNode(given) || !statSync(path, { throwIfNoEntry: false })?.isDirectory()) return false;
+  const names = readdirSync(path);
+  return names.includes("LOCK") || names.every((name) => name === "lost+found");
+}
+
+function hasNode(directory: string): boolean {
+  return existsSync(join(directory, "NODE"));
 }

@@ -108,10 +108,19 @@ export function readServeConfig(options: Readonly<Record<string, unknown>>, io: 
     if (options[name] !== undefined) flags[name] = options[name];
   }
   const path = configPathOf(options, io);
+  if (path === undefined && io.environment("ANKYLO_CONFIG") === "") {
+    io.writeError("note: ANKYLO_CONFIG is empty, so no configuration file is read\n");
+  }
   const file = path === undefined ? undefined : { path, text: readFile(path) };
   const resolvePath = (given: string, { shape }: ConfigField) =>
     servedPath(io, given, { isDataDirectory: shape === "DIR" });
-  return readConfig({ flags, environment: io.environment, file, resolvePath });
+  const config = readConfig({ flags, environment: io.environment, file, resolvePath });
+  if (config.source("dataDir") === "default" && io.environment("ANKYLO_DATA_DIR") === "") {
+    io.writeError(
+      `note: ANKYLO_DATA_DIR is empty, so the data directory is ${config.word("dataDir")}\n`,
+    );
+  }
+  return config;
 }
 
 function configPathOf(options: Readonly<Record<string, unknown>>, io: CliIo): string | undefined {

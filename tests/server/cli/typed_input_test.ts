@@ -1,6 +1,6 @@
 /** Settings, flags and query parameters as people type them. */
 import { deepEqual, equal, match, ok, throws } from "node:assert/strict";
-import { resolve } from "node:path";
+import { relative, resolve } from "node:path";
 import { keyvStore } from "../../../client/keyv.ts";
 import { memory } from "../../../client/memory.ts";
 import { connect } from "../../../client/mod.ts";
@@ -85,6 +85,24 @@ Deno.test("serve and check resolve paths in the caller's directory, and still fi
     for (const flags of [[], ["--indexes"]]) {
       const { stdout, stderr } = await cli(["check", "--data-dir", "d", ...flags], given);
       ok((stdout + stderr).includes(`${folder}/d`), stdout + stderr);
+    }
+  }));
+
+Deno.test("serve keeps a data directory that earlier releases opened, and names any other", () =>
+  withFolder(async (folder) => {
+    const caller = `${folder}/caller${Deno.cwd()}`;
+    const { io, outcome } = fakeIo({
+      environment: { ANKYLO_CALLER_FOLDER: caller, ANKYLO_CONFIG: "", ANKYLO_DATA_DIR: "" },
+    });
+    const opened = (dataDir: string) => resolve(readServeConfig({ dataDir }, io).word("dataDir"));
+    equal(opened("storage"), `${caller}/storage`);
+    match(outcome(0).stderr, /ANKYLO_CONFIG is empty[^]*data directory is .*caller.*storage/);
+    readServeConfig({}, io);
+    match(outcome(0).stderr, /ANKYLO_DATA_DIR is empty/);
+    equal(opened(relative(".", folder)), folder);
+    for (const name of ["LOCK", "NODE"]) {
+      await Deno.writeTextFile(`${folder}/${name}`, "");
+      equal(opened(relative(".", folder)), folder);
     }
   }));
 
