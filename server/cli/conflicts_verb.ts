@@ -8,7 +8,14 @@ import { conflictCountMax } from "../wire/limits.ts";
 import { usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { shownKey, shownValue } from "./entry_text.ts";
-import { keyBytes, prefixBase64Help, type Prefixed, prefixShown, queryOf } from "./key_argument.ts";
+import {
+  keyBytes,
+  type KeyFormOptions,
+  prefixBase64Help,
+  type Prefixed,
+  prefixShown,
+  queryOf,
+} from "./key_argument.ts";
 import { printJson, printTable, writerText } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
@@ -21,8 +28,7 @@ import {
   withServer,
 } from "./verb_options.ts";
 
-interface ConflictOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface ConflictOptions extends ServerVerbOptions, KeyFormOptions {
   readonly limit?: number;
   readonly ifMatch?: string;
   readonly prefix?: string;
@@ -136,7 +142,14 @@ async function pageOf(
   { limit, cursor }: { readonly limit: number; readonly cursor: string | undefined },
 ): Promise<Page> {
   const query = queryOf({ prefix: prefixOf(options), limit: String(limit), cursor });
-  return await client.json(route + query) as unknown as Page;
+  const page = await client.json(route + query) as unknown as Page;
+  if (options.keyFormat !== "tuple") return page;
+  // This byte continues the last part of a tuple; see `tupleEnd`.
+  const at = prefixOf(options)?.length ?? 0;
+  return {
+    ...page,
+    conflicts: page.conflicts.filter(({ keyBase64 = "" }) => atob(keyBase64)[at] !== "\xff"),
+  };
 }
 
 async function runList(io: CliIo, options: ConflictOptions): Promise<void> {

@@ -10,14 +10,20 @@ import type { Command } from "commander";
 import { rangeDeleteKeyCountMax } from "../wire/limits.ts";
 import { CliError, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
-import { keyBehind, keyBytes, keyPath, queryOf } from "./key_argument.ts";
+import {
+  keyBehind,
+  keyBytes,
+  type KeyFormOptions,
+  keyPath,
+  queryOf,
+  tupleEnd,
+} from "./key_argument.ts";
 import { quoted } from "./key_verbs.ts";
 import { counted, printJson, Progress } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
-interface DeleteOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface DeleteOptions extends ServerVerbOptions, KeyFormOptions {
   readonly prefix?: string;
   readonly ifMatch?: string;
   readonly idempotencyKey?: string;
@@ -66,10 +72,11 @@ async function deleteKey(io: CliIo, key: string, options: DeleteOptions): Promis
 async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Promise<void> {
   const client = clientOf(io, options).retryOverload(io);
   const prefix = keyBytes(text, options.keyBase64 === true);
-  const { count } = await client.json(`/v1/kv${queryOf({ prefix, count_only: "true" })}`);
+  const end = tupleEnd(prefix, options);
+  const { count } = await client.json(`/v1/kv${queryOf({ prefix, end, count_only: "true" })}`);
   const total = Number(count);
   if (options.yes !== true && total > 0) confirmDeletion(io, total);
-  const { deletedCount, versionstamp } = await deleteRange(io, client, { prefix, total });
+  const { deletedCount, versionstamp } = await deleteRange(io, client, { prefix, end, total });
   if (options.output === "json") {
     return await printJson(io, { deleted: deletedCount, versionstamp });
   }
@@ -80,7 +87,11 @@ async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Pr
 export async function deleteRange(
   io: CliIo,
   client: ServerCalls,
-  { prefix, total }: { readonly prefix: Uint8Array; readonly total: number },
+  { prefix, end: rangeEnd, total }: {
+    readonly prefix: Uint8Array;
+    readonly end?: Uint8Array;
+    readonly total: number;
+  },
 ): Promise<{ deletedCount: number; versionstamp: unknown }> {
   const progress = new Progress(io, { unit: "keys", total });
   let deletedCount = 0;
@@ -89,9 +100,11 @@ export async function deleteRange(
     // Each step starts at the end of the last one, and so skips the deleted keys.
     let start: Uint8Array | undefined;
     for (;;) {
-      const end = await endOfStep(client, { prefix, start });
+      const end = await endOfStep(client, { prefix, start, end: rangeEnd });
       const remove = (limit?: string) =>
-        client.json(`/v1/kv${queryOf({ prefix, start, end, limit })}`, { method: "DELETE" });
+        client.json(`/v1/kv${queryOf({ prefix, start, end: end ?? rangeEnd, limit })}`, {
+          method: "DELETE",
+        });
       const answer = await remove().catch((error) => {
         if (!(error instanceof CliError) || error.code !== "invalid_request") throw error;
         // Keys with many entries in indexes go fewer at a time.
@@ -127,7 +140,7 @@ export function confirmDeletion(io: CliIo, count: number): void {
 /** Returns the end of the next step, or `undefined` if it is the last one. */
 async function endOfStep(
   client: ServerCalls,
-  left: { readonly prefix: Uint8Array; readonly start: Uint8Array | undefined },
+  left: { readonly prefix: Uint8Array; readonly start?: Uint8Array; readonly end?: Uint8Array },
 ): Promise<Uint8Array | undefined> {
   const limit = String(rangeDeleteKeyCountMax);
   const page = await client.json(`/v1/kv${queryOf({ ...left, keys_only: "true", limit })}`);

@@ -8,7 +8,13 @@
 import { type Command, Option } from "commander";
 import { type CliIo, givenPath } from "./cli_io.ts";
 import { type ExportFormat, exportFormats } from "./export_formats.ts";
-import { keyBytes, prefixBase64Help, queryOf } from "./key_argument.ts";
+import {
+  keyBytes,
+  type KeyFormOptions,
+  prefixBase64Help,
+  queryOf,
+  tupleEnd,
+} from "./key_argument.ts";
 import { counted, Progress } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
@@ -20,8 +26,7 @@ import {
   withServer,
 } from "./verb_options.ts";
 
-interface ExportOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface ExportOptions extends ServerVerbOptions, KeyFormOptions {
   readonly file?: string;
   readonly at?: string;
   readonly format: string;
@@ -61,7 +66,7 @@ async function runExport(
 ): Promise<void> {
   const client = rangeClientOf(io, options).retryOverload(io);
   const prefix = text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
-  const range = { prefix, at: options.at };
+  const range = { prefix, end: tupleEnd(prefix, options), at: options.at };
   const { count } = await client.json(`/v1/kv${queryOf({ ...range, count_only: "true" })}`);
   const progress = new Progress(io, { unit: "entries", total: Number(count) });
   const source = {

@@ -85,6 +85,23 @@ export function percentEncode(bytes: Uint8Array): string {
   return encoded;
 }
 
+/** How the key arguments of a command are written. */
+export interface KeyFormOptions {
+  readonly keyBase64?: boolean;
+  readonly keyFormat?: "text" | "tuple";
+}
+
+/**
+ * Returns the end of the range of a tuple prefix; `undefined` for any other prefix. A zero byte ends a part unless 0xff
+ * follows, so the bytes of `["a"]` are also a prefix of the unrelated `["a\u0000b"]`.
+ */
+export function tupleEnd(
+  prefix: Uint8Array | undefined,
+  { keyFormat }: KeyFormOptions,
+): Uint8Array | undefined {
+  return keyFormat === "tuple" && prefix?.at(-1) === 0 ? Uint8Array.of(...prefix, 0xff) : undefined;
+}
+
 /** Returns the next possible key. */
 export function keyBehind(key: Uint8Array): Uint8Array {
   const behind = new Uint8Array(key.length + 1);

@@ -83,6 +83,7 @@ async function encodeTuples(command: Command, io: CliIo): Promise<void> {
   }
   mapKeys(command, (text) => tupleBytes(text).toBase64());
   command.setOptionValue("keyBase64", true);
+  command.setOptionValue("keyFormat", "tuple");
 }
 
 /** Replaces every argument and option to which `--key-base64` applies. */

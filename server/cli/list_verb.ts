@@ -4,10 +4,11 @@
  * @module
  */
 import type { Command } from "commander";
+import { Buffer } from "node:buffer";
 import type { Explanation } from "../../client/mod.ts";
 import type { CliIo } from "./cli_io.ts";
 import { shownKey, shownValue } from "./entry_text.ts";
-import { keyBytes, queryOf } from "./key_argument.ts";
+import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "./key_argument.ts";
 import { printJson, printTable } from "./output.ts";
 import {
   atHelp,
@@ -19,8 +20,7 @@ import {
   withServer,
 } from "./verb_options.ts";
 
-interface ListOptions extends ServerVerbOptions {
-  readonly keyBase64?: boolean;
+interface ListOptions extends ServerVerbOptions, KeyFormOptions {
   readonly start?: string;
   readonly end?: string;
   readonly at?: string;
@@ -112,7 +112,10 @@ function pathOf(prefix: string | undefined, options: ListOptions, explain?: "tru
     reverse: flag(options.reverse),
     keys_only: flag(options.keysOnly),
   };
-  const range = { prefix: bytes(prefix), start: bytes(options.start), end: bytes(options.end), at };
+  const [end] = [bytes(options.end), tupleEnd(bytes(prefix), options)].filter((bound) =>
+    bound !== undefined
+  ).sort(Buffer.compare);
+  const range = { prefix: bytes(prefix), start: bytes(options.start), end, at };
   return `/v1/kv${queryOf({ ...range, ...shape, where, order, select, group, index, explain })}`;
 }
 

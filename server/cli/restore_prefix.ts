@@ -22,17 +22,16 @@ import { CliError } from "./cli_error.ts";
 import { type CliIo, readLines } from "./cli_io.ts";
 import { shownKey } from "./entry_text.ts";
 import { readImportLine } from "./import_line.ts";
-import { keyBehind, prefixText, queryOf } from "./key_argument.ts";
+import { keyBehind, type KeyFormOptions, prefixText, queryOf } from "./key_argument.ts";
 import { counted, grouped, printJson, printTable, Progress, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, diskOf, type KeyOptions, type ServerVerbOptions } from "./verb_options.ts";
 
 /** Options of a restore into the running cluster. */
-export interface PrefixOptions extends KeyOptions, ServerVerbOptions {
+export interface PrefixOptions extends KeyOptions, ServerVerbOptions, KeyFormOptions {
   readonly prefix?: string;
   /** Only the key that equals `prefix`. */
   readonly isExactKey?: boolean;
-  readonly keyBase64?: boolean;
   readonly intoPrefix?: string;
   readonly diff?: boolean;
   readonly deleteNew?: boolean;
@@ -160,6 +159,10 @@ async function writeDifferences(
     const range = isExactKey ? { start, end: keyBehind(start) } : { prefix: start };
     const moved = { prefix, target, to: moment.version, renews: options.renewTtl === true };
     for await (const difference of differences(then, () => currentEntries(client, range), moved)) {
+      // This byte continues the last part of a tuple; see `tupleEnd`.
+      if (options.keyFormat === "tuple" && atob(difference.keyBase64)[target.length] === "\xff") {
+        continue;
+      }
       counts[difference.kind]++;
       yield `${JSON.stringify(difference)}\n`;
     }

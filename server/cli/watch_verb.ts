@@ -11,7 +11,7 @@ import { backoffMs, retryAfterOf } from "./backoff.ts";
 import { CliError, oneLine, usageError } from "./cli_error.ts";
 import type { CliIo } from "./cli_io.ts";
 import { shownKey, shownValue } from "./entry_text.ts";
-import { keyBytes, queryOf } from "./key_argument.ts";
+import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "./key_argument.ts";
 import { type OutputForm, visible } from "./output.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
@@ -24,10 +24,9 @@ import {
 } from "./verb_options.ts";
 import { runForEvent } from "./watch_exec.ts";
 
-interface WatchVerbOptions extends ServerVerbOptions {
+interface WatchVerbOptions extends ServerVerbOptions, KeyFormOptions {
   readonly prefix?: string;
   readonly key?: string;
-  readonly keyBase64?: boolean;
   readonly from?: string;
   readonly initial?: boolean;
   readonly prev?: boolean;
@@ -109,6 +108,7 @@ async function runWatch(io: CliIo, options: WatchVerbOptions): Promise<void> {
     text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
   const query = queryOf({
     prefix: named(options.prefix),
+    end: tupleEnd(named(options.prefix), options),
     key: named(options.key),
     // On later connections the last id counts.
     initial: options.initial === true ? "true" : undefined,

@@ -62,6 +62,18 @@ Deno.test("data commands against one node", (t) =>
       equal(await out("del", "--prefix", "[]", "--yes"), "deleted 0 keys");
     });
 
+    await t.step("a tuple prefix matches whole parts", async () => {
+      const other = '["z\\u0000b"]';
+      for (const key of ['["z", 1]', other]) {
+        await out("put", key, "{}", "-t", "json", "--key-format", "tuple");
+      }
+      equal(await out("list", '["z"]', "--count"), "1");
+      equal(await out("list", '["z"]', "--count", "--end", '["zz"]', "--where", "!a"), "1");
+      equal((await out("export", '["z"]')).split("\n").length, 1);
+      equal(await out("del", "--prefix", '["z"]', "--yes"), "deleted 1 key");
+      equal(await out("get", other), "{}");
+    });
+
     await t.step("incr is exact and atomic, also for text", async () => {
       equal(await out("incr", "c", "9007199254740995"), "9007199254740995");
       equal(await out("incr", "c", "-2"), "9007199254740993");
@@ -144,13 +156,15 @@ Deno.test("data commands against one node", (t) =>
       ok(csv.includes(`\r\n,${btoa("=0")},,${btoa("=1+1")},text/plain,`));
     });
 
-    await t.step("import reads both formats back byte for byte", async () => {
+    await t.step("import reads every format back byte for byte", async () => {
       await out("put", "=p", " [1] ", "-t", "json");
       await out("put", "=q", "\ufeff{\r\n}", "-t", "json");
+      await out("put", "=r", "\t{}\r\n", "-t", "json");
+      await out("put", "=u", '\t"a" ', "-t", "json");
       await out("put", "=t", "-5", "--ttl", "3h");
       const stored = async () => (await out("export", "=")).replaceAll(/,"versionstamp".*/g, "");
       const before = await stored();
-      for (const format of ["csv", "json"]) {
+      for (const format of ["csv", "json", "ndjson"]) {
         await out("export", "=", "--format", format, "--file", `${folder}/export`);
         await out("del", "--prefix", "=", "--yes");
         await out("import", `${folder}/export`);
