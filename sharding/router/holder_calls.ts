@@ -22,6 +22,7 @@ import { ShardError } from "../shard/model/errors.ts";
 import { resharding, toCallError } from "../shard/model/failures.ts";
 import type { ShardCall } from "../shard/reads/dispatcher.ts";
 import type { CallKind, Codec, GroupCalls, GroupView } from "../shard/rpc/group_calls.ts";
+import { withSpareMarks } from "./byte_order_marks.ts";
 import type { RoutedShard } from "./routed_shard.ts";
 
 /** A call to a replica that may use everything the router knows of its shard. */
@@ -212,7 +213,26 @@ export class HolderCalls {
 }
 
 function kindOf<Question, Answer>(name: string): CallKind<Question, Answer> {
-  return { name, question: packed(), answer: packed(), isForMembers: true, isGathered: true };
+  return {
+    name,
+    question: questionCodec(),
+    answer: packed(),
+    isForMembers: true,
+    isGathered: true,
+  };
+}
+
+/** Returns the codec of questions, which may contain field names as Unicode text. */
+export function questionCodec<Question>(): Codec<Question> {
+  const { encode, decode } = packed<Question>();
+  return {
+    encode(question) {
+      const bytes = encode(question);
+      const mayHaveMark = bytes.includes(0xef) && bytes.includes(0xbb) && bytes.includes(0xbf);
+      return mayHaveMark ? encode(withSpareMarks(question) as Question) : bytes;
+    },
+    decode,
+  };
 }
 
 /** Returns a codec whose results the caller may keep. */
