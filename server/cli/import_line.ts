@@ -50,6 +50,20 @@ const known: ReadonlySet<string> = new Set([
  * @throws {TypeError} for a wrong line, with the reason.
  */
 export function readImportLine(line: string, nowMicros: number): ImportOperation | undefined {
+  const { operation, isExpired } = readExportedEntry(line, nowMicros);
+  return isExpired ? undefined : operation;
+}
+
+/** An entry in the export format. */
+export interface ExportedEntry {
+  readonly operation: ImportOperation;
+  readonly isExpired: boolean;
+  /** Set if the `ttl` of the operation was derived from a time. */
+  readonly expiresAtMs?: number;
+}
+
+/** Like `readImportLine`, but also describes the expiry. */
+export function readExportedEntry(line: string, nowMicros: number): ExportedEntry {
   const fields = parseObject(line);
   for (const name of Object.keys(fields)) {
     if (!known.has(name)) throw new TypeError(`unknown field ${JSON.stringify(name)}`);
@@ -60,9 +74,20 @@ export function readImportLine(line: string, nowMicros: number): ImportOperation
   }
   const value = readValue(line, fields);
   const ttl = readTtl(fields, nowMicros);
-  if (ttl === "over") return undefined;
+  const isExpired = ttl === "over";
   const named = key === undefined ? { keyBase64: String(keyBase64) } : { key: String(key) };
-  return { op: "set", ...named, ...value, ...(ttl === undefined ? {} : { ttl }) };
+  return {
+    operation: {
+      op: "set",
+      ...named,
+      ...value,
+      ...(ttl === undefined || isExpired ? {} : { ttl }),
+    },
+    isExpired,
+    expiresAtMs: typeof fields.expiresAt === "string"
+      ? Number(parseTime(fields.expiresAt)) / 1_000
+      : undefined,
+  };
 }
 
 function readValue(

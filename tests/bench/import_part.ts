@@ -50,6 +50,11 @@ const textFormats: Readonly<Record<string, Format | undefined>> = {
   "json": array,
   "json.gz": array,
   "csv": table(","),
+  "multiline.csv": {
+    ...table(","),
+    line: ({ id, name, city, score, note }) =>
+      `${id},"${name}" Jr,${city},${score},"""a""\n${note}"`,
+  },
   "tsv": table("\t"),
   "etcd": {
     head: '{"header":{"revision":2},"kvs":[',

@@ -8,16 +8,10 @@ import { formatTuple } from "../../dashboard/core/tuples.js";
 import { utf8Text } from "../../node/mod.ts";
 import { keySizeBytesMax } from "../../wire/limits.ts";
 import { durationText } from "../../wire/times.ts";
-import type { ImportOperation } from "../import_line.ts";
+import type { ExportedEntry, ImportOperation } from "../import_line.ts";
 import type { ImportEntry, ImportRecord, ImportRejection } from "./source.ts";
 
-/** An entry in the export format. It has no operation if it has expired. */
-export interface ExportedEntry {
-  readonly operation: ImportOperation | undefined;
-  readonly line: number;
-}
-
-export type InputRecord = ImportRecord | ExportedEntry;
+export type InputRecord = ImportRecord | ExportedEntry & { readonly line: number };
 
 type KeyFields = Pick<ImportOperation, "key" | "keyBase64">;
 
@@ -26,6 +20,9 @@ export interface Change {
   /** The bytes of the key, one per character, however the source spelled it. */
   readonly id: string;
   readonly line: number | undefined;
+  /** Whether the record has expired, so that its operation must not be applied. */
+  readonly isExpired?: boolean;
+  readonly expiresAtMs?: number;
   readonly operation: ImportOperation | KeyFields & { readonly op: "delete" };
 }
 
@@ -35,19 +32,20 @@ const binary = /[^\t-\r -\uffff]/;
 /** Avoids the cost of a failed `JSON.parse` for most text. */
 const jsonStart = /^\s*(?:[{["]|(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?)\s*$)/;
 
-/** Returns the change for a record, or `undefined` if the record has expired. */
+/** Returns the change for a record. */
 export function changeOf(
   record: InputRecord,
   { keyPrefix, nowMs }: { readonly keyPrefix: string; readonly nowMs: number },
-): Change | ImportRejection | undefined {
+): Change | ImportRejection {
   if ("reason" in record) return record;
   const { line } = record;
-  let operation: Change["operation"] | undefined = "operation" in record
+  let operation: Change["operation"] = "operation" in record
     ? record.operation
     : "isDeleted" in record
     ? { op: "delete", ...keyFields(record.key) }
     : setOperation(record, nowMs);
-  if (operation === undefined) return undefined;
+  const expiresAtMs = "isDeleted" in record ? undefined : record.expiresAtMs;
+  const isExpired = "operation" in record ? record.isExpired : (expiresAtMs ?? Infinity) <= nowMs;
   let id: string;
   try {
     id = operation.key === undefined
@@ -67,7 +65,7 @@ export function changeOf(
     const reason = `key_too_large: the key has ${id.length} bytes; the limit is ${keySizeBytesMax}`;
     return { line, key: keyLabel(id), reason };
   }
-  return { id, line, operation };
+  return { id, line, operation, isExpired, expiresAtMs };
 }
 
 /** Returns the `id` of a change, or the bytes of a key, for display. */
@@ -91,15 +89,14 @@ export function detectContentType(value: string | Uint8Array): string {
   }
 }
 
-function setOperation(entry: ImportEntry, nowMs: number): ImportOperation | undefined {
+function setOperation(entry: ImportEntry, nowMs: number): ImportOperation {
   const { value, expiresAtMs } = entry;
-  if (expiresAtMs !== undefined && expiresAtMs <= nowMs) return undefined;
   return {
     op: "set",
     ...keyFields(entry.key),
     valueBase64: typeof value === "string" ? Buffer.from(value).toBase64() : value.toBase64(),
     contentType: entry.contentType ?? detectContentType(value),
-    ttl: expiresAtMs === undefined ? entry.ttl : remainingTtl(expiresAtMs - nowMs),
+    ttl: expiresAtMs === undefined ? entry.ttl : remainingTtl(Math.max(1, expiresAtMs - nowMs)),
   };
 }
 

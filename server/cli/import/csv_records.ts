@@ -5,7 +5,7 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { readImportLine } from "../import_line.ts";
+import { readExportedEntry } from "../import_line.ts";
 import { peek } from "./byte_input.ts";
 import { detectContentType, type InputRecord } from "./changes.ts";
 import { cellJson, type Column, inferColumns, totalLabel } from "./csv_columns.ts";
@@ -146,7 +146,7 @@ function entryConverter(names: readonly string[]): ConvertRow {
       expiresAt,
       ttl: ttl?.replace(/^\d+$/, "$&s"),
     };
-    return { line, operation: readImportLine(JSON.stringify(entry), Date.now() * 1_000) };
+    return { line, ...readExportedEntry(JSON.stringify(entry), Date.now() * 1_000) };
   };
 }
 

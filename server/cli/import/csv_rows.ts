@@ -2,7 +2,7 @@
  * Parses delimited text into rows with line numbers.
  *
  * csv-parse examines every byte, which makes it the bottleneck for wide rows. Rows are therefore split
- * directly as long as each is one well-formed line, and csv-parse takes over at the first that is not.
+ * directly with the same result. csv-parse takes over at a huge, malformed or unterminated row.
  *
  * @module
  */
@@ -40,22 +40,30 @@ export async function* readRows(
   const input = (async function* () {
     yield* texts;
   })();
+  const splitRow = rowSplitter(options.dialect);
   let line = 1;
   let rest = "";
-  for (let isSimple = !options.dialect.isPadded; isSimple;) {
+  for (let isSimple = true; isSimple;) {
     const { value, done } = await input.next();
     if (done) break;
-    const lines = (rest + value).split("\n");
+    const text = rest + value;
     const rows: Row[] = [];
-    let index = 0;
-    for (; index < lines.length - 1; index++, line++) {
-      const cells = splitLine(lines[index], options);
-      if (cells === undefined) break;
-      if (cells.some((cell) => cell.trim() !== "")) rows.push({ cells, line });
+    let start = 0;
+    for (;;) {
+      const cells: string[] = [];
+      const end = splitRow(text, start, cells);
+      if (end === "incomplete") break;
+      if (end === "malformed" || exceeds(text.slice(start, end), options.sizeBytesMax)) {
+        isSimple = false;
+        break;
+      }
+      const isEndMark = cells.length === 1 && cells[0] === "\x1a";
+      if (!isEndMark && cells.some((cell) => cell.trim() !== "")) rows.push({ cells, line });
+      line += 1 + countLineFeeds(text.slice(start, end));
+      start = end + (text.startsWith("\r\n", end) ? 2 : 1);
     }
-    rest = lines.slice(index).join("\n");
-    isSimple = index === lines.length - 1 &&
-      rest.length <= Math.min(options.sizeBytesMax, simpleLineLengthMax);
+    rest = text.slice(start);
+    isSimple &&= rest.length <= Math.min(options.sizeBytesMax, simpleLineLengthMax);
     yield rows;
   }
   async function* remaining(): AsyncGenerator<string> {
@@ -65,29 +73,47 @@ export async function* readRows(
   yield* parseRows(remaining(), { ...options, line });
 }
 
-/** Returns the cells of a line, or `undefined` if it needs the full parser. */
-function splitLine(line: string, { dialect, sizeBytesMax }: RowOptions): string[] | undefined {
-  const { delimiter, hasQuotes } = dialect;
-  const text = line.endsWith("\r") ? line.slice(0, -1) : line;
-  if (text.includes("\r") || exceeds(text, sizeBytesMax)) return undefined;
-  if (!hasQuotes || !text.includes('"')) return text.split(delimiter);
-  const cells: string[] = [];
-  for (let start = 0, end: number; start <= text.length; start = end + 1) {
-    if (text[start] === '"') {
-      end = text.indexOf('"', start + 1) + 1;
-      while (end > 0 && text[end] === '"') end = text.indexOf('"', end + 1) + 1;
-      if (end === 0 || (end < text.length && text[end] !== delimiter)) return undefined;
-      cells.push(text.slice(start + 1, end - 1).replaceAll('""', '"'));
-    } else {
-      end = text.indexOf(delimiter, start);
-      if (end < 0) end = text.length;
-      cells.push(text.slice(start, end));
+/** Appends the cells of the row at `start`, and returns the index of its line ending. */
+type SplitRow = (
+  text: string,
+  start: number,
+  cells: string[],
+) => number | "incomplete" | "malformed";
+
+function rowSplitter({ delimiter, hasQuotes, isPadded }: Dialect): SplitRow {
+  const unquoted = new RegExp(`[^${RegExp.escape(delimiter)}\\r\\n]*`, "y");
+  const endOfCell = (text: string, start: number): number => {
+    unquoted.lastIndex = start;
+    unquoted.test(text);
+    return unquoted.lastIndex;
+  };
+  return (text, start, cells) => {
+    if (delimiter.length !== 1) return "malformed";
+    for (let end: number;; start = end + 1) {
+      while (isPadded && text[start] !== delimiter && /[^\S\r\n]/.test(text.charAt(start))) start++;
+      if (hasQuotes && text[start] === '"') {
+        let closed = text.indexOf('"', start + 1) + 1;
+        while (closed > 0 && text[closed] === '"') closed = text.indexOf('"', closed + 1) + 1;
+        if (closed === 0) return "incomplete";
+        end = endOfCell(text, closed);
+        const cell = text.slice(start + 1, closed - 1).replaceAll('""', '"');
+        const tail = text.slice(closed, end);
+        if ((isPadded ? tail.trim() : tail) === "") cells.push(cell);
+        else if (isPadded || /[\r\n]/.test(cell)) return "malformed";
+        else cells.push(`"${cell}"${tail}`);
+      } else {
+        end = endOfCell(text, start);
+        cells.push(isPadded ? text.slice(start, end).trimEnd() : text.slice(start, end));
+      }
+      if (text[end] === delimiter) continue;
+      // A final CR may be half of a CRLF.
+      return text[end] === "\n" || end + 1 < text.length ? end : "incomplete";
     }
-  }
-  return cells;
+  };
 }
 
-async function* parseRows(
+/** Like `readRows`, using only csv-parse. */
+export async function* parseRows(
   texts: AsyncIterable<string>,
   { dialect, sizeBytesMax, line }: RowOptions & { readonly line: number },
 ): AsyncGenerator<Row[]> {
@@ -111,7 +137,7 @@ async function* parseRows(
     const joined = cells.join(" ");
     const breakCount = countLineFeeds(joined);
     if (exceeds(joined, sizeBytesMax)) error = sizeError(line, sizeBytesMax);
-    else if (breakCount > 0 && hasRunawayQuote(cells, recent)) error = lineError(line, quoteAdvice);
+    else if (hasRunawayQuote(cells, recent)) error = lineError(line, quoteAdvice);
     else if (joined.trim() !== "" && joined !== "\x1a") rows.push({ cells, line });
     line += 1 + breakCount;
     return true;
@@ -145,7 +171,7 @@ async function* parseRows(
 /** With `relax_quotes`, an unclosed quote swallows the rows up to the next one, and stays in the cell. */
 function hasRunawayQuote(cells: readonly string[], input: string): boolean {
   return cells.some((cell) =>
-    cell.startsWith('"') && cell.includes("\n") &&
+    cell.startsWith('"') && /[\r\n]/.test(cell) &&
     !input.includes(`"${cell.replaceAll('"', '""')}"`)
   );
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import { parseExactJson } from "../../wire/exact_json.ts";
-import { readImportLine } from "../import_line.ts";
+import { readExportedEntry } from "../import_line.ts";
 import { shellWord } from "../output.ts";
 import type { InputRecord } from "./changes.ts";
 import { InputError, lineError } from "./input_error.ts";
@@ -121,7 +121,7 @@ function convert(record: RecordText, { format, template, context }: TextInput): 
   try {
     return {
       line,
-      operation: readImportLine(isIndented ? compactJson(text) : text, Date.now() * 1_000),
+      ...readExportedEntry(isIndented ? compactJson(text) : text, Date.now() * 1_000),
     };
   } catch (cause) {
     const { message } = cause as Error;

@@ -15,6 +15,8 @@ export interface PipelineOptions {
   readonly concurrency: number;
   readonly keyPrefix: string;
   readonly report: ImportReport;
+  /** Collects the keys of this run. An expired record deletes only these, not existing data. */
+  readonly seen?: { add(id: string): void; has(id: string): boolean };
   /** Writes, compares or previews changes to distinct keys. */
   apply(changes: readonly Change[]): Promise<void>;
   /** Called in source order, when a chunk and all chunks before it have been applied. */
@@ -42,9 +44,11 @@ export class ImportPipeline {
   #replacedCount = 0;
   #checkpoint: Checkpoint = {};
   #hasFailed = false;
+  #seen: PipelineOptions["seen"];
 
   constructor(options: PipelineOptions) {
     this.#options = options;
+    this.#seen = options.seen;
   }
 
   /** Adds a chunk. Waits while the maximum number of batches is running. */
@@ -53,9 +57,10 @@ export class ImportPipeline {
     const context = { keyPrefix, nowMs: Date.now() };
     for (const record of chunk.records) {
       if (this.#hasFailed) return;
-      const change = changeOf(record, context);
-      if (change === undefined) report.expiredCount++;
-      else if ("reason" in change) report.fail(change);
+      const parsed = changeOf(record, context);
+      const change = "reason" in parsed ? parsed : this.#resolveExpiry(parsed);
+      if (change === undefined) continue;
+      if ("reason" in change) report.fail(change);
       else {
         const { id, operation } = change;
         if (this.#changes.get(id)?.operation.op === "set") this.#replacedCount++;
@@ -76,6 +81,27 @@ export class ImportPipeline {
   async flush(): Promise<void> {
     await this.#dispatch();
     await this.#running.at(-1)?.done;
+  }
+
+  #resolveExpiry(change: Change): Change | undefined {
+    const { id, line, isExpired } = change;
+    if (isExpired) this.#options.report.expiredCount++;
+    try {
+      if (!isExpired) this.#seen?.add(id);
+      else if (this.#seen?.has(id)) {
+        return { id, line, operation: { op: "delete", keyBase64: btoa(id) } };
+      }
+    } catch {
+      // An import must also work without temporary space, such as in a read-only container.
+      this.#seen = undefined;
+    }
+    if (!isExpired) return change;
+    if (this.#seen !== this.#options.seen) {
+      this.#options.report.note(
+        "expired records not checked for a repeated key (cannot write to TMPDIR)",
+      );
+    }
+    return undefined;
   }
 
   async #dispatch(): Promise<void> {

@@ -5,12 +5,15 @@
  */
 import { CliError, exitCodes, oneLine, usageError } from "../cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
+import { keyBytes, queryOf } from "../key_argument.ts";
 import { grouped, printJson, Progress, shellWord, visible } from "../output.ts";
-import { clientOf } from "../verb_options.ts";
+import { clientOf, rangeClientOf } from "../verb_options.ts";
 import type { InputRecord } from "./changes.ts";
 import { openEtcdServer } from "./etcd_server.ts";
 import { lineFormats, openFileSource } from "./file_source.ts";
+import { heapBound } from "./heap_bound.ts";
 import { InputError } from "./input_error.ts";
+import { KeySet } from "./key_set.ts";
 import { type ImportOptions, refuseOtherOptions } from "./options.ts";
 import { ImportPipeline } from "./pipeline.ts";
 import { openRedisServer } from "./redis_server.ts";
@@ -25,6 +28,9 @@ interface Run {
   readonly report: ImportReport;
   readonly stop: AbortController;
 }
+
+/** The interval at which the position is printed, so that it survives a crash. */
+const checkpointMs = 10_000;
 
 /** The live sources by URL scheme, without the colon. */
 const serverSources: ReadonlyMap<string, OpenServerSource> = new Map([
@@ -43,9 +49,12 @@ export async function runImport(io: CliIo, name: string, options: ImportOptions)
     const target = options.dryRun === true
       ? previewTarget(source.format, report)
       : options.verify === true
-      ? (await import("./verify.ts")).verifyingTarget(sender, report)
+      ? (await import("./verify.ts")).verifyingTarget(sender, report, () => countKeys(run))
       : writingTarget(sender, report);
     const fatal = await transfer(source, target, run);
+    if (fatal === undefined && options.resume === undefined && !options.skipLines) {
+      await target.complete?.();
+    }
     const { text, json, error } = target.finish();
     const { failedCount: failed, expiredCount: expired } = report;
     io.writeError(report.finalText());
@@ -66,6 +75,16 @@ export async function runImport(io: CliIo, name: string, options: ImportOptions)
   } finally {
     await source.close();
   }
+}
+
+/** Counts the keys of the cluster under the prefix that all imported keys have. */
+async function countKeys({ io, options }: Run): Promise<number> {
+  const text = (options.keyPrefix ?? "") + (options.prefix ?? options.key?.split(/[{}]/)[0] ?? "");
+  const query = queryOf({
+    prefix: text === "" ? undefined : keyBytes(text, false),
+    count_only: "true",
+  });
+  return Number((await rangeClientOf(io, options).json(`/v1/kv${query}`)).count);
 }
 
 async function openSource(
@@ -114,13 +133,28 @@ async function transfer(
       : `; resume with ${isByLine ? "--skip-lines" : "--resume"} ${shellWord(position)}`;
   let fatal: unknown;
   const bar = new Progress(io, source);
+  // A followed source reports its own deletions, and would fill the set without limit.
+  const seen = options.follow === true ? undefined : new KeySet();
+  const boundHeap = heapBound();
+  let printed = { position, atMs: performance.now() };
   const pipeline = new ImportPipeline({
     ...options,
     keyPrefix: options.keyPrefix ?? "",
     report,
+    seen,
     apply: target.apply,
     onCheckpoint({ position: reached, progress }) {
       position = reached ?? position;
+      if (
+        performance.now() >= printed.atMs + checkpointMs && position !== printed.position &&
+        hint() !== ""
+      ) {
+        printed = { position, atMs: performance.now() };
+        // A resumed import skips the failed records, so they are reported first.
+        io.writeError(
+          `${io.isErrorTerminal ? "\r\x1b[K" : ""}${report.takeFailures()}checkpoint${hint()}\n`,
+        );
+      }
       if (progress !== undefined) bar.update(progress, Math.max(source.total, progress));
       if (options.follow === true) io.writeError(report.takeFailures());
     },
@@ -142,6 +176,7 @@ async function transfer(
   try {
     for await (const chunk of source.chunks()) {
       await pipeline.add(chunk);
+      boundHeap();
       isFollowing ||= options.follow === true && chunk.flush === true;
       // A followed source decides when to end, so that it can deliver its last changes.
       if (fatal !== undefined || (stop.signal.aborted && !isFollowing)) break;
@@ -155,6 +190,7 @@ async function transfer(
     });
   }
   await pipeline.flush();
+  seen?.close();
   bar.stop();
   if (fatal === undefined) {
     if (isFollowing) io.writeError(`stopped following${hint()}\n`);

@@ -13,6 +13,8 @@ import type { ImportSender } from "./sender.ts";
 
 export interface ImportTarget {
   apply(changes: readonly Change[]): Promise<void>;
+  /** Called before `finish` if the whole source was read. Never rejects. */
+  complete?(): Promise<void>;
   /** Releases resources and returns the summary. Called once. */
   finish(): { readonly text: string; readonly json: object; readonly error?: CliError };
 }
@@ -48,7 +50,7 @@ export function previewTarget(format: string, report: ImportReport): ImportTarge
   const first: { key: string; contentType: string; preview: string; ttl?: string }[] = [];
   return {
     apply(changes) {
-      report.doneCount += changes.length;
+      report.doneCount += changes.filter(({ operation }) => operation.op === "set").length;
       for (const { id, operation } of changes.slice(0, previewCountMax - first.length)) {
         if (operation.op !== "set") continue;
         const { contentType, ttl, valueBase64 } = operation;

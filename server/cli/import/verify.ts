@@ -11,23 +11,33 @@ import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { contentJson } from "../../wire/entries.ts";
 import { parseExactJson } from "../../wire/exact_json.ts";
+import { parseDurationMs } from "../../wire/times.ts";
 import { CliError } from "../cli_error.ts";
 import { grouped, visible } from "../output.ts";
 import { type Change, keyLabel } from "./changes.ts";
+import { KeySet } from "./key_set.ts";
 import type { ImportReport } from "./report.ts";
 import type { ImportSender, OperationResult } from "./sender.ts";
 import type { ImportTarget } from "./targets.ts";
 
 const differencesShownMax = 20;
+/** Expiry is written as a TTL, so it shifts by the delay of the write and by clock skew. */
+const expiryToleranceMs = 60_000;
 
 /** Returns a target that compares changes with the cluster. */
-export function verifyingTarget(sender: ImportSender, report: ImportReport): ImportTarget {
+export function verifyingTarget(
+  sender: ImportSender,
+  report: ImportReport,
+  countKeys: () => Promise<number>,
+): ImportTarget {
   const folder = Deno.makeTempDirSync({ prefix: "ankylo_verify_" });
   const database = new DatabaseSync(join(folder, "differences"));
   database.exec(`PRAGMA synchronous = OFF; BEGIN;
     CREATE TABLE differences (key BLOB PRIMARY KEY, reason TEXT)`);
   const insert = database.prepare("REPLACE INTO differences VALUES (?, ?)");
   const remove = database.prepare("DELETE FROM differences WHERE key = ?");
+  const found = new KeySet();
+  let extra: number | undefined;
   let hasDiffered = false;
   return {
     async apply(changes) {
@@ -35,7 +45,7 @@ export function verifyingTarget(sender: ImportSender, report: ImportReport): Imp
         changes.map(({ id }) => ({ op: "get", keyBase64: btoa(id) })),
       );
       results.forEach((result, index) => {
-        const { id, line, operation } = changes[index];
+        const { id, line } = changes[index];
         if (result.status !== 200 && result.code !== "key_not_found") {
           return report.fail({
             line,
@@ -44,24 +54,39 @@ export function verifyingTarget(sender: ImportSender, report: ImportReport): Imp
           });
         }
         report.doneCount++;
-        const reason = differenceOf(operation, result);
+        if (result.status === 200) found.add(id);
+        const reason = differenceOf(changes[index], result);
         hasDiffered ||= reason !== undefined;
         if (reason !== undefined) insert.run(Buffer.from(id, "latin1"), reason);
         else if (hasDiffered) remove.run(Buffer.from(id, "latin1"));
       });
     },
+    async complete() {
+      try {
+        extra = Math.max(0, await countKeys() - found.count());
+      } catch (error) {
+        report.note(
+          `failures to count the keys that only the cluster has (${(error as Error).message})`,
+        );
+      }
+    },
     finish() {
       try {
-        return summarize(database, report.doneCount);
+        return summarize(database, report.doneCount, extra);
       } finally {
         database.close();
+        found.close();
         Deno.removeSync(folder, { recursive: true });
       }
     },
   };
 }
 
-function summarize(database: DatabaseSync, compared: number): ReturnType<ImportTarget["finish"]> {
+function summarize(
+  database: DatabaseSync,
+  compared: number,
+  extra?: number,
+): ReturnType<ImportTarget["finish"]> {
   const { missing, different } = database.prepare(
     "SELECT total(reason = 'missing') missing, total(reason != 'missing') different FROM differences",
   ).get() as { missing: number; different: number };
@@ -73,13 +98,17 @@ function summarize(database: DatabaseSync, compared: number): ReturnType<ImportT
     "Nothing was written; run without --verify to import";
   return {
     text: first.map(({ key, reason }) => `${visible(`${key}: ${reason}`)}\n`).join("") +
-      `compared ${grouped(compared)} entries: ${counts}`,
-    json: { compared, missing, different, first },
+      `compared ${grouped(compared)} entries: ${counts}` +
+      (extra ? `, ${grouped(extra)} only in the cluster` : ""),
+    json: { compared, missing, different, extra, first },
     error: first.length === 0 ? undefined : new CliError("verify_failed", message),
   };
 }
 
-function differenceOf(operation: Change["operation"], found: OperationResult): string | undefined {
+function differenceOf(
+  { operation, expiresAtMs }: Change,
+  found: OperationResult,
+): string | undefined {
   if (operation.op === "delete") return found.status === 200 ? "not deleted" : undefined;
   if (found.status !== 200) return "missing";
   const { contentType } = operation;
@@ -97,6 +126,16 @@ function differenceOf(operation: Change["operation"], found: OperationResult): s
         .value,
     );
   if (!isSame) return "the value differs";
+  if (operation.ttl !== undefined && typeof found.expiresAt === "string") {
+    const lateMs = Date.parse(found.expiresAt) -
+      (expiresAtMs ?? Date.now() + Number(parseDurationMs(operation.ttl)));
+    // A relative TTL started at the import, whose time is unknown, so it is only an upper bound.
+    if ((expiresAtMs === undefined ? lateMs : Math.abs(lateMs)) > expiryToleranceMs) {
+      return `expires ${grouped(Math.round(Math.abs(lateMs) / 1_000))} s ${
+        lateMs > 0 ? "later" : "earlier"
+      } in the cluster`;
+    }
+  }
   if ((operation.ttl === undefined) === (found.expiresAt === null)) return undefined;
   return `expires only in the ${operation.ttl === undefined ? "cluster" : "source"}`;
 }

@@ -131,3 +131,45 @@ Deno.test(
       equal((await run(["import", "-", "--verify"], { stdin })).exitCode, 0);
     }),
 );
+
+Deno.test("an expired record replaces earlier records of its key, but not existing data", () =>
+  withNode(async (run) => {
+    await run(["put", "é\0kept", "x"]);
+    const keys = Array.from({ length: 501 }, (_, index) => `é\0${index}`);
+    const stdin = [
+      ...keys.map((key) => ({ key, value: 1 })),
+      ...[keys[0], keys[500], "é\0kept"].map((key) => ({
+        key,
+        value: 2,
+        expiresAt: "2020-01-01T00:00:00Z",
+      })),
+    ].map((entry) => JSON.stringify(entry)).join("\n");
+    match(
+      (await run(["import", "-", "--batch-size", "200"], { stdin })).stdout,
+      /deleted 2, skipped 3/,
+    );
+    equal((await run(["list", "--count"])).stdout, "500\n");
+    equal((await run(["get", "é\0kept"])).exitCode, 0);
+    const verified = await run(["import", "-", "--verify"], { stdin });
+    equal(verified.exitCode, 0);
+    match(verified.stdout, / 1 only in the cluster/);
+    const scoped = await run(["import", "-", "--verify", "--key", "é\x0049{id}"], {
+      stdin: '{"id":1}',
+    });
+    match(scoped.stdout, / 10 only in the cluster/);
+  }));
+
+Deno.test("import --verify compares expiry times", () =>
+  withNode(async (run) => {
+    const expiresAt = new Date(Date.now() + 7_200_000).toISOString();
+    const stdin = JSON.stringify({ key: "a", value: "x", expiresAt });
+    for (
+      const [ttl, expected] of [["1h", /s earlier/], ["2h", / 0 different/], [
+        "3h",
+        /s later/,
+      ]] as const
+    ) {
+      await run(["put", "a", "x", "-t", "text/plain", "--ttl", ttl]);
+      match((await run(["import", "-", "--verify"], { stdin })).stdout, expected);
+    }
+  }));
