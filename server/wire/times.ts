@@ -30,12 +30,17 @@ const unixPattern = /^@?([1-9]\d{9})(?:\.(\d{1,9})|((?:\d{3}){1,3}))?$/;
 const hexCodes = new TextEncoder().encode("0123456789abcdef");
 const quotedCodes = [...new TextEncoder().encode(`"${"0".repeat(20)}"`)];
 
+// A cache of its own: consecutive reads share a session version, but not an ETag.
+let unquotedVersion = NaN;
+let unquotedText = "";
 let cachedVersion = -1;
 let cachedText = "";
 
 /** Returns the versionstamp of a version, a safe integer from 0 up. */
 export function versionstampText(version: number): string {
-  return quotedVersionstamp(version).slice(1, 21);
+  if (version === unquotedVersion) return unquotedText;
+  unquotedVersion = version;
+  return unquotedText = quotedVersionstamp(version).slice(1, 21);
 }
 
 /**
