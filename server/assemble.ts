@@ -43,7 +43,7 @@ import {
   treeOptionsDefault,
   WorkerCompactionExecutor,
 } from "../storage/mod.ts";
-import { garbageBound, garbageBytesMax, garbageCheckMs } from "./admission/garbage_bound.ts";
+import { garbageBound, garbageCheckMs, garbageLimits } from "./admission/garbage_bound.ts";
 import { hostMemoryLimitBytes } from "./admission/memory_guard.ts";
 import { buildApp } from "./app.ts";
 import { openStore, type StoreAccess } from "./archive/open_store.ts";
@@ -381,7 +381,7 @@ export async function assemble(options: AssembleOptions): Promise<Assembly> {
   const garbageCheck = new PeriodicTask({
     clock,
     periodMs: garbageCheckMs,
-    run: garbageBound(clock, garbageBytesMax.data),
+    run: garbageBound(clock, commons ? garbageLimits.data : garbageLimits.alone),
   });
   garbageCheck.start();
   const assembly: Assembly = {

@@ -11,8 +11,8 @@ import { getHeapStatistics } from "node:v8";
 import type { Clock } from "../../storage/env/mod.ts";
 
 const mebibyte = 1_048_576;
-/** A smaller process saves the CPU time instead. */
-const residentBytesMin = 352 * mebibyte;
+/** Reading the resident size takes system calls, so a small process does it less often. */
+const smallCheckMs = 500;
 /** Marking takes time in proportion to the heap, so the pause between collections does too. */
 const restMsPerHeapByte = 4 / mebibyte;
 /** Exceeds the allocation limit of a heap of several hundred megabytes. */
@@ -20,8 +20,21 @@ const ballastBytes = 1_024 * mebibyte;
 
 /** Interval at which a thread should check its bound. */
 export const garbageCheckMs = 100;
-/** Growth of buffers that starts a collection. A data thread has a larger heap to mark. */
-export const garbageBytesMax = { data: 40 * mebibyte, http: 8 * mebibyte } as const;
+
+/** When a thread collects. */
+export interface GarbageLimits {
+  /** A smaller process saves the CPU time instead. */
+  readonly residentBytesMin: number;
+  /** Growth of buffers since the last collection. */
+  readonly growthBytesMax: number;
+}
+
+/** Limits by kind of thread. A data thread has a larger heap to mark, and more memory to spare if it runs alone. */
+export const garbageLimits: Readonly<Record<"alone" | "data" | "http", GarbageLimits>> = {
+  alone: { residentBytesMin: 480 * mebibyte, growthBytesMax: 56 * mebibyte },
+  data: { residentBytesMin: 352 * mebibyte, growthBytesMax: 40 * mebibyte },
+  http: { residentBytesMin: 352 * mebibyte, growthBytesMax: 8 * mebibyte },
+};
 
 /** The heap of a thread. */
 export interface Heap {
@@ -44,21 +57,26 @@ export const ownHeap: Heap = {
   },
 };
 
-/** Returns a function that starts a collection if buffers have grown by `growthBytesMax` since the last one. */
+/** Returns a function that starts a collection if the limits are exceeded. */
 export function garbageBound(
   clock: Pick<Clock, "monotonicMs">,
-  growthBytesMax: number,
+  { residentBytesMin, growthBytesMax }: GarbageLimits,
   heap: Heap = ownHeap,
 ): () => void {
   let liveBytes = 0;
   let restEndMs = -Infinity;
+  let checkAtMs = -Infinity;
   return () => {
+    const nowMs = clock.monotonicMs();
+    if (nowMs < checkAtMs) return;
     const { rss, heapUsed, external } = heap.usage();
     // A collection frees its buffers some time after it starts.
     liveBytes = Math.min(liveBytes, external);
-    if (rss < residentBytesMin || external < liveBytes + growthBytesMax) return;
-    const nowMs = clock.monotonicMs();
-    if (nowMs < restEndMs) return;
+    if (rss < residentBytesMin) {
+      checkAtMs = nowMs + smallCheckMs;
+      return;
+    }
+    if (nowMs < restEndMs || external < liveBytes + growthBytesMax) return;
     heap.startCollection();
     liveBytes = external;
     restEndMs = nowMs + restMsPerHeapByte * heapUsed;

@@ -6,7 +6,7 @@
  * @module
  */
 import { SystemClock } from "../../storage/env/mod.ts";
-import { garbageBound, garbageBytesMax } from "../admission/garbage_bound.ts";
+import { garbageBound, garbageLimits } from "../admission/garbage_bound.ts";
 import { ApiListener, type ListenerTls } from "../http/api_listener.ts";
 import { keepEventSources } from "../middleware/event_source.ts";
 import { ThreadMeter } from "../telemetry/thread_meter.ts";
@@ -41,7 +41,7 @@ function run({ setup, ends, address }: FrontStart): void {
       onFatal("reason" in event ? event.reason : event.error);
     });
   }
-  const boundGarbage = garbageBound(clock, garbageBytesMax.http);
+  const boundGarbage = garbageBound(clock, garbageLimits.http);
   setInterval(() => {
     if (!front.server.hasNewFigures) return;
     front.tellFigures();

@@ -6,13 +6,13 @@ Deno.test("garbageBound() collects when a large process's buffers grow, and rest
   const clock = new ManualClock();
   let usage = { rss: 0, heapUsed: 0, external: 0 };
   const collectedAt: number[] = [];
-  const bound = garbageBound(clock, 40e6, {
+  const bound = garbageBound(clock, { residentBytesMin: 400e6, growthBytesMax: 40e6 }, {
     usage: () => usage,
     startCollection: () => void collectedAt.push(usage.external / 1e6),
   });
   const steps = [
     [0, 200, 90], // small process
-    [100, 500, 91],
+    [500, 500, 91],
     [100, 500, 30],
     [100, 500, 92], // resting
     [1_000, 500, 93],
