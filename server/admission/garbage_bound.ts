@@ -42,8 +42,7 @@ export interface Heap {
   startCollection(): void;
 }
 
-/** The heap of the calling thread. */
-export const ownHeap: Heap = {
+const ownHeap: Heap = {
   usage: () => Deno.memoryUsage(),
   // `gc()` would block the thread for the whole collection. A large allocation starts incremental marking instead,
   // and never becomes resident because it is released untouched.

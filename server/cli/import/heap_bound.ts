@@ -4,19 +4,32 @@
  *
  * @module
  */
-import { getHeapStatistics } from "node:v8";
-import { ownHeap } from "../../admission/garbage_bound.ts";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 
-const growthBytesMax = 32 * 1_048_576;
+const growthBytesMax = 48 * 1_048_576;
 
-/** Returns a function that starts a collection if the heap has grown enough since the last one. */
+let collect: (() => void) | undefined;
+
+/** Returns a function that collects garbage if the heap has grown enough since it last did. */
 export function heapBound(): () => void {
   let liveBytes = Infinity;
   return () => {
-    const { used_heap_size: used, external_memory: external } = getHeapStatistics();
-    liveBytes = Math.min(liveBytes, used + external);
-    if (used + external < liveBytes + growthBytesMax) return;
-    ownHeap.startCollection();
-    liveBytes = used + external;
+    const sizeBytes = heapSizeBytes();
+    liveBytes = Math.min(liveBytes, sizeBytes);
+    if (sizeBytes < liveBytes + growthBytesMax) return;
+    // It blocks, because a fast source outruns incremental marking.
+    (collect ??= exposeCollector())();
+    liveBytes = heapSizeBytes();
   };
+}
+
+function heapSizeBytes(): number {
+  const { used_heap_size: used, external_memory: external } = getHeapStatistics();
+  return used + external;
+}
+
+function exposeCollector(): () => void {
+  setFlagsFromString("--expose-gc");
+  return runInNewContext("globalThis.gc ?? (() => {})");
 }
