@@ -169,12 +169,13 @@ async function judgeEchoes(stage: Stage, clients: Clients): Promise<void> {
     await pause(stage, 1_000);
     const sent = (await sentCounts()).map((count, place) => count - before[place]);
     stage.way.watchers.delete(watch);
-    // The expiry of an earlier key is a change of its own, and no echo of these writes.
-    const expiries = [...messages].flatMap((bytes) =>
-      decodeMessage(new Uint8Array(bytes)).keys ?? []
-    )
-      .filter(({ key }) => key.includes("/brief/"));
-    const total = sent.reduce((sum, count) => sum + count) - expiries.length;
+    // Neither the expiry of an earlier key nor the full copy that a small log forces is an echo of these writes.
+    const unrelated = [...messages].flatMap((bytes) => {
+      const { keys = [], page } = decodeMessage(new Uint8Array(bytes));
+      const isCopy = stage.mayCopy && page?.from.position === 0;
+      return keys.filter(({ key }) => isCopy || key.includes("/brief/"));
+    });
+    const total = sent.reduce((sum, count) => sum + count) - unrelated.length;
     if (total < echoedCount / 2 || sent.some((count) => count < 0)) return `[${sent}] were sent`;
     ok(total <= sentCountMax * echoedCount, `[${sent}] keys were sent for ${echoedCount} writes`);
     stage.count("keys sent for counted writes", total);
