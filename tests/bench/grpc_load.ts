@@ -73,7 +73,8 @@ export function grpcFrame(message: Uint8Array): Uint8Array {
   return frame;
 }
 
-function varint(value: number): number[] {
+/** Encodes a Protocol Buffers varint. */
+export function varint(value: number): number[] {
   const bytes: number[] = [];
   let rest = value;
   for (; rest >= 128; rest = Math.floor(rest / 128)) bytes.push(rest % 128 + 128);

@@ -1,8 +1,8 @@
 /**
  * The benchmark: `deno task bench [--quick] [--only PARTS] [--repetitions N]
- * [--before FOLDER]`.
+ * [--before FOLDER] [--size 10GB]`.
  *
- * The parts are compare, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
+ * The parts are compare, ycsb, http, client, trees, many, replay, vacuum, space, expiry, watch, queries, analyze, lookups,
  * indexed, build, drop, stalls, cluster, shards, split, move, oracle, failover, overload, groups, access, encryption, backup, links,
  * import and cores, separated by commas.
  *
@@ -13,6 +13,7 @@
  */
 import os from "node:os";
 import { parseArgs } from "node:util";
+import { parseSize } from "../../server/config/values.ts";
 import { runAccessPart } from "./access_part.ts";
 import { runAnalyzePart } from "./analyze_part.ts";
 import { runBackupPart } from "./backup_part.ts";
@@ -47,10 +48,12 @@ import { runStallsPart } from "./stalls_part.ts";
 import { runTreesPart } from "./trees_part.ts";
 import { runVacuumPart } from "./vacuum_part.ts";
 import { runWatchPart } from "./watch_part.ts";
+import { runYcsbPart } from "./ycsb_part.ts";
 
 const parts: Readonly<Record<string, (settings: RunSettings, samples: Samples) => Promise<void>>> =
   {
     compare: runComparePart,
+    ycsb: runYcsbPart,
     http: runHttpPart,
     client: runClientPart,
     trees: runTreesPart,
@@ -99,6 +102,7 @@ function readArguments() {
       only: { type: "string", default: Object.keys(parts).join(",") },
       repetitions: { type: "string", default: "3" },
       before: { type: "string" },
+      size: { type: "string" },
     },
   });
   const chosen = values.only.split(",");
@@ -106,7 +110,12 @@ function readArguments() {
   if (unknown !== undefined) {
     throw new Error(`Cannot run ${unknown}: the parts are ${Object.keys(parts).join(", ")}`);
   }
+  const dataSizeBytes = parseSize(values.size ?? (values.quick ? "100MB" : "1GB"));
+  if (!dataSizeBytes) {
+    throw new Error(`Cannot use --size ${values.size}: expected a size such as 10GB`);
+  }
   return {
+    dataSizeBytes,
     isQuick: values.quick,
     chosen,
     repetitionCount: Number(values.repetitions),
@@ -115,13 +124,14 @@ function readArguments() {
 }
 
 function settingsOf(
-  { isQuick, repetitionCount, sourceDirectory }: ReturnType<typeof readArguments>,
+  { isQuick, repetitionCount, sourceDirectory, dataSizeBytes }: ReturnType<typeof readArguments>,
 ): RunSettings {
   const temporary = new URL(".tmp/", root).pathname;
   Deno.mkdirSync(temporary, { recursive: true });
   return {
     repetitionCount,
     sourceDirectory,
+    dataSizeBytes,
     loadMs: isQuick ? 2_000 : 6_000,
     warmUpMs: isQuick ? 1_000 : 2_000,
     loadedKeyCount: isQuick ? 30_000 : 100_000,

@@ -90,6 +90,8 @@ export interface RunSettings {
   readonly warmUpMs: number;
   /** Keys in the store while it is loaded over HTTP. */
   readonly loadedKeyCount: number;
+  /** Size of the data set, for the parts that follow `--size`. */
+  readonly dataSizeBytes: number;
   /** Keys of the fills in process, and of the log that is replayed. */
   readonly treeKeyCount: number;
   /** Keys for memory and restart. */
