@@ -36,7 +36,7 @@ export interface TreeOptions {
   readonly level0FileCountCompact: number;
   readonly level0FileCountSlow: number;
   readonly level0FileCountStop: number;
-  /** Size of level 1 that starts a compaction; each deeper level may be ten times as large. */
+  /** Size up to which a tree keeps one sorted run in level 1. Larger trees use deeper levels. */
   readonly level1SizeBytesMax: number;
   /** Size at which a compaction ends one result file and begins the next. */
   readonly tableSizeBytesTarget: number;

@@ -2,7 +2,7 @@
  * Builds new trees with the state of an archive at a version.
  *
  *  1. The pieces on the way to the version are fetched, and all checksums verified.
- *  2. The deep levels of the full backup are installed as they are, one level deeper, if the new trees have the
+ *  2. The deep levels of the full backup are installed as they are, below level 1, if the new trees have the
  *     same shards. Of a table with more than what counts only that is copied: a lock whose tombstone lies
  *     beyond the version would come back.
  *  3. All else is merged: the newest write of each key becomes a run above them.
@@ -20,6 +20,7 @@
 import type { AppliedState } from "../applied_state.ts";
 import { Slices } from "../background.ts";
 import type { Drop } from "../catalog.ts";
+import { levelFor } from "../compaction/picker.ts";
 import { EntryKind, versionMax } from "../cursor.ts";
 import { type Clock, DiskError, noKeyId } from "../env/mod.ts";
 import { attempt, syncNames, syncNewFile } from "../errors.ts";
@@ -176,7 +177,7 @@ export async function buildTrees(given: BuildRequest): Promise<BuildOutcome> {
   }
 }
 
-/** Returns the tables of a full backup that can stand below all that is merged; none if it does not fit. */
+/** Returns the tables of a full backup that can stand below all that is merged, with their new levels; or none. */
 function deepTables(
   fetched: FetchedPiece | undefined,
   { prefix, envelopeOf, entriesOf, cluster, treeOf }: Building,
@@ -189,9 +190,15 @@ function deepTables(
         found.partition.count === cluster.partition.count);
   if (!isSame || prefix !== undefined || envelopeOf !== undefined) return [];
   if (entriesOf !== undefined) return [];
-  const tables = fetched.tables.filter(({ level }) => level > 0);
-  const fits = ({ tree, level, meta: { largestKey } }: FetchedTable) =>
-    level + 1 < levelCount && (largestKey[0] !== userSpace || treeOf(largestKey) === tree);
+  // The merged run needs level 1. A tree that has no free level at the bottom has its level 1 merged too.
+  const fullTrees = new Set(
+    fetched.tables.filter(({ level }) => level === levelCount - 1).map(({ tree }) => tree),
+  );
+  const tables = fetched.tables
+    .map((table) => fullTrees.has(table.tree) ? table : { ...table, level: table.level + 1 })
+    .filter(({ level }) => level > 1);
+  const fits = ({ tree, meta: { largestKey } }: FetchedTable) =>
+    largestKey[0] !== userSpace || treeOf(largestKey) === tree;
   return tables.every(fits) ? tables : [];
 }
 
@@ -295,7 +302,7 @@ class NewTree {
     if (isWhole && keyId === (disk.keys?.firstId ?? noKeyId)) {
       const number = this.#nextNumber++;
       await this.#take(meta, number);
-      this.#deep.push({ level: level + 1, meta: { ...meta, number } });
+      this.#deep.push({ level, meta: { ...meta, number } });
       return;
     }
     const writer = this.#writer(options);
@@ -310,7 +317,7 @@ class NewTree {
         }
       }
       for (const copied of await writer.finish()) {
-        this.#deep.push({ level: level + 1, meta: copied });
+        this.#deep.push({ level, meta: copied });
       }
     } catch (error) {
       await writer.abandon();
@@ -448,13 +455,4 @@ class IndexSorter {
       throw error;
     }
   }
-}
-
-/** Returns the first level that may have so many bytes. */
-function levelFor(sizeBytes: number, { level1SizeBytesMax }: TreeOptions): number {
-  let level = 1;
-  for (let most = level1SizeBytesMax; most < sizeBytes && level < levelCount - 1; most *= 10) {
-    level++;
-  }
-  return level;
 }

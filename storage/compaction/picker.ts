@@ -1,10 +1,14 @@
 /**
  * Plans compactions: sizes and key ranges in, a plan out. Pure; `merger.ts` carries plans out.
  *
- * 1. Each level has a score: level 0 by its files, a deeper one by its bytes over its limit, which is
- *    ten times that of the level above. The highest score of at least 1 is served.
- * 2. Level 0 gives its oldest file and all that overlap it, directly or through others; a deeper level
- *    gives the file after the one it gave last. Files of the next level that they overlap join them.
+ * The policy is size-tiered within each key range. Levels have no size limits; they are slots for sorted runs.
+ *
+ * 1. Level 0 is merged into level 1 once it has enough files. A small tree has no other levels.
+ * 2. In a larger tree, a table that overlaps nothing in the next level moves there without being rewritten.
+ * 3. A table that cannot leave level 1 this way is merged with the runs of similar size below it, all in one
+ *    pass. That frees the levels in between for the following runs.
+ * 4. While the upper levels hold more than the bottom one, they are merged into it. This limits the space that
+ *    overwritten values take to about that of the retained data, even without autovacuum.
  *
  * `autovacuum.ts` and `vacuum.ts` choose tables for other reasons and make their plans here.
  *
@@ -12,10 +16,11 @@
  *
  *  1. Of any key, a plan takes all entries that are older than those it takes, down to its output
  *     level: entries that stay above are newer, tables that stay below are in `deeperRanges`.
- *  2. A result file overlaps about ten files of the level below it, so that it can be merged with
- *     those without taking a whole level along.
+ *  2. A result file stays within one **slice**, a key range with a bounded amount of data in all levels below
+ *     it. A later merge therefore rewrites a slice, never a whole level.
  *
- * Source: leveled compaction as in LevelDB (`doc/impl.md`).
+ * The choice of runs follows RocksDB's universal compaction. `tests/bench/compaction_policies.ts` compares the
+ * policy with leveled compaction.
  *
  * @module
  */
@@ -42,65 +47,73 @@ export interface CompactionPlan {
   /** Newest first; tables of one inner array do not overlap and are in key order. */
   readonly inputs: readonly (readonly TableMeta[])[];
   readonly removed: readonly { readonly level: number; readonly number: number }[];
-  /** The next level, or the same one if a table is rewritten in place. */
+  /** A deeper level, or the same one if a table is rewritten in place. */
   readonly outputLevel: number;
   /** Key ranges of tables deeper than the output that may hold keys of the inputs. */
   readonly deeperRanges: readonly KeyRange[];
   /** Keys at which a result file ends: invariant 2. */
   readonly splitKeys: readonly string[];
-  /** True if the one input overlaps nothing: then a version edit moves it, unread. */
+  /** True if the inputs overlap nothing: then a version edit moves them, unread. */
   readonly isTrivialMove: boolean;
   readonly reason: CompactionReason;
   /** The key after which the next plan for `level` begins; "" if that does not change. */
   readonly nextPointer: string;
 }
 
-/** Size of a level over that of the one above. */
-const levelSizeFactor = 10;
-/** Full files of the level below it that a result file may overlap. */
-const overlapTableCountMax = 10;
+type Levels = CompactionState["levels"];
 
-/** Returns the most urgent plan, or undefined if no level is too full. */
+/** The tree gains a level whenever it grows by this factor. Each level saves writes and costs scans a seek. */
+const growthPerLevel = 3;
+/** A run joins a merge if it is at most this fraction of the fanout times the size of the runs above it. */
+const fanoutFraction = 0.6;
+/** The minimum size of a slice in full tables, and the number of slices from which on they grow instead. */
+const sliceTableCountMin = 2;
+const sliceCountMax = 128;
+/** Multiples of the minimum slice size at which a slice is cut through a table, and a merge takes no more levels. */
+const sliceSizeFactorMax = 4;
+const mergeSizeFactorMax = 6;
+/** A table that overlaps more full tables of the next level is split before it is merged. */
+const overlapTableCountMax = 20;
+/** Bounds the time that one version edit takes. */
+const movedTableCountMax = 256;
+/** This many adjacent tables are joined if each has less than this fraction of the target size. */
+const smallTableCount = 8;
+const smallTableFraction = 1 / 16;
+
+/** Returns the most urgent plan, or undefined if none is due. */
 export function pickCompaction(state: CompactionState): CompactionPlan | undefined {
-  invariant(state.levels.length === levelCount, () => `A tree has ${levelCount} levels`);
-  const scores = compactionScores(state.levels, state.options);
-  let level = 0;
-  for (let index = 1; index < scores.length; index++) {
-    if (scores[index] > scores[level]) level = index;
-  }
-  if (scores[level] < 1) return undefined;
-  return level === 0
-    ? planDown(state, 0, { upper: level0Closure(state.levels[0]), reason: "level0_count" })
-    : planDown(state, level, { upper: [nextTable(state, level)], reason: "level_size" });
+  const { levels, options } = state;
+  invariant(levels.length === levelCount, () => `A tree has ${levelCount} levels`);
+  const bottom = bottomLevelOf(levels, options);
+  const move = planMove(state, bottom);
+  if (move !== undefined) return move;
+  // Merging level 0 rewrites what is left in level 1, so it waits unless writers are being throttled. It also
+  // waits while level 1 is the larger one, which bounds the debt.
+  const isLevel0First = levels[0].length >= options.level0FileCountSlow &&
+      totalSizeBytes(levels[0]) >= totalSizeBytes(levels[1]) ||
+    levels[0].length > 0 && buggify("merge_early");
+  const merge = isLevel0First ? undefined : planRunMerge(state, bottom);
+  if (merge !== undefined) return merge;
+  return isLevel0First || levels[0].length >= options.level0FileCountCompact
+    ? planDown(state, 0, { upper: level0Closure(levels[0]), reason: "level0_count" })
+    : undefined;
 }
 
-/** Returns how full each level is: 1 and more is too full. The last level is never. */
-export function compactionScores(
-  levels: readonly (readonly TableMeta[])[],
-  options: TreeOptions,
-): number[] {
-  return levels.map((tables, level) => {
-    if (level === levels.length - 1) return 0;
-    if (level === 0) {
-      const isEarly = tables.length > 0 && buggify("merge_early");
-      return isEarly ? 1 : tables.length / options.level0FileCountCompact;
-    }
-    return totalSizeBytes(tables) / levelSizeBytesMax(level, options);
-  });
+/** Returns about how many bytes must be moved down before no merge is due. */
+export function compactionDebtBytes(levels: Levels, options: TreeOptions): number {
+  const bottom = bottomLevelOf(levels, options);
+  return (levels[0].length >= options.level0FileCountCompact ? totalSizeBytes(levels[0]) : 0) +
+    (bottom > 1 ? Math.max(totalSizeBytes(levels[1]), upperExcessBytes(levels, bottom)) : 0);
 }
 
-/** Returns about how many bytes must be moved down before no level is too full. */
-export function compactionDebtBytes(
-  levels: readonly (readonly TableMeta[])[],
-  options: TreeOptions,
-): number {
-  let debt = 0;
-  for (const [level, tables] of levels.entries()) {
-    if (level === levels.length - 1) continue;
-    if (level > 0) debt += Math.max(0, totalSizeBytes(tables) - levelSizeBytesMax(level, options));
-    else if (tables.length >= options.level0FileCountCompact) debt += totalSizeBytes(tables);
-  }
-  return debt;
+/** Returns the deepest level that a tree of some size needs. */
+export function levelFor(sizeBytes: number, { level1SizeBytesMax }: TreeOptions): number {
+  if (sizeBytes < level1SizeBytesMax) return 1;
+  // Level 1 is kept empty from here on, so two runs need levels 2 and 3.
+  let level = 3;
+  let limit = growthPerLevel * level1SizeBytesMax;
+  for (; limit <= sizeBytes && level < levelCount - 1; limit *= growthPerLevel) level++;
+  return level;
 }
 
 /** Returns the plan that merges tables of a level with those of the next that they overlap. */
@@ -111,25 +124,38 @@ export function planDown(
 ): CompactionPlan {
   invariant(upper.length > 0 && level + 1 < levelCount, "A plan has an input and a next level");
   const lower = overlapping(state.levels[level + 1], rangeOf(upper));
-  return planOf(state, { level, outputLevel: level + 1, upper, lower, reason });
+  return planOf(state, { level, outputLevel: level + 1, upper, lower: [lower], reason });
 }
 
 /**
- * Returns the plan that brings a table of a deeper level down by one, or first cuts it up if it overlaps
- * more than twice the limit of invariant 2: the level below it may have grown.
+ * Returns the plan that merges a table below level 0 into deeper levels, or first splits it if it overlaps too
+ * much: the next level may have grown since the table was written.
+ *
+ * @param chosen The next level always takes part. Each further level does while its overlap is at most
+ * `sizeRatioMax` times the inputs so far, and the merge stays small enough.
  */
 export function planDownInPieces(
   state: CompactionState,
   level: number,
-  chosen: { table: TableMeta; reason: CompactionReason },
+  chosen: { table: TableMeta; reason: CompactionReason; sizeRatioMax?: number },
 ): CompactionPlan {
-  const { table, reason } = chosen;
-  const overlapBytes = totalSizeBytes(overlapping(state.levels[level + 1], table));
-  const isWide = overlapBytes > 2 * overlapTableCountMax * state.options.tableSizeBytesTarget &&
+  const { table, reason, sizeRatioMax = 0 } = chosen;
+  const lower = [overlapping(state.levels[level + 1], table)];
+  const isWide =
+    totalSizeBytes(lower[0]) > overlapTableCountMax * state.options.tableSizeBytesTarget &&
     splitKeysOf(state, level, table).length > 0;
-  return isWide
-    ? planInPlace(state, level, chosen)
-    : planDown(state, level, { upper: [table], reason });
+  if (isWide) return planInPlace(state, level, chosen);
+  const mergeBytesMax = mergeSizeFactorMax * sliceSizeBytesMin(state);
+  for (const tables of state.levels.slice(level + 2)) {
+    const taken = [table, ...lower.flat()];
+    const takenBytes = totalSizeBytes(taken);
+    // The range grows with each level, so that no entry passes an older one: invariant 1.
+    const run = overlapping(tables, rangeOf(taken));
+    const runBytesMax = Math.min(sizeRatioMax * takenBytes, mergeBytesMax - takenBytes);
+    if (run.length === 0 || totalSizeBytes(run) >= runBytesMax) break;
+    lower.push(run);
+  }
+  return planOf(state, { level, outputLevel: level + lower.length, upper: [table], lower, reason });
 }
 
 export function planInPlace(
@@ -161,11 +187,77 @@ export function planRewrite(
   });
 }
 
+/** Returns the level down to which tables move. */
+function bottomLevelOf(levels: Levels, options: TreeOptions): number {
+  const needed = levelFor(sizeBytesOfLevels(levels.slice(1)), options);
+  return needed === 1 ? 1 : Math.max(needed, levels.findLastIndex((tables) => tables.length > 0));
+}
+
+/** Returns by how much the levels between level 0 and the bottom are larger than the bottom. */
+function upperExcessBytes(levels: Levels, bottom: number): number {
+  return sizeBytesOfLevels(levels.slice(1, bottom)) - totalSizeBytes(levels[bottom]);
+}
+
+/** Returns the plan that moves tables into gaps of the next level, deepest level first. */
+function planMove(state: CompactionState, bottom: number): CompactionPlan | undefined {
+  for (let level = bottom - 1; level > 0; level--) {
+    const upper = state.levels[level]
+      .filter((table) => overlapping(state.levels[level + 1], table).length === 0)
+      .slice(0, movedTableCountMax);
+    if (upper.length === 0) continue;
+    return planOf(state, { level, outputLevel: level + 1, upper, lower: [], reason: "level_size" });
+  }
+  return undefined;
+}
+
+/** Returns the next merge below level 0, in a tree where no table can move. */
+function planRunMerge(state: CompactionState, bottom: number): CompactionPlan | undefined {
+  if (bottom === 1) return undefined;
+  const { levels } = state;
+  const isTopHeavy = upperExcessBytes(levels, bottom) > 0;
+  if (!isTopHeavy && levels[1].length === 0) return planJoin(state);
+  const level = levels.findIndex((tables, index) => index > 0 && tables.length > 0);
+  const table = nextTable(state, level);
+  const sizeRatioMax = isTopHeavy
+    ? Infinity
+    : Math.max(1, fanoutFraction * fanoutBelow(levels, table));
+  return planDownInPieces(state, level, { table, reason: "level_size", sizeRatioMax });
+}
+
+/** Returns the geometric mean of the growth from run to run below a table of level 1. */
+function fanoutBelow(levels: Levels, table: TableMeta): number {
+  const runs = levels.slice(2).map((tables) => overlapping(tables, table))
+    .filter((run) => run.length > 0);
+  return (1 + sizeBytesOfLevels(runs) / table.sizeBytes) ** (1 / runs.length);
+}
+
+/**
+ * Returns the plan that joins small adjacent tables of one slice. Ascending keys, such as those of change records,
+ * produce tables that never overlap, so no other merge would take them.
+ */
+function planJoin(state: CompactionState): CompactionPlan | undefined {
+  const smallBytes = smallTableFraction * state.options.tableSizeBytesTarget;
+  for (let level = 2; level < levelCount; level++) {
+    let upper: TableMeta[] = [];
+    for (const table of state.levels[level]) {
+      if (Math.max(table.sizeBytes, table.payloadBytes) >= smallBytes) upper = [];
+      else upper.push(table);
+      if (upper.length < smallTableCount) continue;
+      if (splitKeysOf(state, level, rangeOf(upper)).length === 0) {
+        return planOf(state, { level, outputLevel: level, upper, lower: [], reason: "level_size" });
+      }
+      upper = [];
+    }
+  }
+  return undefined;
+}
+
 function planOf(
   state: CompactionState,
   { upper, lower, ...given }: Pick<CompactionPlan, "level" | "outputLevel" | "reason"> & {
     readonly upper: readonly TableMeta[];
-    readonly lower: readonly TableMeta[];
+    /** The inputs from each following level. */
+    readonly lower: Levels;
   },
 ): CompactionPlan {
   const { level, outputLevel, reason } = given;
@@ -174,19 +266,19 @@ function planOf(
   const runs = level === 0
     ? [...upper].sort((left, right) => right.number - left.number).map((table) => [table])
     : [upper];
-  const merged = rangeOf([...upper, ...lower]);
+  const merged = rangeOf([...upper, ...lower.flat()]);
+  const inputs = [...runs, ...lower.filter((run) => run.length > 0)];
   return {
     ...given,
-    inputs: lower.length === 0 ? runs : [...runs, lower],
-    removed: [
-      ...upper.map(({ number }) => ({ level, number })),
-      ...lower.map(({ number }) => ({ level: outputLevel, number })),
-    ],
-    deeperRanges: state.levels.slice(outputLevel + 1)
-      .flatMap((tables) => overlapping(tables, merged))
+    inputs,
+    removed: [upper, ...lower].flatMap((tables, depth) =>
+      tables.map(({ number }) => ({ level: level + depth, number }))
+    ),
+    deeperRanges: allBelow(state.levels, outputLevel, merged)
       .map(({ smallestKey, largestKey }) => ({ smallestKey, largestKey })),
-    splitKeys: splitKeysOf(state, outputLevel, merged),
-    isTrivialMove: isMove && upper.length === 1 && lower.length === 0 && reason !== "reclaim",
+    // Additional files in level 0 would throttle writers.
+    splitKeys: outputLevel === 0 ? [] : splitKeysOf(state, outputLevel, merged),
+    isTrivialMove: isMove && inputs.length === 1 && reason !== "reclaim",
     nextPointer: isMove && level > 0 ? rangeOf(upper).largestKey : "",
   };
 }
@@ -254,19 +346,39 @@ function overlapping(tables: readonly TableMeta[], range: KeyRange): TableMeta[]
   return tables.slice(first, end);
 }
 
-/** Returns the keys at which result files of a level end, so that each overlaps few files after it. */
+/** Returns the tables of all deeper levels that overlap a range. */
+function allBelow(levels: Levels, level: number, range: KeyRange): TableMeta[] {
+  return levels.slice(level + 1).flatMap((tables) => overlapping(tables, range));
+}
+
+/**
+ * Returns the keys at which result files of a level end. It prefers keys that no deeper table spans, so that
+ * successive runs share their boundaries and a merge does not widen from level to level.
+ */
 function splitKeysOf(state: CompactionState, level: number, range: KeyRange): string[] {
-  const overlapBytesMax = overlapTableCountMax * state.options.tableSizeBytesTarget;
+  const sliceBytes = sliceSizeBytesMin(state);
+  const below = allBelow(state.levels, level, range)
+    .sort((left, right) => left.smallestKey < right.smallestKey ? -1 : 1);
   const keys: string[] = [];
   let bytes = 0;
-  for (const { smallestKey, sizeBytes } of overlapping(state.levels[level + 1] ?? [], range)) {
-    if (bytes > 0 && bytes + sizeBytes > overlapBytesMax) {
+  let coveredThrough = "";
+  for (const { smallestKey, largestKey, sizeBytes } of below) {
+    const bytesMin = smallestKey > coveredThrough ? sliceBytes : sliceSizeFactorMax * sliceBytes;
+    if (bytes >= bytesMin && smallestKey > range.smallestKey) {
       keys.push(smallestKey);
       bytes = 0;
     }
+    if (largestKey > coveredThrough) coveredThrough = largestKey;
     bytes += sizeBytes;
   }
   return keys;
+}
+
+function sliceSizeBytesMin({ levels, options }: CompactionState): number {
+  return Math.max(
+    sliceTableCountMin * options.tableSizeBytesTarget,
+    sizeBytesOfLevels(levels) / sliceCountMax,
+  );
 }
 
 function rangeOf(tables: readonly TableMeta[]): KeyRange {
@@ -278,8 +390,8 @@ function rangeOf(tables: readonly TableMeta[]): KeyRange {
   return { smallestKey, largestKey };
 }
 
-function levelSizeBytesMax(level: number, options: TreeOptions): number {
-  return options.level1SizeBytesMax * levelSizeFactor ** (level - 1);
+function sizeBytesOfLevels(levels: Levels): number {
+  return levels.reduce((total, tables) => total + totalSizeBytes(tables), 0);
 }
 
 function totalSizeBytes(tables: readonly TableMeta[]): number {

@@ -15,8 +15,8 @@
  * | `close` | rejects with `closed` |
  *
  * On completion, the range has no entry that was reclaimable at the durable horizons of the start.
- * Each merge takes one table and its overlap in the next level, so VACUUM needs free space for a
- * few tables only.
+ * Each merge takes one table and its overlap in the levels below, so VACUUM needs free space for
+ * one slice (`picker.ts`) only.
  *
  * @module
  */
@@ -263,7 +263,7 @@ export class VacuumSweep {
 
   #planFor(state: CompactionState, table: TableMeta): CompactionPlan | undefined {
     if (nextBelow(state.levels, this.#level, table).length > 0) {
-      return planDownInPieces(state, this.#level, { table, reason });
+      return planDownInPieces(state, this.#level, { table, reason, sizeRatioMax: Infinity });
     }
     return this.#isDue(table) ? planInPlace(state, this.#level, { table, reason }) : undefined;
   }

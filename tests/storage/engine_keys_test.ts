@@ -39,7 +39,8 @@ async function treeUnder(keys: KeyRing | undefined) {
   }
   await engine.vacuum();
   const { levels } = engine.statistics();
-  ok(levels[0].tableCount > 0 && levels[2].tableCount > 0, JSON.stringify(levels));
+  const isDeep = levels.slice(2).some(({ tableCount }) => tableCount > 0);
+  ok(levels[0].tableCount > 0 && isDeep, JSON.stringify(levels));
   await engine.close();
   return { disk, model };
 }

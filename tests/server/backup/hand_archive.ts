@@ -118,7 +118,8 @@ export class HandArchive {
       file.readSync(bytes, 0);
       file.close();
       await this.store.put(`${pieceName(piece)}1-2-000007.sst`, bytes);
-      tables.push({ name: "1-2-000007.sst", crc32: crc32(bytes), tree: 0, level: 6, meta });
+      // Level 0 is always merged, which distributes the keys to their shards and indexes their expiry.
+      tables.push({ name: "1-2-000007.sst", crc32: crc32(bytes), tree: 0, level: 0, meta });
     }
     const name = `${pieceName(piece)}manifest.json`;
     const manifest = encodeManifest(name, {

@@ -148,6 +148,20 @@ Deno.test("buildTrees() installs tables byte by byte only where all of them coun
   await engine.close();
 });
 
+Deno.test("buildTrees() keeps the deep tables of a tree that uses every level", async () => {
+  const archive = new TestArchive();
+  const tables = [0, 1, 2, 3, 4, 5, 6].map((level) => ({
+    tree: 0,
+    level,
+    writes: [0, 2 * level, 2 * level + 2].filter((key, at) => at === 0 || key > 0)
+      .map((key) => write(`k${key}`, 7 - level, `level ${level}`)),
+  }));
+  await archive.backup({ from: 0, to: 7 }, tables);
+  const { entryCount } = await build(archive, 7);
+  equal(entryCount, 5 * 3 + 3, "only levels 0 and 1 are merged");
+  deepEqual(await shown(archive, 99), truth(inOrder(tables.flatMap(({ writes }) => writes)), 7));
+});
+
 Deno.test("buildTrees() leaves out what drops hide, also in the deep tables of a full backup", async () => {
   const archive = new TestArchive();
   const drops = [{ prefix: "k1", version: 4 }, { prefix: "k3", version: 3 }];

@@ -2,15 +2,17 @@ import { deepEqual, equal, ok } from "node:assert/strict";
 import {
   compactionDebtBytes,
   type CompactionPlan,
-  compactionScores,
   type CompactionState,
+  levelFor,
   pickCompaction,
+  planDown,
   planDownInPieces,
   planInPlace,
 } from "../../../storage/compaction/picker.ts";
 import type { TableMeta } from "../../../storage/lsm/table_footer.ts";
 import { levelCount, treeOptions } from "../../../storage/options.ts";
 import * as fc from "../../fast_check.ts";
+import { levelsAfter } from "../table_meta_fixture.ts";
 
 const options = treeOptions({ level0FileCountCompact: 3, level1SizeBytesMax: 1_024 });
 
@@ -85,22 +87,60 @@ Deno.test("pickCompaction() counts both ends of a range as overlap", () => {
   deepEqual(numbersOf(plan), [[3], [2], [1], [8]]);
 });
 
-Deno.test("pickCompaction() serves the fullest level and goes round in it", () => {
-  const level1 = [table(1, "ka-kb"), table(2, "kc-kd"), table(3, "ke-kf")]
-    .map((meta) => ({ ...meta, sizeBytes: 700 }));
-  const level2 = [table(4, "ka-kc"), table(5, "kd-kz")];
-  const pick = (pointer: string) =>
-    pickCompaction(state([[], level1, level2, [table(6, "kc-kc")]], { pointers: ["", pointer] }));
-  const first = pick("");
-  deepEqual(numbersOf(first), [[1], [4]]);
-  equal(first?.reason, "level_size");
-  equal(first?.nextPointer, "kb");
-  deepEqual(first?.deeperRanges, [{ smallestKey: "kc", largestKey: "kc" }]);
-  deepEqual(numbersOf(pick("kb")), [[2], [4, 5]]);
-  deepEqual(numbersOf(pick("kd")), [[3], [5]]);
-  deepEqual(numbersOf(pick("kf")), [[1], [4]]);
-  const full0 = [1, 2, 3, 4, 5, 6, 7].map((number) => table(10 + number, "ka-kz"));
-  equal(pickCompaction(state([full0, level1, level2]))?.level, 0);
+/** Returns levels 1 to 6 with one table each, numbered by level. Size 0 leaves a level empty. */
+function stack(...kilobytes: number[]): TableMeta[][] {
+  return kilobytes.map((size, at) =>
+    size === 0 ? [] : [table(at + 1, "ka-kz", { sizeBytes: 1_000 * size })]
+  );
+}
+
+Deno.test("levelFor() adds a level each time the tree triples", () => {
+  const sizes = [1_023, 1_024, 3_071, 3_072, 9_216, 27_648, 2 ** 50];
+  deepEqual(sizes.map((size) => levelFor(size, options)), [1, 3, 3, 4, 5, 6, 6]);
+});
+
+Deno.test("pickCompaction() moves tables into gaps before it merges any", () => {
+  const level2 = [table(2, "ka-kb"), table(3, "kc-kd"), table(4, "kx-kz")];
+  const level3 = [table(5, "kd-kk", { sizeBytes: 1_000 })];
+  const plan = pickCompaction(state([[], [table(1, "ka-kz")], level2, level3]));
+  deepEqual([numbersOf(plan), plan?.outputLevel, plan?.isTrivialMove], [[[2, 4]], 3, true]);
+});
+
+Deno.test("pickCompaction() merges level 1 with the runs of similar size below it", () => {
+  const plan = pickCompaction(state([[], ...stack(1, 1, 1, 2, 30, 100)]));
+  deepEqual(plan?.removed, [1, 2, 3, 4].map((level) => ({ level, number: level })));
+  deepEqual([plan?.outputLevel, plan?.reason, plan?.deeperRanges.length], [4, "level_size", 2]);
+  equal(pickCompaction(state([[], ...stack(0, 1, 1, 2, 30, 100)])), undefined);
+});
+
+Deno.test("pickCompaction() takes the tables of level 1 in turn", () => {
+  const level1 = [table(11, "ka-kb"), table(12, "kc-kd")];
+  const levels = [[], level1, ...stack(0, 1, 1.5).slice(1)];
+  const next = (pointer: string) =>
+    pickCompaction(state(levels, { pointers: ["", pointer] }))?.nextPointer;
+  deepEqual(["", "kb", "kd"].map(next), ["kb", "kd", "kb"]);
+});
+
+Deno.test("pickCompaction() empties level 1 first, unless a larger level 0 throttles writers", () => {
+  const pick = (length: number, sizeBytes: number) => {
+    const level0 = Array.from({ length }, (_, at) => table(10 + at, "ka-kz", { sizeBytes }));
+    return pickCompaction(state([level0, ...stack(1, 1, 1)]))?.level;
+  };
+  deepEqual([pick(11, 100), pick(12, 100), pick(24, 10)], [1, 0, 1]);
+});
+
+Deno.test("pickCompaction() merges everything when the upper levels outgrow the bottom", () => {
+  equal(pickCompaction(state([[], ...stack(0, 0, 0, 10, 10, 20)])), undefined);
+  const heavy = state([[], ...stack(0, 0, 1, 10, 10, 20)]);
+  deepEqual(numbersOf(pickCompaction(heavy)), [[3], [4], [5], [6]]);
+  equal(compactionDebtBytes(heavy.levels, options), 1_000);
+});
+
+Deno.test("pickCompaction() joins eight small neighbors", () => {
+  const small = [..."abcdefgh"].map((key, at) => table(at, `k${key}-k${key}`, { sizeBytes: 200 }));
+  equal(pickCompaction(state([[], [], [], small.slice(1)])), undefined);
+  const plan = pickCompaction(state([[], [], [], small]));
+  deepEqual([plan?.inputs, plan?.outputLevel, plan?.isTrivialMove], [[small], 3, false]);
 });
 
 Deno.test("pickCompaction() never makes the last level too full to be left alone", () => {
@@ -110,25 +150,26 @@ Deno.test("pickCompaction() never makes the last level too full to be left alone
   equal(compactionDebtBytes(levels, options), 0);
 });
 
-Deno.test("compactionScores() grows by ten a level, compactionDebtBytes() counts the excess", () => {
-  const levels = state([
-    [table(1, "ka-kz"), table(2, "ka-kz"), table(3, "ka-kz")],
-    [table(4, "ka-kz", { sizeBytes: 2_048 })],
-    [table(5, "ka-kz", { sizeBytes: 5_120 })],
-  ]).levels;
-  deepEqual(compactionScores(levels, options), [1, 2, 0.5, 0, 0, 0, 0]);
-  equal(compactionDebtBytes(levels, options), 300 + 1_024);
+Deno.test("compactionDebtBytes() counts a full level 0, and level 1 of a large tree", () => {
+  const level0 = [1, 2, 3].map((number) => table(10 + number, "ka-kz"));
+  equal(compactionDebtBytes(state([level0, ...stack(1)]).levels, options), 300);
+  equal(compactionDebtBytes(state([level0, ...stack(1, 1, 1)]).levels, options), 1_300);
 });
 
-Deno.test("pickCompaction() splits its result where it would overlap more than ten files", () => {
-  const small = treeOptions({ ...options, tableSizeBytesTarget: 512, level1SizeBytesMax: 2_048 });
-  const level0 = [1, 2, 3].map((number) => table(number, "ka-kz"));
-  const level2 = [..."bcdefghijklmnopqrstuvw"].map((letter, index) =>
-    table(10 + index, `k${letter}-k${letter}`, { sizeBytes: 500 })
+Deno.test("planDown() prefers split keys that no deeper table spans", () => {
+  const small = treeOptions({ ...options, tableSizeBytesTarget: 512 });
+  const upper = [table(1, "ka-kz")];
+  const level3 = [..."bcdefghijklm"].map((letter, index) =>
+    table(10 + index, `k${letter}-k${letter}`, { sizeBytes: 512 })
   );
-  const plan = pickCompaction(state([level0, [], level2], { options: small }));
-  // Ten of them have 5,000 of the 5,120 bytes that a result may overlap.
-  deepEqual(plan?.splitKeys, ["kl", "kv"]);
+  const splitKeys = (...level2: TableMeta[]) =>
+    planDown(state([upper, [], level2, level3], { options: small }), 0, {
+      upper,
+      reason: "level0_count",
+    }).splitKeys;
+  deepEqual(splitKeys(), ["kd", "kf", "kh", "kj", "kl"]);
+  deepEqual(splitKeys(table(2, "ka-kf"), table(3, "kg-kk")), ["kg", "kl"]);
+  deepEqual(splitKeys(table(2, "ka-kz")), ["kj"]);
 });
 
 Deno.test("planDownInPieces() first cuts up a table that overlaps too much", () => {
@@ -146,7 +187,7 @@ Deno.test("planDownInPieces() first cuts up a table that overlaps too much", () 
   equal(plan(20).outputLevel, 2);
   equal(plan(20).inputs.flat().length, 21);
   equal(plan(21).outputLevel, 1);
-  deepEqual(plan(21).splitKeys, ["kl", "kv"]);
+  deepEqual(plan(21).splitKeys, [..."dfhjlnprtv"].map((letter) => `k${letter}`));
   // One table of any size cannot be shared out.
   const huge = state([[], [wide], [table(9, "kc-kc", { sizeBytes: 99_999 })]], { options: small });
   equal(planDownInPieces(huge, 1, { table: wide, reason: "vacuum" }).outputLevel, 2);
@@ -168,7 +209,7 @@ Deno.test("pickCompaction() leaves no older version of a key above or beside its
   });
   const level = fc.array(fc.tuple(range, fc.nat(100), fc.nat(3_000)), { maxLength: 8 });
   fc.assert(
-    fc.property(fc.array(level, { minLength: 1, maxLength: 4 }), (drawn) => {
+    fc.property(fc.array(level, { minLength: 1, maxLength: levelCount, size: "max" }), (drawn) => {
       let number = 1_000;
       const levels = drawn.map((tables, at) => {
         const metas = tables.map(([text, shadowedCount, sizeBytes]) =>
@@ -176,34 +217,36 @@ Deno.test("pickCompaction() leaves no older version of a key above or beside its
         );
         return at === 0 ? metas : disjoint(metas);
       });
-      const from = state(levels);
-      const plan = pickCompaction(from);
-      if (plan === undefined) return;
-      const taken = new Set(plan.inputs.flat());
-      ok(taken.size > 0);
-      for (const input of taken) {
-        const inLevel = from.levels.findIndex((tables) => tables.includes(input));
-        for (const other of from.levels[inLevel]) {
-          const isOlder = inLevel === 0 && other.number < input.number;
-          if (isOlder && overlap(input, other)) ok(taken.has(other));
+      let from = state(levels);
+      for (let plan = pickCompaction(from); plan !== undefined; plan = pickCompaction(from)) {
+        const taken = new Set(plan.inputs.flat());
+        ok(taken.size > 0);
+        for (const input of taken) {
+          const inLevel = from.levels.findIndex((tables) => tables.includes(input));
+          for (const other of from.levels[inLevel]) {
+            const isOlder = inLevel === 0 && other.number < input.number;
+            if (isOlder && overlap(input, other)) ok(taken.has(other));
+          }
+          for (let below = inLevel + 1; below <= plan.outputLevel; below++) {
+            for (const other of from.levels[below]) if (overlap(input, other)) ok(taken.has(other));
+          }
         }
-        for (let below = inLevel + 1; below <= plan.outputLevel; below++) {
-          for (const other of from.levels[below]) if (overlap(input, other)) ok(taken.has(other));
+        const deeper = from.levels.slice(plan.outputLevel + 1).flat();
+        for (
+          const other of deeper.filter((meta) => [...taken].some((input) => overlap(input, meta)))
+        ) {
+          const { smallestKey, largestKey } = other;
+          ok(
+            plan.deeperRanges.some((found) =>
+              found.smallestKey === smallestKey && found.largestKey === largestKey
+            ),
+          );
         }
+        const lowest = plan.inputs.at(-1) ?? [];
+        deepEqual(disjoint(lowest), [...lowest]);
+        if (!plan.isTrivialMove) break;
+        from = state(levelsAfter(from.levels, plan, lowest));
       }
-      const deeper = from.levels.slice(plan.outputLevel + 1).flat();
-      for (
-        const other of deeper.filter((meta) => [...taken].some((input) => overlap(input, meta)))
-      ) {
-        const { smallestKey, largestKey } = other;
-        ok(
-          plan.deeperRanges.some((found) =>
-            found.smallestKey === smallestKey && found.largestKey === largestKey
-          ),
-        );
-      }
-      const lowest = plan.inputs.at(-1) ?? [];
-      deepEqual(disjoint(lowest), [...lowest]);
     }),
     { numRuns: 500 },
   );

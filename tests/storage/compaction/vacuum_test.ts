@@ -417,12 +417,12 @@ Deno.test("VacuumSweep brings each key range to the deepest level that has it, f
     [tableOf(5, "ka-ka"), tableOf(6, "ke-kf")],
     [tableOf(7, "kc-kc")],
   ]);
-  deepEqual(plans, ["2 1 > 1", "100 5 > 2", "3 6 > 2", "101 7 > 3"]);
+  deepEqual(plans, ["2 1 > 1", "100 5 7 > 3", "3 6 > 2"]);
   deepEqual(levels.map((tables) => tables.map(({ number }) => number)).slice(0, 4), [
     [],
     [4],
     [102],
-    [103],
+    [101],
   ]);
 });
 
@@ -463,7 +463,7 @@ Deno.test("VacuumSweep cuts a wide table up before it brings the pieces down", (
   const sweep = sweepOf();
   const cut = sweep.next(stateOf([[], [wide], level2], options));
   equal(shown(cut), "1 > 1");
-  deepEqual(cut?.splitKeys, ["kl", "kv"]);
+  deepEqual(cut?.splitKeys, [..."dfhjlnprtvx"].map((letter) => `k${letter}`));
   if (cut !== undefined) sweep.done(cut);
   const pieces = ["ka-kk", "kl-ku", "kv-kz"].map((range, index) => tableOf(50 + index, range));
   const first = sweep.next(stateOf([[], pieces, level2], options));
