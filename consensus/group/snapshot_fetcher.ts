@@ -4,7 +4,7 @@
  * 1. Asks for an offer.
  * 2. Asks for each chunk that the sink lacks, one after the other, checks its checksum, and writes it to the
  *    sink.
- * 3. The caller installs the complete sink, and then closes the transfer.
+ * 3. The caller installs the complete sink, and then closes the transfer. Until then it is kept alive.
  *
  * A lost call is repeated. If the other side has forgotten the transfer, it is opened again, and goes on
  * where it was if the offer is the same. If its own data is damaged, the fetch ends at once: another member
@@ -14,7 +14,7 @@
  *
  * @module
  */
-import { MalformedBytesError } from "../../storage/env/mod.ts";
+import { MalformedBytesError, type Timer } from "../../storage/env/mod.ts";
 import { StorageError } from "../../storage/log/mod.ts";
 import { ConsensusError } from "../errors.ts";
 import { PeerCallError } from "../peers/calls.ts";
@@ -105,11 +105,31 @@ export class SnapshotFetcher {
     }
     this.fetchedCount++;
     const { index, term, membership, transferId } = offer;
+    const stopRenewing = this.#keepAlive(task, offer);
     const release = async () => {
+      stopRenewing();
       const closing = this.#close(task, transferId);
       if (!signal.aborted) await closing;
     };
     return { index, term, membership, sink: target.sink, release };
+  }
+
+  /**
+   * Reads one byte periodically, until the returned function is called. Installing verifies all data, which
+   * can outlast `sourceKeptMs`. The sender would then truncate the log that follows the snapshot.
+   */
+  #keepAlive({ wish }: FetchTask, { transferId, parts }: SnapshotAnswer): () => void {
+    const part = parts.findIndex((sizeBytes) => sizeBytes > 0);
+    if (part < 0) return () => {};
+    const request = encodeChunkRequest({ transferId, part, position: 0, sizeBytes: 1 });
+    const arm = (): Timer =>
+      this.#host.clock.setTimer(this.#options.sourceKeptMs / 4, () => {
+        timer = arm();
+        // If all of these fail, the worst outcome is another snapshot.
+        this.#call({ wish }, "snapshot_read", request).catch(() => {});
+      });
+    let timer = arm();
+    return () => timer.cancel();
   }
 
   /** Reads what the sink lacks; false if the other side has forgotten the transfer. */

@@ -104,6 +104,23 @@ Deno.test("a raft snapshot comes chunk by chunk, and its source is released", as
   server.close();
 });
 
+Deno.test("the source of a raft snapshot stays open during a long installation", async () => {
+  const { clock, fetcher, wish, abort, link, state, server } = open();
+  const passFiveMinutes = async () => {
+    for (let step = 0; step < 30; step++) {
+      clock.advance(10_000);
+      await settle();
+    }
+  };
+  const fetched = await fetcher.fetch(wish, abort.signal);
+  await passFiveMinutes();
+  equal(state.openCount, 1);
+  await fetched.release();
+  await passFiveMinutes();
+  deepEqual([state.openCount, link.calls.at(-1)], [0, "snapshot_close"]);
+  server.close();
+});
+
 Deno.test("calls and answers that are lost are made again, and no byte comes twice", async () => {
   const { clock, fetcher, sinks, wish, abort, link, server } = open();
   let count = 0;
