@@ -19,7 +19,7 @@ import { conflictsOf, decide } from "./conflicts.ts";
 import { Connection } from "./connection.ts";
 import { AnkyloError } from "./errors.ts";
 import { holdLock } from "./lock.ts";
-import { ask, listQueryOf, pagesOf, queryOf, type Selecting } from "./range.ts";
+import { ask, countOf, listQueryOf, pagesOf, queryOf, type Selecting } from "./range.ts";
 import { pauseBefore } from "./time.ts";
 import { changesOver, transact } from "./transaction.ts";
 import type {
@@ -136,10 +136,7 @@ export function connect(urls: string | readonly string[], options: ConnectOption
       };
       return Object.assign(entries, { toArray });
     },
-    count: (range, options = {}) =>
-      connection.during(async () =>
-        (await ask(connection, { ...queryOf(range, options), count_only: true }, options)).count
-      ),
+    count: (range, options = {}) => connection.during(() => countOf(connection, range, options)),
     group: (range, group, options = {}) =>
       connection.during(async () =>
         (await ask(connection, { ...queryOf(range, options), group }, options)).groups

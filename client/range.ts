@@ -80,6 +80,44 @@ export function listQueryOf(range: Range, options: Selecting): Record<string, un
   return query;
 }
 
+/** Counts a range in one request or, if that times out, in pages. */
+export async function countOf(
+  connection: Connection,
+  range: Range,
+  given: Filtering,
+): Promise<number> {
+  const options = given.timeout ? { ...given, endsAt: connection.endOf(given) } : given;
+  const query = queryOf(range, given);
+  const isPlain = !given.where?.length && !given.index?.length;
+  const isLate = (error: unknown) =>
+    isPlain && error instanceof AnkyloError && error.problem?.code === "deadline_exceeded";
+  try {
+    const path = pathOf("/v1/kv", { ...query, count_only: true });
+    const failed = (error: AnkyloError) => {
+      if (isLate(error)) throw error;
+    };
+    return (await connection.send<RangeAnswer>({ path, options, failed })).count;
+  } catch (error) {
+    if (!isLate(error)) throw error;
+  }
+  let position: Record<string, unknown> = { ...query, index: undefined };
+  for (let count = 0;;) {
+    const read = (shape: object) =>
+      ask(connection, { ...position, keys_only: true, ...shape }, options);
+    const page = await read({ count_only: true, paged: true }).catch((error) => {
+      // An older node has no paged counts.
+      if (error?.problem?.parameter !== "paged") throw error;
+      return read({ limit: 10_000 });
+    });
+    count += page.count ?? page.entries.length;
+    if (!page.cursor) return count;
+    if (now() >= connection.endOf(options)) {
+      throw new AnkyloError("unavailable", "Cannot finish the count within its timeout");
+    }
+    position = { cursor: page.cursor };
+  }
+}
+
 /** Lists a range page by page. All pages show one version. */
 export async function* pagesOf(
   connection: Connection,

@@ -254,6 +254,10 @@ export interface Client extends AsyncDisposable {
   ): Entries<Record<string, unknown>>;
   /** Lists a range as it is at one moment. */
   list<R extends Range>(range: R, options?: Listing): Entries<Value<R>>;
+  /**
+   * Counts the keys at one version. A long count without `where` continues in pages: the client's
+   * `timeout` limits each page, and a `timeout` given here the whole count.
+   */
   count(range: Range, options?: Filtering): Promise<number>;
   /** Counts the entries for each value of a field; null stands for those without one. */
   group(

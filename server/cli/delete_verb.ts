@@ -20,6 +20,7 @@ import {
 } from "./key_argument.ts";
 import { quoted } from "./key_verbs.ts";
 import { counted, printJson, Progress } from "./output.ts";
+import { countBriefly, countRange, readRange } from "./range_reads.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
@@ -29,6 +30,9 @@ interface DeleteOptions extends ServerVerbOptions, KeyFormOptions {
   readonly idempotencyKey?: string;
   readonly yes?: boolean;
 }
+
+/** A step reads its values, which may be large. A retry must still find its idempotency record. */
+const stepHeaders = { "ankylo-timeout": "2m" };
 
 export function addDelete(program: Command, io: CliIo): void {
   const command = program
@@ -73,9 +77,13 @@ async function deletePrefix(io: CliIo, text: string, options: DeleteOptions): Pr
   const client = clientOf(io, options).retryOverload(io);
   const prefix = keyBytes(text, options.keyBase64 === true);
   const end = tupleEnd(prefix, options);
-  const { count } = await client.json(`/v1/kv${queryOf({ prefix, end, count_only: "true" })}`);
-  const total = Number(count);
-  if (options.yes !== true && total > 0) confirmDeletion(io, total);
+  let total: number | undefined;
+  if (options.yes !== true) {
+    total = (await countRange(io, client, { prefix, end })).count;
+    if (total > 0) confirmDeletion(io, total);
+  } else if (io.isErrorTerminal) {
+    total = (await countBriefly(client, { prefix, end }))?.count;
+  }
   const { deletedCount, versionstamp } = await deleteRange(io, client, { prefix, end, total });
   if (options.output === "json") {
     return await printJson(io, { deleted: deletedCount, versionstamp });
@@ -90,7 +98,7 @@ export async function deleteRange(
   { prefix, end: rangeEnd, total }: {
     readonly prefix: Uint8Array;
     readonly end?: Uint8Array;
-    readonly total: number;
+    readonly total: number | undefined;
   },
 ): Promise<{ deletedCount: number; versionstamp: unknown }> {
   const progress = new Progress(io, { unit: "keys", total });
@@ -100,20 +108,26 @@ export async function deleteRange(
     // Each step starts at the end of the last one, and so skips the deleted keys.
     let start: Uint8Array | undefined;
     for (;;) {
-      const end = await endOfStep(client, { prefix, start, end: rangeEnd });
+      const end = await endOfStep(io, client, { prefix, start, end: rangeEnd });
       const remove = (limit?: string) =>
         client.json(`/v1/kv${queryOf({ prefix, start, end: end ?? rangeEnd, limit })}`, {
           method: "DELETE",
+          headers: stepHeaders,
         });
-      const answer = await remove().catch((error) => {
-        if (!(error instanceof CliError) || error.code !== "invalid_request") throw error;
-        // Keys with many entries in indexes go fewer at a time.
-        return remove(String(rangeDeleteKeyCountMax));
-      });
-      deletedCount += Number(answer.deleted);
-      versionstamp = answer.versionstamp;
-      progress.update(deletedCount, Math.max(total, deletedCount));
-      if (answer.more === true) continue;
+      for (let hasMore = true; hasMore;) {
+        const answer = await remove().catch((error) => {
+          if (!(error instanceof CliError) || error.code !== "invalid_request") throw error;
+          // Keys with many entries in indexes go fewer at a time.
+          return remove(String(rangeDeleteKeyCountMax));
+        });
+        deletedCount += Number(answer.deleted);
+        versionstamp = answer.versionstamp;
+        progress.update(
+          deletedCount,
+          total === undefined ? undefined : Math.max(total, deletedCount),
+        );
+        hasMore = answer.more === true;
+      }
       if (end === undefined) break;
       start = end;
     }
@@ -139,11 +153,16 @@ export function confirmDeletion(io: CliIo, count: number): void {
 
 /** Returns the end of the next step, or `undefined` if it is the last one. */
 async function endOfStep(
+  io: CliIo,
   client: ServerCalls,
   left: { readonly prefix: Uint8Array; readonly start?: Uint8Array; readonly end?: Uint8Array },
 ): Promise<Uint8Array | undefined> {
   const limit = String(rangeDeleteKeyCountMax);
-  const page = await client.json(`/v1/kv${queryOf({ ...left, keys_only: "true", limit })}`);
+  const page = await readRange(
+    io,
+    client,
+    `/v1/kv${queryOf({ ...left, keys_only: "true", limit })}`,
+  );
   if (page.cursor === null) return undefined;
   const entries = page.entries as { key?: string; keyBase64?: string }[];
   const last = entries.at(-1);

@@ -16,6 +16,7 @@ import {
   tupleEnd,
 } from "./key_argument.ts";
 import { counted, Progress } from "./output.ts";
+import { countBriefly } from "./range_reads.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import {
   atHelp,
@@ -67,8 +68,9 @@ async function runExport(
   const client = rangeClientOf(io, options).retryOverload(io);
   const prefix = text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
   const range = { prefix, end: tupleEnd(prefix, options), at: options.at };
-  const { count } = await client.json(`/v1/kv${queryOf({ ...range, count_only: "true" })}`);
-  const progress = new Progress(io, { unit: "entries", total: Number(count) });
+  // The total is only for the progress bar, and not worth a second pass over a large range.
+  const found = io.isErrorTerminal ? await countBriefly(client, range) : undefined;
+  const progress = new Progress(io, { unit: "entries", total: found?.count });
   const source = {
     client,
     path: `/v1/kv${queryOf({ ...range, exact: "true" })}`,

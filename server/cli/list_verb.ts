@@ -10,6 +10,7 @@ import type { CliIo } from "./cli_io.ts";
 import { shownKey, shownValue } from "./entry_text.ts";
 import { keyBytes, type KeyFormOptions, queryOf, tupleEnd } from "./key_argument.ts";
 import { printJson, printTable } from "./output.ts";
+import { type CountedRange, countRange, readRange } from "./range_reads.ts";
 import {
   atHelp,
   moment,
@@ -103,20 +104,24 @@ function withListOptions(command: Command): Command {
 
 /** Returns the path of a list. */
 function pathOf(prefix: string | undefined, options: ListOptions, explain?: "true"): string {
-  const { at, limit, where, order, select, group, index } = options;
-  const bytes = (text: string | undefined) =>
-    text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
+  const { limit, where, order, select, group, index } = options;
   const flag = (isSet: boolean | undefined) => isSet === true ? "true" : undefined;
   const shape = options.count === true ? { count_only: "true" } : {
     limit: limit === undefined ? undefined : String(limit),
     reverse: flag(options.reverse),
     keys_only: flag(options.keysOnly),
   };
+  const range = rangeOf(prefix, options);
+  return `/v1/kv${queryOf({ ...range, ...shape, where, order, select, group, index, explain })}`;
+}
+
+function rangeOf(prefix: string | undefined, options: ListOptions): CountedRange {
+  const bytes = (text: string | undefined) =>
+    text === undefined ? undefined : keyBytes(text, options.keyBase64 === true);
   const [end] = [bytes(options.end), tupleEnd(bytes(prefix), options)].filter((bound) =>
     bound !== undefined
   ).sort(Buffer.compare);
-  const range = { prefix: bytes(prefix), start: bytes(options.start), end, at };
-  return `/v1/kv${queryOf({ ...range, ...shape, where, order, select, group, index, explain })}`;
+  return { prefix: bytes(prefix), start: bytes(options.start), end, at: options.at };
 }
 
 async function runExplain(
@@ -124,7 +129,7 @@ async function runExplain(
   prefix: string | undefined,
   options: ListOptions,
 ): Promise<void> {
-  const answer = await rangeClientOf(io, options).json(pathOf(prefix, options, "true"));
+  const answer = await readRange(io, rangeClientOf(io, options), pathOf(prefix, options, "true"));
   if (options.output === "json") return await printJson(io, answer);
   // A node without a planner tells no estimates.
   const { plan, estimated = "", cost = "", rivals = [], ...figures } =
@@ -152,7 +157,11 @@ export async function runList(
   const client = rangeClientOf(io, options);
   const path = pathOf(prefix, options);
   if (options.count === true || options.group !== undefined) {
-    const answer = await client.json(path);
+    const { where, order, select, group, index } = options;
+    const answer: Record<string, unknown> =
+      (where ?? order ?? select ?? group ?? index) === undefined
+        ? { ...await countRange(io, client, rangeOf(prefix, options)) }
+        : await readRange(io, client, path);
     if (options.output === "json") return await printJson(io, answer);
     if (options.group === undefined) return await io.write(`${answer.count}\n`);
     const groups = answer.groups as (Shown & { readonly count: number })[];
@@ -168,7 +177,7 @@ export async function runList(
     for await (const line of lines) await io.write(encoder.encode(line + "\n"));
     return;
   }
-  const page = await client.json(path);
+  const page = await readRange(io, client, path);
   if (options.output === "json") return await printJson(io, page);
   const entries = page.entries as ListedEntry[];
   const columns = columnsOf(entries, options.keysOnly === true);

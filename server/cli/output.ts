@@ -138,19 +138,22 @@ export class Progress {
   /**
    * Draws the bar.
    *
-   * @param options `unit` names the counted things, `total` is their expected number.
+   * @param options `unit` names the counted things, `total` is their expected number. Without one,
+   * only a counter is drawn.
    */
-  constructor(io: CliIo, options: { readonly unit: string; readonly total: number }) {
+  constructor(io: CliIo, options: { readonly unit: string; readonly total: number | undefined }) {
     if (!io.isErrorTerminal) return;
     const settings = {
-      format: `{bar} {percentage}% | {value}/{total} ${options.unit} | {eta_formatted} left`,
+      format: options.total === undefined
+        ? `{value} ${options.unit} | {duration_formatted}`
+        : `{bar} {percentage}% | {value}/{total} ${options.unit} | {eta_formatted} left`,
       stream: io.progressStream,
       hideCursor: true,
       gracefulExit: false,
       fps: 5,
     };
     this.#bar = new cliProgress.SingleBar(settings, cliProgress.Presets.shades_classic) as Bar;
-    this.#bar.start(options.total, 0);
+    this.#bar.start(options.total ?? Number.MAX_SAFE_INTEGER, 0);
   }
 
   /** Sets the progress, and the total if it has changed. */

@@ -18,6 +18,7 @@ import {
   queryOf,
 } from "./key_argument.ts";
 import { printJson, printTable, visible } from "./output.ts";
+import { countRange } from "./range_reads.ts";
 import type { ServerCalls } from "./server_calls.ts";
 import { clientOf, type ServerVerbOptions, withExamples, withServer } from "./verb_options.ts";
 
@@ -172,8 +173,7 @@ async function runDrop(
     // The server says what is wrong with a name.
     const partition = rule && localPartitionNamed({ prefix, unit: rule.by }, name);
     if (partition !== undefined) {
-      const query = queryOf({ prefix: latin1Bytes(partition.prefix), count_only: "true" });
-      const count = Number((await client.json(`/v1/kv${query}`)).count);
+      const { count } = await countRange(io, client, { prefix: latin1Bytes(partition.prefix) });
       if (count > 0) confirmDeletion(io, count);
     }
   }

@@ -67,6 +67,7 @@ import {
 } from "../wire/schemas.ts";
 import { parseMoment, versionstampText } from "../wire/times.ts";
 import { identityOf, runCommand } from "./commands.ts";
+import { type CountedPage, countPage } from "./count_pages.ts";
 import { readFolders } from "./folders.ts";
 import { cursorEnded, CursorLeases } from "./cursor_leases.ts";
 import {
@@ -92,6 +93,7 @@ const listQuery = {
   keys_only: flag,
   exact: flag,
   count_only: flag,
+  paged: flag,
   delimiter: text,
   tuples: flag,
   at: {
@@ -109,7 +111,11 @@ const listQuery = {
 type ListQuery = ValuesOf<typeof listQuery>;
 
 /** A list in pages, perhaps with a query. */
-type PageRequest = ListRequest & Partial<QueryRequest> & { readonly text?: QueryText };
+type PageRequest = ListRequest & Partial<QueryRequest> & {
+  readonly text?: QueryText;
+  /** Set if a page has the number of its keys in place of entries. */
+  readonly isCount?: boolean;
+};
 
 /** Parameters of queries, and those that they do not go with. */
 const clashes: readonly (readonly [keyof ListQuery, readonly (keyof ListQuery)[]])[] = [
@@ -119,6 +125,7 @@ const clashes: readonly (readonly [keyof ListQuery, readonly (keyof ListQuery)[]
   ["group", ["delimiter", "order", "select", "limit", "cursor", "reverse", "count_only"]],
   ["index", ["delimiter"]],
   ["explain", ["delimiter", "cursor"]],
+  ["paged", ["where", "order", "select", "group", "index", "explain", "limit"]],
 ];
 
 /** Parameters with which a list may read far more than it returns. */
@@ -138,7 +145,11 @@ const folders = objectSchema("Folders", {
   ),
   versionstamp,
 });
-const count = objectSchema("Count", { count: "integer", versionstamp });
+const count = objectSchema("Count", {
+  count: "integer",
+  "cursor?": described("string|null", "With paged: cursor of the next page; null on the last page"),
+  versionstamp,
+});
 
 /** Routes of ranges. */
 export function rangeRoutes(
@@ -160,6 +171,7 @@ export function rangeRoutes(
         reverse: "List in descending key order",
         keys_only: "Omit the values",
         count_only: "Return only the number of matching keys",
+        paged: "With count_only, count part of the range and return a cursor for the rest",
         delimiter: "Group keys into folders at the first occurrence of this text after the prefix",
         tuples: "With delimiter, group Deno KV keys by their next part",
         where: "Filter condition; repeat it to combine conditions with AND",
@@ -207,9 +219,12 @@ export function rangeRoutes(
           if (!explain) return await answerCounts(exchange, request);
           return await answerExplanation(exchange, request, count_only || group !== undefined);
         }
-        if (count_only || exchange.form === "ndjson") {
+        if ((count_only && !query.paged) || exchange.form === "ndjson") {
           if (cursor !== undefined) {
-            throw unreadable({ parameter: "cursor" }, "counts and streams have no pages");
+            throw unreadable(
+              { parameter: "cursor" },
+              "streams have no pages, and counts only with paged",
+            );
           }
           if (!count_only) {
             const piecesAt = hasQuery(request)
@@ -228,8 +243,11 @@ export function rangeRoutes(
           ? undefined
           : readToken(query, request, decodeCursor(cursor, restoredAt(exchange)));
         const next = token === undefined ? request : nextPage(request, token);
+        if (next.isCount && hasQuery(next)) {
+          throw unreadable({ parameter: "cursor" }, "it belongs to a different query");
+        }
         // A query counts its own memory.
-        const valueCount = hasQuery(next) ? 0 : next.limit ?? pageEntryCountDefault;
+        const valueCount = hasQuery(next) || next.isCount ? 0 : next.limit ?? pageEntryCountDefault;
         // The turn comes first: a lease may end while its page waits.
         return await exchange.inTurn(
           { count: valueCount, sizeBytesMax: pageSizeBytesMax },
@@ -333,8 +351,12 @@ function readList(exchange: Exchange, query: ListQuery): PageRequest {
   const { reverse = false, keys_only = false, exact = false, limit, at } = query;
   const text = queryTextOf(query);
   const isQuery = text !== undefined || query.group !== undefined || query.explain === true;
-  if (isQuery) refuseClashes(query);
+  if (isQuery || query.paged) refuseClashes(query);
+  if (query.paged && !query.count_only) {
+    throw unreadable({ parameter: "paged" }, "it requires count_only");
+  }
   return {
+    isCount: query.paged,
     text,
     query: isQuery ? parseQuery(query) : undefined,
     index: parseIndex(query.index),
@@ -498,7 +520,10 @@ function restoredAt({ context: { database } }: Exchange): number {
   return database.abandoned?.before ?? 0;
 }
 
-function nextPage({ isExact, limit, index }: PageRequest, token: CursorToken): PageRequest {
+function nextPage(
+  { isExact, isCount, limit, index }: PageRequest,
+  token: CursorToken,
+): PageRequest {
   const { range, isReverse, isKeysOnly, lastKey, query: text } = token;
   const isOrdered = text?.order !== undefined;
   return {
@@ -510,6 +535,7 @@ function nextPage({ isExact, limit, index }: PageRequest, token: CursorToken): P
     isReverse,
     isKeysOnly,
     isExact,
+    isCount,
     limit: limit ?? token.limit,
     at: undefined,
     freshness: undefined,
@@ -520,12 +546,14 @@ async function scan(
   exchange: Exchange,
   request: PageRequest,
   snapshot: SnapshotHold | undefined,
-): Promise<ScanResult> {
+): Promise<ScanResult | CountedPage> {
   const { range, limit = pageEntryCountDefault, isReverse, isKeysOnly, at, freshness } = request;
   const { deadlineMs } = exchange;
   try {
     const page = hasQuery(request)
       ? await queryPage(exchange, request, { snapshot })
+      : request.isCount
+      ? await countPage(exchange, request, snapshot)
       : await readsOf(exchange).scan(range, {
         deadlineMs,
         limit,
@@ -550,8 +578,15 @@ function isVacuumed(error: unknown): boolean {
 function answerEntries(
   exchange: Exchange,
   shape: ListRequest,
-  { page, cursor }: { readonly page: ScanResult; readonly cursor: string | null },
+  { page, cursor }: { readonly page: ScanResult | CountedPage; readonly cursor: string | null },
 ): Response | Promise<Response> {
+  if ("count" in page) {
+    return exchange.answerObject({
+      count: page.count,
+      cursor,
+      versionstamp: versionstampText(page.version),
+    });
+  }
   return answerInSlices(exchange, {
     items: page.entries,
     sizeOf: ({ key, bytes }) => key.length + bytes.length,

@@ -14,6 +14,7 @@ import {
   type Freshness,
   type KeyRange,
   restOf,
+  ShardError,
   type SnapshotHold,
   type StoredEntry,
 } from "../node/mod.ts";
@@ -25,7 +26,7 @@ import type { Exchange } from "../middleware/exchange.ts";
 import type { TimeLimited, TimeoutReason, Timeouts } from "../middleware/timeouts.ts";
 import { entryJson } from "../wire/entries.ts";
 import { mediaTypes } from "../wire/forms.ts";
-import { timeoutMsDefault } from "../wire/limits.ts";
+import { timeoutMsDefault, timeoutMsMax } from "../wire/limits.ts";
 
 /** A list that a client asks for. */
 export interface ListRequest {
@@ -48,7 +49,7 @@ export interface Pieces {
   /** Called before the answer begins: its failure is the answer. */
   begin?(): Promise<void>;
   /** Returns the next entries, perhaps none. */
-  next(): Promise<readonly StoredEntry[]>;
+  next(deadlineMs?: number): Promise<readonly StoredEntry[]>;
   /** Called once, however the stream ends. */
   end?(): void;
 }
@@ -114,6 +115,7 @@ export class RangePieces implements Pieces {
   /** Part of the range that is left. */
   #rest: KeyRange;
   #leftCount: number;
+  #isEnded = false;
 
   constructor(
     exchange: Exchange,
@@ -128,22 +130,29 @@ export class RangePieces implements Pieces {
   }
 
   /** Returns the next entries. @throws {ShardError} `version_vacuumed` if the hold was ended. */
-  async next(): Promise<readonly StoredEntry[]> {
+  async next(deadlineMs?: number): Promise<readonly StoredEntry[]> {
     const { clock } = this.#exchange.context;
     const { isReverse, isKeysOnly } = this.#request;
     const { entries, hasMore } = await readsOf(this.#exchange).scan(this.#rest, {
-      deadlineMs: clock.monotonicMs() + timeoutMsDefault,
+      deadlineMs: deadlineMs ?? clock.monotonicMs() + timeoutMsDefault,
       limit: Math.min(pieceEntryCountMax, this.#leftCount),
       sizeBytesMax: pieceSizeBytesMax,
       reverse: isReverse,
       keysOnly: isKeysOnly,
       snapshot: this.#hold,
+      onStep: () => {
+        if (this.#isEnded) throw new ShardError("stopped", "Cannot read: the stream has ended");
+      },
     });
     const last = entries.at(-1);
     this.#leftCount -= entries.length;
     this.isOver = !hasMore || last === undefined || this.#leftCount === 0;
     this.#rest = restOf(this.#rest, { last: last?.key, isReverse });
     return entries;
+  }
+
+  end(): void {
+    this.#isEnded = true;
   }
 }
 
@@ -199,15 +208,13 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
   async pull(controller: ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>): Promise<void> {
     // It may have ended while it waited for admission.
     if (this.#isEnded) return;
-    const { clock, config, logger } = this.#context;
-    this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
+    const { clock, logger } = this.#context;
     try {
-      let entries = await this.#pieces.next();
+      let entries = await this.#nextPiece();
       // Nobody pulls again before something was written.
       while (entries.length === 0 && !this.#pieces.isOver && !this.#isEnded) {
-        this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
         await clock.yield();
-        entries = await this.#pieces.next();
+        entries = await this.#nextPiece();
       }
       if (this.#isEnded) return;
       let lines = "";
@@ -223,6 +230,22 @@ class RangeStream implements TimeLimited, UnderlyingDefaultSource<Uint8Array<Arr
 
   cancel(): void {
     this.#end();
+  }
+
+  /** Reads a piece. One that times out, as in a long run of deleted keys, gets the longest time limit. */
+  async #nextPiece(): Promise<readonly StoredEntry[]> {
+    const { clock, config } = this.#context;
+    // The client is not idle while it waits for the server.
+    this.endsAtMs = Infinity;
+    try {
+      return await this.#pieces.next();
+    } catch (error) {
+      const isLate = error instanceof ShardError && error.code === "deadline_exceeded";
+      if (!isLate || this.#isEnded) throw error;
+      return await this.#pieces.next(clock.monotonicMs() + timeoutMsMax);
+    } finally {
+      this.endsAtMs = clock.monotonicMs() + config.streamIdleMs;
+    }
   }
 
   #fail(problem: ProblemBody): void {

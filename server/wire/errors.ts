@@ -211,7 +211,8 @@ export const problemKinds = {
   deadline_exceeded: {
     status: 504,
     title: "Deadline exceeded",
-    description: "The request did not finish within `Ankylo-Timeout`. Nothing was applied.",
+    description:
+      "The request did not finish within `Ankylo-Timeout`, which allows up to `10m`. Nothing was applied.",
     isRetryable: true,
   },
   outcome_unknown: {
@@ -333,6 +334,9 @@ export function withTimes(message: string): string {
 }
 
 function withAdvice(code: ProblemCode, message: string): string {
+  if (code === "deadline_exceeded") {
+    return `${message}; to allow more time, send a header such as Ankylo-Timeout: 10m (the maximum)`;
+  }
   return code === "outcome_unknown"
     ? `${message}; it may or may not have happened; with an Idempotency-Key a write can safely be ` +
       "sent again"

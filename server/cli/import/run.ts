@@ -5,8 +5,9 @@
  */
 import { CliError, exitCodes, oneLine, usageError } from "../cli_error.ts";
 import type { CliIo } from "../cli_io.ts";
-import { keyBytes, queryOf } from "../key_argument.ts";
+import { keyBytes } from "../key_argument.ts";
 import { grouped, printJson, Progress, shellWord, visible } from "../output.ts";
+import { countRange } from "../range_reads.ts";
 import { clientOf, rangeClientOf } from "../verb_options.ts";
 import type { InputRecord } from "./changes.ts";
 import { openEtcdServer } from "./etcd_server.ts";
@@ -80,11 +81,8 @@ export async function runImport(io: CliIo, name: string, options: ImportOptions)
 /** Counts the keys of the cluster under the prefix that all imported keys have. */
 async function countKeys({ io, options }: Run): Promise<number> {
   const text = (options.keyPrefix ?? "") + (options.prefix ?? options.key?.split(/[{}]/)[0] ?? "");
-  const query = queryOf({
-    prefix: text === "" ? undefined : keyBytes(text, false),
-    count_only: "true",
-  });
-  return Number((await rangeClientOf(io, options).json(`/v1/kv${query}`)).count);
+  const prefix = text === "" ? undefined : keyBytes(text, false);
+  return (await countRange(io, rangeClientOf(io, options), { prefix })).count;
 }
 
 async function openSource(

@@ -17,6 +17,7 @@ import {
   type ShardRead,
 } from "./dispatcher.ts";
 import { walkOf } from "./range_read.ts";
+import { withRemoteTimeout } from "./remote_timeout.ts";
 
 /** A query at a version that the caller has pinned. */
 export interface QueryRequest {
@@ -47,7 +48,7 @@ export const queryRead: Omit<ShardRead<QueryRequest, QueryResult>, "call"> = {
         return result;
       }, refuseOlderHolder)
     );
-    return runQuery(range, options, { lanes, clock });
+    return withRemoteTimeout(runQuery(range, options, { lanes, clock }), { clock, deadlineMs });
   },
 };
 

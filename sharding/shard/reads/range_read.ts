@@ -8,6 +8,7 @@ import { treeRange } from "../model/key_codec.ts";
 import type { WalkOptions } from "../model/range_walk.ts";
 import { refuseOlderHolder } from "./calls.ts";
 import type { ReadContext, ShardCall, ShardRead } from "./dispatcher.ts";
+import { withRemoteTimeout } from "./remote_timeout.ts";
 
 /** A key range at a closed version. */
 export interface RangeAt {
@@ -52,11 +53,12 @@ export function rangeRead<Request extends RangeAt, Result>(
   return {
     ...spec,
     call,
-    async gather(request, placed, { deadlineMs, onStep }) {
+    async gather(request, placed, { clock, deadlineMs, onStep }) {
       const shards = placed.shardsOf(request.range);
       const payload = spec.split?.(request, shards.length) ?? request;
-      const parts = Promise.all(
-        shards.map((shard) => shard.ask(call, payload, { deadlineMs, onStep })),
+      const parts = withRemoteTimeout(
+        Promise.all(shards.map((shard) => shard.ask(call, payload, { deadlineMs, onStep }))),
+        { clock, deadlineMs },
       );
       return spec.merge(
         await (spec.isInEveryRelease ? parts : parts.catch(refuseOlderHolder)),

@@ -17,6 +17,7 @@ import type {
   ShardRead,
 } from "./dispatcher.ts";
 import { type RangeAt, type RangeRead, rangeRead, walkOf } from "./range_read.ts";
+import { withRemoteTimeout } from "./remote_timeout.ts";
 
 /** A request for one page. */
 export interface ScanRequest extends RangeAt, Pick<ScanOptions, "limit" | "reverse" | "keysOnly"> {
@@ -46,7 +47,8 @@ const scanCall: ShardCall<ScanRequest, ScanResult> = {
 export const scanRead: ShardRead<ScanRequest, ScanResult> = {
   call: scanCall,
   read: readPage,
-  gather: gatherPage,
+  gather: (request, placed, context) =>
+    withRemoteTimeout(gatherPage(request, placed, context), context),
 };
 
 /** Counts the keys of a range. */
