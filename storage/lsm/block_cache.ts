@@ -9,6 +9,9 @@
  * misses as it holds blocks. Reads all over a large tree would otherwise evict blocks that are used as
  * soon, and pay for it. A block that is read more often than those comes in after a few misses.
  *
+ * It takes the block of a scan within as many misses as it holds blocks, so a repeated scan that fits
+ * is cached. The blocks of a longer scan die young, instead of piling up in V8's old generation.
+ *
  * Invariants:
  *
  *  1. The sum of all charges is at most the capacity.
@@ -35,7 +38,7 @@ interface CachedBlock {
 export interface CachedTable {
   /** By block. */
   readonly slots: (CachedBlock | undefined)[];
-  /** The count of misses at the last miss of each block by a point read, modulo 2^32. */
+  /** The count of misses at the last miss of each block, modulo 2^32. */
   readonly missedAt: Uint32Array;
 }
 
@@ -94,13 +97,13 @@ export class BlockCache {
     return cached.block;
   }
 
-  /** Tells whether to keep a block that a point read has just missed, and notes the miss. */
-  admits({ missedAt }: CachedTable, index: number): boolean {
+  /** Tells whether to keep a block that a read has just missed, and notes the miss. */
+  admits({ missedAt }: CachedTable, index: number, isScan = false): boolean {
     const now = this.#missCount >>> 0;
     const missesSince = (now - missedAt[index]) >>> 0;
     missedAt[index] = now;
     const blockCount = this.#ring.length - this.#freePlaces.length;
-    return !this.#isFull || missesSince <= Math.ceil(blockCount / 4);
+    return !this.#isFull || missesSince <= (isScan ? blockCount : Math.ceil(blockCount / 4));
   }
 
   /** Adds a block and evicts others for it. A block above the capacity is not cached. */

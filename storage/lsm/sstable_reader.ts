@@ -187,7 +187,8 @@ export class SstableReader {
   loadBlock(block: number, fillCache: boolean, buffer?: Uint8Array): Block {
     const cached = this.#cache.get(this.#cached, block);
     if (cached !== undefined) return cached;
-    return fillCache ? this.#loadIntoCache(block) : this.#loadFromDisk(block, buffer);
+    const isAdmitted = fillCache && this.#cache.admits(this.#cached, block, true);
+    return isAdmitted ? this.#loadIntoCache(block) : this.#loadFromDisk(block, buffer);
   }
 
   /** Returns a data block from the disk; undefined if it cannot be read. Fills no cache, and notes no damage. */

@@ -116,6 +116,28 @@ Deno.test("SstableReader.get() leaves a full cache as it is, until it misses the
   reader.close();
 });
 
+Deno.test("a long scan leaves a full cache as it is, and a repeated short one is cached", async () => {
+  const disk = diskWith("d");
+  const entries = Array.from({ length: 100 }, (_, index) => ({
+    key: `k${index + 100}`,
+    version: 1,
+    kind: EntryKind.value,
+    value: "v".repeat(200),
+  }));
+  const meta = await writeTable(disk, entries, { directory: "d", number: 1 });
+  const cache = new BlockCache(10_000);
+  const reader = SstableReader.open({ disk, path: "d/000001.sst", meta, cache });
+  const hitsOfScan = (start: number, end: number) => {
+    const before = cache.hitCount;
+    for (let block = start; block < end; block++) reader.loadBlock(block, true);
+    return cache.hitCount - before;
+  };
+  hitsOfScan(0, 100);
+  equal(hitsOfScan(2, 7), 5);
+  deepEqual([1, 2, 3].map(() => hitsOfScan(50, 57)), [0, 0, 7]);
+  reader.close();
+});
+
 Deno.test("SstableReader.get() reads a large value past the cache", async () => {
   const disk = diskWith("d");
   const entries = ["ka", "kb"].map((key) => ({
