@@ -346,6 +346,10 @@ export class Engine {
         expiryFlag: this.#tree.options.table.expiryFlag,
         expiryVersion: range.version,
         drops,
+        skipping: {
+          ranges: this.#memtables.deadRanges,
+          writtenKeys: this.#memtables.trackWrites(),
+        },
         release,
       });
     } catch (error) {
@@ -676,6 +680,7 @@ export class Engine {
       if (isSyncFailure(error)) this.#lifecycle.fail(error);
       throw error;
     } finally {
+      this.#memtables.deadRanges.clear();
       this.#flushLane.resume({ isCleared: false });
       this.#compactionLane.resume({ isCleared });
       this.#lifecycle.notify();

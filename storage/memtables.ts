@@ -15,10 +15,12 @@
 import type { AppliedState } from "./applied_state.ts";
 import { checkFollows } from "./applied_state.ts";
 import type { Drop } from "./catalog.ts";
-import type { Cursor, EntryKind } from "./cursor.ts";
+import { type Cursor, EntryKind } from "./cursor.ts";
 import { buggify, invariant } from "./env/mod.ts";
 import { Memtable } from "./lsm/memtable.ts";
 import type { MemoryBudget, MemoryShare } from "./memory_budget.ts";
+import type { WrittenKeys } from "./mvcc/dead_range_skipper.ts";
+import { DeadRanges } from "./mvcc/dead_ranges.ts";
 import { dropsOf } from "./mvcc/drops.ts";
 import { LeapingCursor, type LeapOptions } from "./mvcc/leaping_cursor.ts";
 import { largestHorizon, withCounts } from "./mvcc/retention.ts";
@@ -46,12 +48,17 @@ export class Memtables {
   fullFraction = 1;
   /** The drops of the entry that is being applied; between two entries, those of the last one. */
   drops: readonly Drop[];
+  /** Covers the whole tree. It is kept here because every write must update it. */
+  readonly deadRanges: DeadRanges = new DeadRanges();
   readonly #sizeBytesMax: number;
   readonly #share: MemoryShare;
   /** Late writes that are not durable, and the index of their entries, which rises. */
   readonly #late = new Map<string, number>();
   #active = new Memtable();
   #frozen: FrozenMemtable[] = [];
+  #freezeCount = 0;
+  /** The entry count of the active memtable before the first write of the current log entry. */
+  #committedCount = 0;
   #applied: AppliedState;
   #largestHorizon: number;
   #newestVersion: number;
@@ -165,10 +172,30 @@ export class Memtables {
     start: number,
     end: number,
   ): void {
+    if (!this.#isMidEntry) this.#committedCount = this.#active.entryCount;
     this.#isMidEntry = true;
+    if (kind === EntryKind.value) this.deadRanges.exclude(key);
     if (version > this.#newestVersion) this.#newestVersion = version;
     this.#active.put(key, version, kind, source, start, end);
     for (const tally of this.#tallies) if (key.startsWith(tally.prefix)) tally.count++;
+  }
+
+  /**
+   * Returns a function that finds the keys written after the last commit so far, at no cost to writers.
+   * It works until the successor of the active memtable is flushed, and not across `retract` or `replace`.
+   */
+  trackWrites(): WrittenKeys {
+    const first = this.#active;
+    const entryCount = this.#isMidEntry ? this.#committedCount : first.entryCount;
+    const freezeCount = this.#freezeCount;
+    return (start, end) => {
+      const { all } = this;
+      const laterCount = this.#freezeCount - freezeCount;
+      if (laterCount > all.length) return undefined;
+      return first.keysWrittenSince(entryCount, { start, end }).concat(
+        ...all.slice(0, laterCount).map((later) => later.keysWrittenSince(0, { start, end })),
+      );
+    };
   }
 
   tallyWrites(prefix: string): WriteTally {
@@ -223,6 +250,7 @@ export class Memtables {
 
   /** Takes back the writes of an entry that could not be applied to its end. */
   retract(): void {
+    this.deadRanges.clear();
     this.drops = dropsOf(this.#applied.horizons);
     if (this.#isMidEntry) this.#removeUncommitted();
     if (this.#deferredFreeze !== undefined) this.freeze();
@@ -251,6 +279,7 @@ export class Memtables {
     this.#deferredFreeze?.resolve();
     this.#deferredFreeze = undefined;
     invariant(!this.#isMidEntry, "A memtable is frozen between two entries");
+    this.#freezeCount++;
     this.#frozen.unshift({ memtable: this.#active, applied: this.#applied });
     this.#active = new Memtable();
     this.#report();
@@ -284,6 +313,7 @@ export class Memtables {
     this.#active = new Memtable();
     this.#frozen = [];
     this.#late.clear();
+    this.deadRanges.clear();
     for (const tally of this.#tallies) tally.count = Infinity;
     this.#applied = applied;
     this.drops = dropsOf(applied.horizons);

@@ -59,6 +59,8 @@ export const buggifyPoints = [
   "copy_interrupted",
   /** A transaction with claims does not settle in a shard, which has to ask for the outcome. */
   "claim_settle_lost",
+  /** A scan caches and skips even the shortest run of dead keys. */
+  "dead_range_short",
 ] as const;
 
 /** One of {@linkcode buggifyPoints}. */

@@ -25,7 +25,7 @@ export class EntryColumns {
   versions: Float64Array = new Float64Array(rowCountStart);
   /** The row of the next older version of the key. */
   older: Int32Array = new Int32Array(rowCountStart);
-  /** The row of the next newer version of the key. */
+  /** The row of the next newer version of the key. The newest row has `~oldest`, which is negative. */
   newer: Int32Array = new Int32Array(rowCountStart);
   kinds: Uint8Array = new Uint8Array(rowCountStart);
   /** The start of the value in its slab. */
@@ -49,7 +49,7 @@ export class EntryColumns {
     this.count = row + 1;
     this.versions[row] = version;
     this.older[row] = none;
-    this.newer[row] = none;
+    this.newer[row] = ~row;
     this.#fill(row, kind, source, start, end);
     return row;
   }
@@ -63,6 +63,7 @@ export class EntryColumns {
   /** Links a row as the next newer version of `head`. */
   link(row: number, head: number): void {
     this.older[row] = head;
+    this.newer[row] = this.newer[head];
     this.newer[head] = row;
   }
 
@@ -91,9 +92,7 @@ export class EntryColumns {
 
   /** Returns the oldest row of a chain. */
   oldest(head: number): number {
-    let row = head;
-    while (this.older[row] !== none) row = this.older[row];
-    return row;
+    return ~this.newer[head];
   }
 
   #fill(row: number, kind: EntryKind, source: Uint8Array, start: number, end: number): void {

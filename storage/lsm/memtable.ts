@@ -183,6 +183,19 @@ export class Memtable {
     return sizeBytes;
   }
 
+  /** Returns the keys in a range that have received an entry since `entryCount` had a given value. */
+  keysWrittenSince(entryCount: number, { start, end }: { start: string; end: string }): string[] {
+    const written: string[] = [];
+    if (entryCount === this.entryCount) return written;
+    for (const { keys, heads } of this.#tree.leavesBetween(start, end)) {
+      for (let slot = 0; slot < keys.length; slot++) {
+        const key = keys[slot];
+        if (heads[slot] >= entryCount && key >= start && key < end) written.push(key);
+      }
+    }
+    return written;
+  }
+
   /** Returns a copy without some of the entries. */
   without(isDropped: (key: string, version: number) => boolean): Memtable {
     const copy = new Memtable();
@@ -268,7 +281,7 @@ class MemtableCursor implements Cursor {
 
   previous(): void {
     const newer = this.#rows.newer[this.#row];
-    if (newer !== none) return this.#showVersion(newer);
+    if (newer >= 0) return this.#showVersion(newer);
     if (this.#changeCount !== this.#tree.changeCount) this.#locate(this.key);
     this.#slot--;
     this.#showOldestHere();

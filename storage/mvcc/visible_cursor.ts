@@ -8,12 +8,16 @@
  *
  * The way to the next value may be long if many keys were deleted. `pauseAfterCount` makes the
  * cursor pause on the way, so that the caller can let other work run before it calls `resume`.
+ * Pauses depend on compaction and on the cache of dead ranges, so they differ between replicas and
+ * must not affect the result of a command.
  *
  * @module
  */
 import type { Drop } from "../catalog.ts";
 import type { Cursor } from "../cursor.ts";
 import { EntryKind, versionMax } from "../cursor.ts";
+import { DeadRangeSkipper, type WrittenKeys } from "./dead_range_skipper.ts";
+import type { DeadRange, DeadRanges } from "./dead_ranges.ts";
 import { hiddenThrough } from "./drops.ts";
 import { expiryOf } from "./expiry.ts";
 import type { TreeRange } from "./retention.ts";
@@ -22,6 +26,9 @@ const noBytes = new Uint8Array(0);
 
 /** The steps over hidden entries before a seek replaces them. */
 const skippedCountMax = 12;
+
+/** Skipping a dead range counts as this many keys towards a pause. */
+const keysPerSkip = 32;
 
 /** The range of a {@linkcode VisibleCursor}. */
 export interface VisibleRange extends TreeRange {
@@ -41,6 +48,8 @@ export interface VisibleOptions extends VisibleRange {
   readonly expiryVersion?: number;
   /** The drops that the read heeds: none is above its version. */
   readonly drops?: readonly Drop[];
+  /** Enables skipping of dead ranges. */
+  readonly skipping?: { readonly ranges: DeadRanges; readonly writtenKeys: WrittenKeys };
   /** Called once, by `close()`. */
   readonly release?: () => void;
 }
@@ -68,6 +77,7 @@ export class VisibleCursor {
   readonly #droppedVersion: number;
   readonly #isReverse: boolean;
   readonly #pauseAfterCount: number;
+  readonly #skipper: DeadRangeSkipper | undefined;
   #release: (() => void) | undefined;
 
   /** @param inner All entries. Used by this cursor only. */
@@ -83,6 +93,13 @@ export class VisibleCursor {
     this.#isReverse = options.reverse ?? false;
     this.#pauseAfterCount = options.pauseAfterCount ?? Infinity;
     this.#release = options.release;
+    this.#skipper = options.skipping && new DeadRangeSkipper(options.skipping.ranges, {
+      version: this.#readVersion,
+      expiryVersion: this.#expiryVersion,
+      droppedVersion: this.#droppedVersion,
+      isReverse: this.#isReverse,
+      writtenKeys: options.skipping.writtenKeys,
+    });
     if (!this.#isReverse) {
       inner.seek(options.start, versionMax);
       this.#showForward();
@@ -127,25 +144,46 @@ export class VisibleCursor {
     while (inner.isValid && (end === undefined || inner.key < end)) {
       if (passedCount >= this.#pauseAfterCount) return this.#pause();
       if (inner.version > readVersion) {
+        this.#skipper?.endRun(inner.key);
         passedCount++;
         if (++newerCount % skippedCountMax === 0) inner.seek(inner.key, readVersion);
         else inner.next();
         continue;
       }
       const key = inner.key;
-      if (this.#isLive()) return this.#show();
+      if (this.#isLive()) {
+        this.#skipper?.endRun(key);
+        return this.#show();
+      }
       passedCount++;
-      inner.next();
-      this.#skipKey(key);
+      const dead = this.#skipper?.pass(key);
+      if (dead === undefined) {
+        inner.next();
+        this.#skipKey(key);
+      } else if (this.#skipRange(dead)) passedCount += keysPerSkip;
+      else break;
     }
+    this.#skipper?.endRun();
     this.isValid = false;
+  }
+
+  /** Seeks beyond a dead range. Returns false instead if it covers the rest of the scan. */
+  #skipRange({ start, end }: DeadRange): boolean {
+    if (this.#isReverse) {
+      if (start <= this.#start) return false;
+      this.#inner.seekBefore(start, versionMax);
+    } else {
+      if (this.#end !== undefined && end >= this.#end) return false;
+      this.#inner.seek(end, versionMax);
+    }
+    return true;
   }
 
   /** Skips the other entries of a key. */
   #skipKey(key: string): void {
     const inner = this.#inner;
     for (let count = 0; inner.isValid && inner.key === key; count++) {
-      if (count === skippedCountMax) return inner.seek(key, -1);
+      if (count === skippedCountMax) return inner.seek(`${key}\0`, versionMax);
       inner.next();
     }
   }
@@ -163,8 +201,13 @@ export class VisibleCursor {
         if (count === skippedCountMax) inner.seekBefore(key, versionMax);
         else inner.previous();
       }
-      if (isVisible) return;
+      if (isVisible) return this.#skipper?.endRun(key);
+      const dead = this.#skipper?.pass(key);
+      if (dead === undefined) continue;
+      if (!this.#skipRange(dead)) break;
+      passedCount += keysPerSkip;
     }
+    this.#skipper?.endRun();
     this.isValid = false;
   }
 
@@ -173,9 +216,12 @@ export class VisibleCursor {
     const inner = this.#inner;
     let isVisible = false;
     for (let count = 0; inner.isValid && inner.key === key; count++) {
-      if (inner.version > this.#readVersion) break;
+      if (inner.version > this.#readVersion) {
+        this.#skipper?.endRun(key);
+        break;
+      }
       const isDecided = count === skippedCountMax;
-      if (isDecided) inner.seek(key, this.#readVersion);
+      if (isDecided) this.#seekVisibleEntry(key);
       isVisible = this.#isLive();
       if (isVisible) this.#show();
       if (isDecided) {
@@ -185,6 +231,14 @@ export class VisibleCursor {
       inner.previous();
     }
     return isVisible;
+  }
+
+  /** Seeks to the newest entry of a key at or below the read version. The key must have one. */
+  #seekVisibleEntry(key: string): void {
+    this.#inner.seek(key, versionMax);
+    if (this.#inner.version <= this.#readVersion) return;
+    this.#skipper?.endRun(key);
+    this.#inner.seek(key, this.#readVersion);
   }
 
   /** Tells whether the current entry is a value that has not expired and is not hidden. */

@@ -17,6 +17,7 @@ import { conflictsBugs } from "./conflicts_bugs.ts";
 import { cutBugs } from "./cut_bugs.ts";
 import { indexAdminBugs } from "./index_admin_bugs.ts";
 import { indexBugs } from "./index_bugs.ts";
+import { deadRangeBugs } from "./dead_range_bugs.ts";
 import { dropBugs } from "./drop_bugs.ts";
 import { keysBugs } from "./keys_bugs.ts";
 import { kvConnectBugs } from "./kv_connect_bugs.ts";
@@ -619,6 +620,7 @@ export const plantedBugs: readonly PlantedBug[] = [
   ...frontBugs,
   ...threadBugs,
   ...statisticsBugs,
+  ...deadRangeBugs,
   ...dropBugs,
   ...conflictsBugs,
   ...clientBugs,
