@@ -54,7 +54,9 @@ export interface IndexBuilderConfig {
   met(error: unknown): void;
 }
 
-const stepSizeBytesMax = 65_536;
+/** Bytes of values in a step. Each step waits for a log sync, so it is larger while it delays no client. */
+const busyStepSizeBytes = 65_536;
+const idleStepSizeBytes = 262_144;
 /** A step ends after this many deleted keys in a row. */
 const passedPerLook = 64;
 const looksPerTurn = 32;
@@ -70,6 +72,8 @@ export class IndexBuilder {
   readonly #config: IndexBuilderConfig;
   readonly #stop = new AbortController();
   #running: Promise<void> | undefined;
+  /** Set if no client read or wrote during the last step. */
+  #isIdle = false;
 
   constructor(config: IndexBuilderConfig) {
     this.#config = config;
@@ -144,7 +148,8 @@ export class IndexBuilder {
     }, clock.monotonicMs() + proposalMsMax));
     const now = indexOfVersion(replica.catalog, index.version);
     if (now?.position === index.position) return lockedMs;
-    return this.#requestCount > requestCountBefore ? pauseMs : 0;
+    this.#isIdle = this.#requestCount <= requestCountBefore;
+    return this.#isIdle ? 0 : pauseMs;
   }
 
   /** Makes a unique index whole if all shards have built it. Returns the time until the next look. */
@@ -170,6 +175,7 @@ export class IndexBuilder {
   async #readAhead(index: DeclaredIndex, takers: ClaimNote[]): Promise<Build | undefined> {
     const { version, prefix, position } = index;
     const { replica, clock, stepKeyCount: keyCountMax } = this.#config;
+    const stepSizeBytesMax = this.#isIdle ? idleStepSizeBytes : busyStepSizeBytes;
     const limit = endOfPrefix(prefix);
     const cursor = replica.store.cursor({
       ...{ start: position, end: limit, pauseAfterCount: passedPerLook },

@@ -21,9 +21,9 @@ class Site {
   /** Runs while a step is on its way. */
   meanwhile: () => void | Promise<void> = () => {};
 
-  constructor() {
+  constructor(padding?: string) {
     const { shard } = this;
-    for (let at = 10; at < 30; at++) shard.run(putJson(`c/${at}`, { a: at }));
+    for (let at = 10; at < 30; at++) shard.run(putJson(`c/${at}`, { a: at, padding }));
     shard.run(createIndex("c/", "a"));
     const propose = async (encode: (out: ByteWriter) => void) => {
       const out = new ByteWriter();
@@ -58,6 +58,13 @@ Deno.test("A leader builds in steps, without a pause while nobody reads or write
   equal(await site.run(500), 5);
   site.shard.checkEntries();
   equal(await site.run(500), 5);
+});
+
+Deno.test("A build reads more bytes in a step while there are no clients", async () => {
+  const [idle, busy] = [0, 1].map(() => new Site("x".repeat(33_000)));
+  busy.meanwhile = () => void busy.reads.localCount++;
+  deepEqual([await idle.run(500), await busy.run(20_000)], [6, 10]);
+  idle.shard.checkEntries();
 });
 
 Deno.test("A build pauses after each step while clients write", async () => {
