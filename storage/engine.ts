@@ -40,6 +40,7 @@ import { isSyncFailure, type StorageError } from "./errors.ts";
 import { flushOnce } from "./flush_job.ts";
 import { type Horizons, indexSpace } from "./key_space.ts";
 import { type Lifecycle, repeated } from "./lifecycle.ts";
+import type { ReadPolicy } from "./lsm/read_policy.ts";
 import type { Memtables, WriteTally } from "./memtables.ts";
 import { dropsInside, hiddenThrough, hidesAll, isPassed } from "./mvcc/drops.ts";
 import { expiryOf } from "./mvcc/expiry.ts";
@@ -143,6 +144,11 @@ export class Engine {
   /** The index of the last entry that a power cut cannot take back. */
   get durableIndex(): number {
     return this.#files.applied.index;
+  }
+
+  /** Decides whether table reads may block the thread. */
+  get readPolicy(): ReadPolicy {
+    return this.#tree.readPolicy;
   }
 
   /** Bytes of all tables. */

@@ -171,6 +171,8 @@ export {
   valueSizeBytesDefault,
 } from "./key_space.ts";
 export { BlockCache } from "./lsm/block_cache.ts";
+export { blockMiss, BlockPins, cacheOnly } from "./lsm/block_pins.ts";
+export { ReadPolicy } from "./lsm/read_policy.ts";
 export { DiskHeadroom } from "./disk_headroom.ts";
 export { MemoryBudget } from "./memory_budget.ts";
 export { dropsOf, dropsOver, hiddenThrough, isPassed, standingDrops } from "./mvcc/drops.ts";

@@ -8,6 +8,7 @@ import type { DiskHeadroom } from "./disk_headroom.ts";
 import type { Clock, Disk, Logger } from "./env/mod.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import type { BlockCache } from "./lsm/block_cache.ts";
+import { ReadPolicy } from "./lsm/read_policy.ts";
 import type { MemoryBudget } from "./memory_budget.ts";
 import { Memtables } from "./memtables.ts";
 import type { TreeOptions } from "./options.ts";
@@ -29,6 +30,8 @@ export interface EngineConfig {
   readonly headroom?: Pick<DiskHeadroom, "shortage" | "isFlushDue">;
   /** Shared by all trees of the node. */
   readonly blockCache: BlockCache;
+  /** Shared by all trees of a thread. By default the tree has its own. */
+  readonly readPolicy?: ReadPolicy;
   /** Shared by all trees of the node; not closed here. Closing it first cuts a running merge short. */
   readonly executor: CompactionExecutor;
   /** Set if no file may change. Writes then stay in memory, and nobody may wait for a flush. */
@@ -39,6 +42,7 @@ export interface EngineConfig {
 
 /** One tree. */
 export interface Tree extends EngineConfig {
+  readonly readPolicy: ReadPolicy;
   readonly files: TreeFiles;
   readonly memtables: Memtables;
   readonly counters: EngineCounters;
@@ -51,9 +55,11 @@ export interface Tree extends EngineConfig {
  * @throws {StorageError} `corruption`, `unsupported_format`, `disk_full`, `io`, `sync_failed`.
  */
 export async function openTree(config: EngineConfig): Promise<Tree> {
-  const files = await recoverTree(config);
+  const { readPolicy = new ReadPolicy(config.clock) } = config;
+  const files = await recoverTree({ ...config, readPolicy });
   return {
     ...config,
+    readPolicy,
     files,
     memtables: new Memtables({
       applied: files.applied,

@@ -29,6 +29,7 @@ import {
 import { isSyncFailure, StorageError, syncNames } from "./errors.ts";
 import type { BlockCache } from "./lsm/block_cache.ts";
 import type { Manifest } from "./lsm/manifest.ts";
+import type { ReadPolicy } from "./lsm/read_policy.ts";
 import { SstableReader } from "./lsm/sstable_reader.ts";
 import { tableFileName, type TableMeta } from "./lsm/table_footer.ts";
 import type { EditFold, LeveledTable, VersionEdit } from "./lsm/version_edit.ts";
@@ -41,6 +42,7 @@ export interface TreeFilesConfig {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly blockCache: BlockCache;
+  readonly readPolicy?: ReadPolicy;
   readonly isReadOnly?: boolean;
 }
 
@@ -73,6 +75,8 @@ export class TreeFiles {
   #leftBehind: number[] = [];
   /** Tables that are not read any more, and whose files are still there. */
   readonly #retired: number[] = [];
+  /** One promise for each obsolete table that still has reads in flight. */
+  readonly #draining = new Map<SstableReader, Promise<void>>();
   #removing: Promise<void> | undefined;
   /** A bug that a removal met: the next install or `finish` throws it. */
   #removalFailure: unknown;
@@ -207,8 +211,10 @@ export class TreeFiles {
   /** Waits for a running install and for removals, then closes all files. */
   async finish(): Promise<void> {
     await this.#installing;
+    await Promise.all(this.#draining.values());
     await this.#removing;
     this.close();
+    await Promise.all(this.#draining.values());
     this.#checkRemovals();
   }
 
@@ -271,13 +277,13 @@ export class TreeFiles {
     tables: readonly LeveledTable[],
     options: { mayBeDamaged?: boolean } = {},
   ): Promise<Map<number, SstableReader>> {
-    const { disk, clock, logger, blockCache: cache } = this.#config;
+    const { disk, clock, logger, blockCache: cache, readPolicy: policy } = this.#config;
     const opened = new Map<number, SstableReader>();
     try {
       for (const { meta } of tables) {
         if (opened.size > 0) await clock.yield();
         const path = this.pathOf(meta.number);
-        const reader = SstableReader.open({ disk, path, meta, cache, ...options });
+        const reader = SstableReader.open({ disk, path, meta, cache, policy, ...options });
         opened.set(meta.number, reader);
         if (reader.damage === undefined) continue;
         logger.log("error", "table_damaged", { path, message: reader.damage.message });
@@ -291,6 +297,10 @@ export class TreeFiles {
 
   /** Called when no set lists a table any more: at close, or after the edit that removed it. */
   #retire(table: SstableReader): void {
+    const drained = table.drain()?.then(() => this.#retire(table)).catch((error) => {
+      this.#removalFailure = error;
+    }).finally(() => this.#draining.delete(table));
+    if (drained !== undefined) return void this.#draining.set(table, drained);
     table.close();
     if (this.#isClosed) return;
     this.#retired.push(table.meta.number);

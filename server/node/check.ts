@@ -15,6 +15,7 @@ import {
   type DiskFile,
   type DiskLock,
   type OpenMode,
+  type OpenOptions,
   silentLogger,
 } from "../../storage/env/mod.ts";
 import {
@@ -303,9 +304,9 @@ export class CheckDisk implements Disk {
     this.#disk = disk;
   }
 
-  open(path: string, mode: OpenMode): DiskFile {
+  open(path: string, mode: OpenMode, options?: OpenOptions): DiskFile {
     if (mode === "create") throw readOnly("create", path);
-    return new CheckFile(this.#disk.open(path, "read"));
+    return new CheckFile(this.#disk.open(path, "read", options));
   }
 
   list(directory: string): DiskEntry[] {
@@ -361,6 +362,10 @@ class CheckFile implements DiskFile {
 
   readSync(target: Uint8Array, position: number): number {
     return this.#file.readSync(target, position);
+  }
+
+  read(target: Uint8Array, position: number): Promise<number> {
+    return this.#file.read(target, position);
   }
 
   writeSync(_source: Uint8Array, _position: number): void {}

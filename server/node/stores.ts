@@ -22,6 +22,7 @@ import {
   Engine,
   folderLayouts,
   MemoryBudget,
+  ReadPolicy,
   removeFolder,
   treeOptions,
   VersionClock,
@@ -118,6 +119,7 @@ export async function openStores(
   opened.defer(() => log.close());
   const memory = new MemoryBudget(options.memoryBudgetBytes);
   const blockCache = new BlockCache(options.blockCacheBytes);
+  const readPolicy = new ReadPolicy(clock);
   const tree = treeOptions(options.tree);
   const open = new Set<ShardTree>();
   opened.defer(async () => {
@@ -173,6 +175,7 @@ export async function openStores(
       memory,
       headroom,
       blockCache,
+      readPolicy,
       executor,
       onFatal,
     });

@@ -15,6 +15,8 @@ export const buggifyPoints = [
   "memtable_frozen_early",
   /** A cached block is read again from the disk. */
   "block_forgotten",
+  /** The disk counts as slow for a while, so table reads are asynchronous. */
+  "read_slow",
   /** A write is slowed down without need. */
   "write_slowed",
   /** A tree is compacted before it has to be. */

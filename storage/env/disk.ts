@@ -42,6 +42,8 @@ export interface DiskFile {
   readonly path: string;
   /** Reads at `position`. Returns the bytes read: fewer only at the end of the file. */
   readSync(target: Uint8Array, position: number): number;
+  /** As `readSync`, off the calling thread. Reads overlap; all must end before `close`. */
+  read(target: Uint8Array, position: number): Promise<number>;
   /** Writes all of `source` at `position`. A failed write may have written any part. */
   writeSync(source: Uint8Array, position: number): void;
   /** As `writeSync`, off the calling thread. `source` must not change until it resolves. */
@@ -65,6 +67,12 @@ export interface DiskLock {
 /** The way a file is opened. `read` and `modify` need an existing file; `create` empties it. */
 export type OpenMode = "read" | "modify" | "create";
 
+/** Options of {@linkcode Disk.open}. */
+export interface OpenOptions {
+  /** The file is only read, and no other thread renames or removes it. It then needs no permanent descriptor. */
+  readonly isImmutable?: boolean;
+}
+
 /** A file or folder in a folder. */
 export interface DiskEntry {
   /** The name inside the folder. */
@@ -80,7 +88,7 @@ export interface Disk {
   /** The keys of its files, if they are encrypted. The formats use them: the disk stores what it gets. */
   readonly keys?: KeyRing;
   /** @throws {DiskError} `not_found`, `disk_full`, `io`. */
-  open(path: string, mode: OpenMode): DiskFile;
+  open(path: string, mode: OpenMode, options?: OpenOptions): DiskFile;
   /** Lists a folder, sorted by name. @throws {DiskError} `not_found`, `io`. */
   list(directory: string): DiskEntry[];
   /** Creates a folder and its parents. Harmless if it exists. */

@@ -14,8 +14,17 @@
 import * as fs from "node:fs";
 import { invariant } from "./invariant.ts";
 import { type DescriptorReserve, isShortage } from "./descriptors_deno.ts";
-import type { Disk, DiskEntry, DiskErrorCode, DiskFile, DiskLock, OpenMode } from "./disk.ts";
+import type {
+  Disk,
+  DiskEntry,
+  DiskErrorCode,
+  DiskFile,
+  DiskLock,
+  OpenMode,
+  OpenOptions,
+} from "./disk.ts";
 import { DiskError } from "./disk.ts";
+import { filePool, type PooledFile } from "./file_pool_deno.ts";
 import type { KeyRing } from "./key_ring.ts";
 
 const flagsOf: Record<OpenMode, string> = { read: "r", modify: "r+", create: "w+" };
@@ -41,6 +50,7 @@ export class DenoDisk implements Disk {
   readonly keys: KeyRing | undefined;
   readonly #reserve: DescriptorReserve | undefined;
   readonly #os: string;
+  readonly #reopen = (path: string): number => this.#open(path, flagsOf.read);
   #openFileCount = 0;
 
   /** @param reserve File descriptors for files that find no others. */
@@ -55,10 +65,12 @@ export class DenoDisk implements Disk {
     return this.#openFileCount;
   }
 
-  open(path: string, mode: OpenMode): DiskFile {
+  open(path: string, mode: OpenMode, { isImmutable = false }: OpenOptions = {}): DiskFile {
     const descriptor = attempt(`open ${path}`, () => this.#open(path, flagsOf[mode]));
     this.#openFileCount++;
-    return new DenoDiskFile(path, descriptor, () => this.#openFileCount--);
+    const file = { path, descriptor, isUsed: false, reopen: this.#reopen };
+    filePool.add(file, { isImmutable });
+    return new DenoDiskFile(path, file, () => this.#openFileCount--);
   }
 
   list(directory: string): DiskEntry[] {
@@ -86,15 +98,19 @@ export class DenoDisk implements Disk {
   }
 
   remove(path: string): void {
+    filePool.detach(path);
     attempt(`remove ${path}`, () => fs.unlinkSync(path));
   }
 
   removeDirectory(directory: string): void {
+    filePool.detach(directory);
     attempt(`remove ${directory}`, () => fs.rmSync(directory, { recursive: true, force: true }));
   }
 
   rename(source: string, target: string): void {
+    filePool.detach(target);
     attempt(`rename ${source}`, () => fs.renameSync(source, target));
+    filePool.renamed(source, target);
   }
 
   link(source: string, target: string): void {
@@ -150,7 +166,8 @@ export class DenoDisk implements Disk {
         return fs.openSync(path, flags, fileMode);
       } catch (error) {
         // Another thread may take what was given free: then it takes one more.
-        if (!isShortage(error) || this.#reserve?.giveOne() !== true) throw error;
+        if (!isShortage(error)) throw error;
+        if (this.#reserve?.giveOne() !== true && !filePool.evict()) throw error;
       }
     }
   }
@@ -169,15 +186,19 @@ export class DenoDisk implements Disk {
 
 class DenoDiskFile implements DiskFile {
   readonly path: string;
-  readonly #descriptor: number;
+  readonly #file: PooledFile;
   readonly #onClose: () => void;
   #isClosed = false;
   #pendingCount = 0;
 
-  constructor(path: string, descriptor: number, onClose: () => void) {
+  constructor(path: string, file: PooledFile, onClose: () => void) {
     this.path = path;
-    this.#descriptor = descriptor;
+    this.#file = file;
     this.#onClose = onClose;
+  }
+
+  get #descriptor(): number {
+    return filePool.descriptorOf(this.#file);
   }
 
   readSync(target: Uint8Array, position: number): number {
@@ -197,6 +218,18 @@ class DenoDiskFile implements DiskFile {
       }
       return filled;
     });
+  }
+
+  async read(target: Uint8Array, position: number): Promise<number> {
+    this.#checkOpen();
+    this.#pendingCount++;
+    try {
+      return await filePool.read(this.#file, target, position) ?? this.readSync(target, position);
+    } catch (error) {
+      throw toDiskError(`read ${this.path}`, error);
+    } finally {
+      this.#pendingCount--;
+    }
   }
 
   writeSync(source: Uint8Array, position: number): void {
@@ -245,7 +278,7 @@ class DenoDiskFile implements DiskFile {
     invariant(this.#pendingCount === 0, `Nothing is in flight when ${this.path} is closed`);
     this.#isClosed = true;
     this.#onClose();
-    attempt(`close ${this.path}`, () => fs.closeSync(this.#descriptor));
+    attempt(`close ${this.path}`, () => filePool.close(this.#file));
   }
 
   async #waitFor<T>(

@@ -8,7 +8,7 @@
  * @module
  */
 import type { Clock } from "./clock.ts";
-import type { Disk, DiskEntry, DiskFile, DiskLock, OpenMode } from "./disk.ts";
+import type { Disk, DiskEntry, DiskFile, DiskLock, OpenMode, OpenOptions } from "./disk.ts";
 import { DiskError } from "./disk.ts";
 import { DurationHistogram, type DurationStatistics } from "./duration_histogram.ts";
 
@@ -45,8 +45,8 @@ export class MeteredDisk implements Disk {
     return { ...this.#meter.counters, syncDuration: this.#meter.syncs.statistics() };
   }
 
-  open(path: string, mode: OpenMode): DiskFile {
-    const file = this.#meter.attempt(() => this.#disk.open(path, mode));
+  open(path: string, mode: OpenMode, options?: OpenOptions): DiskFile {
+    const file = this.#meter.attempt(() => this.#disk.open(path, mode, options));
     this.#meter.counters.openCount++;
     return new MeteredFile(file, this.#meter);
   }
@@ -114,6 +114,18 @@ class MeteredFile implements DiskFile {
     counters.readCount++;
     try {
       const count = this.#file.readSync(target, position);
+      counters.readBytes += count;
+      return count;
+    } catch (error) {
+      throw this.#meter.failed(error);
+    }
+  }
+
+  async read(target: Uint8Array, position: number): Promise<number> {
+    const { counters } = this.#meter;
+    counters.readCount++;
+    try {
+      const count = await this.#file.read(target, position);
       counters.readBytes += count;
       return count;
     } catch (error) {

@@ -19,6 +19,7 @@ export {
 } from "./bytes.ts";
 export type { Clock, Timer } from "./clock.ts";
 export { SystemClock } from "./clock_system.ts";
+export { filePool } from "./file_pool_deno.ts";
 export { DescriptorReserve, hasRoomForThread } from "./descriptors_deno.ts";
 export {
   type Disk,
@@ -27,6 +28,7 @@ export {
   type DiskFile,
   type DiskLock,
   type OpenMode,
+  OpenOptions,
 } from "./disk.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";

@@ -85,6 +85,11 @@ export class BlockCache {
     };
   }
 
+  /** Returns true if a block is cached. Counts as neither a hit nor a miss. */
+  has(table: CachedTable, index: number): boolean {
+    return table.slots[index] !== undefined;
+  }
+
   /** Returns a cached block, or undefined. */
   get(table: CachedTable, index: number): Block | undefined {
     const cached = table.slots[index];

@@ -94,7 +94,16 @@ export function readBlock(
   { seed, cipher }: { readonly seed: number; readonly cipher?: FileCipher },
   passing?: Uint8Array,
 ): Uint8Array {
-  let bytes = readStored(file, handle, seed, passing);
+  return payloadOf(file, handle, readStored(file, handle, seed, passing), cipher);
+}
+
+/** Decrypts and decompresses a stored block whose checksum is verified. @throws {StorageError} `corruption` */
+export function payloadOf(
+  file: Pick<DiskFile, "path">,
+  handle: BlockHandle,
+  bytes: Uint8Array,
+  cipher: FileCipher | undefined,
+): Uint8Array {
   let storedSizeBytes = handle.sizeBytes - blockTrailerSizeBytes;
   if (cipher !== undefined) {
     const content = cipher.decrypt(bytes.subarray(0, -4), handle.offset);

@@ -26,16 +26,20 @@ import {
 import { asStorageError, attempt, isCorruption, StorageError } from "../errors.ts";
 import { repeated } from "../lifecycle.ts";
 import type { BlockCache, CachedTable } from "./block_cache.ts";
+import { BlockLoads } from "./block_loads.ts";
+import { blockMiss, cacheOnly } from "./block_pins.ts";
 import { Block, BlockCursor } from "./block_reader.ts";
 import { BloomFilter } from "./bloom_filter.ts";
 import {
   type BlockHandle,
   checkStored,
   corruptionAt,
+  payloadOf,
   readBlock,
   readBytes,
   readStored,
 } from "./physical_block.ts";
+import type { ReadPolicy } from "./read_policy.ts";
 import {
   decodeProperties,
   footerSizeBytes,
@@ -54,6 +58,8 @@ interface OpenTable {
   /** The description in the manifest. */
   readonly meta: TableMeta;
   readonly cache: BlockCache;
+  /** Without one, reads are synchronous even in cache-only mode. */
+  readonly policy?: ReadPolicy;
   /** Opens a table whose filter, index, properties or footer is damaged: then all its reads fail. */
   readonly mayBeDamaged?: boolean;
 }
@@ -84,6 +90,7 @@ export class SstableReader {
   readonly index: TableIndex;
   /** The id of its key: `none` if it is not encrypted, `?` if damage hides it. */
   readonly keyId: string;
+  readonly policy: ReadPolicy | undefined;
   readonly #keys: KeyRing | undefined;
   readonly #coding: { readonly seed: number; readonly cipher?: FileCipher };
   readonly #filter: BloomFilter;
@@ -96,16 +103,18 @@ export class SstableReader {
   readonly damage: StorageError | undefined;
   /** False if the parts after the blocks were found damaged: no merge can open the table then. */
   #hasParts = true;
+  #loads: BlockLoads | undefined;
 
   private constructor(
     file: DiskFile,
-    { disk, meta, cache }: OpenTable,
+    { disk, meta, cache, policy }: OpenTable,
     { index, filter, cipher, damage }: Omit<TableParts, "properties"> & { damage?: StorageError },
   ) {
     this.keyId = damage === undefined ? cipher?.keyId ?? noKeyId : "?";
     this.#keys = disk.keys;
     this.#coding = { seed: meta.seed, cipher };
     this.#file = file;
+    this.policy = policy;
     this.damage = damage;
     this.meta = meta;
     this.index = index;
@@ -153,6 +162,7 @@ export class SstableReader {
     if (!this.#filter.mayContain(key)) return undefined;
     const block = index.find(key, version);
     if (block === index.blockCount) return undefined;
+    this.#checkResident(block);
     const cached = this.#cache.get(this.#cached, block);
     const isPassing = cached === undefined && !this.#cache.admits(this.#cached, block);
     const cursor = lookup;
@@ -185,10 +195,23 @@ export class SstableReader {
    * @throws {StorageError} `corruption`, `io`.
    */
   loadBlock(block: number, fillCache: boolean, buffer?: Uint8Array): Block {
+    this.#checkResident(block);
     const cached = this.#cache.get(this.#cached, block);
     if (cached !== undefined) return cached;
     const isAdmitted = fillCache && this.#cache.admits(this.#cached, block, true);
     return isAdmitted ? this.#loadIntoCache(block) : this.#loadFromDisk(block, buffer);
+  }
+
+  /** The asynchronous reads of this table, for `BlockPins`. */
+  get loads(): BlockLoads {
+    return this.#loads ??= new BlockLoads(this.#file);
+  }
+
+  /** Returns true if loading a block would gain nothing: it is in memory, or its load has failed. */
+  isResident(block: number): boolean {
+    if (this.#cache.has(this.#cached, block) || this.damage !== undefined) return true;
+    const pin = this.#loads?.get(block);
+    return pin !== undefined && pin.loading === undefined;
   }
 
   /** Returns a data block from the disk; undefined if it cannot be read. Fills no cache, and notes no damage. */
@@ -216,7 +239,10 @@ export class SstableReader {
     }
     for (let block = 0; block < this.index.blockCount; block++) {
       try {
-        this.#loadFromDisk(block);
+        this.#noting(block, () => {
+          if (this.damage !== undefined) throw repeated(this.damage);
+          this.#readDataBlock(this.index.handleOf(block));
+        });
       } catch (error) {
         if (!(error instanceof StorageError)) throw error;
       }
@@ -315,10 +341,24 @@ export class SstableReader {
     }
   }
 
-  /** Closes the file and drops its cached blocks. */
+  /** Waits for the asynchronous reads in flight, if there are any. */
+  drain(): Promise<void> | undefined {
+    return this.#loads?.drain();
+  }
+
+  /** Closes the file and drops its cached blocks. Asynchronous reads must be drained first. */
   close(): void {
     this.#cache.drop(this.#cached);
     this.#file.close();
+  }
+
+  /** In cache-only mode, throws `blockMiss` instead of waiting for a slow disk. */
+  #checkResident(block: number): void {
+    const { handler } = cacheOnly;
+    if (handler === undefined || this.isResident(block)) return;
+    if (this.#loads?.get(block) === undefined && this.policy?.mayBlock() !== false) return;
+    handler.add(this, block);
+    throw blockMiss;
   }
 
   #loadIntoCache(block: number): Block {
@@ -331,7 +371,12 @@ export class SstableReader {
   #loadFromDisk(block: number, passing?: Uint8Array): Block {
     return this.#noting(block, () => {
       if (this.damage !== undefined) throw repeated(this.damage);
-      return this.#readDataBlock(this.index.handleOf(block), passing);
+      const handle = this.index.handleOf(block);
+      const pin = this.#loads?.get(block);
+      if (pin?.stored === undefined) return pin?.decoded ?? this.#readDataBlock(handle, passing);
+      const { stored } = pin;
+      pin.stored = undefined;
+      return pin.decoded = this.#decode(handle, stored);
     });
   }
 
@@ -362,11 +407,17 @@ export class SstableReader {
   }
 
   #readDataBlock(handle: BlockHandle, passing?: Uint8Array): Block {
-    const { path } = this.#file;
-    return new Block(readBlock(this.#file, handle, this.#coding, passing), {
-      path,
-      offset: handle.offset,
-    });
+    const startMs = this.policy?.clock.monotonicMs() ?? 0;
+    const stored = readBytes(this.#file, handle.offset, handle.sizeBytes, passing);
+    this.policy?.observe(startMs, handle.sizeBytes);
+    return this.#decode(handle, stored);
+  }
+
+  #decode(handle: BlockHandle, stored: Uint8Array): Block {
+    const { seed, cipher } = this.#coding;
+    const place = { path: this.#file.path, offset: handle.offset, seed };
+    checkStored(stored, place);
+    return new Block(payloadOf(this.#file, handle, stored, cipher), place);
   }
 }
 

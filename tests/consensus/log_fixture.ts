@@ -100,6 +100,7 @@ export class FaultDisk implements Disk {
     return {
       path,
       readSync: (target, position) => file.readSync(target, position),
+      read: (target, position) => file.read(target, position),
       writeSync: write,
       write: (source, position) => Promise.resolve().then(() => write(source, position)),
       sync: async () => {

@@ -61,7 +61,21 @@ export class SimDiskFile implements DiskFile {
 
   readSync(target: Uint8Array, position: number): number {
     this.#checkOpen();
-    const { operation, rule } = this.#disk.begin("read", this.path, { isDeferred: true });
+    return this.#copy(target, position, this.#disk.begin("read", this.path, { isDeferred: true }));
+  }
+
+  async read(target: Uint8Array, position: number): Promise<number> {
+    this.#checkOpen();
+    const begun = this.#disk.begin("read", this.path, { isDeferred: true });
+    await this.#wait(() => this.#disk.pass(begun.operation));
+    return this.#copy(target, position, begun);
+  }
+
+  #copy(
+    target: Uint8Array,
+    position: number,
+    { operation, rule }: { operation: DiskOperation; rule: FaultRule | undefined },
+  ): number {
     if (rule !== undefined && rule.effect !== "flip") throw failure(operation, rule);
     const content = this.#node.current.view();
     const count = Math.max(0, Math.min(target.length, content.length - position));

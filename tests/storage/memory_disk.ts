@@ -154,6 +154,15 @@ class MemoryDiskFile implements DiskFile {
   }
 
   readSync(target: Uint8Array, position: number): number {
+    return this.#copy(target, position);
+  }
+
+  async read(target: Uint8Array, position: number): Promise<number> {
+    await Promise.resolve();
+    return this.#copy(target, position);
+  }
+
+  #copy(target: Uint8Array, position: number): number {
     this.#checkOpen();
     const count = Math.max(0, Math.min(target.length, this.#content.sizeBytes - position));
     target.set(this.#content.bytes.subarray(position, position + count));

@@ -1,0 +1,175 @@
+/**
+ * The descriptors behind the open files of one thread, and their asynchronous reads.
+ *
+ * An immutable file gives up its descriptor when too many are open, and reopens by path on its next read. The pool
+ * follows renames, and gives a file a permanent descriptor before its name is removed.
+ *
+ * The runtime serializes reads on one descriptor, so each asynchronous read takes a handle of its own. The reads
+ * share the thread's pool of 32 system threads with log syncs, and must never occupy all of them.
+ *
+ * @module
+ */
+import * as fs from "node:fs";
+
+const readCountMax = 24;
+
+/** Enough for a compaction worker or a command. A node raises it for the threads that serve data. */
+const descriptorCountDefault = 16;
+
+/** An open file. */
+export interface PooledFile {
+  /** Its current name; undefined once it has none. */
+  path: string | undefined;
+  descriptor: number | undefined;
+  /** Set by each use, and cleared when eviction passes over the file. */
+  isUsed: boolean;
+  /** Opens a descriptor for reading. */
+  reopen(path: string): number;
+}
+
+/** The open files of a thread. */
+export class FilePool {
+  readonly #files = new Set<PooledFile>();
+  /** Immutable files that have a name and a descriptor, in eviction order. */
+  readonly #evictable = new Set<PooledFile>();
+  /** Handles between two asynchronous reads, oldest first. */
+  #idle: { readonly file: PooledFile; readonly handle: Deno.FsFile }[] = [];
+  readonly #waiting: (() => void)[] = [];
+  #descriptorCountMax = descriptorCountDefault;
+  #readCountMax = readCountMax;
+  #readCount = 0;
+
+  /** The descriptors of immutable files and of asynchronous reads. */
+  get descriptorCount(): number {
+    return this.#evictable.size + this.#idle.length + this.#readCount;
+  }
+
+  /** Limits the descriptors of the pool. Each read slot takes three: a handle, the runtime's copy and an idle one. */
+  setLimit(descriptorCount: number): void {
+    this.#readCountMax = Math.max(2, Math.min(readCountMax, Math.floor(descriptorCount / 4)));
+    this.#descriptorCountMax = Math.max(2, descriptorCount - 3 * this.#readCountMax);
+  }
+
+  /** Registers a file that has just been opened. */
+  add(file: PooledFile, { isImmutable }: { readonly isImmutable: boolean }): void {
+    this.#files.add(file);
+    if (isImmutable) this.#makeEvictable(file);
+  }
+
+  /** Closes a file that has no read in flight. */
+  close(file: PooledFile): void {
+    this.#files.delete(file);
+    for (const idle of this.#idle) if (idle.file === file) idle.handle.close();
+    this.#idle = this.#idle.filter((idle) => idle.file !== file);
+    this.#closeDescriptor(file);
+  }
+
+  /** Returns the descriptor of a file. That of an immutable file is valid until the next call to the pool. */
+  descriptorOf(file: PooledFile): number {
+    file.isUsed = true;
+    if (file.descriptor !== undefined) return file.descriptor;
+    if (file.path === undefined) throw new Error("the file was removed");
+    file.descriptor = file.reopen(file.path);
+    this.#makeEvictable(file);
+    return file.descriptor;
+  }
+
+  /** Closes a descriptor that was not used recently. Returns false if there is none to close. */
+  evict(): boolean {
+    for (const file of this.#evictable) {
+      if (!file.isUsed) {
+        this.#closeDescriptor(file);
+        return true;
+      }
+      file.isUsed = false;
+      this.#evictable.delete(file);
+      this.#evictable.add(file);
+    }
+    return false;
+  }
+
+  /**
+   * Keeps open files readable across the removal or replacement of a file or folder. Of a folder with more open
+   * tables than the limit, the excess becomes unreadable instead of exhausting the process's descriptors.
+   */
+  detach(path: string): void {
+    let reopenedCount = 0;
+    const files = this.#filesAt(path);
+    for (const file of files) this.#evictable.delete(file);
+    for (const file of files) {
+      if (file.descriptor === undefined && reopenedCount++ < this.#descriptorCountMax) {
+        try {
+          this.descriptorOf(file);
+        } catch {
+          // Its next read reports that it is gone.
+        }
+      }
+      this.#evictable.delete(file);
+      file.path = undefined;
+    }
+  }
+
+  /** Follows the rename of a file or folder. */
+  renamed(source: string, target: string): void {
+    for (const file of this.#filesAt(source)) file.path = target + file.path?.slice(source.length);
+  }
+
+  /** Reads off the thread. Resolves to the byte count, or to undefined if the file cannot be opened again. */
+  async read(file: PooledFile, target: Uint8Array, position: number): Promise<number | undefined> {
+    if (this.#readCount < this.#readCountMax) this.#readCount++;
+    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    const handle = this.#takeHandle(file);
+    try {
+      if (handle === undefined) return undefined;
+      handle.seekSync(position, Deno.SeekMode.Start);
+      let filled = 0;
+      while (filled < target.length) {
+        const count = await handle.read(filled === 0 ? target : target.subarray(filled));
+        if (count === null) break;
+        filled += count;
+      }
+      return filled;
+    } finally {
+      if (handle !== undefined) this.#idle.push({ file, handle });
+      const next = this.#waiting.shift();
+      if (next === undefined) this.#readCount--;
+      else next();
+    }
+  }
+
+  #takeHandle(file: PooledFile): Deno.FsFile | undefined {
+    const slot = this.#idle.findLastIndex((idle) => idle.file === file);
+    if (slot >= 0) return this.#idle.splice(slot, 1)[0].handle;
+    if (file.path === undefined) return undefined;
+    if (this.#idle.length >= this.#readCountMax) this.#idle.shift()?.handle.close();
+    try {
+      return Deno.openSync(file.path);
+    } catch {
+      return undefined;
+    }
+  }
+
+  #makeEvictable(file: PooledFile): void {
+    while (this.#evictable.size >= this.#descriptorCountMax) this.evict();
+    this.#evictable.add(file);
+  }
+
+  #closeDescriptor(file: PooledFile): void {
+    const { descriptor } = file;
+    this.#evictable.delete(file);
+    file.descriptor = undefined;
+    if (descriptor !== undefined) fs.closeSync(descriptor);
+  }
+
+  #filesAt(path: string): PooledFile[] {
+    const found: PooledFile[] = [];
+    for (const file of this.#files) {
+      const isInside = file.path?.[path.length] === "/" && file.path.startsWith(path);
+      if (isInside || file.path === path) found.push(file);
+    }
+    return found;
+  }
+}
+
+/** The pool of this thread, shared by all its disks. */
+export const filePool: FilePool = new FilePool();

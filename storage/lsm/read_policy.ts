@@ -1,0 +1,71 @@
+/**
+ * Decides whether a table read may block the thread.
+ *
+ * A synchronous read from the page cache is several times cheaper than a trip through the thread pool, but the
+ * runtime cannot say whether a page is cached. Synchronous reads are therefore timed, and slow ones are charged to
+ * a token bucket. While it is empty, reads are asynchronous. The first read after it refills probes the disk again.
+ * Unlike an average, this also limits the stalls from a page cache that rarely misses.
+ *
+ * @module
+ */
+import { buggify, type Clock } from "../env/mod.ts";
+
+/** A read from the page cache takes less than this, plus the time to copy its bytes. */
+const cachedReadMsMax = 0.06;
+const copiedBytesPerMs = 1_048_576;
+
+/** The share of the thread's time that slow reads may take, and how much of it one turn may use. */
+const blockedShare = 0.05;
+const burstMs = 1;
+
+/** Limits on the debt from a series of reads and from a single one, which may include a process pause. */
+const debtMsMax = 100;
+const chargeMsMax = 1_000;
+
+/** How long the disk still counts as slow after the debt is repaid. */
+const slowForMs = 1_000;
+
+/** The budget for synchronous table reads. Shared by all trees of a thread. */
+export class ReadPolicy {
+  /** Tests force one path with `sync` or `async`. */
+  mode: "adaptive" | "sync" | "async" = "adaptive";
+  readonly clock: Pick<Clock, "monotonicMs">;
+  /** The time at which the bucket is no longer empty. */
+  #repaidAtMs = -Infinity;
+  #wasExhausted = false;
+
+  constructor(clock: Pick<Clock, "monotonicMs">) {
+    this.clock = clock;
+  }
+
+  /** True if the budget ran out recently, so that prefetching is likely to pay off. */
+  get isSlow(): boolean {
+    return !this.mayBlock() || (this.mode === "adaptive" && this.#wasExhausted);
+  }
+
+  /** Returns true if the next read may be synchronous. */
+  mayBlock(): boolean {
+    if (this.mode !== "adaptive") return this.mode === "sync";
+    if (buggify("read_slow")) this.#charge(this.clock.monotonicMs(), debtMsMax);
+    if (!this.#wasExhausted) return true;
+    const sinceMs = this.clock.monotonicMs() - this.#repaidAtMs;
+    this.#wasExhausted = sinceMs < slowForMs;
+    return sinceMs >= 0;
+  }
+
+  /** Accounts for a synchronous read that has just ended. */
+  observe(startMs: number, sizeBytes: number): void {
+    const nowMs = this.clock.monotonicMs();
+    const tookMs = nowMs - startMs;
+    if (tookMs > cachedReadMsMax + sizeBytes / copiedBytesPerMs) {
+      this.#charge(nowMs, Math.min(tookMs, chargeMsMax));
+    }
+  }
+
+  #charge(nowMs: number, tookMs: number): void {
+    const owedMs = Math.max((this.#repaidAtMs - nowMs) * blockedShare, -burstMs);
+    const debtMs = Math.min(owedMs + tookMs, Math.max(debtMsMax, tookMs, owedMs));
+    this.#repaidAtMs = nowMs + debtMs / blockedShare;
+    this.#wasExhausted ||= debtMs > 0;
+  }
+}
