@@ -166,8 +166,8 @@ export class DenoDisk implements Disk {
         return fs.openSync(path, flags, fileMode);
       } catch (error) {
         // Another thread may take what was given free: then it takes one more.
-        if (!isShortage(error)) throw error;
-        if (this.#reserve?.giveOne() !== true && !filePool.evict()) throw error;
+        if (isShortage(error) && filePool.evict()) continue;
+        if (!isShortage(error) || this.#reserve?.giveOne() !== true) throw error;
       }
     }
   }

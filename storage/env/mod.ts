@@ -28,7 +28,7 @@ export {
   type DiskFile,
   type DiskLock,
   type OpenMode,
-  OpenOptions,
+  type OpenOptions,
 } from "./disk.ts";
 export { DenoDisk } from "./disk_deno.ts";
 export { MeteredDisk } from "./disk_metered.ts";

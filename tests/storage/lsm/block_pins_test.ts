@@ -99,7 +99,7 @@ Deno.test("A load keeps its table open through a compaction and Engine.close()",
   await using cold = await coldEngine();
   const { disk, engine } = cold;
   using pins = new BlockPins();
-  const table = disk.list("node/tree").find(({ name }) => name.endsWith(".sst"))!;
+  const [table] = disk.list("node/tree").filter(({ name }) => name.endsWith(".sst"));
   const resume = cold.stall(() => pins.attempt(() => cold.get(keys[0])));
   applyEntry(engine, keys.map((key) => ({ key, value: "new" })), 2);
   await engine.flush();
