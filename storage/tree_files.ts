@@ -313,8 +313,11 @@ export class TreeFiles {
       for (;;) {
         const number = this.#retired.shift();
         if (number === undefined) break;
-        this.#remove(number);
-        await this.#config.clock.yield();
+        const { disk, clock, logger } = this.#config;
+        const file = { path: this.pathOf(number), what: "table" } as const;
+        if (disk.removeAsync === undefined) this.#remove(number);
+        else await disk.removeAsync(file.path).catch((error) => logKept(logger, error, file));
+        await clock.yield();
       }
       this.#removing = undefined;
     } catch (error) {
@@ -346,10 +349,18 @@ export function removeFile(
     disk.remove(path);
     return true;
   } catch (error) {
-    if (!(error instanceof DiskError)) throw error;
-    if (error.code !== "not_found") {
-      logger.log("warn", `${what}_not_removed`, { path, message: error.message });
-    }
+    logKept(logger, error, { path, what });
     return false;
+  }
+}
+
+function logKept(
+  logger: Logger,
+  error: unknown,
+  { path, what }: { path: string; what: string },
+): void {
+  if (!(error instanceof DiskError)) throw error;
+  if (error.code !== "not_found") {
+    logger.log("warn", `${what}_not_removed`, { path, message: error.message });
   }
 }

@@ -20,6 +20,7 @@ import { type Clock, type Disk, invariant, type NamedKey } from "../env/mod.ts";
 import { StorageError } from "../errors.ts";
 import type { Horizons } from "../key_space.ts";
 import { BlockCache } from "../lsm/block_cache.ts";
+import { ReadAheadBuffer } from "../lsm/read_ahead_buffer.ts";
 import { type LeftOutBlocks, SstableCursor } from "../lsm/sstable_cursor.ts";
 import { SstableReader } from "../lsm/sstable_reader.ts";
 import { SstableWriter } from "../lsm/sstable_writer.ts";
@@ -36,8 +37,9 @@ import { RunMerge } from "./run_merge.ts";
 const stepEntryCount = 4_096;
 /** Bytes of keys and values that are moved between two pauses, if entries are large. */
 const stepBytesMax = 1_048_576;
-/** Each run reads its blocks into one buffer of this size. A larger block gets its own. */
-const blockBufferSizeBytes = 65_536;
+/** The read-ahead of one run, and of all runs together. */
+const readAheadBytesMax = 524_288;
+const readAheadTotalBytesMax = 8_388_608;
 /** An output ends at the border of a partition only if both sides have this part of a full file. */
 const worthwhilePart = 1 / 8;
 /** The longest single wait: timers of the host overflow at 25 days. */
@@ -157,12 +159,13 @@ export async function compact(
     for (;;) {
       const state = compaction.step();
       if (state !== "more") await compaction.finishTable();
+      if (state === "done") await compaction.awaitSync();
       // The last step is paid for too: many small merges are as much work as a large one.
       await pacer.pause(compaction.takeIoBytes());
       if (state === "done") return { ...compaction.result(), throttledMs: pacer.throttledMs };
     }
   } finally {
-    compaction.close();
+    await compaction.close();
   }
 }
 
@@ -173,6 +176,9 @@ class Compaction {
   readonly #collector: Collector;
   readonly #outputs: TableMeta[] = [];
   #writer: SstableWriter | undefined = undefined;
+  /** The previous output, while it is synced. */
+  #syncing: { readonly writer: SstableWriter; readonly done: Promise<TableMeta> } | undefined;
+  #begunCount = 0;
   #lastKey: string | undefined = undefined;
   #lastVersion = 0;
   #droppedCount = 0;
@@ -238,11 +244,27 @@ class Compaction {
     return "more";
   }
 
-  /** Makes the open output durable, if there is one. */
+  /** Ends the open output, if there is one. The merge continues while it is synced. */
   async finishTable(): Promise<void> {
-    if (this.#writer === undefined) return;
-    this.#outputs.push(await this.#writer.finish());
+    const writer = this.#writer;
+    if (writer === undefined) return;
+    await this.awaitSync();
     this.#writer = undefined;
+    this.#syncing = { writer, done: writer.finish() };
+    // The next `awaitSync` reports a failure.
+    this.#syncing.done.catch(() => {});
+  }
+
+  /** Waits until all ended outputs are durable. */
+  async awaitSync(): Promise<void> {
+    if (this.#syncing === undefined) return;
+    const { writer, done } = this.#syncing;
+    this.#syncing = undefined;
+    try {
+      this.#outputs.push(await done);
+    } finally {
+      writer.abandon();
+    }
   }
 
   /** Returns about how many bytes of files were read and written since the last call. */
@@ -253,7 +275,7 @@ class Compaction {
   }
 
   result(): Omit<CompactionOutcome, "throttledMs"> {
-    invariant(this.#writer === undefined, "A merge ends with no file open");
+    invariant(this.#outputs.length === this.#begunCount, "A merge ends with all outputs synced");
     return {
       outputs: this.#outputs,
       droppedCount: this.#droppedCount,
@@ -261,10 +283,11 @@ class Compaction {
     };
   }
 
-  /** Closes the inputs. Removes an output that was not finished. */
-  close(): void {
+  /** Closes the inputs. Removes an output that was not finished. A failed sync outranks any earlier error. */
+  async close(): Promise<void> {
     this.#merge.close();
     this.#writer?.abandon();
+    await this.awaitSync();
   }
 
   /** Tells whether the result is to lack a key. Keys rise, and so do the ranges. */
@@ -285,7 +308,7 @@ class Compaction {
       this.#splitSlot++;
     }
     const sideEnd = this.#crossBorders(key);
-    if (this.#writer === undefined || this.#outputs.length + 1 >= tableNumbers.count) return false;
+    if (this.#writer === undefined || this.#begunCount >= tableNumbers.count) return false;
     const sizeBytes = this.#writer.sizeBytesEstimate;
     if (this.#splitSlot > slot || sizeBytes >= options.tableSizeBytesTarget) return true;
     const worthBytes = worthwhilePart * options.tableSizeBytesTarget;
@@ -312,8 +335,8 @@ class Compaction {
 
   #begin(): SstableWriter {
     const { directory, tableNumbers, options } = this.#job;
-    invariant(this.#outputs.length < tableNumbers.count, "A merge keeps to its numbers");
-    const tableNumber = tableNumbers.first + this.#outputs.length;
+    invariant(this.#begunCount < tableNumbers.count, "A merge keeps to its numbers");
+    const tableNumber = tableNumbers.first + this.#begunCount++;
     const path = `${directory}/${tableFileName(tableNumber)}`;
     return new SstableWriter({ disk: this.#disk, path, tableNumber, options: options.table });
   }
@@ -363,13 +386,17 @@ function openRuns(
   const cache = new BlockCache(0);
   try {
     return inputs.map((tables) => {
+      const buffer = new ReadAheadBuffer(Math.min(
+        readAheadBytesMax,
+        Math.floor(readAheadTotalBytesMax / inputs.length),
+        tables.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+      ));
       const run = tables.map((meta) => {
         const path = `${directory}/${tableFileName(meta.number)}`;
         const reader = SstableReader.open({ disk, path, meta, cache });
         readers.push(reader);
         return reader;
       });
-      const buffer = new Uint8Array(blockBufferSizeBytes);
       const cursor = new SstableCursor(run, { fillCache: false, leftOut, buffer });
       cursor.seekToFirst();
       invariant(cursor.isValid || leftOut !== undefined, "A run has an entry");

@@ -96,6 +96,8 @@ export interface Disk {
   exists(path: string): boolean;
   /** Removes a file. @throws {DiskError} `not_found`, `io`. */
   remove(path: string): void;
+  /** As `remove`, off the calling thread. Only disks on which freeing a large file takes time have it. */
+  removeAsync?(path: string): Promise<void>;
   /** Removes a folder with its content. Harmless if it does not exist. */
   removeDirectory(directory: string): void;
   /**

@@ -102,6 +102,15 @@ export class DenoDisk implements Disk {
     attempt(`remove ${path}`, () => fs.unlinkSync(path));
   }
 
+  async removeAsync(path: string): Promise<void> {
+    filePool.detach(path);
+    try {
+      await fs.promises.unlink(path);
+    } catch (error) {
+      throw toDiskError(`remove ${path}`, error);
+    }
+  }
+
   removeDirectory(directory: string): void {
     filePool.detach(directory);
     attempt(`remove ${directory}`, () => fs.rmSync(directory, { recursive: true, force: true }));

@@ -67,6 +67,16 @@ export class MeteredDisk implements Disk {
     this.#changeName(() => this.#disk.remove(path));
   }
 
+  async removeAsync(path: string): Promise<void> {
+    if (this.#disk.removeAsync === undefined) return this.remove(path);
+    try {
+      await this.#disk.removeAsync(path);
+    } catch (error) {
+      throw this.#meter.failed(error);
+    }
+    this.#meter.counters.nameChangeCount++;
+  }
+
   removeDirectory(directory: string): void {
     this.#changeName(() => this.#disk.removeDirectory(directory));
   }

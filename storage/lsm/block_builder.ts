@@ -63,10 +63,10 @@ export class BlockBuilder {
     end: number,
   ): void {
     const lastKey = this.#lastKey;
-    invariant(
-      key === lastKey ? version < this.#lastVersion : key > lastKey,
-      () => `Entries rise: ${lastKey}@${this.#lastVersion} then ${key}@${version}`,
-    );
+    // A message closure would be allocated for every entry.
+    if (!(key === lastKey ? version < this.#lastVersion : key > lastKey)) {
+      invariant(false, `Entries rise: ${lastKey}@${this.#lastVersion} then ${key}@${version}`);
+    }
     let shared = 0;
     if (this.#entryCount > 0 && this.#sinceRestart < this.#restartInterval) {
       const limit = Math.min(lastKey.length, key.length);
@@ -76,10 +76,9 @@ export class BlockBuilder {
       this.#restarts.push(this.#out.length);
       this.#sinceRestart = 1;
     }
-    invariant(
-      key.length <= treeKeySizeBytesMax && Number.isSafeInteger(version) && version >= 0,
-      () => `Entries have a bounded key and version: ${key.length} bytes @${version}`,
-    );
+    if (key.length > treeKeySizeBytesMax || !Number.isSafeInteger(version) || version < 0) {
+      invariant(false, `Entries have a bounded key and version: ${key.length} bytes @${version}`);
+    }
     const out = this.#out;
     const valueSize = end - start;
     out.varint(shared);

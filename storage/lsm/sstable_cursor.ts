@@ -7,6 +7,7 @@
  * @module
  */
 import { BlockCursor } from "./block_reader.ts";
+import type { ReadAheadBuffer } from "./read_ahead_buffer.ts";
 import type { SstableReader } from "./sstable_reader.ts";
 
 /** Blocks of some tables, by table number. */
@@ -18,7 +19,7 @@ export class SstableCursor extends BlockCursor {
   readonly #fillCache: boolean;
   readonly #leftOut: LeftOutBlocks | undefined;
   readonly #end: string | undefined;
-  readonly #buffer: Uint8Array | undefined;
+  readonly #buffer: ReadAheadBuffer | undefined;
   /** The table and the block of the current entry. */
   #slot = -1;
   #blockIndex = -1;
@@ -31,8 +32,12 @@ export class SstableCursor extends BlockCursor {
    */
   constructor(
     tables: readonly SstableReader[],
-    options: { fillCache?: boolean; leftOut?: LeftOutBlocks; end?: string; buffer?: Uint8Array } =
-      {},
+    options: {
+      fillCache?: boolean;
+      leftOut?: LeftOutBlocks;
+      end?: string;
+      buffer?: ReadAheadBuffer;
+    } = {},
   ) {
     super();
     this.#tables = tables;

@@ -39,6 +39,7 @@ import {
   readBytes,
   readStored,
 } from "./physical_block.ts";
+import { ReadAheadBuffer } from "./read_ahead_buffer.ts";
 import type { ReadPolicy } from "./read_policy.ts";
 import {
   decodeProperties,
@@ -194,7 +195,7 @@ export class SstableReader {
    * @param buffer May receive a block that is not cached, which is then valid until the buffer's next use.
    * @throws {StorageError} `corruption`, `io`.
    */
-  loadBlock(block: number, fillCache: boolean, buffer?: Uint8Array): Block {
+  loadBlock(block: number, fillCache: boolean, buffer?: ReadAheadBuffer): Block {
     this.#checkResident(block);
     const cached = this.#cache.get(this.#cached, block);
     if (cached !== undefined) return cached;
@@ -368,7 +369,7 @@ export class SstableReader {
   }
 
   /** @param passing As for `readBlock`. */
-  #loadFromDisk(block: number, passing?: Uint8Array): Block {
+  #loadFromDisk(block: number, passing?: Uint8Array | ReadAheadBuffer): Block {
     return this.#noting(block, () => {
       if (this.damage !== undefined) throw repeated(this.damage);
       const handle = this.index.handleOf(block);
@@ -406,9 +407,11 @@ export class SstableReader {
     }
   }
 
-  #readDataBlock(handle: BlockHandle, passing?: Uint8Array): Block {
+  #readDataBlock(handle: BlockHandle, passing?: Uint8Array | ReadAheadBuffer): Block {
     const startMs = this.policy?.clock.monotonicMs() ?? 0;
-    const stored = readBytes(this.#file, handle.offset, handle.sizeBytes, passing);
+    const stored = passing instanceof ReadAheadBuffer
+      ? passing.read(this.#file, handle, this.index.dataEnd)
+      : readBytes(this.#file, handle.offset, handle.sizeBytes, passing);
     this.policy?.observe(startMs, handle.sizeBytes);
     return this.#decode(handle, stored);
   }

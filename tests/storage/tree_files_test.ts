@@ -1,6 +1,6 @@
 import { deepEqual, equal, rejects } from "node:assert/strict";
 import { EntryKind } from "../../storage/cursor.ts";
-import { type Disk, silentLogger, SystemClock } from "../../storage/env/mod.ts";
+import { type Disk, DiskError, silentLogger, SystemClock } from "../../storage/env/mod.ts";
 import { BlockCache } from "../../storage/lsm/block_cache.ts";
 import { readManifest } from "../../storage/lsm/manifest.ts";
 import { SstableWriter } from "../../storage/lsm/sstable_writer.ts";
@@ -104,6 +104,23 @@ Deno.test("TreeFiles opens and removes one file a turn, and finish() waits for t
     4,
   );
   deepEqual(tablesOn(disk), []);
+});
+
+Deno.test("TreeFiles removes tables off the thread, and tolerates a failed removal", async () => {
+  const { disk, files } = await opened();
+  const removal = Promise.withResolvers<void>();
+  const paths: string[] = [];
+  (disk as Disk).removeAsync = (path) => {
+    paths.push(path);
+    return removal.promise;
+  };
+  const meta = await writeTable(disk, files);
+  await files.install({ added: [{ level: 0, meta }] });
+  await files.install({ removed: [{ level: 0, number: meta.number }] });
+  deepEqual(paths, [files.pathOf(meta.number)]);
+  removal.reject(new DiskError("io", "planned"));
+  await files.finish();
+  equal(tablesOn(disk).length, 1);
 });
 
 Deno.test("TreeFiles moves a table to another level without touching its file", async () => {

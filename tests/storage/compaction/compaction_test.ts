@@ -7,7 +7,7 @@ import {
   IoPacer,
 } from "../../../storage/compaction/compaction.ts";
 import { EntryKind } from "../../../storage/cursor.ts";
-import { type Disk, SystemClock } from "../../../storage/env/mod.ts";
+import { type Disk, DiskError, type DiskFile, SystemClock } from "../../../storage/env/mod.ts";
 import { StorageError } from "../../../storage/errors.ts";
 import type { Horizons } from "../../../storage/key_space.ts";
 import { SstableCursor } from "../../../storage/lsm/sstable_cursor.ts";
@@ -382,6 +382,51 @@ Deno.test("CompactionMerge closes its files if a table cannot be opened", async 
   throws(() => new CompactionMerge([[good], [missing]], { disk, directory: "d" }), {
     code: "corruption",
   });
+  equal(disk.openFileCount, 0);
+});
+
+/** Returns a merge of 700 kB in 350 blocks, on a disk that passes each file it opens to `onOpen`. */
+async function largeMerge(onOpen: (file: DiskFile) => void) {
+  const disk = diskWith("d");
+  const text = Array.from({ length: 350 }, (_, at) => `k${100 + at}@1=${"v".repeat(2_000)}`);
+  const job = jobOf(await writeRuns(disk, [text.join(" ")]), { tableSizeBytesTarget: 300_000 });
+  const open = disk.open.bind(disk);
+  disk.open = (path, mode) => {
+    const file = open(path, mode);
+    onOpen(file);
+    return file;
+  };
+  return { disk, job };
+}
+
+Deno.test("compact() reads many blocks at once, and single blocks if that fails", async () => {
+  for (const [readBytesMax, readCountMax] of [[Infinity, 10], [20_000, 360]]) {
+    let readCount = 0;
+    const { disk, job } = await largeMerge((file) => {
+      const read = file.readSync.bind(file);
+      file.readSync = (target, position) => {
+        readCount++;
+        if (target.length > readBytesMax) throw new DiskError("io", "planned");
+        return read(target, position);
+      };
+    });
+    const { outputs } = await merge(disk, job);
+    equal(outputs.reduce((sum, { entryCount }) => sum + entryCount, 0), 350);
+    ok(readCount <= readCountMax, `${readCount} reads`);
+  }
+});
+
+Deno.test("compact() continues during a sync, and reports its failure before a later one", async () => {
+  const sync = Promise.withResolvers<void>();
+  const { disk, job } = await largeMerge((file) => {
+    file.sync = () => sync.promise;
+    if (!file.path.endsWith("101.sst")) return;
+    file.writeSync = () => {
+      sync.reject(new DiskError("io", "planned"));
+      throw new DiskError("disk_full", "planned");
+    };
+  });
+  await rejects(merge(disk, job), { code: "sync_failed" });
   equal(disk.openFileCount, 0);
 });
 

@@ -23,6 +23,13 @@ Deno.test("DenoDisk counts open files, and refuses to close a file during a call
   Deno.removeSync(root, { recursive: true });
 });
 
+Deno.test("DenoDisk.removeAsync() removes a file, and reports a missing one", async () => {
+  const disk = new DenoDisk();
+  const path = Deno.makeTempFileSync();
+  await disk.removeAsync(path);
+  await rejects(disk.removeAsync(path), { code: "not_found" });
+});
+
 Deno.test("DenoDisk.write() writes more bytes than one call of the host", async () => {
   const root = Deno.makeTempDirSync();
   const disk = new DenoDisk();
