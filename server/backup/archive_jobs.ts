@@ -1,7 +1,7 @@
 /**
  * The jobs on an archive, one at a time: those of the schedule (`schedule.ts`), and those that an operator asks for.
  *
- * A job that fails is tried again after a minute, and then ever later. The first failure in a row is an event.
+ * A failed job is retried with exponential backoff. The first failure in a row is an event.
  *
  * The archive is surveyed after each job, and each hour. If no way leads to the end of its log, the store has lost
  * something: then the cluster is not protected, and a full backup is due.
@@ -22,6 +22,7 @@ import {
   verifyBackup,
 } from "../../storage/mod.ts";
 import type { EventText } from "../../sharding/cluster/meta_state.ts";
+import { ShardError } from "../../sharding/shard/model/errors.ts";
 import { pause } from "../../sharding/shard/model/pause.ts";
 import type { JobCounts, JobFigures, JobProgress } from "./archive_admin.ts";
 import { timeOf } from "./archive_event.ts";
@@ -161,10 +162,15 @@ export class ArchiveJobs {
     while (!signal.aborted) {
       let pauseMs = lookMs;
       try {
+        const startedMs = clock.monotonicMs();
         const kind = await this.#next();
         if (kind !== undefined) {
           await this.run(kind);
           continue;
+        }
+        for (const failed of this.#failing.keys()) {
+          const waitMs = (this.#resting.get(failed) ?? 0) - startedMs;
+          if (waitMs > 0) pauseMs = Math.min(pauseMs, Math.ceil(waitMs));
         }
       } catch (error) {
         // The failure of a job was counted and told.
@@ -301,7 +307,9 @@ export class ArchiveJobs {
     const counts = this.#counts[kind];
     this.#counts[kind] = { ...counts, failureCount: counts.failureCount + 1 };
     const before = this.#failing.get(kind);
-    const pauseMs = before === undefined ? lookMs : Math.min(before * 2, retryMsMax);
+    // An election or a shard move is over within seconds.
+    const firstPauseMs = error instanceof ShardError ? failedLookMs : lookMs;
+    const pauseMs = before === undefined ? firstPauseMs : Math.min(before * 2, retryMsMax);
     this.#failing.set(kind, pauseMs);
     this.#resting.set(kind, clock.monotonicMs() + pauseMs);
     logger.log("warn", "archive_job_failed", { kind, reason });

@@ -308,11 +308,12 @@ export class Archiver {
   async #isFree(known: ArchiveState | undefined, isWarm: boolean): Promise<boolean> {
     const { node, target: { target } } = this.#config;
     const { machine: { state }, identity: { nodeId }, clock, logger } = node;
+    const own = state.members.find((member) => member.nodeId === nodeId);
+    // A joining node starts from a snapshot that may predate its own membership.
+    if (own === undefined) return false;
     if (state.members.length === 1) return true;
     // Until shards are placed, the first threads have all of them at hand.
-    const isThread =
-      state.members.find((member) => member.nodeId === nodeId)?.machine !== undefined;
-    if (isThread && state.shards?.replicaCount === undefined) return false;
+    if (own.machine !== undefined && state.shards?.replicaCount === undefined) return false;
     const askedMs = clock.monotonicMs();
     const epoch = known?.epoch ?? 0;
     if (this.#seen?.epoch !== epoch) {

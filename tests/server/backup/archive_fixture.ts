@@ -137,10 +137,12 @@ export class ArchivedCluster {
   /** Starts nodes on the disks given, all at once. */
   async start(
     images: readonly (readonly [name: string, image: DiskImage | undefined])[],
-    { isArchiving = true, protocolVersion, clockAheadMs }: {
+    { isArchiving = true, ...overrides }: {
       isArchiving?: boolean;
       protocolVersion?: number;
       clockAheadMs?: number;
+      diskLatencyMs?: number;
+      join?: string;
     } = {},
   ): Promise<void> {
     const { backlogBytesMax = 2 ** 30, ...options } = this.#options;
@@ -153,9 +155,8 @@ export class ArchivedCluster {
     };
     const given = {
       ...options,
-      founders: foundersOf(this.names),
-      protocolVersion,
-      clockAheadMs,
+      founders: overrides.join === undefined ? foundersOf(this.names) : undefined,
+      ...overrides,
       archives: isArchiving ? [archive] : [],
     };
     const opened = await this.world.scheduler.until(Promise.all(

@@ -1,4 +1,5 @@
 import { deepEqual, equal, match, ok, rejects } from "node:assert/strict";
+import { ShardError } from "../../../sharding/shard/model/errors.ts";
 import { ArchiveJobs } from "../../../server/backup/archive_jobs.ts";
 import type { BackupSchedule } from "../../../server/backup/schedule.ts";
 import { surveyArchive } from "../../../storage/archive/archive_survey.ts";
@@ -96,6 +97,19 @@ Deno.test("ArchiveJobs tries a job again later if it has failed, and tells of it
   equal(jobs.figures.jobs.full.failureCount, 4);
   ok(clock.monotonicMs() - startedMs >= 15 * 60_000);
   deepEqual(driven.told, ["backup_failed: the full backup: Cannot write: no such bucket"]);
+});
+
+Deno.test("ArchiveJobs retries within seconds if a shard was unavailable", async () => {
+  await using driven = await DrivenArchive.open();
+  const { clock } = driven;
+  driven.write("a");
+  const timesMs: number[] = [];
+  driven.store.onPut = () => {
+    if (timesMs.push(clock.monotonicMs()) <= 2) throw new ShardError("stopped", "The shard moved");
+  };
+  await using jobs = follow(driven, byHand);
+  await until(driven, () => jobs.figures.jobs.full.successCount === 1);
+  equal(Math.round((timesMs[2] - timesMs[0]) / 5_000), 3, `${timesMs}`);
 });
 
 Deno.test("ArchiveJobs makes a full backup soon behind a gap, and ever later while gaps repeat", async () => {

@@ -67,6 +67,18 @@ Deno.test("Archiver tells of a gap behind what the one before has shipped but no
   ok(cluster.events(other).includes("archive_gap"), `${cluster.events(other)}`);
 });
 
+Deno.test("Archiver is not displaced by a joining node whose state lists only the first member", async () => {
+  for (const diskLatencyMs of [120, 200, 300]) {
+    await using cluster = ArchivedCluster.closed(["a"]);
+    await cluster.start([["a", undefined]], { diskLatencyMs });
+    await cluster.shipping();
+    await cluster.start([["b", undefined]], { join: "a", diskLatencyMs });
+    await cluster.run(15_000);
+    equal(cluster.state("b").epoch, 1, `with syncs of ${diskLatencyMs} ms`);
+    equal(cluster.figures("a").phase, "shipping");
+  }
+});
+
 Deno.test("Archiver leaves its place when its node drains", async () => {
   await using cluster = await ArchivedCluster.open(names);
   const first = await cluster.shipping();

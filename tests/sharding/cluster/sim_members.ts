@@ -91,6 +91,7 @@ export class SimMember {
       readonly protocolVersion?: number;
       /** Distance of its clock from the true time at its start. */
       readonly clockAheadMs?: number;
+      readonly diskLatencyMs?: number;
       /** The archives that it can open, and the one to follow. */
       readonly standby?: Pick<NodeConfig, "openArchive" | "follow" | "hasRootToken">;
     } = {},
@@ -109,6 +110,7 @@ export class SimMember {
       standby,
       clockAheadMs,
       indexWork,
+      diskLatencyMs = 0.2,
       ...others
     } = more;
     const { address = name, advertised = address, ...way } = others;
@@ -117,7 +119,7 @@ export class SimMember {
     const transport = hub.transport(address, protocolVersion);
     const disk: SimDisk = new SimDisk(image, {
       clock,
-      latencyMs: () => 0.2,
+      latencyMs: () => diskLatencyMs,
       keepChanges: true,
       onOperation: ({ number }) => {
         if (number !== power.lostAt) return;
