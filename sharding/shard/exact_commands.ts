@@ -13,6 +13,8 @@ import { ShardError } from "./model/errors.ts";
 import { numberTextIn, wouldRound } from "./model/numbers.ts";
 
 const readCountAtOnce = 64;
+/** An `add` must stay below 2^53 even if this many like it commit between the check and its own commit. */
+const concurrentAddCount = 1_024;
 
 /** Returns whether a command has `add`, `min` or `max`. */
 export function hasArithmetic(command: Command): boolean {
@@ -32,8 +34,9 @@ export function withExactNumbers(command: Command): Command {
 }
 
 /**
- * Returns write options that reject arithmetic on the keys where doubles would round a large number. The values are
- * read outside the commands, so a concurrent write can escape the check.
+ * Returns write options that reject arithmetic on the keys where doubles could round a large number, or that cannot
+ * be read. The values are read outside the commands, so a concurrent write of a much larger number escapes the check.
+ * A version check would catch it, but would fail busy counters, and idempotency records would keep those failures.
  *
  * @param context.reason Why exact arithmetic is unavailable.
  */
@@ -48,27 +51,31 @@ export async function refusingToRound<Options extends WriteOptions>(
 ): Promise<Options> {
   const keys = [...new Set(commands.flatMap(arithmeticKeys))];
   const numbers = new Map<string, string | undefined>();
+  const refusals = new Map<string, ShardError>();
   for (let start = 0; start < keys.length; start += readCountAtOnce) {
     await Promise.all(
       keys.slice(start, start + readCountAtOnce).map(async (key) => {
-        // If the shard is unavailable, the write itself waits for it or reports that.
-        const found = await database.get(key, { deadlineMs })
-          .catch((error) => error instanceof ShardError ? undefined : Promise.reject(error));
+        const found = await database.get(key, { deadlineMs }).catch((error) => {
+          if (!(error instanceof ShardError)) throw error;
+          refusals.set(key, error);
+          return undefined;
+        });
         numbers.set(key, found?.value && numberTextIn(found.value.bytes));
       }),
     );
   }
   const rounded = roundedKeys(commands, numbers);
-  if (rounded.size === 0) return options;
+  if (rounded.size + refusals.size === 0) return options;
   const refusal = new ShardError(
     "upgrading",
-    `Cannot calculate exactly beyond 2^53 until all members support it: ${reason}`,
+    `Cannot calculate exactly near or beyond 2^53 until all members support it: ${reason}`,
   );
+  for (const key of rounded) refusals.set(key, refusal);
   return {
     ...options,
     refusalOf: (command: Command) =>
       options.refusalOf?.(command) ??
-        (arithmeticKeys(command).some((key) => rounded.has(key)) ? refusal : undefined),
+        arithmeticKeys(command).map((key) => refusals.get(key)).find(Boolean),
   };
 }
 
@@ -77,7 +84,7 @@ function arithmeticKeys(command: Command): string[] {
   return command.mutations.filter((one) => "operand" in one).map(({ key }) => key);
 }
 
-/** Applies commands to `numbers`, and returns the keys at which doubles would round. */
+/** Applies commands to `numbers`, and returns the keys at which doubles could round. */
 function roundedKeys(
   commands: readonly Command[],
   numbers: Map<string, string | undefined>,
@@ -96,7 +103,10 @@ function roundedKeys(
         current ?? "0",
         operandText(mutation),
       ] as const;
-      if (wouldRound(...operation)) rounded.add(key);
+      const isNearLimit = mutation.op === "add" &&
+        Math.abs(Number(current ?? 0)) + concurrentAddCount * Math.abs(mutation.operand) >
+          Number.MAX_SAFE_INTEGER;
+      if (isNearLimit || wouldRound(...operation)) rounded.add(key);
       numbers.set(key, calculate(...operation));
     }
   }
